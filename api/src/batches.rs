@@ -45,7 +45,7 @@ pub fn resolve_payer<'a>(
     Box::pin(credential::resolve_payer(&app.identity, caller, headers))
 }
 
-/// Finds the pool of a model that the caller may use.
+/// Resolves the model name `model` to the pool of targets that serves it, and checks that the caller may use the model.
 ///
 /// # Errors
 /// Returns [`Error::UnknownModel`] if the model does not exist, and [`Error::ModelNotAllowed`] if the caller may not
@@ -54,8 +54,8 @@ pub fn find_model(app: &App, caller: &Caller, model: &str) -> Result<ResolvedMod
     pipeline::find(app, caller, model)
 }
 
-/// Runs a batch line through the pipeline. The context must contain the line's caller, and the body must
-/// already count against the memory budget.
+/// Executes one request from a batch file through the inference pipeline. `context` must already contain the request's
+/// caller, and `body` must already be counted against the node's memory limit for request bodies.
 pub fn serve_line<'a>(
     app: &'a App,
     route: Route,

@@ -8,7 +8,7 @@ use engine::routing::Target;
 use gateway_config::prices::{BillingTerms, Charge, Price, Prices};
 use store::usage::BillingDetails;
 
-/// The prices that apply to one call.
+/// Calculates the cost of one upstream call from the prices and billing terms that apply to it.
 pub(crate) struct Biller<'a> {
     /// The price of the requested model.
     pub(crate) price: &'a Price,

@@ -27,7 +27,8 @@ impl AllowedOrigins {
         Self { is_any: config.allowed_origins.iter().any(|name| name == "*"), names: names.collect() }
     }
 
-    /// Returns the origin that the response must allow, or `None` if the request has no origin or is not allowed.
+    /// Returns the value for the `Access-Control-Allow-Origin` response header, or `None` if the request has no
+    /// `Origin` header, its origin is not allowed, or its path is not a client route.
     pub(crate) fn allowed_origin<B>(&self, request: &Request<B>) -> Option<HeaderValue> {
         let origin = request.headers().get(header::ORIGIN)?;
         let path = request.uri().path();

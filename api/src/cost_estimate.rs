@@ -27,11 +27,11 @@ use surcharges::TokenOptions;
 /// `realtime_response_create_params.py` in OpenAI's SDK.
 pub(crate) const VOICE_OUTPUT_MAX: u64 = 4_096;
 
-/// Limits the share of a quota that one request without an output cap may reserve while other requests are running. The
-/// request may reserve the remaining quota divided by this value, or its usual output allowance if that is more.
+/// A request without an output cap may reserve at most `1 / QUOTA_SHARE_DIVISOR` of the remaining quota, which leaves
+/// quota for concurrent requests. It may still reserve its usual output allowance if that is more.
 const QUOTA_SHARE_DIVISOR: u64 = 8;
 
-/// The estimated tokens and cost of a request at one pool.
+/// The estimated tokens and cost of a request if one particular model serves it.
 pub(crate) struct CostEstimate {
     pub(crate) resolved: ResolvedModel,
     /// The name of the model whose limits and price apply to the request.
@@ -62,12 +62,14 @@ pub(crate) struct CostEstimate {
     pub(crate) endpoint: Option<Box<EndpointEstimate>>,
     /// The request's provider-run tools, if they affect its cost.
     pub(crate) tools: Option<Arc<ToolCosts>>,
-    /// The limit on provider-run tool calls that is sent to the provider.
+    /// The maximum number of calls to provider-run tools, such as web search. The gateway sends this limit to the
+    /// provider to bound the request's cost.
     pub(crate) tool_cap: Option<ToolCap>,
     /// Whether a budget applies to the request. If so, usage that has no listed price is charged at conservative
     /// fallback rates.
     pub(crate) is_budgeted: bool,
-    /// Whether the spend is independent of the response's length.
+    /// Whether the request's cost is known in advance because it does not depend on the response's length, as for image
+    /// generation or a cache hit.
     is_fixed: bool,
 }
 
@@ -83,10 +85,11 @@ struct WorstCase {
     /// The part of `output_max` that the client allotted to reasoning. Claude requires a cap above this value.
     reasoning: u64,
     choices: u64,
-    /// The output tokens per choice, excluding reasoning, to allow this request while concurrent requests have reserved
-    /// part of the same quota.
+    /// The reduced output allowance that applies when concurrent requests have reserved part of the same quota, in
+    /// tokens per choice. It excludes reasoning tokens.
     contended_output: u64,
-    /// The highest cost of an input token as a percentage of its price, because the token may be written to a cache.
+    /// The highest possible cost of an input token, as a percentage of the regular input price. It can exceed 100
+    /// because providers charge extra for writing to the prompt cache.
     prompt_percent: u64,
     /// The request options that raise the price of its tokens.
     options: TokenOptions,
@@ -107,16 +110,17 @@ impl CostEstimate {
         self.price.spend(self.prompt_tokens, self.spend.tokens.saturating_sub(self.prompt_tokens))
     }
 
-    /// Returns the remaining `(quota, budget)` assuming that the request uses only its expected amount. The arguments
-    /// have the full reservation deducted, so the part reserved for the worst case is added back.
+    /// Returns the remaining `(quota, budget)` to report to the client. The arguments have the request's full
+    /// worst-case reservation deducted, so this adds back the part that exceeds its expected usage.
     pub(crate) fn remaining_after(&self, quota: Option<u64>, budget: Option<u64>) -> (Option<u64>, Option<u64>) {
         let on_top = self.spend.cost_nano_usd.saturating_sub(self.expected_spend().cost_nano_usd);
         let add = |left: Option<u64>, more: u64| left.map(|left| left.saturating_add(more));
         (add(quota, self.spend.extra_tokens), add(budget, on_top))
     }
 
-    /// Returns a `UsageLearner` that updates the pool's typical token usage when this request completes. Returns `None`
-    /// if the request has a fixed cost or is not chat-like.
+    /// Returns a `UsageLearner`, which feeds the request's actual token usage into the model's running averages when
+    /// the request completes. Returns `None` if the request has a fixed cost or does not generate text like a chat
+    /// request.
     pub(crate) fn usage_learner(&self, choices: u64) -> Option<UsageLearner> {
         if self.is_fixed || self.endpoint.as_ref().is_some_and(|endpoint| !endpoint.usage.kind.is_like_chat()) {
             return None;
@@ -144,7 +148,8 @@ impl CostEstimate {
         }
     }
 
-    /// Updates the spend so that quotas and budgets reserve the worst case.
+    /// Raises the amount to reserve against token quotas and budgets to the worst case `worst`, and stores `worst` for
+    /// later recalculation.
     fn reserve_worst_case(&mut self, worst: WorstCase) {
         let WorstCase { reserves_tokens: tokens, reserves_budget: money, output_max, choices, .. } = worst;
         if money {
@@ -243,9 +248,9 @@ impl CostEstimate {
         true
     }
 
-    /// Returns the output tokens per choice to allow this request while concurrent requests have reserved part of the
-    /// same quota. Less than the worst case is enough, because those requests are unlikely to use their full
-    /// reservations.
+    /// Returns the reduced output allowance that applies when concurrent requests have reserved part of the same quota,
+    /// in tokens per choice, including reasoning. It can be below the worst case, because the other requests are
+    /// unlikely to use their full reservations.
     pub(crate) fn contended_output(&self) -> u64 {
         let maximum = self.worst_case_output();
         self.worst_case.map_or(maximum, |worst| worst.contended_output.saturating_add(worst.reasoning).min(maximum))
@@ -265,8 +270,8 @@ impl CostEstimate {
     }
 }
 
-/// Returns the price at which the request is admitted, and the price of each target. The per-target prices are used for
-/// the final charge, and are empty if all targets cost the same.
+/// Returns the price used to reserve budget at admission, and the price of each of the model's targets. The per-target
+/// prices determine the final charge, and are empty if all targets cost the same.
 fn prices(app: &App, caller: &Caller, model: &str, found: &ResolvedModel) -> (Price, TargetPrices) {
     if let Some(pass) = &caller.pass {
         return (full_price(pass.price), TargetPrices::default());

@@ -5,9 +5,9 @@ use dialects::chat::Usage;
 use engine::routing::Pool;
 use ledger::model::Spend;
 
-/// Returns the amount that a request is expected to take from the pool's limits. Rate limits count only the share of
-/// input tokens that the pool typically charges, and the rest moves to `extra_tokens`, which only quotas count.
-/// `prompt_tokens` is the gateway's own count of the input tokens in `spend`.
+/// Returns the amount to reserve from the model's limits at admission. Providers may not count every input token toward
+/// a rate limit, so `tokens` keeps only the share that this model's provider typically counts. The rest moves to
+/// `extra_tokens`, which only quotas count. `prompt_tokens` is the gateway's own count of the input tokens in `spend`.
 pub(crate) fn expected_spend(spend: Spend, prompt_tokens: u64, pool: &Pool) -> Spend {
     let output_tokens = spend.tokens.saturating_sub(prompt_tokens);
     let prompt = spend.tokens - output_tokens;

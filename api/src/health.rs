@@ -65,8 +65,9 @@ pub(crate) async fn metrics(app: &App) -> Response<Body> {
     }
 }
 
-/// Returns the name of the most permissive degraded mode that any model is in while this node cannot reach a Raft
-/// majority, or `None` if no model is degraded.
+/// Returns the name of the degraded mode for the health report, or `None` if no model is degraded. A model is degraded
+/// while this node cannot reach a Raft majority. If models are in different modes, the most permissive mode is
+/// returned.
 fn scheduling_degraded(app: &App) -> Option<&'static str> {
     let active = app.limit_status.degraded_modes();
     let modes = [DegradedMode::FailOpen, DegradedMode::FairShare, DegradedMode::FailClosed];

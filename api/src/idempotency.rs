@@ -31,7 +31,8 @@ pub(crate) const KEY_HEADER: &str = "idempotency-key";
 /// The maximum length of an idempotency key.
 const KEY_BYTES_MAX: usize = 255;
 
-/// The maximum number of attempts to claim a key while other requests with that key end without a response.
+/// The maximum number of attempts to claim an idempotency key. Another attempt is needed whenever the request that held
+/// the key ends without storing a response.
 const TRIES_MAX: usize = 20;
 
 /// Serves a request that has an idempotency key, or returns the stored response of the first request with that key.

@@ -18,8 +18,8 @@ use futures_util::future::BoxFuture;
 use http::{HeaderName, Response};
 use std::sync::Arc;
 
-/// A request extension that replaces the body with one that already counts against the memory budget, so that it is not
-/// counted twice.
+/// A request extension with a body that is already buffered and counted against the node's memory limit. The pipeline
+/// uses it instead of the HTTP body, so that the memory is not counted twice.
 #[derive(Clone)]
 pub(crate) struct CountedBody(pub(crate) bytes::Bytes);
 

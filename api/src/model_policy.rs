@@ -40,7 +40,7 @@ impl ModelNames {
     }
 }
 
-/// Finds the pool of a model that the caller may use.
+/// Resolves the model name `model` to the pool of targets that serves it, and checks that the caller may use the model.
 pub(crate) fn find(app: &App, caller: &Caller, model: &str) -> Result<ResolvedModel, Error> {
     let found = app.pools.find(model).ok_or_else(|| Error::UnknownModel { model: model.to_owned() })?;
     if !caller.models.allows(model) && !caller.models.allows(&found.model) {
@@ -49,8 +49,8 @@ pub(crate) fn find(app: &App, caller: &Caller, model: &str) -> Result<ResolvedMo
     Ok(found)
 }
 
-/// Returns whether any policy for this caller depends on the model, in which case an upstream must not choose the
-/// model.
+/// Returns whether any restriction on this caller depends on which model serves the request, such as a model
+/// allow-list, a region or a budget. If so, the upstream must not be allowed to choose a different model.
 pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
     !caller.models.is_empty()
         || caller.regions().is_some()

@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub(crate) enum Origin {
     /// An ordinary client request. This includes the handshake that opens a realtime session.
     Client,
-    /// A line of a batch, which uses only spare capacity.
+    /// A request from one line of a batch file. It uses only capacity that other requests leave unused.
     Batch(Arc<dyn BatchLine>),
     /// A response or transcription in an open realtime session, which must use that session's provider WebSocket.
     Realtime(Arc<RealtimeRoute>),
@@ -45,7 +45,8 @@ impl Origin {
         self.batch_line()?.service_target()
     }
 
-    /// Returns whether the request may interrupt a buyer's response to get capacity.
+    /// Returns whether a request from this origin may interrupt a response to a marketplace buyer in order to take its
+    /// capacity.
     pub(crate) fn preempts_buyers(&self) -> bool {
         match self {
             Self::Client | Self::Realtime(_) => true,

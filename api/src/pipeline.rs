@@ -83,7 +83,7 @@ struct ReadRequest {
     caller: Arc<Caller>,
     credentials: PresentedCredentials,
     original: OriginalRequest,
-    /// The guardrail and model policy that was applied to the client's original request. It produced this struct's
+    /// The guardrail rules and model restrictions that were applied to the client's original request to produce the
     /// `body`, `outline` and `screening` fields.
     policy: AppliedPolicy,
     /// The session that the request counts toward, if its key has session limits.
@@ -107,7 +107,8 @@ struct ReadRequest {
     parsing: ParsingCost,
     /// The renewal state, set while the request is exchanging an expired admission permit for a new one.
     renewal: Option<Box<Renewal>>,
-    /// The upstream connection that the request kept while its expired admission permit was renewed.
+    /// The upstream connection that the request had already obtained when its admission permit expired. It is reused
+    /// after the permit is renewed.
     checkout: Option<Checkout>,
     /// The guardrail rules for the response.
     screening: Option<Arc<ResponseRules>>,
@@ -183,13 +184,13 @@ struct ReadyRequest {
 
 /// The next step for a request that admission control rejected: route it again, or fail it.
 enum AdmissionDenial {
-    /// Only marketplace suppliers are unavailable, because their free tier is exhausted. The request is routed again to
-    /// try the model's other targets.
+    /// The request was routed to a marketplace supplier, but the free tier for marketplace purchases is exhausted. It
+    /// is routed again to try the model's other targets.
     Reroute(Box<ReadRequest>),
     Final(Box<FinalFailure>),
 }
 
-/// The outcome of one call.
+/// The outcome of one attempt to send a request upstream, which determines the pipeline's next step.
 enum CallOutcome {
     /// The upstream is responding.
     Responding(Box<RunningCall>),

@@ -8,7 +8,8 @@ use engine::error::Error;
 use engine::off_reactor::analyze_off_reactor;
 use std::sync::Arc;
 
-/// The largest body for which known text is looked up inline. The lookup takes up to 0.1 ms at this size.
+/// The largest request body, in bytes, whose token count is looked up in the token count cache directly on the async
+/// runtime thread. The lookup blocks for up to 0.1 ms at this size.
 const INLINE_LOOKUP_BYTES_MAX: usize = 1 << 20;
 
 /// Counts the input tokens of a request body.

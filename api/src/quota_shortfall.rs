@@ -19,11 +19,12 @@ const SESSION_OUTPUT_MIN: u64 = 256;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
-/// The `Retry-After` time for a request that timed out waiting for other reservations, which may be released at any
-/// time.
+/// The `Retry-After` value for a request that timed out waiting for quota reserved by other requests. It is short
+/// because those reservations may be released at any time.
 const CONTENDED_RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The limits and session of a request that needs quota.
+/// The caller's and the session's limits for a request that a quota has rejected, and whether the request prefers
+/// waiting to a lower output cap.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QuotaRequester<'a> {
     /// The limits that apply to the request.

@@ -36,7 +36,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The request details that the relay needs.
+/// The settings for relaying one upstream response to the client, such as the API formats to translate between, the
+/// deadline and the guardrail rules.
 pub(crate) struct RelayOptions {
     pub(crate) id: store::usage::RequestId,
     /// The client's API format.
@@ -58,14 +59,14 @@ pub(crate) struct RelayOptions {
     pub(crate) meter: Meter,
     /// The time by which the call must complete.
     pub(crate) deadline: Instant,
-    /// Used to check that a Raft majority still confirms this node, which lets an active stream run past its deadline.
-    /// `None` if the deadline is fixed.
+    /// Used to check that this node is still in contact with a Raft majority. While it is, an active stream may run
+    /// past `deadline`. `None` if the deadline is fixed.
     pub(crate) limit_status: Option<Arc<dyn LimitStatus>>,
     /// The response chunks that have already been read.
     pub(crate) first_chunks: Vec<Bytes>,
     /// The guardrail rules for the response.
     pub(crate) screening: Option<Arc<ResponseRules>>,
-    /// The endpoint type, unless it is chat or embeddings.
+    /// The special endpoint type of the request, such as images or audio. `None` for chat and embeddings requests.
     pub(crate) kind: Option<&'static EndpointKind>,
     /// The result of the response cache lookup: a hit to serve, or a miss whose response will be stored. `None` if the
     /// request does not use the cache.
@@ -84,7 +85,8 @@ pub(crate) fn is_event_stream(headers: &HeaderMap) -> bool {
     has_media_type(headers, b"text/event-stream")
 }
 
-/// Relays a response whose headers have arrived.
+/// Converts an upstream response into the response for the client, translating its API format and applying guardrails
+/// as needed. The call is settled when the body ends.
 ///
 /// # Errors
 /// Returns an error if a non-streaming response is truncated, too large or invalid.
@@ -243,8 +245,8 @@ async fn screen_response(rules: &ResponseRules, body: Bytes, call: &mut Call) ->
     Ok(outcome?.map_or_else(|| body.clone(), Bytes::from))
 }
 
-/// Parses a non-streaming response, records its usage in `seen`, and returns its events for translation. `is_passed`
-/// means that the response is forwarded untranslated, in which case the list may be empty.
+/// Parses a non-streaming upstream response, records its usage in `seen`, and returns its content as format-neutral
+/// events for translation. If `is_passed` is set, the response is forwarded untranslated and the list may be empty.
 fn parse_response(
     wire: Wire,
     mut reader: Reader,
@@ -334,9 +336,8 @@ fn usage_from_error(bytes: &[u8], call: &Call, meter: Meter) -> Usage {
     if is_read && seen.usage.is_some() { call.usage(&mut seen) } else { Usage::default() }
 }
 
-/// The error message for a response that contains a malformed tool call. Only Gemini's API has a finish reason for that
-/// case. Clients of other APIs get an error so that they retry, because they would treat any finish reason as a normal
-/// end.
+/// The error message for a response that contains a malformed tool call. Only Gemini's API can report this as a finish
+/// reason. Clients of other APIs would mistake a finish reason for success, so they get an error that makes them retry.
 const MALFORMED_TOOL_CALL: &str = "contains a malformed tool call";
 
 /// Reads a complete body within the size and time limits. A body that arrives in one chunk is not copied.
@@ -373,6 +374,6 @@ pub(crate) async fn collect(
     }
 }
 
-/// The time for which the rest of an upstream stream is read after its end marker, so that the connection can be
-/// reused. Network latency does not matter, because the remaining bytes travel directly behind the marker.
+/// The maximum time for which an upstream stream is drained after its final event, so that the connection can be
+/// reused. It need not allow for network latency, because the remaining bytes directly follow that event.
 const LINGER: Duration = Duration::from_secs(1);

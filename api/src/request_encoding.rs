@@ -33,7 +33,8 @@ pub(crate) struct EncodedRequest {
     pub(crate) cache_write_percent: [u64; 2],
 }
 
-/// The parts of a request that its response repeats.
+/// The values from a request that the gateway needs when it builds a translated response: tool names, fields to echo
+/// back, and the embedding encoding.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EchoedParts {
     /// The names of the request's tools that are not plain functions, as `(namespaces, custom tools)`. Custom tools

@@ -18,7 +18,7 @@ use engine::error::Error;
 use engine::request_context::RequestContext;
 use std::sync::Arc;
 
-/// Checks a request against all rules.
+/// Runs the checks on a request's content that precede admission: tag validation and tool call loop detection.
 ///
 /// # Errors
 /// Returns the error of the first rule that rejects the request.

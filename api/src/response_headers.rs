@@ -195,7 +195,8 @@ fn wait_ms(wait: Duration) -> u64 {
 /// and the reset time.
 type RateHeaderNames = [HeaderName; 3];
 
-/// The header names for the request and token rate limits in each API format.
+/// The names of the rate limit response headers, indexed by API family and then by limit: requests first, tokens
+/// second.
 static RATE_HEADERS: LazyLock<[[RateHeaderNames; 2]; Family::ALL.len()]> =
     LazyLock::new(|| Family::ALL.map(|family| family.vendor().rate_limit_headers.map(|rate| rate.map(header_name))));
 
@@ -219,7 +220,8 @@ fn add_rate_headers(headers: &mut HeaderMap, app: &App, context: &RequestContext
     }
 }
 
-/// Returns the time `span` from now. It is displayed in RFC 3339 format, as Anthropic does.
+/// Returns the wall-clock time `span` from now, rounded up to a whole second. It displays in RFC 3339 format, as
+/// Anthropic's rate limit headers require.
 fn timestamp_after(span: Duration) -> jiff::Timestamp {
     let wall_us = base::clock::wall_us().saturating_add(u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
     let seconds = i64::try_from(wall_us.div_ceil(1_000_000)).unwrap_or(i64::MAX);

@@ -32,7 +32,8 @@ use store::identity::{Caller, RouteGroup};
 const DEFAULT_PAGE_SIZE: usize = 20;
 const PAGE_MAX: usize = 100;
 
-/// The conversation that a request belongs to.
+/// The server-side conversation state of a Responses API request: the response that it continues, and how to store the
+/// new response.
 #[derive(Debug)]
 pub(crate) struct StoredConversation {
     /// The ID of the response that the request continues.
@@ -186,7 +187,7 @@ fn unavailable(cause: &sqlx::Error) -> Error {
 
 impl StoredConversation {
     /// Saves `response` to the conversation store, and returns `last`, the final bytes to send to the client. If the
-    /// response was not saved, its copy inside `last` is changed to `"store": false`.
+    /// response was not saved, `"store": true` in `last` is changed to `"store": false` so that the client knows.
     pub(crate) async fn store_response(self: Arc<Self>, response: Bytes, last: Bytes) -> Bytes {
         let should_store = match &self.writer {
             Some(writer) => writer.save(self.previous.as_deref(), &response).await,

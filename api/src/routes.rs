@@ -105,8 +105,8 @@ fn anthropic_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Rout
         .route(&join_path(base, "/messages/count_tokens"), post(count_messages))
 }
 
-/// Returns whether a request is a model call, meaning a `POST` outside the admin API. Other requests, such as admin and
-/// list requests, may be slow to process.
+/// Returns whether a request is an inference request, meaning a `POST` outside the admin API. Other requests, such as
+/// admin and list requests, may be slow to process.
 pub(crate) fn is_model_call(method: &Method, path: &str) -> bool {
     *method == Method::POST && !path.starts_with("/api/")
 }
@@ -149,7 +149,8 @@ pub(crate) fn close_if_draining(app: &App, version: Version, response: &mut Resp
     }
 }
 
-/// Builds an inference route. It is a service because an axum handler's future would store the request several times.
+/// Builds the `POST` handler for an inference route. It is a tower service rather than an axum handler, whose future
+/// would store several copies of the request.
 fn inference(app: Arc<App>, route: Route) -> MethodRouter<Arc<App>> {
     let serve = move |request| infer(app.clone(), route.clone(), Box::new(request)).map(Ok::<_, Infallible>);
     post_service(tower::service_fn(serve))

@@ -43,15 +43,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-/// The time for which open connections can still start a request after the listener has closed. Network latency is
-/// covered by `drain_notice_ms`, during which every response already tells its client to close the connection.
+/// During shutdown, the time for which open connections can still start a request after the listener has closed. It can
+/// be short because clients were already told to close their connections during the preceding `drain_notice_ms`.
 const LAST_REQUEST_GRACE: Duration = Duration::from_millis(50);
 
-/// The maximum time that a stopping node waits for the first request of a connection that it has accepted. The request
-/// travels directly behind the TCP handshake, so this allows for a busy client, not for network latency.
+/// During shutdown, the maximum time to wait for the first request on a connection that was just accepted. The request
+/// directly follows the TCP handshake, so this allows for a busy client rather than for network latency.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
 
-/// The interval at which idle connections are evicted while a new client waits for a slot.
+/// The interval at which idle connections are closed to make room while a new client waits at the
+/// `http.max_connections` limit.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The maximum time that an evicted HTTP/2 connection without requests can take to acknowledge GOAWAY.
@@ -157,7 +158,8 @@ pub fn serve<'a>(
     })
 }
 
-/// Accepts the next connection and waits for a slot, evicting idle connections if all slots are taken.
+/// Accepts the next connection and acquires one of the `http.max_connections` permits for it. Closes idle connections
+/// if no permit is free.
 async fn accept(
     listener: &TcpListener,
     slots: &Arc<Semaphore>,
@@ -195,7 +197,8 @@ fn accept_now(listener: &TcpListener) -> std::io::Result<(TcpStream, SocketAddr)
 /// A client's address and its connection slot.
 type Client = (IpAddr, Slot);
 
-/// Detects a connection's HTTP version and serves the connection on the runtime for that version.
+/// Detects a connection's HTTP version and serves its requests. An HTTP/1.1 connection is moved to a per-core runtime
+/// if there is one, while HTTP/2 stays on the current runtime.
 async fn handle_connection(state: Arc<ListenerState>, stream: TcpStream, client: Client) {
     let mut socket = Socket::new(stream, state.timeouts, state.header_rejection.clone());
     let stopped = async {
@@ -236,8 +239,8 @@ async fn serve_to_end(state: Arc<ListenerState>, socket: io::Result<(Version, So
     }
 }
 
-/// Serves the requests of a connection. Each HTTP version is boxed separately, because a task with room for both would
-/// be three times as large while a request waits.
+/// Serves the requests of a connection until it closes. The HTTP/1.1 and HTTP/2 connection futures are boxed
+/// separately, because storing both inline would triple the size of the task.
 async fn serve_requests(
     state: &Arc<ListenerState>,
     version: Version,
@@ -332,7 +335,8 @@ fn respond(
     }
 }
 
-/// Serves a request when the node has CPU for it, or sheds it.
+/// Queues a request that arrived while the node's CPU is overloaded. Serves it once capacity is available, or returns
+/// an error response if load shedding drops it.
 fn respond_or_shed(
     state: Arc<ListenerState>,
     arrival: Arrival,

@@ -37,7 +37,8 @@ pub(crate) enum CallEnding {
     /// The upstream sent a complete response, and its reported usage is charged. As with the providers' own billing, an
     /// upstream error costs nothing unless it reports usage.
     Completed { http_status: u16, usage: Usage },
-    /// The response was interrupted after the given usage.
+    /// The response was interrupted before it completed. `usage` is what it had used until then, and `by` is the party
+    /// that interrupted it.
     Interrupted { http_status: u16, usage: Usage, by: InterruptSource },
     /// The upstream had just closed the connection, so it did not read the request.
     Unread,
@@ -73,8 +74,8 @@ impl InterruptSource {
 #[derive(Debug)]
 pub(crate) struct UsageLearner {
     pub(crate) pool: Arc<Pool>,
-    /// The number of choices requested, used to compute the output per choice. `None` if the output must not affect the
-    /// pool's typical output, because the call's cap is small enough to reserve in full.
+    /// The number of choices (`n`) that the request asked for, used to compute the output per choice. `None` if the
+    /// request had a small output cap, whose short response must not lower the model's typical output.
     pub(crate) choices: Option<u64>,
 }
 
@@ -87,7 +88,8 @@ impl UsageLearner {
     }
 }
 
-/// The usage limit and price of one upstream call, and the observers that are notified when it completes.
+/// The data needed to bill and record one upstream call: its price, the upper bound on its usage, and the components to
+/// notify when it completes.
 #[derive(Debug, Default)]
 pub(crate) struct CallTerms {
     /// Whether the client requested a stream.
@@ -101,8 +103,7 @@ pub(crate) struct CallTerms {
     pub(crate) tools: Option<Arc<ToolCosts>>,
     /// Whether usage that has no listed price is charged at conservative fallback rates.
     pub(crate) is_conservative: bool,
-    /// The endpoint type, such as image generation or audio, or `None` for chat and embeddings. For types whose size is
-    /// known from the request, `usage_estimate` is also set.
+    /// The special endpoint type, such as image generation or audio, or `None` for chat and embeddings.
     pub(crate) kind: Option<&'static EndpointKind>,
     pub(crate) usage_estimate: Option<Box<UsageEstimate>>,
     /// The cell that receives the call's usage if the response completes.
@@ -113,8 +114,8 @@ pub(crate) struct CallTerms {
     /// The cost of writing a token to the provider's prompt cache, as a percentage of the input price: `[short-lived
     /// cache, cache of an hour or longer]`. See [`Price::charge`].
     pub(crate) cache_write_percent: [u64; 2],
-    /// The percentage at which rate limits count a cached token, or `None` in clusters where rate limits count the same
-    /// tokens as quotas.
+    /// The percentage of cached input tokens that counts toward rate limits. `None` if the cluster's rate limits count
+    /// all tokens, as quotas do.
     pub(crate) cached_percent: Option<u8>,
     /// The worst-case cost in nano-USD, which is charged instead of the expected cost if the call's outcome is unknown.
     /// It is set only for requests in a session, whose budget must never be exceeded.
@@ -157,7 +158,7 @@ pub(crate) struct Call {
     /// The open journal record, or `None` once the call has ended.
     open: Option<Box<OpenAttempt>>,
     gate: SendGate,
-    /// The tracker of the target's response time, or `None` once the upstream has started to respond.
+    /// Measures how long the target takes to start responding. It is `None` once the response has started.
     pending: Option<PendingResponse>,
     terms: Box<CallTerms>,
     metrics: Arc<Metrics>,
@@ -165,7 +166,8 @@ pub(crate) struct Call {
     running: RunningCalls,
     cancel_grace: Duration,
     reserved: u64,
-    /// Whether the client's request ends when this call ends.
+    /// Whether this call is the request's final attempt, so that its result counts as the request's outcome in the
+    /// metrics.
     is_last: bool,
     wait: Duration,
     started_us: u64,
@@ -174,13 +176,13 @@ pub(crate) struct Call {
     response_tail: Vec<u8>,
     /// The provider's own ID for the request.
     provider_request_id: Option<Arc<str>>,
-    /// Whether every node in the cluster runs a release that can read billing details in usage journal records, so that
-    /// they may be written.
+    /// Whether billing details may be written to usage journal records. This requires that every node in the cluster
+    /// runs a release that can read them.
     records_terms: bool,
     /// Whether every node in the cluster can read version 9 of the usage journal format. If not, billing details are
     /// written in the previous release's form.
     records_all_terms: bool,
-    /// Whether the supplier charges nothing for the call.
+    /// Whether the call is free because the marketplace supplier interrupted it to reclaim its capacity.
     is_free: bool,
 }
 
@@ -248,7 +250,8 @@ impl Call {
         self.terms.findings.as_deref_mut()
     }
 
-    /// Returns the usage according to the part of the response that was received.
+    /// Returns the usage to charge, based on `seen`, the summary of the response so far. If the upstream reported no
+    /// usage, the gateway's own count or estimate is used.
     pub(crate) fn usage(&self, seen: &mut ResponseSummary) -> Usage {
         match self.terms.usage_estimate {
             Some(_) => self.endpoint_usage(&seen.endpoint_usage),
@@ -294,8 +297,8 @@ impl Call {
         self.gate.lock().status
     }
 
-    /// Records that the upstream has started to send content. This marks the target as healthy, so that a probe does
-    /// not last for the whole stream.
+    /// Records that the upstream has started to send content. If the call is a circuit breaker probe, the probe
+    /// succeeds now instead of at the end of the stream.
     pub(crate) fn mark_first_token(&mut self) {
         self.record_response_start(true);
         let mut gate_state = self.gate.lock();
@@ -311,7 +314,8 @@ impl Call {
         }
     }
 
-    /// Scans the response for the supplier's notice that it reclaimed its capacity, which makes the call free.
+    /// Scans a response chunk from a marketplace supplier for the marker that signals preemption, meaning that the
+    /// supplier reclaimed its capacity. A preempted call is marked as free.
     pub(crate) fn detect_preemption(&mut self, bytes: &[u8]) {
         if self.terms.deal.as_ref().is_some_and(Deal::is_bought) {
             // Keep the tail of the previous chunk, because the notice may span two chunks.
@@ -322,7 +326,8 @@ impl Call {
         }
     }
 
-    /// Returns whether the call tests a target that had failed.
+    /// Returns whether the call is a trial or circuit breaker probe, which tests whether a failed or unresponsive
+    /// target has recovered.
     pub(crate) fn is_trial(&self) -> bool {
         self.terms.trial.is_some() || self.gate.lock().probe.is_some()
     }
@@ -332,7 +337,8 @@ impl Call {
         self.gate.lock().probe.take()
     }
 
-    /// Ends the call. This must be called before the last byte of the response is sent to the client.
+    /// Ends the call, which charges its usage and releases its reservation. This must be called before the last byte of
+    /// the response is sent to the client.
     pub(crate) fn end(mut self, ending: CallEnding) {
         self.close(ending);
     }
@@ -468,7 +474,8 @@ fn call_end(passed: GateStatus, ending: &CallEnding, target: &Target) -> Option<
     })
 }
 
-/// Settles the reservation after a grace period in which the upstream can notice the disconnect.
+/// Settles the admission permit with the actual usage `used` after waiting for `grace`. The delay keeps the capacity
+/// reserved until the upstream has noticed that the gateway disconnected.
 fn settle_after_grace(admitted: AdmissionPermit, used: Spend, grace: Duration) {
     match Handle::try_current() {
         Ok(runtime) if !grace.is_zero() => {

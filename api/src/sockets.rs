@@ -53,15 +53,16 @@ const PING_AFTER: Duration = Duration::from_secs(20);
 /// The age at which a socket is closed between two responses, as OpenAI does.
 const SOCKET_AGE_MAX: Duration = Duration::from_secs(3_600);
 
-/// The maximum time that a client can take to acknowledge the close frame. This is one round trip, and a more distant
-/// client still receives the frame.
+/// The maximum time to wait for the client to acknowledge a WebSocket close frame. It allows for one round trip, and a
+/// slower client still receives the frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The subprotocol prefix with which browsers send their API key, because they cannot set headers. Source: OpenAI,
 /// "Realtime API with WebSocket".
 const KEY_PROTOCOL: &str = "openai-insecure-api-key.";
 
-/// A request extension that hands an upgraded WebSocket back to its connection's task.
+/// A request extension through which a handler passes the future that serves an upgraded WebSocket back to the
+/// connection's task.
 ///
 /// Running there makes the socket count toward the connection limit, and makes a draining node wait for it.
 #[derive(Clone)]
@@ -243,7 +244,7 @@ struct ClientSocket {
 /// An event on a client's socket.
 enum SocketEvent {
     Text(Bytes),
-    /// It is time to check the API key and whether the socket should close.
+    /// The periodic timer fired. The caller should validate the API key again and check whether the socket must close.
     CheckDue,
     /// A message is too large or exceeds the available memory. Nothing more can be read.
     TooLarge(Error),

@@ -14,8 +14,8 @@ use std::sync::Arc;
 pub(crate) struct TargetPrices(Vec<(Arc<str>, Price)>);
 
 impl TargetPrices {
-    /// Returns the price that a request for `model` is admitted at, which is the highest target price, and the price at
-    /// each target.
+    /// Returns the price used to reserve budget for a request to `model`, together with the price at each of its
+    /// targets. The reservation uses the highest target price.
     pub(crate) fn for_request(prices: &dyn Prices, model: &str, found: &ResolvedModel) -> (Price, Self) {
         let targets = &found.pool.targets;
         let explicit = explicit_price(prices, model, found);
@@ -45,7 +45,8 @@ impl TargetPrices {
         prices.max_by_key(|price| (price.charge(&sample, [100; 2]).cost_nano_usd, price.is_known())).cloned()
     }
 
-    /// Returns the unknown price of the first target that has no price, or `None` if every target has a price.
+    /// If any target has no configured price, returns its placeholder `Price`, for which `is_known` is false. Returns
+    /// `None` if every target has a price.
     pub(crate) fn unset_price(&self) -> Option<&Price> {
         self.0.iter().map(|(_, price)| price).find(|price| !price.is_known())
     }

@@ -22,7 +22,7 @@ const IMAGE_PROMPT_TOKENS: u64 = 1_000;
 /// The image generation tool's default model. Source: OpenAI's SDK 3.76, `types/responses/tool_param.py`.
 const DEFAULT_IMAGE_MODEL: &str = "gpt-image-2.6-sunburst";
 
-/// The provider-run tools of one request.
+/// The provider-run tools of one request, such as web search, with the cost to reserve for each call of a tool.
 #[derive(Debug)]
 pub(crate) struct ToolCosts {
     tools: Vec<PricedTool>,
@@ -34,7 +34,8 @@ pub(crate) struct ToolCosts {
 #[derive(Debug)]
 struct PricedTool {
     tool: ProviderTool,
-    /// The explicit or imported price of the model that the tool calls.
+    /// The configured or imported price of the separate model that the tool runs, such as an image model. `None` if
+    /// there is no such price.
     own_price: Option<Price>,
     /// The amount to reserve for one call of the tool, in nano-USD.
     call_nano_usd: u64,
@@ -131,7 +132,8 @@ impl ToolCosts {
         if self.has_shared_cap { costs.max().unwrap_or(0) } else { costs.fold(0, u64::saturating_add) }
     }
 
-    /// Returns the reservation for one call of each tool that has no cap, or `None` if there is no such tool.
+    /// Returns the amount to reserve, in nano-USD, for one call of each tool that does not support a call limit.
+    /// Returns `None` if the request has no such tool.
     pub(crate) fn uncapped_nano_usd(&self) -> Option<u64> {
         let uncapped = self.tools.iter().filter(|priced| !priced.tool.supports_cap);
         uncapped.map(|priced| priced.call_nano_usd).reduce(u64::saturating_add)

@@ -160,8 +160,9 @@ fn run(args: RunArgs) -> anyhow::Result<Verdict> {
     Ok(verdict)
 }
 
-/// Moves the harness into a private network namespace if that is requested and possible. If automatic mode falls back
-/// to TCP proxies, returns the name of the skipped feature (`namespaces`) and the reason, for the report.
+/// Moves the harness into a private network namespace, unless `choice` selects TCP proxies. If `choice` is `Auto` and
+/// namespaces are unavailable, the run uses proxies instead, and the function returns `("namespaces", reason)` so that
+/// the report can list the feature as skipped.
 ///
 /// # Errors
 /// Returns an error if namespaces were explicitly requested and are unavailable.

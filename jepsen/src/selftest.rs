@@ -127,9 +127,9 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     },
 ];
 
-/// Returns whether a self-test run had the expected result, and a description of that result. `invalid` lists the
-/// checkers that reported a safety violation or a missed timing bound. One of them must start with `checker`, or the
-/// list must be empty for the run without a defect.
+/// Checks the result of a self-test run, and returns `(is_expected, description)`. `invalid` lists the names of the
+/// checkers that reported a safety violation or a missed timing bound. A run with a defect passes if one of these names
+/// starts with `checker`. The run without a defect passes if `invalid` is empty.
 pub(crate) fn evaluate(sabotage: &Sabotage, checker: &str, invalid: &[String]) -> (bool, String) {
     let named = invalid.iter().find(|name| name.starts_with(checker));
     let is_expected = match sabotage.name {

@@ -348,7 +348,8 @@ fn open_journal(usage: &Usage, node: NodeId, data: &DataDir) -> anyhow::Result<J
     Ok(Journal::open(&data.path().join("usage"), &options)?)
 }
 
-/// Makes the key store accept tokens from the configured OIDC issuers.
+/// Configures the identity service to accept tokens from the OIDC issuers in the configuration, and returns those
+/// issuers.
 fn trust_issuers(api: &gateway_config::Config, identity: &Identity) -> anyhow::Result<Issuers> {
     let issuers = Issuers::from_config(&api.issuers).map_err(anyhow::Error::msg)?;
     if !issuers.is_empty() {
@@ -357,7 +358,8 @@ fn trust_issuers(api: &gateway_config::Config, identity: &Identity) -> anyhow::R
     Ok(issuers)
 }
 
-/// Starts the jobs that keep the ledger's limits and quotas in sync with the key store.
+/// Starts the background jobs that sync the limits and quotas in the replicated cluster state with the API keys, users
+/// and teams in the identity service.
 fn start_limit_jobs(capacity: &Capacity, identity: &Identity) {
     capacity.keys().start_invalidation(identity);
     capacity.keys().start_outbox_relay(identity);

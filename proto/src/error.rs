@@ -3,7 +3,7 @@
 /// An error from decoding a log entry. A node that encounters this error in its log leaves the Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The envelope has a version that this build does not support.
+    /// The version byte in the entry's header is not supported by this build. The value is the version that was found.
     #[error("the log holds an entry in envelope version {0}; this node knows version 1")]
     Version(u8),
     /// The checksum does not match, so the bytes are corrupt.

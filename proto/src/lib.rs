@@ -24,7 +24,7 @@ pub use messages::peer;
 use messages::ledger as pb;
 use prost::Message;
 
-/// The version of the envelope format.
+/// The format version that is written as the first byte of every encoded log entry.
 const VERSION: u8 = 1;
 
 /// The length in bytes of the envelope header, which contains the version and the CRC.

@@ -61,7 +61,8 @@ impl From<&TenantLimits> for pb::TenantLimits {
     }
 }
 
-/// Returns the tenant's hard daily token quota, which is the only quota that the first release supported.
+/// Returns the tenant's daily token quota if it is a hard (enforced) limit. This quota is encoded in a dedicated
+/// protobuf field, because it was the only quota that the first release supported.
 fn day_tokens(limits: &TenantLimits) -> Option<u64> {
     limits.quotas.get(QuotaWindow::Day.tokens()).filter(|limit| !limit.soft).map(|limit| limit.most)
 }

@@ -50,8 +50,8 @@ impl From<pb::CallerAmounts> for CallerAmounts {
     }
 }
 
-/// Encodes `amounts` as the values of two protobuf fields. Returns `(token count, None)` if only tokens are set, which
-/// older nodes can read, and `(0, Some(all amounts))` otherwise.
+/// Encodes `amounts` as the protobuf field pair `(tokens, amounts)`. If only a token count is set, returns `(token
+/// count, None)`, which older releases can read. Otherwise returns `(0, Some(all amounts))`.
 ///
 /// Nodes of earlier releases support only tokens, and receive no other amounts in a cluster that includes such nodes.
 pub(crate) fn encode_caller_amounts(amounts: CallerAmounts) -> (u64, Option<pb::CallerAmounts>) {

@@ -45,7 +45,8 @@ struct Metric {
     fraction: f64,
 }
 
-/// Returns the trigger `metadata` from a request frame, or `None` if the frame is not a valid request.
+/// Decodes a gRPC request frame from KEDA and returns the `metadata` map of its `ScaledObjectRef`, which contains the
+/// settings of the scaling trigger. Returns `None` if the frame is not a valid request.
 ///
 /// Set `is_metrics_request` for a `GetMetrics` request, which nests the metadata one level deeper.
 pub fn decode_metadata(frame: &[u8], is_metrics_request: bool) -> Option<BTreeMap<String, String>> {

@@ -15,9 +15,9 @@ use crate::network::TlsFiles;
 /// calculations require the same value on every node.
 const LEASE_MS: u64 = 2_500;
 
-/// The time budget, in milliseconds, for a node to reach the leader and for the leader to commit the lease renewal: two
-/// round trips of up to 300 ms. The value is not a timeout. It is used only to validate that `election_ms_max` lets a
-/// failover finish before leases expire.
+/// The time, in milliseconds, that a lease renewal is assumed to take: one round trip of up to 300 ms to reach the
+/// leader, and another to commit. The value is not a timeout. Configuration validation uses it to check that a leader
+/// election plus a renewal can finish before leases expire.
 const CONTACT_AND_COMMIT_MS: u64 = 600;
 
 /// The cluster-related part of the gateway configuration: the `[node]`, `[peer]` and `[cluster]` sections.
@@ -40,13 +40,12 @@ pub struct Node {
     pub id: u64,
     /// The directory that contains the Raft log, the snapshots, the usage journal and the embedded database.
     pub data_dir: PathBuf,
-    /// Where the served LLM models can be configured: only in the configuration file, or also cluster-wide with admin
-    /// commands.
+    /// Whether models can be changed only in the configuration file, or also for the whole cluster with admin commands.
     pub models: ModelSource,
 }
 
-/// Where the served LLM models can be configured: only in the configuration file, or also cluster-wide with admin
-/// commands.
+/// The setting that determines whether models can be changed only in the configuration file, or also for the whole
+/// cluster with admin commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ModelSource {
@@ -122,8 +121,9 @@ pub struct Cluster {
     pub election_ms_min: u64,
     /// The maximum election timeout.
     pub election_ms_max: u64,
-    /// The time, in milliseconds, for which a node keeps queueing requests after its lease from the leader expires.
-    /// After that, the node handles requests according to each model's degraded mode, e.g. by rejecting them.
+    /// How long a node that has lost contact with the leader keeps queueing requests, in milliseconds from the expiry
+    /// of its capacity lease. The node then applies each model's degraded mode, which can, for example, reject
+    /// requests.
     pub degraded_after_ms: u64,
     /// The number of log entries between two snapshots.
     pub snapshot_entries: u64,

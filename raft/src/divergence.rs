@@ -13,7 +13,8 @@ use crate::types::NodeId;
 /// The interval at which a node compares its state with the other members.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The result of comparing state digests.
+/// The result of comparing this node's state digest (a hash of the replicated state) with the digests of the other
+/// cluster members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     /// No difference was found between this node and the majority.

@@ -2,12 +2,12 @@
 
 use tokio::sync::watch;
 
-/// A shared slot for the first fatal error, which makes this node stop participating in the cluster. Every component
-/// that can detect such an error has a clone.
+/// A shared record of this node's first fatal error, e.g. a disk failure. Once an error is recorded, the node stops
+/// participating in the cluster. Every component that can detect a fatal error has a clone of this handle.
 #[derive(Debug, Clone)]
 pub(crate) struct Fault {
     message: watch::Sender<Option<String>>,
-    /// A test-only switch that makes subsequent syncs fail.
+    /// A test-only switch that makes every later disk sync fail, to simulate a broken disk.
     #[cfg(test)]
     pub(crate) syncs_fail: std::sync::Arc<std::sync::atomic::AtomicBool>,
 }

@@ -71,7 +71,8 @@ const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// election.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A running cluster member and the state machine that it drives. Clones refer to the same member.
+/// A handle to this node's running Raft member, with typed access to its state machine `M`. Clones refer to the same
+/// member.
 #[derive(Debug)]
 pub struct Group<M> {
     participant: Participant,
@@ -247,7 +248,8 @@ impl Participant {
         })
     }
 
-    /// Returns the credentials that this node presents to its peers.
+    /// Builds the credentials that this node presents to its peers. They contain its node, store and cluster IDs, and
+    /// the earlier clusters that this cluster replaced, which are read from the data directory.
     fn load_credentials(
         settings: &Settings,
         identity: &Identity,
@@ -440,14 +442,16 @@ impl Participant {
         let _ = self.inner.peer_service.response_source.set(source);
     }
 
-    /// Registers this node's store of runtime settings, so that other members can synchronize their settings with it.
+    /// Registers this node's store of runtime settings with the peer gRPC service, so that other members can
+    /// synchronize their copies of the settings with this node.
     pub fn share_settings(&self, settings: Arc<dyn network::Settings>) {
         // The settings are registered only once, at startup.
         let _ = self.inner.peer_service.settings.set(settings);
     }
 
-    /// Fetches the stored response with the key `name` from the member `node`, waiting until the response is available.
-    /// Returns `None` if that member has no such response.
+    /// Fetches the stored response to an idempotent request from the cluster member `node`, waiting until the response
+    /// is available. `name` is the key under which the response is stored. Returns `None` if that member has no such
+    /// response.
     ///
     /// # Errors
     /// Returns an error if `node` is not a member or the request fails. In that case, it is unknown whether the node

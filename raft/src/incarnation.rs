@@ -34,8 +34,9 @@ pub fn next(data_dir: &Path) -> io::Result<u64> {
     Ok(start)
 }
 
-/// Overwrites the last incarnation number (the ID of a process start) in `data_dir`. A restore needs this because the
-/// restored ledger can contain higher numbers than the directory has recorded.
+/// Overwrites the saved incarnation number in `data_dir` with `starts`. The incarnation number identifies a process
+/// start and must increase with every start. A restore from a backup calls this function, because the restored cluster
+/// state can contain higher numbers than the directory has recorded.
 pub(crate) fn set(data_dir: &Path, starts: u64) -> io::Result<()> {
     crate::disk::write_atomic(&data_dir.join("starts"), &[starts.to_string().as_bytes()])
 }

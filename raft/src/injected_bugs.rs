@@ -20,9 +20,9 @@ pub(crate) fn is_sync_skipped() -> bool {
     *IS_SKIPPED.get_or_init(|| std::env::var(SABOTAGE).is_ok_and(|bug| bug == SKIP_SYNC))
 }
 
-/// Returns the ledger's lease safety rules, minus the one that the selected deliberate bug disables. The rules are
-/// identified by letters: the bugs `rule-a` to `rule-g`, `rule-k` and `rule-u` disable the rule with that letter, and
-/// `clock-from-zero` disables rule `s`.
+/// Returns the lease safety rules to enforce in a test build with a deliberate bug: all rules except the one that the
+/// selected bug disables. Each rule is identified by a letter. The bugs `rule-a` to `rule-g`, `rule-k` and `rule-u`
+/// disable the rule with that letter, and `clock-from-zero` disables rule `s`.
 #[cfg(feature = "sabotage")]
 pub(crate) fn rules() -> Rules {
     if is_enabled("clock-from-zero") {

@@ -36,8 +36,9 @@ use tokio::task::JoinHandle;
 /// the resulting log entry.
 const CONTACTS_MAX: usize = 64;
 
-/// The interval, in microseconds, at which the leader checks its local state for pool capacity shares that are not
-/// assigned to the current voters. A node serves from its share when it cannot reach a majority.
+/// The interval, in microseconds, at which the leader checks its local state to see whether each pool's fallback shares
+/// are still divided among the current voters. A fallback share is the part of a pool's capacity that a node may use on
+/// its own while it cannot reach a majority.
 const OWNER_CHECK_INTERVAL_US: u64 = 1_000_000;
 
 /// The time for which the leader loop sleeps when no timer is due sooner. An incoming message wakes the loop early.
@@ -266,7 +267,8 @@ struct LeaderLoop {
     on_reply: Arc<OnReply>,
     queue_depths: watch::Sender<Vec<(ledger::model::PoolId, Vec<u64>)>>,
     inversion_us_max: Arc<AtomicU64>,
-    /// The time at which the leader next checks that pool capacity shares are assigned to the current voters.
+    /// The time of the leader's next check that each pool's fallback shares are divided among the current voters. A
+    /// node uses its fallback share of the capacity while it cannot reach a majority.
     owner_check_due: BootTime,
     /// The task of the most recent attempt to transfer leadership to another node. A new attempt starts only after this
     /// task has finished.
@@ -277,8 +279,8 @@ struct LeaderLoop {
     pipeline: Pipeline,
 }
 
-/// A caller's operations that were added to a log entry and await its commit. `first` and `count` locate them in the
-/// entry, so that their outcomes can be sent to the caller.
+/// One caller's proposed operations while they wait for their log entry to be committed. The operations are the range
+/// `first..first + count` of the entry, and their outcomes are sent to `outcome_sender`.
 struct PendingOps {
     first: usize,
     count: usize,
@@ -410,7 +412,8 @@ impl LeaderLoop {
         true
     }
 
-    /// Adds operations to `plan` that reassign pool capacity shares if the set of voters has changed. Also starts a
+    /// If the set of voters has changed, adds operations to `plan` that divide each pool's fallback shares among the
+    /// current voters. A node uses its fallback share of the capacity while it cannot reach a majority. Also starts a
     /// leadership transfer if this node is being drained. Runs at most once per `OWNER_CHECK_INTERVAL_US`.
     fn reassign_shares(&mut self, now: BootTime, plan: &mut Plan) {
         if now < self.owner_check_due {
@@ -466,7 +469,9 @@ impl LeaderLoop {
         Ok(ApplyResult { position: at, outcomes: gathered.outcomes(), ..ApplyResult::default() })
     }
 
-    /// Commits `entry` without pipelining, and then sends the replies for `plan` and the outcomes for `pending_ops`.
+    /// Proposes `entry`, whose encoding is `payload`, and waits for its commit instead of pipelining it. Then sends the
+    /// nodes the replies that result from `plan`, and sends each caller in `pending_ops` the outcomes of its
+    /// operations.
     async fn propose(&mut self, (entry, payload): (&Entry, Vec<u8>), plan: Plan, pending_ops: Vec<PendingOps>) {
         let result = self.commit(entry, payload).await;
         let replies = match &result {

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{broadcast, watch};
 
-/// The version of the ledger encoding from which state digests are computed. Nodes compare digests only if this version
-/// matches. It does not change with the snapshot format, because a new field affects the digest only once that field is
-/// used.
+/// The version of the encoding from which state digests (hashes of the replicated state) are computed. Nodes compare
+/// digests only if their versions match. Adding a field to the snapshot format does not require a new version, because
+/// a field affects the digest only once it is used.
 const DIGEST_FORMAT: u32 = 10;
 
 /// This node's copy of the ledger, which is the Raft-replicated state that tracks limits and their usage. This type is
@@ -25,12 +25,13 @@ const DIGEST_FORMAT: u32 = 10;
 #[derive(Debug)]
 pub struct Replica {
     state: State,
-    /// Change notifications for components that cache keys or pools.
+    /// The channel that publishes the state's change counters, so that components that cache parts of the state (e.g.
+    /// keys or pools) know when to reload.
     changes: watch::Sender<Versions>,
     effects: broadcast::Sender<(Stamp, Effect)>,
     clock: LedgerTime,
-    /// The highest cluster feature level that this build supports. Feature levels keep new log formats disabled during
-    /// a rolling upgrade.
+    /// The highest cluster feature level that this build supports. A feature level is a version number that controls
+    /// which Raft log formats may be written, so that new formats stay disabled during a rolling upgrade.
     level: u32,
     /// A counter that changes whenever the ledger's circuit breaker state changes. Every upstream request reads it to
     /// detect changes without locking the ledger.
@@ -59,8 +60,9 @@ pub struct Versions {
     pub models: u64,
 }
 
-/// The number of log entries between two recorded state digests. The last `DIGESTS_MAX` digests are kept, so that even
-/// the slowest node has a log index in common with the others for comparison.
+/// The number of log entries between two recorded state digests (hashes), which nodes compare to detect diverging
+/// state. Each node keeps its last `DIGESTS_MAX` digests, so that even a lagging node has one at a log index that the
+/// other nodes also have.
 const DIGEST_INTERVAL: u64 = 64;
 const DIGESTS_MAX: usize = 64;
 
@@ -142,9 +144,9 @@ impl Replica {
         self.circuits_version.clone()
     }
 
-    /// Records the state digest if the last applied index is in a later block of `DIGEST_INTERVAL` indexes than the
-    /// previously applied index `before`. All nodes thus record digests at the same indexes, wherever they started
-    /// applying the log.
+    /// Records the state digest (hash) if the entry that was just applied reached or crossed a multiple of
+    /// `DIGEST_INTERVAL`. `before` is the previously applied log index. The rule depends only on log indexes, so all
+    /// nodes record digests at the same indexes and can compare them.
     fn record_digest(&mut self, before: u64) {
         let index = self.state.last_applied().index;
         if index / DIGEST_INTERVAL == before / DIGEST_INTERVAL {

@@ -13,8 +13,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 const FILE: &str = "shares";
-/// The format version of the `shares` file. The number also selects the release format in which the limits in the file
-/// are encoded. Files with the previous version can still be read.
+/// The format version of the `shares` file, in which a node saves its own portion of each pool's limits. The version
+/// also selects how the limits in the file are encoded. Files with the previous version can still be read.
 const VERSION: u8 = 2;
 
 /// The portions of pool limits that are assigned to this node, which it may use on its own while it cannot reach a
@@ -24,11 +24,12 @@ pub struct OwnShares {
     /// The value of the ledger's pool change counter when these shares were saved. It prevents an outdated copy of the
     /// ledger from overwriting newer shares.
     pub pools_version: u64,
-    /// The pools that this node can serve while it cannot reach a majority, and any other pools in which it owns a
-    /// share of the limits.
+    /// The pools for which this node keeps settings on disk: each pool that it may serve while it cannot reach a
+    /// majority, and each pool in which it owns a share of the limits.
     pub pools: Vec<OwnPool>,
-    /// The ID of the machine boot during which the shares were last loaded. A different ID reveals a reboot, after
-    /// which requests from before the reboot might still be in flight until `permits_from`.
+    /// The operating system's boot ID when the shares were last loaded, used to detect a machine reboot. After a
+    /// reboot, earlier requests might still be running at the provider, so the concurrency slots stay blocked until
+    /// `permits_from`.
     boot_id: String,
     permits_from: BootTime,
 }
@@ -111,8 +112,9 @@ impl OwnShares {
         crate::disk::write_atomic(&data_dir.join(FILE), &[&[VERSION], &crc32fast::hash(&body).to_le_bytes(), &body])
     }
 
-    /// Returns the boot clock time from which this node may use the concurrency slots in its shares. After a machine
-    /// reboot, the slots are blocked until requests from before the reboot must have ended.
+    /// Returns the boot clock time before which this node must not use its own share of each pool's concurrency slots.
+    /// After a machine reboot, this time is set far enough ahead that all requests from before the reboot will have
+    /// ended.
     pub fn permits_from(&self) -> BootTime {
         self.permits_from
     }

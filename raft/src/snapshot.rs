@@ -22,14 +22,16 @@ const VERSION: u32 = 1;
 const FIXED_HEADER_BYTES: usize = 28;
 const RETAINED_SNAPSHOTS: usize = 2;
 
-/// The stored form of the log position and membership that a snapshot covers.
+/// The header of a snapshot file: the ID of the last log entry that the snapshot covers, and the cluster membership at
+/// that entry.
 #[derive(bincode::Encode, bincode::Decode)]
 struct Header {
     last: Option<StoredId>,
     members: StoredMembersAt,
 }
 
-/// An error from the startup check that a readable snapshot covers all entries that were purged from the log.
+/// An error from checking the snapshots at startup. The check verifies that a readable snapshot contains everything
+/// that was purged from the Raft log, because the state cannot be rebuilt otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UnusableSnapshot {
     /// A file system operation failed.
@@ -70,8 +72,9 @@ impl Snapshots {
         Ok(Self { dir: dir.to_owned() })
     }
 
-    /// Prepares the snapshots at startup. Renames unreadable snapshots to `*.damaged`, newest first, until one is
-    /// readable. Then checks that this snapshot covers the log up to the last purged entry `purged`.
+    /// Verifies at startup that the state can be rebuilt. Finds the newest readable snapshot, renaming any newer
+    /// unreadable ones to `*.damaged`. Then checks that this snapshot reaches at least `purged`, the last entry that
+    /// was purged from the log.
     ///
     /// # Errors
     /// Returns [`UnusableSnapshot`] if the log was purged beyond the last readable snapshot, or if a file system

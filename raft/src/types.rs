@@ -82,7 +82,8 @@ pub(crate) type CommittedLeaderId = <LeaderId<u64, NodeId> as RaftLeaderId>::Com
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 /// A log entry in memory.
 pub(crate) type Entry = openraft::Entry<CommittedLeaderId, openraft::EntryPayload<Payload, NodeId, Node>>;
-/// A vote in memory.
+/// A Raft vote (a term and the node that was voted for) as openraft represents it in memory. `store/record.rs` defines
+/// the on-disk form.
 pub(crate) type Vote = openraft::Vote<LeaderId<u64, NodeId>>;
 /// The cluster membership.
 pub(crate) type Membership = openraft::Membership<NodeId, Node>;

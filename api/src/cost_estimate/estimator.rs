@@ -33,8 +33,8 @@ const UNKNOWN_OUTPUT_MAX: u64 = 32_768;
 const CONTENDED_OUTPUT_TOKENS: u64 = 8_192;
 const TYPICAL_OUTPUT_FACTOR: u64 = 8;
 
-/// Estimates the worst-case cost of a request at a pool. If the prompt is too long for the pool, the estimate is for
-/// the pool that serves larger prompts.
+/// Estimates the tokens and the worst-case cost of a request to the model `found`. If the prompt exceeds that model's
+/// context window, the estimate is for the configured fallback model with a larger context.
 pub(crate) async fn estimate_cost(
     app: &App,
     (caller, session): (&Caller, Option<&Session>),
@@ -98,7 +98,7 @@ pub(crate) async fn estimate_cost(
     Ok(estimate)
 }
 
-/// The inputs that the steps of an estimate share.
+/// Calculates a request's `CostEstimate`, and holds the request data that each step of the calculation needs.
 struct Estimator<'a> {
     app: &'a App,
     caller: &'a Caller,
@@ -141,7 +141,8 @@ impl Estimator<'_> {
         if self.is_voice() { 0 } else { self.prompt_tokens / self.outline.prompt_count }
     }
 
-    /// Builds the estimate for the expected usage, without a worst case.
+    /// Builds the request's `CostEstimate` from its expected usage. The worst-case reservation for hard quotas and
+    /// budgets is added in a later step.
     fn estimate_expected(
         &self,
         found: ResolvedModel,
@@ -258,7 +259,8 @@ impl Estimator<'_> {
         Ok(configured.or(default).max(uncapped).unwrap_or(0))
     }
 
-    /// Returns the most that the request can use, which hard quotas and budgets reserve.
+    /// Calculates the request's highest possible usage. Hard quotas and budgets reserve this amount so that the request
+    /// cannot exceed them.
     fn worst_case(
         &self,
         estimate: &CostEstimate,
@@ -297,7 +299,9 @@ impl Estimator<'_> {
         }
     }
 
-    /// Sets the upstream output cap of a request that reserves its worst case, if the request needs a cap.
+    /// Sets the output cap that is sent upstream, so that the response cannot exceed the request's reservation. Session
+    /// and voice requests are capped at their worst case, and other uncapped requests at a share of any quota that
+    /// concurrent requests are using.
     fn cap_to_reservation(&self, estimate: &mut CostEstimate) {
         if self.is_embedding() {
             return;

@@ -25,7 +25,8 @@ pub(super) struct TokenOptions {
     asks_for_images: bool,
 }
 
-/// Everything in a request that affects its reservation, apart from its length.
+/// The request features that can cost more than plain text tokens: pricing options, provider-run tools and referenced
+/// files. A budget must reserve extra for them.
 #[derive(Debug, Default)]
 pub(super) struct Surcharges {
     pub(super) options: TokenOptions,

@@ -89,7 +89,8 @@ pub(super) async fn admit(
     Ok(ReadyRequest { routed, permit: admitted })
 }
 
-/// Lowers the output cap or waits when a request does not fit into a quota.
+/// Handles a quota rejection by lowering the request's output cap or by waiting for quota to be released. Returns `Ok`
+/// if admission should be tried again, and otherwise the final rejection.
 async fn fit_into_quota(app: &App, routed: &mut RoutedRequest, rejection: Rejection) -> Result<(), Rejection> {
     let read = &mut routed.read;
     let Some(until) = read.renewal.as_ref().map(|renewal| renewal.until).or(read.wait_until) else {

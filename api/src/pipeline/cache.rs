@@ -76,8 +76,8 @@ async fn find(
     app.response_store.store()?.lookup_cache(terms, name, context.arrival.id, has_directive("no-cache")).await
 }
 
-/// Starts the response cache key by hashing everything that the response depends on, except the request body. Returns
-/// `None` if the active guardrail rules are no longer version `screened_by`, which screened the request.
+/// Returns a hasher for the response cache key that already contains everything except the request body. Returns `None`
+/// if the guardrail rules have changed since version `screened_by` was applied to the request.
 fn hash_context(app: &App, read: &ReadRequest, terms: &TenantCacheSettings, screened_by: u64) -> Option<Sha256> {
     let active = app.firewall.active_rules();
     if active.document.as_ref().map_or(0, |document| document.number) != screened_by {

@@ -92,7 +92,8 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
     Ok(apply_verdict(app, RoutedRequest { read, chosen }, sent, context).await)
 }
 
-/// Delivers the response, repeats the call or routes the request again, according to the call's verdict.
+/// Decides what to do with the outcome of an upstream call: deliver the response to the client, resend the request, or
+/// route it to another target.
 async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context: &mut RequestContext) -> CallOutcome {
     let RoutedRequest { mut read, chosen } = routed;
     let SentCall { mut call, relay_options: mut terms, outcome } = sent;
@@ -352,7 +353,8 @@ fn take_decision(
     Some(decision)
 }
 
-/// Records that the upstream has responded, together with the provider's request ID.
+/// Marks the call as having received a response, and saves the provider's request ID from the response headers in
+/// `context` and the usage journal.
 fn record_provider_id(app: &App, response: &UpstreamResponse, call: &mut Call, context: &mut RequestContext) {
     context.provider_request_id = upstream::provider_request_id(response.headers()).cloned();
     // Builds before release 3 cannot read a journal that contains this ID.

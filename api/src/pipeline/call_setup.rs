@@ -26,7 +26,7 @@ use std::time::Duration;
 use store::usage::{CallId, Intent};
 use tokio::time::Instant;
 
-/// The maximum tokens that a request without a cap is assumed to use when the upstream reports no usage.
+/// The upper bound on the tokens charged for a request without an output cap, used when the upstream reports no usage.
 const UNCAPPED_MAX: u64 = 1_000_000;
 
 /// A call that produced no response that can be relayed to the client.
@@ -156,8 +156,8 @@ pub(super) async fn buffer_response(
     })
 }
 
-/// Builds the `CallTerms` that are needed to settle an upstream call: its maximum usage, its price, and the observers
-/// to notify when it completes.
+/// Collects the data that is needed to bill and record an upstream call: the upper bound on its usage, its price, and
+/// the components to notify when it completes.
 pub(super) fn call_terms(
     app: &App,
     read: &ReadRequest,

@@ -25,8 +25,8 @@ use tokio::time::Instant;
 /// renewal is far faster: at most 2.5 round trips to the Raft leader.
 const CONNECTION_HOLD_TIME: Duration = Duration::from_secs(2);
 
-/// The minimum timeout for replacing an expired admission permit. The expired permit may not be refunded in full, and a
-/// rate limit can take up to a minute to refill enough for the largest request that it admits.
+/// The minimum time for which a request waits to replace its expired admission permit. It is just over a minute because
+/// the expired permit may not be refunded in full, and a rate limit can take a minute to refill.
 const RENEWAL_WAIT_MIN: Duration = Duration::from_secs(65);
 
 /// The interval at which a request retries renewing its admission permit while the caller is at its concurrency limit.
@@ -38,7 +38,8 @@ const CONCURRENCY_POLL: Duration = Duration::from_millis(100);
 pub(super) struct LateRequest {
     pub(super) routed: RoutedRequest,
     pub(super) expired: AdmissionPermit,
-    /// The connection that the request waited for.
+    /// The upstream connection that the request already obtained, if any. It is reused after the admission permit is
+    /// renewed.
     pub(super) checkout: Option<Checkout>,
     /// The time to wait before requesting the new admission permit.
     pub(super) backoff: Duration,
@@ -77,9 +78,8 @@ fn needs_connection(read: &ReadRequest) -> bool {
     !is_websocket && !read.is_cached() && !read.uses_batch_service()
 }
 
-/// Opens an upstream connection before admission if none is idle and the request would be expensive to admit twice.
-/// Otherwise, its admission permit could expire while connecting, and renewing the permit would waste much of a rate
-/// limit.
+/// Opens an upstream connection before admission, so that the short-lived admission permit does not expire while
+/// connecting. Does so only if no connection is idle and renewing the permit would waste much of a rate limit.
 pub(super) async fn warm_up(app: &App, read: &ReadRequest, chosen: &ChosenTarget, context: &mut RequestContext) {
     let destination = Destination { target: &chosen.target, replica: None };
     // Admission chooses the replica, so its address is not known yet.

@@ -9,9 +9,9 @@ use engine::admission::{LimitOwner, Oversize, Rejection};
 use engine::app::App;
 use ledger::model::{BucketLimit, Dimension, Spend};
 
-/// When an output estimate is lowered to fit a token rate limit, it is capped at the limit divided by this value. If a
-/// request reserved the whole limit, it would need a full token bucket, and a caller could not send two short requests
-/// in a row.
+/// If a request's estimated output must be lowered to fit a token rate limit, the new estimate is at most `limit /
+/// LIMIT_DIVISOR`. Reserving the whole limit would require a full token bucket, so a caller could not send two short
+/// requests in a row.
 const LIMIT_DIVISOR: u64 = 8;
 
 /// Returns a reservation with fewer estimated output tokens, to retry with after a token rate limit rejected `spend` as
@@ -24,7 +24,8 @@ pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, re
     fit_into(spend, dimension, most, rate_limit(app, routed, dimension, of).map_or(most, |limit| limit.burst))
 }
 
-/// Adds the request's size and the per-minute limit to a rejection by a token rate limit that can never admit it.
+/// Adds details for the error message to a rejection of a request that is too large for a token rate limit: the
+/// request's input and output tokens, and the per-minute limit. Other rejections are returned unchanged.
 pub(super) fn with_request_size(app: &App, routed: &RoutedRequest, spend: Spend, rejection: Rejection) -> Rejection {
     let Rejection::NeverFits { dimension, limit: most, owner: of, .. } = rejection else { return rejection };
     let input = spend.tokens.saturating_sub(spend.output_tokens);

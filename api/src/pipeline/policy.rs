@@ -32,7 +32,7 @@ pub(super) struct OriginalRequest {
     pub(super) route: Route,
     pub(super) outline: Arc<RequestOutline>,
     pub(super) body: Bytes,
-    /// The name that the client requested.
+    /// The model name that the client requested, before aliases are resolved.
     pub(super) name: Arc<str>,
     /// The model that `name` resolves to.
     pub(super) requested: ResolvedModel,
@@ -47,7 +47,7 @@ pub(super) struct AppliedPolicy {
     /// The model that the request was prepared for.
     pub(super) model: ModelNames,
     screen: Option<RequestScreen>,
-    /// Whether fields that let the upstream choose a model are removed.
+    /// Whether the gateway removes the request body fields that would let the upstream choose a different model.
     pub(super) omits_routing: bool,
 }
 
@@ -129,7 +129,9 @@ impl ScreenedRequest {
         policy.apply(app, (caller, found.pool.tokenizer), original, context).await
     }
 
-    /// Estimates the request's cost at `found`. If the prompt needs a larger model, that model's policy is applied.
+    /// Estimates the request's cost at the model `found`, and returns the request together with the estimate. If the
+    /// prompt needs a fallback model with a larger context, the returned request has that model's guardrails and
+    /// restrictions applied.
     ///
     /// # Errors
     /// Returns an error if [`estimate_cost`] or [`AppliedPolicy::apply`] fails.

@@ -28,7 +28,8 @@ use ledger::model::Priority;
 use std::sync::Arc;
 use store::identity::{Caller, read_tag};
 
-/// Reads the body, resolves the pool and estimates the request's worst-case cost.
+/// Reads and parses the request body, resolves the requested model, applies guardrails, and estimates the request's
+/// worst-case cost.
 pub(super) async fn read(
     app: &App,
     identified: Box<IdentifiedRequest>,
@@ -181,7 +182,7 @@ fn choose_priority(
 /// The model that the client requested and the model that receives the request. They differ only in a realtime session
 /// that was opened on another model, such as a fallback.
 struct Resolution {
-    /// The name that the client requested.
+    /// The model name that the client requested, before aliases are resolved.
     name: Arc<str>,
     /// The model that `name` resolves to.
     requested: ResolvedModel,
@@ -216,8 +217,8 @@ async fn resolve_model(app: &App, origin: &Origin, caller: &Caller, model: &Arc<
     Ok(Resolution { name: model.clone(), requested: found.clone(), resolved: found, receiver })
 }
 
-/// Returns the request body as it is before guardrails run, for use in the response cache key. Returns `None` if the
-/// request may not use the cache.
+/// Returns a copy of the request body for the response cache key, taken before guardrails can change it, and records
+/// the current guardrail version in `context`. Returns `None` if the request may not use the cache.
 fn keep_for_cache(
     app: &App,
     origin: &Origin,
@@ -242,7 +243,8 @@ fn check_transcribers(app: &App, caller: &Caller, outline: &RequestOutline) -> R
     }
 }
 
-/// Adds the request's content to its trace. It takes the screened request, so that redacted text is never exported.
+/// Adds the request body to the request's trace. It uses the body after guardrails were applied, so that text which
+/// they redacted is never exported.
 fn trace_content(context: &RequestContext, request: &ScreenedRequest) {
     if let Some(trace) = &context.trace
         && request.outline.kind.is_none()

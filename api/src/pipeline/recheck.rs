@@ -112,8 +112,8 @@ async fn current_caller(app: &App, read: &ReadRequest, context: &RequestContext)
     }
 }
 
-/// Returns whether the current model configuration still leads to the model that the request is about to use.
-/// `requested` is what the client's model name resolves to now.
+/// Returns whether the model that a waiting request is about to use is still the requested model or one of its
+/// fallbacks, after any configuration changes. `requested` is what the client's model name resolves to now.
 fn is_on_route(read: &ReadRequest, requested: &ResolvedModel) -> bool {
     let earlier = &read.original.requested;
     let is_at_primary = read.estimate.resolved.pool.label == earlier.pool.label;

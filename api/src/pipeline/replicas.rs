@@ -20,8 +20,9 @@ use std::time::Duration;
 /// latency cannot affect it.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns what a request needs from a replica: room for its prompt and a typical response. The typical length is used
-/// because agents set caps that they rarely reach.
+/// Returns the request's requirements for choosing a self-hosted model replica, mainly the tokens of its prompt and of
+/// a typical response. The typical length is used instead of the output cap, because agents set caps that they rarely
+/// reach.
 pub(super) async fn replica_need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNeed>, Error> {
     if read.outline.kind.is_some_and(|kind| kind.encoding == RequestEncoding::Socket) {
         return Err(Error::invalid(
@@ -56,8 +57,8 @@ pub(super) async fn replica_need(app: &App, read: &ReadRequest) -> Result<Arc<Re
     }))
 }
 
-/// Requests capacity. A streaming client receives pings while no replica is ready and one is starting, because a model
-/// takes minutes to load.
+/// Waits for the request to be admitted. If it is waiting for a self-hosted replica to start, enables keepalive pings
+/// to a streaming client, because loading a model takes minutes.
 pub(super) async fn admit_with_pings(
     app: &App,
     routed: &mut RoutedRequest,

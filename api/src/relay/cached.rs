@@ -28,10 +28,12 @@ pub(crate) enum CacheStep {
     Miss(CacheWriter),
 }
 
-/// Stores one response in the cache. It owns the claim on the cache entry, and dropping it releases that claim.
+/// Stores one response in the response cache. It holds the exclusive right to fill that cache entry, and releases the
+/// right if it is dropped.
 pub(crate) struct CacheWriter {
     claim: Option<ResponseClaim>,
-    /// The pool whose configuration is part of the cache key.
+    /// The pool of the model that the cache key was computed for. A response from another model, such as a fallback,
+    /// must not be stored under that key.
     pub(crate) pool: Arc<Pool>,
     pub(crate) is_shortened: bool,
 }

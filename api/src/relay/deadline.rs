@@ -8,15 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The amount by which a stream's expired deadline is extended, each time, as long as a Raft majority still confirms
-/// this node.
+/// The time added to a stream's deadline whenever it expires while this node is still in contact with a Raft majority.
 const DEADLINE_EXTENSION: Duration = Duration::from_secs(5);
 
 /// The time at which a stream must end.
 #[derive(Clone)]
 pub(crate) struct Deadline {
     at: Instant,
-    /// Used to check that a Raft majority still confirms this node, which is the condition for extending the deadline.
+    /// Used to check that this node is still in contact with a Raft majority, which is required to extend the deadline.
     /// `None` if the deadline cannot be extended.
     limit_status: Option<Arc<dyn LimitStatus>>,
 }

@@ -9,7 +9,8 @@ use engine::upstream::Client;
 use http_body_util::BodyExt;
 use tokio::time::Instant;
 
-/// The start of a stream.
+/// The part of an upstream stream that was read while waiting for its first content, and whether the stream failed
+/// during that time.
 #[derive(Debug, Default)]
 pub(crate) struct StreamStart {
     /// The chunks received so far, which the relay must forward.

@@ -48,7 +48,8 @@ pub(crate) struct HeldCall {
     pub(crate) info: SocketCallInfo,
     pub(crate) screening: Option<Arc<ResponseRules>>,
     pub(crate) deadline: Instant,
-    /// The socket, if this call opened it.
+    /// The WebSocket to the provider, if this call opened a new one. `None` if the call uses a session's existing
+    /// WebSocket.
     pub(crate) socket: Option<ProviderSocket>,
 }
 
@@ -75,8 +76,8 @@ impl HeldCall {
         response
     }
 
-    /// Takes the `HeldCall` out of a response's extensions. Returns `None` if the response has none, which means that
-    /// the request was rejected.
+    /// Takes the handed-over WebSocket call out of a response's extensions. Returns `None` if the response has none,
+    /// which means that the request was rejected.
     pub(crate) fn take(reply: &mut Response<Body>) -> Option<Self> {
         reply.extensions_mut().remove::<HeldCallExtension>()?.0.lock().take()
     }

@@ -41,15 +41,16 @@ pub(super) struct Relay {
     conversation: Option<Arc<StoredConversation>>,
     /// Whether the upstream has sent any data.
     has_started: bool,
-    /// The final bytes, which are delayed until the response is stored.
+    /// A future that saves the response to its stored conversation and then yields the stream's final bytes. `None` if
+    /// no save is in progress.
     delayed_end: Option<BoxFuture<'static, Bytes>>,
     scanner: Scanner,
     reader: Reader,
     /// The guardrail filter for the stream.
     screening: Option<Box<StreamScreener>>,
     call: Option<Call>,
-    /// Set if external guardrails inspect the stream. The call's settlement is then registered here, and runs once
-    /// their results are available.
+    /// Defers settling the call until the external guardrails have returned their results. `None` if no external
+    /// guardrail inspects the stream.
     pub(super) completion: Option<DeferredCompletion>,
     id: RequestId,
     http_status: u16,
@@ -195,8 +196,8 @@ impl Reader {
         }
     }
 
-    /// Returns the next bytes to send to the client: `passed` unchanged in passthrough mode, and the buffered rewritten
-    /// output otherwise.
+    /// Returns the next bytes to send to the client. In passthrough mode these are the upstream bytes `passed`, and
+    /// otherwise they are taken from the buffer of translated output.
     fn client_bytes(&mut self, passed: Bytes) -> Bytes {
         if matches!(self.mode, ForwardMode::Passthrough) { passed } else { Bytes::from(std::mem::take(&mut self.out)) }
     }
@@ -299,8 +300,8 @@ impl Relay {
         }
     }
 
-    /// Returns the bytes for the client after applying guardrails. If a rule blocks the stream, `Err` contains its
-    /// final bytes.
+    /// Applies guardrails to the next part of the stream and returns the bytes to send to the client. If a rule blocks
+    /// the stream, settles the call and returns `Err` with the bytes that end the stream.
     fn screen_chunk(&mut self, passed: Bytes, is_last: bool) -> Result<Bytes, Bytes> {
         let out = self.reader.client_bytes(passed);
         let Some(screening) = &mut self.screening else { return Ok(out) };

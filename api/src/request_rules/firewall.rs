@@ -16,8 +16,8 @@ use engine::screening::{self, ExternalFilters, RequestScreen, ResponseRules};
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// Returns the guardrail rules for a request from `caller` to `model`, or `None` if no rule is active. Rule modes that
-/// are configured for `others`, the other models involved in the request, also apply.
+/// Returns the guardrail rules for a request from `caller` to `model`, or `None` if no rule is active. Rules that are
+/// enabled for any model in `others`, such as a model used by a tool, also apply.
 ///
 /// # Errors
 /// Returns [`Error::RulesUnavailable`] while this node lacks the cluster's latest rules.

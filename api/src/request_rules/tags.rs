@@ -9,7 +9,8 @@ use store::identity::{InvalidTag, TAG_CHARS_MAX, read_tag};
 
 const HEADER: HeaderName = HeaderName::from_static("x-tokligence-tag");
 
-/// Reads the tag from the headers of an arriving request.
+/// Returns the tag that attributes a request's usage, e.g. to a project or cost center. Reads `x-tokligence-tag`, or
+/// else the first entry of `x-litellm-tags`.
 pub(crate) fn tag(headers: &HeaderMap) -> Result<Option<Arc<str>>, InvalidTag> {
     let Some(value) = headers.get(HEADER) else {
         // LiteLLM clients send a list of tags. An invalid tag there is ignored instead of rejecting the request.

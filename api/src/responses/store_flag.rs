@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use std::ops::Range;
 
-/// Finds the JSON object `response` inside `last`, the final bytes for the client, and returns `last` with that
-/// object's `store` field set to false. Bytes that were already sent are not corrected.
+/// Changes `"store": true` to `"store": false` in the JSON object `response` where it appears in `last`, the final
+/// bytes to send to the client. Returns `last` unchanged if it does not contain the whole object.
 pub(super) fn clear_store_flag(response: &[u8], last: Bytes) -> Bytes {
     let Some(place) = find_store_flag(response) else { return last };
     let Some(begin) = memchr::memmem::find(&last, response) else { return last };

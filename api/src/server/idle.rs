@@ -18,14 +18,15 @@ use tokio_util::sync::CancellationToken;
 /// The minimum idle time before a connection can be evicted. On a more recently used connection, the next request may
 /// already be on the way.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(1);
-/// One eviction pass closes at most the number of open connections divided by this value. Closing several at a time
-/// means that a burst of new clients needs few scans.
+/// One eviction pass closes at most `1 / EVICTION_DIVISOR` of the open connections. Closing several idle connections at
+/// once avoids scanning all connections for each new client in a burst.
 const EVICTION_DIVISOR: usize = 64;
 const BUSY: u64 = u64::MAX;
 
-/// The state of one connection.
+/// Tracks whether one client connection is busy or idle, so that idle connections can be closed to make room for new
+/// clients.
 pub(super) struct Activity {
-    /// The time at which the connection became idle, or `BUSY`.
+    /// The time at which the connection became idle, in microseconds since boot, or `BUSY` while it has a request.
     idle_since_us: AtomicU64,
     /// The number of open HTTP/2 streams.
     streams: AtomicUsize,
@@ -137,7 +138,8 @@ impl HttpBody for ResponseBody {
     }
 }
 
-/// The timer of one HTTP/1.1 connection.
+/// The hyper timer for one HTTP/1.1 connection, which applies separate timeouts to an idle connection and to reading
+/// request headers.
 ///
 /// hyper has a single timeout from the end of one request to the end of the next request's headers, and uses its timer
 /// for nothing else. This timer splits that wait: hyper's timeout applies while the connection is idle, and
@@ -170,8 +172,8 @@ impl hyper::rt::Timer for RequestTimer {
 struct RequestWait {
     sleep: Pin<Box<Sleep>>,
     activity: Arc<Activity>,
-    /// The timeout for reading the headers. It starts when the request's first byte arrives, and this field is then set
-    /// to `None`.
+    /// The timeout for reading the request's headers. It is `Some` until the request's first byte arrives and starts
+    /// the timeout.
     header_timeout: Option<Duration>,
 }
 

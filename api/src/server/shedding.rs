@@ -22,8 +22,8 @@ const EXEMPT_PATHS: [&str; 7] =
 /// these endpoints.
 const NOT_MODEL_CALLS: [&str; 5] = ["/files", "/batches", "/count_tokens", "/input_tokens", ":countTokens"];
 
-/// Checks a request against the node's overload protection. Returns `Ok` if it may start immediately, or else the queue
-/// stage to pass to [`wait`].
+/// Checks whether the node's overload protection lets a request start immediately. If not, returns `Err` with the state
+/// that [`wait`] needs to queue the request.
 pub(super) fn try_start(app: &App, request: &Request) -> Result<(), Stage> {
     if EXEMPT_PATHS.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
         app.overload.record_exempt();

@@ -40,8 +40,8 @@ pub(super) enum Version {
 pub(super) struct Socket {
     stream: TcpStream,
     timeouts: SocketTimeouts,
-    /// The bytes that were read to detect the HTTP version. They must be passed to the HTTP library again, and
-    /// `first_bytes[replayed..filled]` is the part that it has not yet read.
+    /// The first bytes of the connection, which were read to detect the HTTP version and must be replayed to hyper.
+    /// `first_bytes[replayed..filled]` is the part that hyper has not read yet.
     first_bytes: [u8; PREFACE.len()],
     filled: usize,
     replayed: usize,
@@ -51,7 +51,7 @@ pub(super) struct Socket {
     /// The error response that is sent instead of hyper's bare 431 response for oversized headers, and the number of
     /// its bytes written so far.
     replacement: Option<(Vec<u8>, usize)>,
-    /// The connection state, which is marked as busy whenever bytes arrive.
+    /// The connection's idle tracker, which is marked as busy whenever bytes arrive. It is set only for HTTP/1.1.
     activity: Option<Arc<Activity>>,
 }
 

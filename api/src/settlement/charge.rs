@@ -17,7 +17,8 @@ use store::usage::decisions::{AttemptEnd, CallDetails, Decision};
 use store::usage::{BillingDetails, IncompleteReason, Intent, OpenAttempt, SettledAttempt, Status};
 
 impl Call {
-    /// Charges the call and notifies its observers.
+    /// Charges a call that was sent upstream. Writes its usage record, settles its reservation, and updates the metrics
+    /// and any batch or marketplace deal that it belongs to.
     pub(super) fn settle(
         &self,
         mut open: OpenAttempt,
@@ -82,7 +83,8 @@ impl Call {
         self.record_metrics(&usage, status, http_status);
     }
 
-    /// Returns the cost of the usage, and the billing details in a form that every node of the cluster can read.
+    /// Returns the cost of `usage` and the billing details for the usage record. During a rolling upgrade, the details
+    /// are limited to what the previous release can read.
     fn bill(&self, usage: &Usage, target: &Target) -> (Charge, Option<BillingDetails>) {
         let terms = &self.terms;
         let CallTerms { cache_write_percent, kind, is_conservative, .. } = **terms;
@@ -111,8 +113,9 @@ impl Call {
         });
     }
 
-    /// Returns how long the reservation outlives the call. An upstream keeps working until it notices that the gateway
-    /// has disconnected, so releasing the capacity immediately could exceed its concurrency limit.
+    /// Returns how long to keep the call's capacity reserved after the call ends. An upstream keeps working until it
+    /// notices that the gateway has disconnected, so releasing the capacity immediately could exceed its concurrency
+    /// limit.
     fn release_delay(&self, ending: &CallEnding) -> Duration {
         let has_stopped = match ending {
             CallEnding::Completed { .. } => true,
@@ -167,7 +170,8 @@ impl Call {
     }
 }
 
-/// Returns the reason why a call's cost can differ from the provider's bill.
+/// Returns the reason why the recorded cost of a call may differ from the provider's bill, or `None` if the cost is
+/// exact.
 fn incomplete_reason(ending: &CallEnding, usage: &Usage, is_unpriced: bool) -> Option<IncompleteReason> {
     let is_reported = matches!(ending, CallEnding::Completed { .. }) && usage.basis == UsageBasis::Reported;
     match usage.basis {

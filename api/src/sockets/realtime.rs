@@ -42,8 +42,8 @@ use transcripts::Transcripts;
 
 /// The maximum time that a provider can take to start the session.
 const SESSION_START_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum time that a provider can take to report the usage of canceled responses, or to close. Each is one round
-/// trip on the open connection, at most 400 ms at the largest supported distance.
+/// When a session ends, the maximum time to wait for the provider to report the usage of canceled responses, and again
+/// for it to close the WebSocket. Each takes one round trip, which is at most 400 ms on supported networks.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Opens a realtime session. If the request is rejected, the handshake fails with the rejection's status.
@@ -91,19 +91,18 @@ struct Conversation {
     route: RealtimeRoute,
     settings: Settings,
     transcripts: Transcripts,
-    /// Whether the provider has created the session. The separate `awaits_update` field is true while a
-    /// `session.update` sent by the gateway itself is unacknowledged.
+    /// Whether the provider has confirmed that it created the realtime session.
     has_started: bool,
     awaits_update: bool,
-    /// The requested responses that are still waiting for admission. Once a request is sent to the provider, it moves
-    /// to `requested` under its event ID. Once the response starts, it moves to `running` under its response ID.
+    /// The client's `response.create` requests that are waiting for admission. An admitted request moves to `requested`
+    /// when it is sent to the provider, and to `running` when its response starts.
     admitting: FuturesOrdered<Admission>,
     requested: VecDeque<(Value, RunningResponse)>,
     running: HashMap<String, RunningResponse>,
     /// The running transcriptions by item ID.
     transcribing: HashMap<String, HeldCall>,
-    /// The size of the conversation in tokens, as last reported by the provider. The `new_tokens` field estimates the
-    /// tokens added since that report.
+    /// The size of the conversation in tokens, as last reported by the provider. Tokens added since that report are
+    /// estimated in `new_tokens`.
     known_tokens: u64,
     new_tokens: u64,
     /// The number of base64 characters in the provider's input audio buffer. `speech_started_ms` and `speech_ms` are
@@ -210,8 +209,8 @@ impl Conversation {
         if self.client.ping_if_idle().await { Ok(()) } else { Err(CloseReason::ClientDisconnected) }
     }
 
-    /// Cancels the running responses and waits for the provider to report their usage. Unreported usage is charged as
-    /// counted by the gateway.
+    /// Cancels the running responses when the session ends, and waits briefly for the provider to report their usage.
+    /// If it does not, the gateway's own token count is charged.
     async fn settle(&mut self, end: &CloseReason) {
         (self.is_ending, self.admitting) = (true, FuturesOrdered::new());
         let heard_out = async {

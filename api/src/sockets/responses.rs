@@ -25,8 +25,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
-/// The maximum number of concurrent responses per connection. `WAITING_MAX` limits the queued requests, and
-/// `REMEMBERED_MAX` limits the completed responses that are kept for continuation.
+/// The maximum number of responses that can run concurrently on one WebSocket connection.
 const RUNNING_MAX: usize = 16;
 const WAITING_MAX: usize = 16;
 const REMEMBERED_MAX: usize = 32;
@@ -59,8 +58,8 @@ fn remove_beta_header(headers: &mut HeaderMap) {
     }
 }
 
-/// The most recent response on one lane (`stream_id`) of a WebSocket. It is kept in memory so that the next request can
-/// continue from it even if it was not stored.
+/// The most recent response for one `stream_id` of a WebSocket connection. It is kept in memory so that the next
+/// request can continue from it even if it was not stored.
 struct LastResponse {
     lane: Lane,
     id: String,
@@ -154,7 +153,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Starts queued requests in order, skipping any whose lane (`stream_id`) already has a running response.
+    /// Starts queued requests in order, up to `RUNNING_MAX`. A request stays queued while another response with the
+    /// same `stream_id` is running.
     fn start_queued(&mut self) {
         while self.running.len() < RUNNING_MAX
             && let Some(at) = self.waiting.iter().position(|(create, _)| !self.running.contains(&create.stream_id))
@@ -188,7 +188,7 @@ impl Connection {
     }
 }
 
-/// A response in progress.
+/// The task that serves one `response.create` request and sends its events to the WebSocket connection.
 struct ResponseTask {
     context: SocketContext,
     sender: mpsc::Sender<LaneMessage>,

@@ -25,8 +25,8 @@ use std::collections::BTreeSet;
 /// The maximum delay that the gateway guarantees between checking that a request's admission is still valid and writing
 /// the request upstream, in microseconds.
 const SEND_DELAY_US: u64 = 100_000;
-/// How long after a paused node resumes its already admitted requests can still arrive at the upstream, in
-/// microseconds. A limited number of such arrivals is exempt from the rate limit check.
+/// The time window, in microseconds, after a paused node resumes, in which requests that it admitted before the pause
+/// can still reach the upstream. A limited number of these late requests are exempt from the rate limit check.
 const AFTER_PAUSE_US: u64 = 250_000;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -35,8 +35,8 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-/// The time interval in which upstream arrivals exceeded the token bucket's allowance (burst plus refill) by the most,
-/// or came closest to exceeding it.
+/// The time interval in which the requests that reached the upstream exceeded the token bucket's allowance (burst plus
+/// refill) by the most. If they never exceeded it, this is the interval in which they came closest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct WorstInterval {
     from_us: u64,
@@ -104,7 +104,8 @@ fn check_bucket(
     Finding::new(name, verdict, summary)
 }
 
-/// Returns the number of tokens that an arrival consumed from the token bucket.
+/// Returns the number of tokens that a request that reached the upstream counts against the token rate limit: its
+/// reported usage, capped at its prompt tokens plus `max_tokens`.
 fn tokens(history: &RunHistory, arrival: &Arrival) -> u64 {
     arrival.tokens(PROMPT_TOKENS).min(requested_tokens(history, arrival).unwrap_or(u64::MAX))
 }
@@ -159,8 +160,9 @@ fn worst_interval(limit: Bucket, events: &[(u64, u64)]) -> Option<WorstInterval>
     worst
 }
 
-/// Returns the time that the bucket needs to refill the excess in `worst`, in microseconds and rounded up. This is the
-/// smallest tolerance for send delays with which the rate limit counts as respected.
+/// Returns how long the token bucket takes to refill the excess of the interval `worst`, in microseconds and rounded
+/// up. The rate limit counts as respected only if the allowed delay between admitting and sending a request is at least
+/// this long.
 fn required_slack_us(limit: Bucket, worst: &WorstInterval) -> u64 {
     let per_sec = i128::from(limit.per_sec.max(1));
     u64::try_from(worst.excess.max(0).div_euclid(per_sec) + i128::from(worst.excess.max(0) % per_sec > 0))

@@ -8,7 +8,8 @@ use super::{Checker, Finding, Verdict};
 use crate::history::{Call, Chat, Fault, Op, RunHistory, Tenant};
 use std::collections::BTreeMap;
 
-/// How long after a fault ends a period without any responses is still attributed to that fault.
+/// The grace period after a fault ends, in microseconds. A gap in responses that overlaps this period is still
+/// attributed to the fault.
 const AFTERMATH_US: u64 = 3_000_000;
 
 pub(super) const CHECKER: Checker = Checker {

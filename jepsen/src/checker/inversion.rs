@@ -9,9 +9,9 @@ use super::{Checker, Finding, Verdict};
 use crate::db::AGING_QUANTUM_MS;
 use crate::history::{Call, RunHistory};
 
-/// The limit on the 99th percentile of priority inversion time, which is how long a request waits after a less urgent
-/// one was admitted ahead of it. The checker adds the test machine's longest stall and the network time of one
-/// admission decision to this limit.
+/// The base limit, in microseconds, on the 99th percentile of priority inversion time. That time is how long a request
+/// keeps waiting after a less urgent request was admitted ahead of it. The checker raises the limit by the test
+/// machine's longest stall and by the network time of one admission decision.
 const BOUND_US: u64 = 10_000;
 /// The minimum number of requests served in fault-free periods that is needed to check the 99th percentile of priority
 /// inversion time against its limit. With fewer requests, the percentile is reported but not checked.
@@ -88,9 +88,9 @@ pub(super) fn served_requests(history: &RunHistory, pool: &str) -> Vec<ServedReq
     history.ops.iter().filter_map(one).collect()
 }
 
-/// Returns the longest priority inversion that the request `passed` suffered, in microseconds. When a less urgent
-/// request in `all` was admitted first, the inversion is the shorter of `passed`'s waits before and after that moment.
-/// `all` must be sorted by admission time.
+/// Returns the longest priority inversion that the request `passed` suffered, in microseconds. An inversion occurs when
+/// a less urgent request in `all` is admitted while `passed` is waiting. Its length is the shorter of two times: how
+/// long `passed` had already waited, and how much longer it waited. `all` must be sorted by admission time.
 fn inversion_us(passed: ServedRequest, all: &[ServedRequest]) -> u64 {
     let from = all.partition_point(|other| other.admitted_us <= passed.arrived_us);
     let overtakers = all[from..].iter().take_while(|other| other.admitted_us < passed.admitted_us);

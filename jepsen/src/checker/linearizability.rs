@@ -15,8 +15,9 @@
 use std::collections::{BTreeSet, HashSet};
 use std::hash::Hash;
 
-/// The maximum number of search states (an object state plus the set of in-progress operations already applied) that
-/// the linearizability search explores at one step. If there are more, the search gives up and the verdict is unknown.
+/// The maximum number of candidate states that the linearizability search keeps at one step. A candidate is a state of
+/// the object plus the set of in-progress operations that have already been applied. If there are more, the search
+/// gives up and the verdict is unknown.
 const CONFIGURATIONS_MAX: usize = 200_000;
 
 /// An operation and its time span. `to_us` is `None` if the end of the operation is unknown.
@@ -56,7 +57,8 @@ pub(super) fn is_linearization<S, E>(initial: S, order: &[&Span<E>], step: impl 
     true
 }
 
-/// Searches for an order in which all operations could have taken effect. See [`is_linearization`] for `step`.
+/// Searches for a valid linearization of the operations in `spans`, starting from the state `initial`. `step` returns
+/// the state after an operation's effect, or `None` if the effect is impossible in the given state.
 pub(super) fn search<S, E>(initial: S, spans: &[Span<E>], step: impl Fn(&S, &E) -> Option<S>) -> SearchResult
 where
     S: Clone + Eq + Hash,

@@ -59,10 +59,10 @@ impl Verdict {
     }
 }
 
-/// A checker's result for one subject.
+/// The result of one checker for one thing that it checks, such as a pool or a limit.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Finding {
-    /// The name of the checker and the subject that it checked.
+    /// The checker's name, followed by the name of the pool or limit that it checked, if any, e.g. `order POOL`.
     pub(crate) checker: String,
     /// The result of the check.
     pub(crate) verdict: Verdict,
@@ -101,15 +101,15 @@ pub(crate) struct Checker {
 /// The kind of property that a checker verifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Property {
-    /// Something that must never happen, however slow the machine is.
+    /// A safety property, which must never be violated, however slow the test machine is.
     Safety,
     /// A bound on latency or throughput.
     Timing,
 }
 
-/// The names of the checkers that verify latency or throughput bounds. All other checkers verify safety. That includes
-/// `curve` and `revocation`, which also have deadlines, because missing those deadlines lets through requests that
-/// should be rejected.
+/// The names of the checkers that verify latency or throughput bounds. All other checkers verify safety properties. The
+/// `curve` and `revocation` checkers also have deadlines, but they count as safety checkers because a missed deadline
+/// lets through requests that should be rejected.
 const TIMING_CHECKERS: [&str; 2] = [inversion::CHECKER.name, utilization::CHECKER.name];
 
 impl Checker {

@@ -11,8 +11,8 @@ use super::{Checker, Finding, Verdict};
 use crate::db::QUEUE_TIMEOUT_MS;
 use crate::history::{Call, Fault, Op, Outcome, RunHistory};
 
-/// The cap on each gap between two less urgent admissions, when the gaps are summed to measure how long an urgent
-/// request was overtaken. The cap keeps an outage, during which nothing is admitted, from counting as overtaking.
+/// The most that one gap between two admissions of less urgent requests can add to the time for which an urgent request
+/// counts as overtaken. The cap keeps an outage, during which nothing is admitted, from counting as overtaking.
 const GAP_US: u64 = 200_000;
 /// The maximum time for which less urgent requests may keep being admitted while a priority 0 request waits. It allows
 /// 400 ms for a node to resend a waiting request, and 500 ms for the leader to stop granting capacity to an
@@ -43,9 +43,9 @@ struct Wait {
     is_admitted: bool,
     from_us: u64,
     to_us: u64,
-    /// The part of the request's total time up to `to_us` that it did not spend in the queue, e.g. because it was
-    /// connecting or making a failed attempt. Some of that time may fall between `from_us` and `to_us`, so the checker
-    /// allows for it.
+    /// The time between the start of the client's operation and its admission or timeout (`to_us`) that the request
+    /// spent outside the queue, e.g. while connecting or in a failed attempt. The checker adds this time to its
+    /// tolerance, because some of it may fall between `from_us` and `to_us`.
     elsewhere_us: u64,
 }
 
@@ -131,8 +131,9 @@ fn progress_us<'a>(admissions: impl Iterator<Item = &'a Wait> + Clone) -> u64 {
     gaps.map(|(first, next)| (next.to_us - first.to_us).min(GAP_US)).sum()
 }
 
-/// Returns whether the request's node can be assumed to have been in contact with the leader while the request waited.
-/// That is the case if, around that time, there was no election and no fault affected the node or the leader.
+/// Returns whether the node that received `request` can be assumed to have been in contact with the leader while the
+/// request was queued. This requires that, around that time, there was no election and no fault affected the node or
+/// the leader.
 fn is_connected(history: &RunHistory, request: &Wait) -> bool {
     let from_us = request.from_us.saturating_sub(RECONNECT_US);
     let to_us = request.to_us + STATE_LAG_US;

@@ -20,11 +20,11 @@ pub(super) const CHECKER: Checker =
 
 #[derive(Clone, Copy, Debug)]
 enum Effect {
-    /// A request that the quota admitted. The value is the number of tokens that refills with an unknown outcome may
-    /// have added to the quota by then.
+    /// A request that the quota admitted. The value is the uncertainty in the quota's balance: the tokens that earlier
+    /// refills with an unknown outcome may have added.
     Grant(i64),
-    /// A request that was rejected for insufficient quota. The value is the number of tokens that requests with a
-    /// failed or unknown outcome may have consumed by then.
+    /// A request that was rejected for insufficient quota. The value is the uncertainty in the quota's balance: the
+    /// tokens that earlier requests with a failed or unknown outcome may have consumed.
     Reject(i64),
     Refill(i64),
 }

@@ -16,8 +16,8 @@ use std::collections::HashMap;
 /// The delay between sending a request and its arrival at the upstream above which the request counts as having queued
 /// for capacity. Shorter delays are attributed to normal processing on the test machine.
 const WAIT_THRESHOLD_US: u64 = 100_000;
-/// The longest gap between two queued requests that still counts as continuous excess demand for a rate limit. The
-/// token bucket saves up what it refills during such a short gap, so no capacity is lost.
+/// The longest gap between two queued requests for which demand still counts as continuously exceeding a rate limit. No
+/// capacity is lost in such a short gap, because the token bucket keeps the tokens that it refills during it.
 const DEMAND_GAP_US_MAX: u64 = 1_000_000;
 /// The longest gap between two queued requests that still counts as continuous excess demand for a concurrency limit.
 /// It allows for the time between a client's response and its next request.
@@ -36,8 +36,8 @@ pub(crate) enum Kind {
     Tokens,
     /// Concurrent requests.
     Slots,
-    /// Requests with the highest priority. This is not a limit: the measurement is the percentage of such requests that
-    /// were served.
+    /// The requests with the highest priority (0). Unlike the other variants, this is not a limit. The measured value
+    /// is the percentage of these requests that were served.
     Urgent,
 }
 
@@ -62,11 +62,13 @@ pub(super) struct LimitUsage {
     pub(super) kind: Kind,
     /// The limit, in units per second or in slots.
     limit: u64,
-    /// The usage, as sorted, non-overlapping spans.
+    /// How much of the limited resource was used over time, as sorted, non-overlapping time spans.
     usage: Vec<UsageSpan>,
-    /// The periods of excess demand, as sorted, non-overlapping spans.
+    /// The `(start, end)` times, in microseconds, of the periods in which demand exceeded the limit. They are sorted
+    /// and do not overlap.
     excess_demand: Vec<(u64, u64)>,
-    /// The start time of each urgent request. Empty for other kinds.
+    /// The time at which each highest-priority request was sent, in microseconds. The list is empty unless `kind` is
+    /// `Kind::Urgent`.
     urgent_starts_us: Vec<u64>,
     base_latency: BaseLatency,
 }
@@ -152,9 +154,9 @@ impl LimitUsage {
         })
     }
 
-    /// Returns the amount served in a time window, as a percentage of what the limit allowed while demand exceeded it.
-    /// `off_us` is the time for which no service is expected, such as an election. Returns `None` if there is too
-    /// little data or the test machine was too slow.
+    /// Returns the limit's utilization in a time window: the amount served as a percentage of the amount allowed,
+    /// counting only the time in which demand exceeded the limit. `off_us` is deducted as time in which no service is
+    /// expected, such as an election. Returns `None` if there is too little data or the test machine was too slow.
     pub(super) fn percent(&self, (from_us, to_us): (u64, u64), off_us: u64) -> Option<f64> {
         if self.kind == Kind::Urgent {
             let outline = self.urgent_starts_us.iter().filter(|at_us| (from_us..to_us).contains(at_us)).count();
@@ -190,7 +192,8 @@ impl LimitUsage {
         100.0 * largest as f64 / (self.limit as f64 * (to_us - from_us) as f64 / 1e6)
     }
 
-    /// Returns the amount served between two times, in units or in slot-seconds.
+    /// Returns the amount served between `from_us` and `to_us`. The unit is slot-seconds for a concurrency limit, and
+    /// requests or tokens otherwise.
     fn served_amount(&self, from_us: u64, to_us: u64) -> f64 {
         let first = self.usage.partition_point(|usage| usage.to_us < from_us);
         let within = self.usage[first..].iter().take_while(|usage| usage.from_us < to_us);

@@ -16,12 +16,14 @@ use std::collections::BTreeMap;
 /// The time that a node needs after a fault ends to notice which of its requests have completed, and to report them so
 /// that their concurrency slots are released.
 const REPORT_DELAY_US: u64 = 500_000;
-/// The duration of a node's capacity lease, during which it may still start requests. The ledger's clock stops while a
-/// majority of nodes has no power, so a full lease period must still pass after they return.
+/// The duration of the lease that allows a node to start requests without contacting the leader, in microseconds. The
+/// cluster's clock stops while a majority of nodes has no power, so after they restart, a full lease period must pass
+/// before the old leases expire.
 const LEASE_US: u64 = 2_500_000;
 /// The length of the time buckets in which the median latency of unqueued requests is computed, in microseconds.
 const SPAN_US: u64 = 5_000_000;
-/// The latency of unqueued requests above which the machine is too slow for slot usage to be measured.
+/// The highest median latency of unqueued requests at which concurrency utilization is still measured, in microseconds.
+/// A higher latency means that the test machine is too slow for a meaningful result.
 const LATENCY_US_MAX: u64 = 250_000;
 
 /// The number of slots in use during a time span.
@@ -64,7 +66,8 @@ impl BaseLatency {
     }
 }
 
-/// Returns the number of slots in use over time, capped at `slots`.
+/// Returns how many concurrency slots the upstream requests in `calls` occupied over time, as consecutive time spans.
+/// Each count is capped at the limit `slots`.
 pub(super) fn slot_usage<'a>(
     history: &RunHistory,
     base_latency: &BaseLatency,

@@ -11,9 +11,9 @@ use crate::db::AGING_QUANTUM_MS;
 use crate::history::{Call, Outcome, Pool, RunHistory};
 
 const RATE_LIMITED: &str = "429 rate_limit_exceeded";
-/// The timing tolerance of the starvation check. It allows for nodes that still admit requests from capacity that they
-/// leased earlier, and for timing differences between two machines. The checker adds the test machine's longest stall
-/// to it.
+/// The timing tolerance of the starvation check, in microseconds. It covers nodes that still admit requests from
+/// capacity that they leased earlier, and timing differences between machines. The checker also adds the test machine's
+/// longest stall.
 const SLACK_US: u64 = 500_000;
 
 pub(super) const CHECKER: Checker = Checker {

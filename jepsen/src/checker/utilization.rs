@@ -28,8 +28,9 @@ const WINDOW_US_MAX: u64 = 20_000_000;
 const WARM_UP_US: u64 = 4_000_000;
 /// The duration of an election, during which no capacity is granted.
 const ELECTION_US: u64 = 1_000_000;
-/// The time that is deducted from a measurement window during a fault, to allow for capacity that is unavoidably lost:
-/// what the failed node had leased, and the refill that is missed while a restarting leader is down.
+/// The time, in microseconds, that is deducted from a utilization window during a fault, because some capacity is
+/// unavoidably lost. The loss is the capacity that the failed node had leased, plus the token bucket refill that is
+/// missed while the leader restarts.
 const LOST_CAPACITY_US: u64 = 1_000_000;
 /// The name prefix of the nemeses that break the upstream provider. No gateway can serve requests during those faults,
 /// so utilization is not guaranteed then.
@@ -54,7 +55,7 @@ impl Phase {
     pub(crate) const ALL: [Self; 3] = [Self::Before, Self::During, Self::After];
 }
 
-/// The share of a limit that was served in one window.
+/// The measured utilization of one limit in one time window before, during or after a fault.
 #[derive(Clone, Debug)]
 pub(crate) struct Share {
     pub(crate) nemesis: String,
@@ -177,7 +178,9 @@ fn window_before(history: &RunHistory, fault: Option<&Fault>) -> Option<(u64, u6
     Some((from_us, until_us))
 }
 
-/// Returns the window from the start of a fault until its effects are over or another fault starts.
+/// Returns the `(start, end)` of the measurement window during `fault`. The window runs from the start of the fault
+/// until the end of its recovery period, or until another fault starts. Returns `None` if the cluster had not recovered
+/// from an earlier fault yet.
 fn window_during(history: &RunHistory, fault: &Fault) -> Option<(u64, u64)> {
     let is_earlier = |other: &&Fault| other.from_us <= fault.from_us;
     if other_faults(history, Some(fault)).filter(is_earlier).any(|other| recovered_at_us(other) > fault.from_us) {
@@ -217,7 +220,8 @@ fn has_healthy_majority(history: &RunHistory, fault: &Fault) -> bool {
     nodes >= 3 && (fault.nodes.len() as u64) < nodes.div_ceil(2) && !affects_all
 }
 
-/// Returns the number of elections between two times, based on the terms that the nodes reported.
+/// Returns the number of leader elections between two times, measured as the increase in the highest Raft term that the
+/// nodes reported.
 fn elections(history: &RunHistory, (from_us, to_us): (u64, u64)) -> u64 {
     let term = |until_us| {
         let states = history.states.iter().take_while(|(at_us, _)| *at_us <= until_us);

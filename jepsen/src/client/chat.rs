@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep};
 /// request is unknown.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The delay before a rate-limited quota query is retried, which lets the API key's rate limit partly refill.
+/// The delay before retrying a request that reads an API key's remaining quota, after it was rate limited. The delay
+/// lets the key's rate limit partly refill.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The response header that reports the mode of a node that cannot reach a majority.
@@ -29,13 +30,14 @@ const FRAME_TOKENS: u64 = 12;
 /// the standard prompt plus one output token.
 pub(crate) const PROBE_TOKENS: u64 = PROMPT_TOKENS + 1;
 
-/// The number of tokens in a purse (a test quota) at the start of a run.
+/// The initial size, in tokens, of each quota (called a purse) in the quota linearizability workload.
 pub(crate) const PURSE_TOKENS: u64 = 1_500;
 
 /// The number of tokens that each request in the quota linearizability workload reserves from its quota and then uses.
 pub(crate) const PURSE_REQUEST_TOKENS: u64 = 100;
 
-/// The part of `PURSE_REQUEST_TOKENS` that is output tokens.
+/// The number of output tokens in each request of the quota linearizability workload: the request's total tokens minus
+/// its prompt tokens.
 pub(crate) const PURSE_OUTPUT_TOKENS: u64 = PURSE_REQUEST_TOKENS - PROMPT_TOKENS;
 
 /// A client for the inference routes.
@@ -68,8 +70,8 @@ impl ChatClient {
     }
 
     /// Reads an API key's remaining quotas and budgets by sending a minimal chat request of [`PROBE_TOKENS`] tokens.
-    /// Returns the value of each response header in `headers`, in order. `name` is the key's name and `key` is its
-    /// secret.
+    /// `headers` names the response headers that report the remaining amounts, and their values are returned in the
+    /// same order. `name` is the key's name and `key` is its secret.
     ///
     /// The values are `None` if the request is rejected because less than that amount remains.
     ///

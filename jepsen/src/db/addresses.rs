@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use std::net::{Ipv4Addr, SocketAddr};
 use tokio::net::TcpListener;
 
-/// The port on which a run listens, at address `.254` of its block of loopback addresses, to keep concurrent runs from
-/// claiming the same block.
+/// The port that a test run binds, at host `.254`, to claim its block of loopback addresses. Concurrent runs cannot
+/// bind the same address, so they cannot claim the same block.
 const GUARD_PORT: u16 = 7080;
 const HTTP_PORT: u16 = 8081;
 const PEER_PORT: u16 = 7081;
@@ -16,12 +16,14 @@ const UPSTREAM_PORT: u16 = 9999;
 const POSTGRES_PORT: u16 = 5432;
 const REDIS_PORT: u16 = 6379;
 
-/// The addresses of a run.
+/// The IP addresses that one test run uses for its nodes, upstream and data stores. They do not conflict with the
+/// addresses of concurrent runs.
 #[derive(Debug)]
 pub(crate) struct AddressBlock {
     /// The first three octets of the peer addresses.
     peers: [u8; 3],
-    /// The first three octets of all other addresses.
+    /// The first three octets of the run's IP addresses for everything except node-to-node traffic, such as the nodes'
+    /// HTTP listeners, the upstream and the data stores.
     block: [u8; 3],
     guard: Mutex<Option<TcpListener>>,
 }

@@ -8,14 +8,14 @@ use anyhow::Context;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-/// The admin key of every node. The key is valid only inside a run.
+/// The admin API key that every node is configured with. It is a test value that is valid only within a test run.
 pub(crate) const ADMIN_KEY: &str = "adm_jepsen-only-0123456789abcdef0123456789abcdef";
 
 /// The maximum time that a request waits in a queue.
 pub(crate) const QUEUE_TIMEOUT_MS: u64 = 4_000;
 
-/// The name of a deliberate defect for self-tests that turns off priority scheduling in the nodes' configuration, to
-/// verify that the checkers notice.
+/// The name of the deliberate defect that turns off priority scheduling in the nodes' configuration. Self-tests enable
+/// it to verify that the checkers detect the violation.
 pub(crate) const NO_PRIORITY: &str = "no-priority";
 
 /// The maximum duration of a request, in milliseconds. After a machine is lost, the concurrency slots of its requests
@@ -40,7 +40,7 @@ pub(crate) struct Binaries {
     pub(crate) gateway: PathBuf,
     /// The previous build of the gateway, if available.
     pub(crate) previous: Option<PathBuf>,
-    /// The scripted upstream.
+    /// The path of the `scripted-upstream` program, a mock LLM provider.
     pub(crate) upstream: PathBuf,
 }
 
@@ -70,7 +70,8 @@ pub(crate) struct Setup {
     pub(crate) with_clocks: bool,
     /// Whether the cluster starts on the previous build.
     pub(crate) with_previous: bool,
-    /// The deliberate defect to enable in the gateways, or `None` outside a self-test.
+    /// The name of a deliberate defect to enable in the gateways, so that a self-test can verify that the checkers
+    /// detect it. It is `None` in ordinary runs.
     pub(crate) sabotage: Option<String>,
 }
 

@@ -85,8 +85,8 @@ impl Disk {
     }
 
     /// Returns the environment variables that make the next gateway process use this simulated disk. Each process gets
-    /// a new log of the writes to undo on power loss, because a killed process can leave its log with a truncated last
-    /// record.
+    /// its own undo log, which records the writes to revert on a power loss. A log is never reused, because a killed
+    /// process can leave it with a truncated last record.
     pub(super) fn env(&self) -> Vec<(String, String)> {
         let undo = self.undo.join(format!("{:06}", self.logs().len()));
         let text = |path: &Path| path.display().to_string();
@@ -137,7 +137,8 @@ impl Disk {
         Ok(fs::create_dir_all(&self.undo)?)
     }
 
-    /// Returns the undo logs of all starts since [`Self::discard_undo_logs`] was last called, in order.
+    /// Returns the paths of the disk's undo logs, oldest first. There is one log for each gateway process that was
+    /// started since the last call to [`Self::discard_undo_logs`].
     fn logs(&self) -> Vec<PathBuf> {
         let mut logs: Vec<PathBuf> =
             fs::read_dir(&self.undo).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
@@ -173,7 +174,8 @@ impl Disk {
     }
 }
 
-/// A record of the undo log. See `shim/disk.c`.
+/// One entry in a simulated disk's undo log, which records writes and syncs so that unsynced writes can be reverted on
+/// a simulated power loss. `shim/disk.c` defines the format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Record {
     kind: u8,
@@ -200,8 +202,9 @@ fn read(bytes: &[u8]) -> Vec<Record> {
     records
 }
 
-/// Returns the writes that were not made durable by a completed sync, grouped by inode and in order. `lives` contains
-/// one undo log per gateway process. The logs are kept apart because each process numbers its syncs from the start.
+/// Returns the writes that no completed sync has made durable, grouped by inode and in write order. `lives` contains
+/// the undo log of each gateway process, oldest first. The logs are passed separately because sync IDs are unique only
+/// within one process.
 fn unsynced_writes(lives: &[Vec<Record>]) -> BTreeMap<u64, Vec<&Record>> {
     let mut open: BTreeMap<u64, Vec<(usize, &Record)>> = BTreeMap::new();
     let mut started_syncs = BTreeMap::new();

@@ -43,7 +43,8 @@ pub(crate) fn temporary_dir() -> PathBuf {
     std::env::temp_dir().join(format!("tokligence-jepsen-{}", std::process::id()))
 }
 
-/// The processes of a run.
+/// The system under test in one run: the gateway nodes, the mock upstream, the data stores and the network between
+/// them.
 #[derive(Debug)]
 pub(crate) struct Db {
     /// The gateway nodes, starting with node 1.

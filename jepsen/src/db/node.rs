@@ -48,7 +48,8 @@ pub(crate) struct Node {
     pub(crate) disk: Option<Disk>,
     /// The node's simulated clocks, if the run uses them.
     pub(crate) clocks: Option<Clocks>,
-    /// The node's initial peer address and its current peer port.
+    /// The node's original address for node-to-node traffic, and the port that it currently uses for that traffic. The
+    /// port differs from the original after `change_address`.
     peer: (SocketAddr, AtomicU16),
     launch: Launch,
     /// The node's member ID in the cluster, which changes when the node is replaced.
@@ -56,9 +57,10 @@ pub(crate) struct Node {
     /// The gateway build that the node starts with.
     program: parking_lot::Mutex<PathBuf>,
     child: Mutex<Option<Child>>,
-    /// Whether a fault has exclusive use of this node.
+    /// Whether a nemesis (fault injector) has reserved this node, so that no other fault is applied to it at the same
+    /// time.
     claimed: AtomicBool,
-    /// Whether clients send their requests to other nodes.
+    /// Whether test clients currently avoid this node and send their requests to other nodes instead.
     diverted: AtomicBool,
 }
 

@@ -19,7 +19,8 @@ pub(crate) struct Launch {
     pub(crate) args: Vec<OsString>,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) log: PathBuf,
-    /// Whether standard input stays open for the lifetime of the process handle.
+    /// Whether the child's standard input is a pipe that stays open until the process handle is dropped. Otherwise, it
+    /// is `/dev/null`. Some programs exit when their standard input closes.
     pub(crate) keeps_stdin: bool,
 }
 

@@ -18,7 +18,8 @@ use tokio::net::TcpStream;
 use tokio::process::Child;
 use tokio::sync::Mutex;
 
-/// The user that runs PostgreSQL, which does not run as root.
+/// The operating system user and database role under which PostgreSQL runs. A separate user is needed because
+/// PostgreSQL refuses to run as root.
 const OWNER: &str = "postgres";
 
 /// The password of [`OWNER`] in runs with TLS. It is valid only inside a run.

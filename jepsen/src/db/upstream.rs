@@ -12,17 +12,18 @@ use std::time::Duration;
 use tokio::process::Child;
 use tokio::sync::Mutex;
 
-/// The header that identifies a request's operation at the upstream.
+/// The request header that carries the ID of the test operation, so that a request that reaches the upstream can be
+/// matched to the client operation that caused it.
 pub(crate) const OP_HEADER: &str = "x-jepsen-op";
 
-/// The request header that makes the scripted upstream respond with HTTP 500. It takes effect only for pools that have
-/// `breaks` set.
+/// The request header that makes the scripted upstream respond with HTTP 500. It takes effect only for pools that are
+/// configured to test circuit breakers (`Pool::breaks`).
 pub(crate) const FAILS_HEADER: &str = "x-jepsen-fails";
 
 /// The number of tokens in every prompt that the harness sends. The gateway counts one token per byte.
 pub(crate) const PROMPT_TOKENS: u64 = 24;
 
-/// A running upstream.
+/// A handle to the running scripted upstream, a mock LLM provider that records the requests that it receives.
 #[derive(Debug)]
 pub(crate) struct Upstream {
     /// The address on which the upstream listens.
@@ -95,7 +96,8 @@ impl Upstream {
         self.script(&script(&self.pools, &[])).await
     }
 
-    /// Makes the upstream send each `(count, response)` in `replies` that many times, and then respond normally again.
+    /// Makes the mock upstream send scripted responses before it resumes responding normally. Each `(count, response)`
+    /// pair in `replies` is sent `count` times.
     ///
     /// # Errors
     /// Returns an error if the upstream rejects the script.

@@ -9,12 +9,12 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::process::Child;
 
-/// The name prefix of the tap device at the bridge end of a node's delayed link, as opposed to the device at the node's
-/// end. The full name is the prefix followed by the node's ID.
+/// The name prefix of the tap device on the bridge side of a node's delayed network link. The node's ID is appended to
+/// form the device name, e.g. `far1`.
 const FAR_DEVICE_PREFIX: &str = "far";
 const POLLS_MAX: u32 = 500;
 
-/// The slow link of one node.
+/// A simulated slow network link between one node and its peers, made of two helper processes that delay each packet.
 #[derive(Debug)]
 pub(super) struct Delay {
     node: u64,

@@ -26,7 +26,7 @@ pub(crate) struct ExternalLinks {
     pub(crate) provider: ExternalLink,
     pub(crate) postgres: ExternalLink,
     pub(crate) redis: ExternalLink,
-    /// One link for each node, in order.
+    /// The link through which test clients reach each node, ordered by node ID.
     clients: Vec<ExternalLink>,
     tls: bool,
 }

@@ -35,12 +35,14 @@ pub(crate) enum FabricKind {
     Proxies,
 }
 
-/// The network between the nodes of a cluster.
+/// The simulated network between the nodes of a test cluster. It can partition the nodes and delay their traffic.
 #[derive(Debug)]
 pub(crate) enum Fabric {
-    /// TCP proxies.
+    /// A network in which each connection between two nodes goes through an in-process TCP proxy. It needs no special
+    /// privileges.
     Proxies(Links),
-    /// Network namespaces.
+    /// A network in which each node has its own Linux network namespace, and nftables rules drop packets. It requires
+    /// root.
     Namespaces(Namespaces),
 }
 

@@ -23,9 +23,9 @@ use tokio::sync::Mutex;
 
 /// The environment variable that indicates that the harness has entered its namespace.
 const IN_NAMESPACE_ENV: &str = "TOKLIGENCE_JEPSEN_INSIDE";
-/// The bridge between peers.
+/// The name of the Linux bridge device that carries traffic between nodes.
 pub(super) const PEER_BRIDGE: &str = "peers";
-/// The bridge between nodes and everything else.
+/// The name of the Linux bridge device that connects the nodes to the clients, the upstream and the data stores.
 const CLIENT_BRIDGE: &str = "clients";
 /// A shell command that succeeds only if this machine supports bridges, veth pairs and nftables. It is run in a
 /// temporary network namespace.
@@ -82,13 +82,15 @@ fn unsupported_reason() -> Option<String> {
     }
 }
 
-/// The network of a run.
+/// A test run's private network, in which each node has its own Linux network namespace and bridges connect the
+/// namespaces.
 #[derive(Debug)]
 pub(crate) struct Namespaces {
     /// The folder of the nodes' certificates.
     pub(super) certificates: PathBuf,
     dir: PathBuf,
-    /// The idle process that keeps each node's network namespace alive, and its process ID, keyed by node ID.
+    /// Maps each node ID to the idle `sleep` process that keeps the node's network namespace alive, together with that
+    /// process's PID.
     keepers: BTreeMap<u64, (Child, u32)>,
     addresses: BTreeMap<u64, String>,
     delays: Mutex<Vec<Delay>>,

@@ -17,9 +17,9 @@ use tokio_rustls::TlsAcceptor;
 const CHUNK_BYTES: usize = 16 * 1024;
 const CHUNKS_IN_FLIGHT: usize = 256;
 
-/// The single-threaded runtime on which all proxies run, so that they forward events in arrival order. With several
-/// threads, a new request could reach the upstream before the connection close that freed its concurrency slot, and the
-/// limit would appear to be exceeded.
+/// The single-threaded runtime on which all proxies run, so that they forward events in arrival order. On several
+/// threads, a new request could reach the upstream before the close of the connection that it replaces, which would
+/// look like a violation of a concurrency limit.
 static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().build().expect("the machine can run one more runtime");
     let handle = runtime.handle().clone();
@@ -34,11 +34,11 @@ pub(super) struct Latency {
     pub(super) jitter_us: u64,
 }
 
-/// One direction of a link.
+/// The simulated conditions for one direction of a proxied link: its latency, and whether a partition blocks it.
 #[derive(Debug, Default)]
 pub(super) struct Direction {
     is_cut: watch::Sender<bool>,
-    /// The latency for the whole run.
+    /// The latency that applies throughout the run when no fault is injected.
     baseline: Latency,
     /// The latency that a fault currently injects. The effective latency is the larger of this value and `baseline`.
     raised: watch::Sender<Latency>,
@@ -97,7 +97,7 @@ impl Direction {
 #[derive(Clone)]
 pub(super) struct Route {
     pub(super) target: SocketAddr,
-    /// The direction from the connecting side to the target.
+    /// The simulated latency and partition state for traffic from the connecting side to the target.
     pub(super) outbound: Arc<Direction>,
     pub(super) inbound: Arc<Direction>,
     /// The TLS acceptor, if the proxy terminates TLS. Termination happens on the target's side of the simulated delay,
@@ -169,8 +169,9 @@ async fn relay(mut near: TcpStream, far: impl AsyncRead + AsyncWrite, route: &Ro
     }
 }
 
-/// Forwards data from `from` to `to` in order, applying the delay and partitions of `direction`. The first chunk is
-/// delayed by an extra `first_delay_us`. Returns once the end of the stream has been delayed in the same way.
+/// Forwards data from `from` to `to` in order, applying the simulated delay and partitions of `direction`. The first
+/// chunk is delayed by an extra `first_delay_us`. The end of the stream is delayed like data, and the function returns
+/// when it is delivered.
 async fn copy(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

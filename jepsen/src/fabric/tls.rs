@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A server certificate, and what is needed to trust it.
+/// The TLS material for a run's external links: a server certificate and its key, the CA that issued it, and matching
+/// client and server configurations.
 #[derive(Debug)]
 pub(crate) struct Certificates {
     /// The CA's certificate.

@@ -5,7 +5,7 @@ use super::{Generator, Step};
 use crate::history::{Call, Chat};
 use crate::rng::Rng;
 
-/// The parameters of a request mix.
+/// A generator of random chat requests for one client, which mixes models, priorities and output sizes.
 #[derive(Clone, Debug)]
 pub(crate) struct Mix {
     /// The models, which are chosen with equal probability.
@@ -14,7 +14,7 @@ pub(crate) struct Mix {
     pub(crate) key: String,
     /// The priorities, which are chosen with equal probability.
     pub(crate) priorities: Vec<u8>,
-    /// The range of the output token cap.
+    /// The minimum and maximum value from which each request's `max_tokens` is drawn at random.
     pub(crate) max_tokens: (u64, u64),
     /// The range of the pause between requests, in milliseconds.
     pub(crate) pause_ms: (u64, u64),

@@ -20,7 +20,7 @@ use crate::history::Call;
 use crate::rng::Rng;
 use std::time::Duration;
 
-/// One step of a client.
+/// One step of a test client's workload: an operation, and how long to wait before performing it.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
     /// The time to wait before the operation.

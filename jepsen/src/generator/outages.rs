@@ -8,7 +8,8 @@ use std::time::Duration;
 const ROUND_MS: u128 = 15_000;
 const OUTAGE_MS: u128 = 9_000;
 
-/// The generator for one client of the failing target.
+/// Generates one client's requests for the circuit breaker test. During part of each cycle, the requests instruct the
+/// mock upstream to fail them, which simulates periodic outages.
 #[derive(Clone, Debug)]
 pub(crate) struct OutageGenerator {
     model: String,

@@ -13,8 +13,9 @@ pub(crate) struct StickyClient {
     pub(crate) node: u64,
     /// The requests that the client sends.
     pub(crate) mix: Mix,
-    /// The range of the client's one-time startup delay. Starts are staggered because new connections cost a busy
-    /// machine more than requests do.
+    /// The minimum and maximum delay before the client's first request, in milliseconds. It becomes `None` once it has
+    /// been used. Starts are staggered because opening connections loads a busy machine more than sending requests
+    /// does.
     pub(crate) start_delay_ms: Option<(u64, u64)>,
 }
 

@@ -17,7 +17,8 @@ pub(crate) struct Waves {
     pub(crate) gap_ms: (u64, u64),
     /// This client's delay after the start of each wave.
     pub(crate) delay: Duration,
-    /// The random stream that schedules the waves. Clients with identical streams have the same waves.
+    /// The random number generator that picks the intervals between waves. Clients whose generators have the same seed
+    /// send their waves at the same times.
     pub(crate) schedule_rng: Rng,
     /// The start time of the current wave.
     pub(crate) wave_start: Duration,

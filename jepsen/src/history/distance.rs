@@ -52,22 +52,23 @@ impl Distances {
         ]
     }
 
-    /// Returns the worst-case network time for a node to get a decision from the leader, in microseconds. This is three
-    /// round trips between nodes: half of one to wait for the reply to the node's previous message, and 2.5 for the
+    /// Returns the worst-case network time for a node to get an admission decision from the leader, in microseconds. It
+    /// is three round trips between nodes: 0.5 to wait for the reply to the node's previous message, and 2.5 for the
     /// decision itself.
     pub(crate) fn decision_us(&self) -> u64 {
         3 * self.nodes.worst_us()
     }
 
-    /// Returns how long the network keeps a concurrency slot empty between two requests: the response returns from the provider,
-    /// and the leader then grants the slot again.
+    /// Returns how long network latency leaves a concurrency slot unused between two requests, in microseconds. This is
+    /// the time for the response to return from the provider, plus the time for the leader to grant the slot to the
+    /// next request.
     pub(crate) fn slot_turnaround_us(&self) -> u64 {
         self.provider.worst_us() + self.decision_us()
     }
 
     /// Returns the extra time that a Raft election may take because of the latency between nodes, in microseconds. It
-    /// grows linearly to 4 s at a round trip of 150 ms. With the 1 s that an election normally takes, that gives the
-    /// documented total of 5 s.
+    /// grows linearly with the round-trip time, up to 4 s at 150 ms. Added to a normal 1 s election, that maximum gives
+    /// the documented bound of 5 s.
     pub(crate) fn extra_election_us(&self) -> u64 {
         (self.nodes.worst_us() * 4_000 / 150).min(4_000_000)
     }

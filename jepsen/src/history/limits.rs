@@ -28,8 +28,8 @@ pub(crate) struct Tenant {
     pub(crate) tokens_per_day: u64,
     /// The daily budget in nano-USD.
     pub(crate) budget_per_day: u64,
-    /// Whether the tenant's clients stay far below its limits. If so, the report shows their longest time without a
-    /// response.
+    /// Whether the tenant's limits are so generous that its clients stay far below them. For such a tenant, the
+    /// availability checker reports the longest time without a response.
     pub(crate) is_ample: bool,
     /// Whether the workload keeps demand above this tenant's limits. If so, the utilization checker verifies that the
     /// gateway serves nearly all that the limits allow.

@@ -82,14 +82,15 @@ pub(crate) enum EventKind {
         /// A description of the action or observation.
         note: String,
     },
-    /// A request as the upstream recorded it, from its arrival (`at_us`) to its end.
+    /// A request that reached the mock upstream, as the upstream recorded it. The event's timestamp is the request's
+    /// arrival time.
     Arrival(Arrival),
     /// A usage record that was read after the run.
     Row(Row),
-    /// A measurement of how long the test machine stalled: the longest that the harness's 1 ms timer fired late since
-    /// the previous `Stall` event.
+    /// A measurement of how long the test machine stalled. The harness runs a 1 ms timer, and this event records the
+    /// timer's largest delay since the previous `Stall` event.
     Stall {
-        /// The delay beyond the 1 ms interval.
+        /// How late the harness's 1 ms timer fired, in microseconds.
         us: u64,
     },
     /// The state that a node reported.
@@ -158,7 +159,7 @@ pub(crate) enum Phase {
     End,
     /// The fault failed to take effect.
     Missed,
-    /// The nemesis detected a violation.
+    /// The nemesis (fault injector) itself detected that the gateway violated a guarantee.
     Broken,
 }
 
@@ -190,8 +191,8 @@ pub(crate) struct Header {
     /// The keys, users and teams that have limits.
     #[serde(default)]
     pub(crate) tenants: Vec<Tenant>,
-    /// The number of worker threads per gateway node. When a node is paused, each thread can be about to send an
-    /// admitted request, so the rate limit check tolerates this many late requests.
+    /// The number of worker threads per gateway node. When a node is paused, each thread might be just about to send an
+    /// admitted request, so the rate limit checker tolerates this many late requests per pause.
     pub(crate) worker_threads: u64,
     /// The features that this machine does not support, each with the reason.
     pub(crate) skipped: Vec<(String, String)>,
@@ -200,7 +201,8 @@ pub(crate) struct Header {
 /// The name of the stage in which all faults are repaired and each pool receives a final request.
 pub(crate) const FINAL_STAGE: &str = "afterwards";
 
-/// The degraded mode in which a pool has no limits without a majority.
+/// The name of the degraded mode in which a node that cannot reach a majority of the cluster serves a pool's requests
+/// without enforcing its limits.
 pub(crate) const FAIL_OPEN: &str = "fail_open";
 
 /// A pool and its limits. A value of 0 means no limit.
@@ -220,7 +222,8 @@ pub(crate) struct Pool {
     pub(crate) concurrent: u64,
     /// The upstream's response time in milliseconds.
     pub(crate) answer_ms: u64,
-    /// The degraded mode that nodes use without a majority. An empty string selects the default.
+    /// The name of the pool's degraded mode, which determines how a node admits requests when it cannot reach a
+    /// majority of the cluster. An empty string selects the default.
     #[serde(default)]
     pub(crate) mode: String,
     /// Whether the upstream always reports correct usage for this pool, even while it misbehaves for other pools.
@@ -254,7 +257,8 @@ pub(crate) enum Call {
         /// The new limit.
         value: u64,
     },
-    /// Writes a register only if the pool's limits still have the given version.
+    /// A compare-and-set of one pool limit through the admin API. The limit is written only if the pool's limits still
+    /// have the given version.
     SwapLimit {
         /// The register to write.
         #[serde(flatten)]
@@ -267,7 +271,7 @@ pub(crate) enum Call {
         /// The new limit.
         value: u64,
     },
-    /// Reads a register.
+    /// Reads one limit of a pool through the admin API, for the linearizability check.
     GetLimit {
         /// The register to read.
         #[serde(flatten)]
@@ -331,14 +335,14 @@ pub(crate) struct Chat {
 pub(crate) enum Value {
     /// A complete chat completion response.
     Chat(ChatResponse),
-    /// A register was written, or a key was created or revoked.
+    /// The operation succeeded and returned no data. It set a limit, refilled a quota, or created or revoked a key.
     Set,
     /// A register was written, and the response included a version.
     Written {
         /// The version of the pool's limits after the write, or a later version.
         version: u64,
     },
-    /// A register was not written, because the pool's limits had a different version.
+    /// A compare-and-set left the limit unchanged, because the pool's limits no longer had the expected version.
     Unswapped,
     /// The value that was read from a register.
     Limit {

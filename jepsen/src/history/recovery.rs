@@ -77,8 +77,8 @@ impl RunHistory {
         }
     }
 
-    /// Returns whether something that `node` did at `at_us` is part of the history of the cluster with the index
-    /// `cluster`. The original cluster has index 0, and each recovery starts the next.
+    /// Returns whether an event on `node` at the time `at_us` belongs to the history of the cluster with the index
+    /// `cluster`. The original cluster has index 0, and each recovery from a lost majority creates the next cluster.
     fn visibility(&self, cluster: usize, node: u64, at_us: u64) -> Visibility {
         // `newest_cluster` is the newest cluster at that time, and `node_cluster` is the cluster that the node belonged
         // to.
@@ -98,9 +98,9 @@ impl RunHistory {
     }
 }
 
-/// Returns a copy of `op` without its result, for an operation that may have been lost in a recovery. The outcome
-/// becomes `Unknown`, or `Fail` for a read or an operation that had already failed, so that checkers draw no
-/// conclusions from it.
+/// Returns a copy of `op` with its result erased, because the operation may have been lost when the cluster was
+/// recovered. The outcome becomes `Fail` for a read or an already failed operation, and `Unknown` otherwise, so that
+/// checkers draw no conclusions from it.
 fn with_unknown_outcome(op: &Op) -> Op {
     let lost = "possibly lost in a recovery".to_owned();
     let outcome = match (&op.call, &op.outcome) {

@@ -26,13 +26,15 @@ const DISK_FAILS: [&str; 2] = ["disk-full", "sync-fails"];
 /// expire and one Raft election to finish.
 const AFTERMATH_US: u64 = 3_000_000;
 
-/// The maximum delay with which a client on a busy machine reads data that a process sent before it was killed.
+/// The longest that a client on a busy test machine may take to read a response that a node sent just before it was
+/// killed, in microseconds.
 const READ_DELAY_US: u64 = 500_000;
 
 /// An upper bound on the time until a journal is synced on a busy machine.
 const JOURNAL_SYNC_US: u64 = 2_000_000;
 
-/// The name of a nemesis that shuts a node down gracefully and then deletes its data. `PROMOTE` does the same.
+/// The name of the nemesis that shuts a node down gracefully and then deletes its data. The nemesis named by `PROMOTE`
+/// also does this.
 pub(crate) const MEMBER: &str = "member";
 pub(crate) const PROMOTE: &str = "promote";
 
@@ -282,9 +284,9 @@ impl RunHistory {
         (!ends_well || no_database()).then(|| fault.from_us - from_us)
     }
 
-    /// Returns the earliest time from which the nodes affected by `fault` may still have had usage records that were
-    /// not written to the database. This is `SHIPPING_DELAY_US` before the fault, extended by any time that those nodes
-    /// spent under other faults, when they may have been down.
+    /// Returns the time before which all usage records of the nodes affected by `fault` had certainly reached the
+    /// database. This is normally `SHIPPING_DELAY_US` before the fault. It moves further back by any time that those
+    /// nodes spent under earlier faults, when they may have been down.
     fn unshipped_since_us(&self, fault: &Fault) -> u64 {
         let is_before = |other: &&Fault| other.from_us < fault.from_us;
         let of_node = |other: &&Fault| other.nodes.iter().any(|node| fault.nodes.contains(node));
@@ -349,8 +351,8 @@ impl Arrival {
         self.prompt_tokens.is_some() && self.completion_tokens.is_some()
     }
 
-    /// Returns the tokens that the upstream used for the request. Without reported usage, counts the prompt and the
-    /// emitted tokens.
+    /// Returns the total tokens that the upstream used for the request, or 0 if the request failed. If the upstream
+    /// reported no usage, returns `prompt_tokens` plus the output tokens that it actually sent.
     pub(crate) fn tokens(&self, prompt_tokens: u64) -> u64 {
         if self.status >= 400 {
             return 0;

@@ -75,7 +75,8 @@ impl Recorder {
         self.next_fault.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Records that a fault entered a phase.
+    /// Records that the fault with ID `fault`, injected by the nemesis named `nemesis`, entered `phase`. `nodes` lists
+    /// the affected nodes, and `note` is a free-text detail.
     pub(crate) fn phase(&self, fault: u64, nemesis: &str, phase: Phase, nodes: &[u64], note: impl Into<String>) {
         let nemesis = nemesis.to_owned();
         let nodes = nodes.to_vec();

@@ -9,8 +9,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The maximum number of times that an admin request is tried on all nodes. This limits how long a new member may take
-/// to catch up and be promoted.
+/// The maximum number of retry rounds for an admin request, where each round tries every node. Promotion is retried
+/// until a new member has caught up, so this also limits the catch-up time.
 const ATTEMPTS_MAX: u32 = 40;
 /// The time allowed for a node to shut down gracefully, which includes finishing its requests and writing its usage
 /// records to the database.

@@ -65,8 +65,8 @@ pub(crate) struct RunProperties {
     pub(crate) has_clocks: bool,
     /// Whether the binary of a previous gateway release is available for upgrade tests.
     pub(crate) has_previous: bool,
-    /// The duration of the run if it measures throughput (the share of each limit that is actually served) around each
-    /// fault, or `None` if it does not.
+    /// The run's duration if the run measures limit utilization (the percentage of each limit that is actually served)
+    /// before, during and after each fault. `None` if the run does not measure utilization.
     pub(crate) measured: Option<Duration>,
 }
 
@@ -75,7 +75,8 @@ pub(crate) struct RunProperties {
 pub(crate) enum Requirement {
     /// No additional resource.
     Nothing,
-    /// The nodes must keep more than a few seconds of Raft log, so they must use the default snapshot interval.
+    /// The nodes must use the default snapshot interval instead of the harness's short interval, so that they keep more
+    /// than a few seconds of Raft log.
     LongLog,
     /// The nodes must take a snapshot every few seconds. If another nemesis requires `LongLog`, frequent snapshots take
     /// precedence.

@@ -9,8 +9,8 @@ use std::time::Duration;
 /// The maximum number of polls while waiting for the process to stop.
 const POLLS_MAX: u32 = 100;
 
-/// The nemesis that pauses a node with SIGSTOP for so short a time that the node's 2.5 s lease on limit capacity does
-/// not have to expire.
+/// The nemesis that pauses a node with SIGSTOP for 0.1 to 2 s. The pause is shorter than the node's 2.5 s lease on
+/// limit capacity, so the lease can survive it.
 pub(super) const SHORT: Nemesis = Nemesis {
     name: "pause-short",
     description: "SIGSTOP of a node for 0.1 to 2 s, shorter than its lease",

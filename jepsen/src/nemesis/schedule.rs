@@ -16,8 +16,8 @@ use tokio::time::Instant;
 const WARM_UP: Duration = Duration::from_secs(3);
 /// The period at the end of a run in which no new fault starts.
 const COOL_DOWN: Duration = Duration::from_secs(8);
-/// The maximum number of attempts to inject a nemesis's fault during the first pass through the nemeses. An attempt is
-/// repeated if the fault did not take effect.
+/// The maximum number of attempts to inject each nemesis's fault. A fault that did not take effect is retried, but only
+/// during the first pass through the list of nemeses.
 const ATTEMPTS_MAX: usize = 3;
 /// The minimum and maximum pause, in milliseconds, between two consecutive faults of the same `Lane`.
 const PAUSE_MS: (u64, u64) = (1_500, 4_000);
@@ -34,8 +34,8 @@ const LONG_CYCLE: Duration = Duration::from_secs(20);
 pub(crate) struct Lane {
     nemeses: Vec<&'static Nemesis>,
     rng: Rng,
-    /// Whether every other pass through the nemeses uses long pauses between faults, so that throughput can be
-    /// measured. This requires a run that is long enough.
+    /// Whether this lane measures throughput around its faults. If so, every second pass through the nemeses uses long
+    /// pauses between faults. Only runs that are long enough are measured.
     is_measured: bool,
 }
 
@@ -45,9 +45,9 @@ impl std::fmt::Debug for Lane {
     }
 }
 
-/// Parses the `--nemesis` argument into lanes, which are groups of nemeses that run concurrently with other groups. `+`
-/// separates lanes and `,` separates the names within a lane. `all` selects every nemesis, `none` selects no nemesis,
-/// and `administration` selects the operator tasks.
+/// Parses the `--nemesis` argument into lanes. A lane is a group of nemeses that take turns, and separate lanes run
+/// concurrently. `+` separates lanes and `,` separates the names within a lane. `all` selects every nemesis, `none`
+/// selects no nemesis, and `administration` selects the operator tasks.
 ///
 /// # Errors
 /// Returns an error if a name is unknown.
@@ -99,8 +99,8 @@ pub(crate) fn lanes(
 }
 
 impl Lane {
-    /// Injects faults until shortly before `until`. If some nemeses have not run by then, continues until each has run
-    /// once, but starts no fault close to the hard deadline `latest`.
+    /// Injects this lane's faults one at a time until shortly before `until`. If some nemeses have not run by then,
+    /// continues until each has run once, but stops shortly before the hard deadline `latest`.
     pub(crate) async fn run(mut self, env: &NemesisEnv, until: Instant, latest: Instant) {
         let long = if self.is_measured { LONG_PAUSE_MS } else { PAUSE_MS };
         tokio::time::sleep(if self.is_measured { Duration::from_millis(long.0) } else { WARM_UP }).await;

@@ -31,8 +31,9 @@ pub(super) struct Quota {
     pub(super) header: &'static str,
 }
 
-/// Returns the quotas and budgets to query after the run, grouped by key, user or team. Each query is a request that
-/// consumes quota, so the list is ordered such that no query affects a quota that was already read.
+/// Returns the quotas and budgets whose remaining amounts are read after the run, grouped by key, user or team. Reading
+/// them takes a probe request, which itself consumes quota. The list is therefore ordered so that no probe changes a
+/// quota that was already read.
 pub(super) fn allowances(plan: &Plan) -> Vec<Allowance> {
     let keys: Vec<Key> = plan.workloads.iter().flat_map(|workload| (workload.keys)()).collect();
     let tenants = plan.workloads.iter().flat_map(|workload| (workload.tenants)());
@@ -53,8 +54,8 @@ pub(super) fn allowances(plan: &Plan) -> Vec<Allowance> {
     all.filter(|allowance| !allowance.quotas.is_empty()).collect()
 }
 
-/// Returns a `Quota` for each of the daily token quota, the daily budget and the session budget that is set and
-/// nonzero.
+/// Builds a `Quota` from each argument that is set and nonzero. `tokens` is the daily token quota, `budget` is the
+/// daily budget, and `session` is the session budget.
 fn quotas(tokens: Option<u64>, budget: Option<u64>, session: Option<u64>) -> Vec<Quota> {
     let rows = [
         (tokens, 0, "x-tokligence-quota-remaining"),

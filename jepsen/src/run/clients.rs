@@ -65,8 +65,8 @@ struct Client {
     started_at: Instant,
     /// The keys that this client has created.
     created_keys: HashMap<String, Secret>,
-    /// The `(value, version)` that this client last read for each pool limit. A later compare-and-set operation uses
-    /// the pair as its expected state.
+    /// The `(value, version)` that this client last read for each pool limit (a `Register`). The client's next
+    /// compare-and-set of that limit sends the pair as the expected state.
     last_reads: HashMap<Register, (u64, u64)>,
 }
 
@@ -133,9 +133,9 @@ impl Client {
         }
     }
 
-    /// Completes `call` with this client's state: a compare-and-set gets the value and version that the client last
-    /// read. Returns `None` to skip the call if the client has not read that limit yet, or lacks the API key for a chat
-    /// request.
+    /// Prepares a generated operation for sending. For a compare-and-set of a limit, fills in the expected value and
+    /// version from this client's last read. Returns `None` if the operation must be skipped, because the client has
+    /// not read that limit yet or lacks the API key for a chat request.
     fn prepare_call(&self, call: Call) -> Option<Call> {
         match call {
             Call::SwapLimit { register, value, .. } => {

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The time allowed for the cluster to become idle after the workload ends. A killed node's reservations are released
-/// immediately, but an unresponsive node's only after its lease and the longest request have ended.
+/// The time allowed for the cluster to become idle after the workload ends. The timeout must cover an unresponsive
+/// node, whose reservations are released only after its lease has expired and the longest possible request has ended. A
+/// killed node's reservations are released immediately.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Detects stalls of the test machine by repeatedly sleeping for 1 ms. Once per second, records the longest oversleep

@@ -74,9 +74,10 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
     clients
 }
 
-/// Creates a client that sends waves of `calls` requests to `model`, with `gap_ms` between waves and a delay of
-/// `late_ms` within each wave. Depending on the model, each request reserves 100 tokens (several fit into one node's
-/// leased capacity), 400 tokens, or 1,000 tokens for the refund test.
+/// Creates a client that sends periodic waves of `calls` requests to `model`. `gap_ms` is the minimum and maximum time
+/// between waves, and `late_ms` delays this client's requests after the start of each wave. Each request reserves 100
+/// tokens on model `waves` (so that several fit into one node's leased capacity), 400 tokens on `worn`, and 1,000
+/// tokens on `refunds`.
 fn wave(model: &str, output_tokens: u64, calls: u64, gap_ms: (u64, u64), late_ms: u64) -> Waves {
     let chat = Chat {
         model: model.to_owned(),

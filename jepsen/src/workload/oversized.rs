@@ -12,8 +12,8 @@ const POOL: &str = "sizes";
 const TOKENS_PER_SEC: u64 = 5;
 const BURST_TOKENS: u64 = 20;
 
-/// The range of `max_tokens` for requests that exceed the burst capacity but are still small enough to be admitted.
-/// Requests in the `OVERSIZED` range are never admitted.
+/// The minimum and maximum `max_tokens` for large requests, which exceed the rate limit's burst capacity but must still
+/// be admitted because they need less than one minute's worth of tokens.
 const LARGE: (u64, u64) = (30, 60);
 const OVERSIZED: (u64, u64) = (320, 900);
 

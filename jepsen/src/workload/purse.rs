@@ -17,8 +17,8 @@ const KEYS: [&str; 20] = [
     "purse-11", "purse-12", "purse-13", "purse-14", "purse-15", "purse-16", "purse-17", "purse-18", "purse-19",
     "purse-20",
 ];
-/// The daily token quota of each key. Nearly all of it is consumed before the run, so that refunds during the run never
-/// reduce the recorded usage to zero.
+/// The daily token quota of each key in the `purse` workload. The harness consumes nearly all of it before the run. The
+/// value is large so that refills, which subtract from the recorded usage, never bring the usage down to zero.
 const LIMIT: u64 = 10_000_000;
 
 /// The `purse` workload, in which clients concurrently consume and refill small quotas to test that quota decisions are

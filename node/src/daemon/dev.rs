@@ -98,8 +98,8 @@ impl DevArgs {
     }
 }
 
-/// Sets the dev mode defaults for the data directory and the built-in test model, unless the configuration already sets
-/// a directory or models. Returns a warning to print, if any.
+/// Applies the dev mode defaults to `config`: the built-in test model if no models are configured, and the dev data
+/// directory if no directory is configured. Returns a warning to print, if any.
 ///
 /// Earlier releases used the default data directory of `serve` when a file did not set one. If that directory contains
 /// dev data, it stays in use and a warning is returned. `root` is the directory that relative paths start from.
@@ -129,8 +129,8 @@ fn apply_defaults(config: &mut Config, origin: &BTreeMap<String, Layer>, root: &
     None
 }
 
-/// If no admin key is configured, points `config` to the `admin-key` file in the data directory, and generates that
-/// file on the first start. Returns `data` unchanged.
+/// Ensures that `config` has an admin key. If none is configured, uses the `admin-key` file in the data directory, and
+/// generates that file on the first start. Returns the `data` argument so that the caller keeps the directory lock.
 fn admin_key(config: &mut Config, data: DataDir) -> anyhow::Result<DataDir> {
     if config.api.identity.admin_key.is_empty() {
         let path = data.path().join("admin-key");

@@ -8,7 +8,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// A provider that is detected by the environment variable from which its SDK reads the API key.
+/// An LLM provider that dev mode adds automatically when the provider's standard API key variable, e.g.
+/// `OPENAI_API_KEY`, is set.
 struct Provider {
     variable: &'static str,
     dialect: Dialect,

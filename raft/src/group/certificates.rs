@@ -85,8 +85,9 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     }
 }
 
-/// The state for reloading changed certificate files: the changed contents that the last poll read but did not apply,
-/// and the last problem that was logged.
+/// The state that the certificate watcher keeps between polls. `seen` is the changed file contents from the previous
+/// poll, which are applied only if the next poll reads the same contents. `reported` is the last problem that was
+/// logged, so that it is not logged again.
 #[derive(Debug, Default)]
 struct Changes {
     seen: Option<Result<Pem, Problem>>,
@@ -120,8 +121,8 @@ impl Changes {
     }
 }
 
-/// The last expiration warning for each certificate file, as `(status, boot clock time in microseconds)`, keyed by
-/// configuration key. Used to repeat a warning only once per day.
+/// Tracks when each certificate's expiration warning was last logged, so that a warning is repeated only once per day.
+/// Maps the certificate's configuration key to `(status that was logged, boot clock time in microseconds)`.
 #[derive(Debug, Default)]
 struct ExpiryWarnings(BTreeMap<&'static str, (ExpiryStatus, u64)>);
 

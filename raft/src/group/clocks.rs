@@ -27,8 +27,8 @@ impl ClockProbe {
     }
 
     /// Returns how many microseconds a member's wall clock is ahead of this node's, given the time `theirs_us` that the
-    /// member just reported. The result is accurate to half the round-trip time. Returns `None` if `theirs_us` is 0,
-    /// which builds that do not report their time send.
+    /// member just reported. The offset is accurate to half the round-trip time. Returns `None` if `theirs_us` is 0,
+    /// which means that the member's build does not report its time.
     pub(super) fn ahead_us(&self, theirs_us: u64) -> Option<i64> {
         let way_us = clock::boot_us().saturating_sub(self.0) / 2;
         let ours_us = clock::wall_us().saturating_sub(way_us);
@@ -45,11 +45,13 @@ struct State {
     comparison: ClockComparison,
     /// Whether a majority of the voters has reported its wall clock time at least once since this node started.
     is_known: bool,
-    /// The nodes whose clocks were reported as skewed, with the boot clock time of each report.
+    /// The nodes for which a clock skew warning was logged, each with the boot clock time of the last warning in
+    /// microseconds. Used to limit how often the warning is repeated.
     reported: BTreeMap<NodeId, u64>,
 }
 
-/// The offsets of the members' wall clocks.
+/// The result of comparing the cluster members' wall clocks: each member's offset, and whether a majority agrees on the
+/// time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClockComparison {
     /// The offset of each member's clock from the majority's time, or from this node's clock if no majority agrees.
@@ -82,9 +84,9 @@ impl Clocks {
         self.0.lock().is_known
     }
 
-    /// Determines the wall clock time that a majority of the voters agrees on, adopts it as the cluster time, and logs
-    /// skewed clocks. Rewrites each `clock_ahead_us` in `members` to be relative to that time instead of this node's
-    /// clock.
+    /// Compares the members' wall clocks and logs a warning for each skewed clock. If a majority of the voters agrees
+    /// on the time, this node adopts that time as the cluster time, and each `clock_ahead_us` in `members` is rewritten
+    /// to be relative to it instead of this node's clock.
     pub(super) fn compare(&self, own_id: NodeId, members: &mut [(Member, Option<MemberStatus>)]) {
         let voters = members.iter().filter(|(member, _)| member.role == Role::Voter).count();
         let voter_statuses = members.iter().filter(|(member, _)| member.role == Role::Voter);
@@ -135,9 +137,9 @@ impl Clocks {
     }
 }
 
-/// Returns how far the time that a majority of voters agrees on is ahead of this node's clock, in microseconds.
-/// `ahead_us` has the offset of each voter that responded. Returns `None` if too few voters responded or no majority is
-/// within `SKEW_MAX_US` of each other.
+/// Returns the offset, in microseconds, from this node's wall clock to the time that a majority of the voters agrees
+/// on. `ahead_us` contains the clock offset of each voter that responded, and `voters` is the total number of voters.
+/// Returns `None` unless the clocks of a majority are within `SKEW_MAX_US` of each other.
 fn majority_offset(mut ahead_us: Vec<i64>, voters: usize) -> Option<i64> {
     ahead_us.sort_unstable();
     let majority = voters / 2 + 1;

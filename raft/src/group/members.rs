@@ -62,8 +62,8 @@ pub struct MemberStatus {
     pub is_corrupt: bool,
     /// The version of the member's build.
     pub version: String,
-    /// The highest cluster feature level that the member's build supports. Feature levels keep new log formats disabled
-    /// during a rolling upgrade.
+    /// The highest cluster feature level that the member's build supports. A feature level is a version number that
+    /// controls which Raft log formats may be written, so that new formats stay disabled during a rolling upgrade.
     pub level: u32,
     /// The earlier of the expiration times of the member's certificate and its CA certificate, in seconds since the
     /// Unix epoch. It is `None` if the member has no certificate.
@@ -97,8 +97,8 @@ impl From<peer::StatusResponse> for MemberStatus {
 /// time is added for each query.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// The timeout for a status query from `Participant::inspect`. It is long because the member first verifies its entire
-/// state.
+/// The timeout for a status query that asks a member to verify its entire state before it responds. The timeout is long
+/// because that verification takes time.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An error from changing the cluster membership or transferring leadership. The variant tells the caller whether the

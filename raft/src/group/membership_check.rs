@@ -22,9 +22,9 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// value is longer than a leader failover on a low-latency network.
 const ISOLATED_AFTER_US: u64 = 2_200_000;
 
-/// The number of network round trips by which `ISOLATED_AFTER_US` is extended, so that a failover on a slow network is
-/// not mistaken for isolation. They cover the pre-vote, the vote, the first heartbeat, one membership check, and a
-/// margin for a second election.
+/// The number of network round trips that are added to the isolation timeout `ISOLATED_AFTER_US`, so that a node does
+/// not consider itself isolated during a leader failover on a slow network. The count covers the pre-vote, the vote,
+/// the first heartbeat, one membership check, and a margin for a second election.
 const FAILOVER_ROUND_TRIPS: u64 = 10;
 
 /// The status of this node's contact with the rest of the cluster.

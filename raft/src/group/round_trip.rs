@@ -20,16 +20,18 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 /// timeout, so high latency cannot make them fail.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The delay between pings on the established peer connections that are not used to measure round-trip time, which are
-/// all except `Lane::Control`.
+/// The delay between keep-alive pings on an established peer connection. The `Lane::Control` connection uses
+/// `PROBE_INTERVAL` instead, because its pings also measure the round-trip time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The round-trip time at or above which a peer counts as distant, so that messages are pipelined. Below this value, it
-/// is cheaper to wait for the previous message and batch the ones that accumulate.
+/// The round-trip time at or above which a peer counts as distant. With distant peers, messages are pipelined, i.e.
+/// sent without waiting for the previous response. With nearby peers, it is cheaper to wait and send the accumulated
+/// messages as one batch.
 const DISTANT_FROM: Duration = Duration::from_millis(5);
 
-/// The round-trip time below which a distant peer counts as nearby again. The value is lower than `DISTANT_FROM` to add
-/// hysteresis, because the leader copies its ledger each time it switches to pipelining.
+/// The round-trip time below which a distant peer counts as nearby again. The value is lower than `DISTANT_FROM` so
+/// that a peer near the threshold does not flip between the two states. Flipping is expensive, because the leader
+/// copies the cluster state each time that it starts to pipeline messages for distant peers.
 const NEARBY_BELOW: Duration = Duration::from_millis(4);
 
 /// Cached round-trip times to the leader and to a majority of the voters, which request handling can read without a
@@ -69,8 +71,9 @@ impl Participant {
         distant(self.inner.distances.majority_us.load(Ordering::Relaxed))
     }
 
-    /// Returns the greater of this node's round-trip times to the leader and to a majority, which both delay an
-    /// admission decision by the leader. Returns `None` if both are negligible (below about 5 ms).
+    /// Returns the network delay to expect when this node sends a request to the leader for admission. The estimate is
+    /// the greater of the round-trip times to the leader and to a majority of the voters. Returns `None` if both are
+    /// negligible (below about 5 ms).
     pub fn decision_round_trip(&self) -> Option<Duration> {
         let Distances { majority_us, leader_us, .. } = &self.inner.distances;
         distant(majority_us.load(Ordering::Relaxed).max(leader_us.load(Ordering::Relaxed)))

@@ -86,8 +86,8 @@ impl Settings {
         }
     }
 
-    /// Returns whether this node bootstraps the cluster if it does not exist yet. The initial member with the lowest ID
-    /// has this job.
+    /// Returns whether this node is responsible for creating the cluster on its first start. Only the initial member
+    /// with the lowest node ID creates the cluster.
     pub(crate) fn is_bootstrap_node(&self) -> bool {
         self.members.iter().map(|&(id, _)| id).min() == Some(self.node_id)
     }
@@ -100,8 +100,8 @@ impl Settings {
     }
 
     /// Returns the timeout for a heartbeat response, in milliseconds: 1.25 times `round_trip_max`, but at least the
-    /// heartbeat interval. The value is kept short because openraft also derives from it how often election timeouts
-    /// are checked (five times per period).
+    /// heartbeat interval. openraft also uses this value to pace its election timeout checks (five checks per heartbeat
+    /// timeout), so a long timeout would delay elections.
     fn heartbeat_timeout_ms(&self) -> u64 {
         self.heartbeat_ms.max(self.election_ms.0 * 5 / 8)
     }

@@ -32,7 +32,8 @@ pub enum StartError {
     AlreadyRunning {
         /// The data directory.
         path: PathBuf,
-        /// A message suffix with the ID of the other process, or an empty string if the ID is unknown.
+        /// The text that the error message appends to identify the other process, e.g. ` (pid 4711)`. It is empty if
+        /// the process ID is unknown.
         holder: String,
     },
     /// A path is not writable.
@@ -117,7 +118,8 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Classifies a file system error by the action that the operator needs to take.
+    /// Converts a file system error at `path` into `DiskFull`, `ReadOnly` or the generic `Io`, so that the message
+    /// shows the operator what to fix.
     pub(crate) fn io(path: &Path, source: io::Error) -> Self {
         let path = path.to_owned();
         match source.kind() {
@@ -261,7 +263,9 @@ pub(crate) fn random() -> Result<[u8; 16], StartError> {
     Ok(bytes)
 }
 
-/// Starts Raft, initializes a new single-node cluster if necessary, and returns the node's start state.
+/// Starts Raft, and initializes a new single-node cluster if necessary. Returns the Raft handle and a `StartState`,
+/// which tells the caller whether this node is alone, is a member of a larger cluster, or must still create that
+/// cluster.
 ///
 /// Election timeouts stay disabled until [`enable_elections`] runs, so that they cannot interfere with the election
 /// that this function triggers.
@@ -325,7 +329,8 @@ pub(crate) async fn enable_elections(
     recovered.map(|_| ()).map_err(|error| stopped(error.to_string()))
 }
 
-/// The kind of cluster that a node finds itself in when Raft has started, which determines the remaining startup steps.
+/// This node's situation right after Raft has started: it is the only voter, is a member of a larger cluster, or must
+/// still create that cluster. The value determines the remaining startup steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartState {
     /// The node is the only voter.

@@ -68,8 +68,9 @@ impl Part {
 #[derive(Debug)]
 pub(crate) struct PartOutcomes {
     outcomes: Vec<Outcome>,
-    /// The pools that ran out of capacity in an earlier entry of the split. Later requests for these pools are not
-    /// admitted, so that they cannot overtake earlier requests in the queue.
+    /// The pools that ran out of capacity while an earlier part of the split operation list was applied. Requests for
+    /// these pools in later parts are not admitted, so that they cannot overtake the earlier requests, which are still
+    /// waiting.
     exhausted_pools: BTreeSet<PoolId>,
 }
 
@@ -95,7 +96,8 @@ impl PartOutcomes {
         (Entry { proposer_term: template.proposer_term, stamp: template.stamp, ops }, original_indexes)
     }
 
-    /// Records the outcomes of an applied entry.
+    /// Stores the outcomes from `applied`, the result of applying `entry`, at the positions that `original_indexes`
+    /// gives in the unsplit operation list. Also remembers which pools ran out of capacity.
     pub(crate) fn record(&mut self, entry: &Entry, original_indexes: &[usize], applied: ApplyResult) {
         for ((op, &index), outcome) in entry.ops.iter().zip(original_indexes).zip(applied.outcomes) {
             if let (Op::Reserve { pool, .. } | Op::Place { pool, .. }, Outcome::Short) = (op, &outcome) {

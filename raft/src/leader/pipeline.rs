@@ -29,8 +29,9 @@ const ENTRIES_PER_ROUND_TRIP: u32 = 8;
 /// incoming messages accumulate into the next entry.
 const IN_FLIGHT_MAX: usize = 2 * ENTRIES_PER_ROUND_TRIP as usize;
 
-/// The number of log entries between calls to `cache_digest` on the leader's speculative copy of the ledger. The call
-/// clears the list of changed rows that the copy keeps for its digest, which would otherwise keep growing.
+/// The number of log entries between calls to `cache_digest` on the leader's speculative copy of the cluster state. The
+/// state tracks changed rows in order to update its digest (hash) incrementally. That list would grow without bound if
+/// `cache_digest` did not clear it periodically.
 const ENTRIES_PER_DIGEST: u64 = 64;
 
 /// A pipelined log entry whose proposal has succeeded or failed, with the replies and the callers that were waiting for
@@ -122,9 +123,9 @@ impl Pipeline {
         self.in_flight.push_back(proposal.boxed());
     }
 
-    /// Waits for the oldest in-flight entry to complete and returns it, or returns `None` if no entry is in flight.
-    /// Drops the entry's replies if its result, or an earlier one, differed from the prediction. This method is cancel
-    /// safe.
+    /// Waits for the oldest in-flight log entry to complete and returns it, or returns `None` if no entry is in flight.
+    /// Replies are built in advance from a predicted result, so the entry's replies are removed if the prediction was
+    /// wrong for this entry or an earlier one. This method is cancel safe.
     pub(super) async fn next(&mut self) -> Option<CompletedEntry> {
         let mut completed = self.in_flight.next().await?;
         if completed.result.as_ref() != Ok(&completed.predicted) {

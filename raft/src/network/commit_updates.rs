@@ -13,12 +13,14 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::types::{Entry, TypeConfig};
 
-/// The maximum time for which a commit update (an append request without entries) is delayed, in case a request with
-/// entries makes it redundant. This adds the same lag to a follower's state at any network latency.
+/// The maximum time for which the leader delays a commit update (an append request that has no entries and only carries
+/// the commit index), in case a request with entries follows and makes it redundant. A follower can learn of a commit
+/// this much later, regardless of network latency.
 const COALESCE_DELAY: Duration = Duration::from_millis(20);
 
-/// The total entry size, in bytes, at or above which the next commit index update is sent without delay. Followers take
-/// longer to apply such entries than the update takes to arrive, so they should start early.
+/// The total size, in bytes, at or above which a batch of log entries counts as large. The commit index update that
+/// follows a large batch is sent without the usual `COALESCE_DELAY`, because followers need a long time to apply the
+/// batch and should start early.
 const LARGE_BYTES: usize = 16 * 1024;
 
 /// Forwards a stream of append requests, but drops each request that only updates the commit index if another request

@@ -39,8 +39,8 @@ type ConnectFuture = BoxFuture<'static, Result<Connection, ConnectError>>;
 pub(super) struct Connector {
     pub(super) tls: Option<Tls>,
     pub(super) round_trips: RoundTrips,
-    /// For each member whose connections currently fail, the reason: the member rejects this node, or certificate
-    /// verification fails.
+    /// The reason why connections to each member are currently rejected, e.g. a certificate error or an incompatible
+    /// protocol version. Members without a known rejection have no entry.
     rejections: Arc<Mutex<BTreeMap<NodeId, String>>>,
 }
 
@@ -96,8 +96,8 @@ impl Connector {
         }
     }
 
-    /// Returns why connections to `node` currently fail, if `node` rejects this node or certificate verification fails.
-    /// Returns `None` otherwise.
+    /// Returns why connections from this node to the member `node` are rejected, e.g. a certificate error or an
+    /// incompatible protocol version. Returns `None` if no rejection is known.
     pub(super) fn rejection(&self, node: NodeId) -> Option<String> {
         self.rejections.lock().get(&node).cloned()
     }

@@ -17,8 +17,8 @@ use super::round_trips::RoundTrips;
 use super::tls::Tls;
 use crate::types::NodeId;
 
-/// The PING interval on an idle connection, which is also the timeout after which an unacknowledged PING closes the
-/// connection.
+/// The interval between HTTP/2 keepalive PINGs on an idle connection to a peer. The same value is the timeout after
+/// which an unacknowledged PING closes the connection.
 ///
 /// A PING takes one round trip, and `cluster.election_ms_max` already limits round trips to less than this value.
 const KEEPALIVE: Duration = Duration::from_millis(700);
@@ -33,7 +33,8 @@ pub(crate) enum Lane {
     Log,
     /// Messages from a node to the leader: usage reports and capacity requests, proposals, and read index requests.
     Ledger,
-    /// The settings exchange, which synchronizes shared settings and carries other named calls between members.
+    /// The connection for synchronizing shared settings between members, and for the other remote calls that use the
+    /// same RPC.
     Exchange,
 }
 
@@ -135,9 +136,9 @@ impl Dialer {
         self.connector.rejection(node)
     }
 
-    /// Converts the result of an RPC to `node` into an `Option`, and tracks whether `node` rejects this node. A
-    /// `FailedPrecondition` error (e.g. a different protocol version) is recorded as a rejection, and a success clears
-    /// it.
+    /// Returns the response of an RPC to `node`, or `None` if the RPC failed. As a side effect, a `FailedPrecondition`
+    /// error (e.g. a different protocol version) is stored as the reason why `node` rejects this node, and a success
+    /// clears that reason.
     pub(crate) fn handle_response<T>(&self, node: NodeId, response: Result<T, Status>) -> Option<T> {
         match response {
             Ok(response) => {

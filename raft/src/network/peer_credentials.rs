@@ -120,8 +120,9 @@ impl PeerCredentials {
         self.store
     }
 
-    /// Adds this node's identity and the recipient's ID to a request. The recipient's store UUID is included if it is
-    /// known.
+    /// Adds the gRPC metadata headers that the recipient validates: the protocol version, this node's cluster, node and
+    /// store IDs, and the recipient's node ID `to`. `store` is the UUID of the recipient's Raft store, if known. No
+    /// cryptographic signature is involved.
     pub(crate) fn sign<T>(&self, mut request: Request<T>, to: NodeId, store: Option<[u8; 16]>) -> Request<T> {
         let cluster = self.cluster.get().map(hex::encode).unwrap_or_default();
         let fields = [
@@ -153,7 +154,8 @@ impl PeerCredentials {
         checked.map_err(|reason| self.reject(&reason))
     }
 
-    /// Validates a request that is allowed before this node has joined a cluster, and returns the sender's node ID.
+    /// Validates the protocol version, sender and recipient of a peer request, and returns the sender's node ID. Unlike
+    /// `check`, it does not compare cluster or store IDs, so it works before this node has joined a cluster.
     pub(crate) fn check_before_join<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         self.check_caller(request.metadata(), request.extensions()).map_err(|reason| self.reject(&reason))
     }

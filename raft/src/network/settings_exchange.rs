@@ -68,7 +68,8 @@ pub struct SettingsMessage {
 
 impl SettingsMessage {
     /// Builds a message that invokes the remote call `name` on another node, with `body` as its argument. Remote calls
-    /// reuse the settings message format: the name goes into `known`, and a non-empty body into `updates`.
+    /// reuse the message format for synchronizing settings: the name is sent in the `known` field, and a non-empty body
+    /// in the `updates` field.
     #[must_use]
     pub fn request(name: &str, body: Vec<u8>) -> Self {
         let version = Version::default();
@@ -78,8 +79,8 @@ impl SettingsMessage {
         }
     }
 
-    /// Builds the response to the remote call `name`, with `body` as its result. Even an empty body is included,
-    /// because its presence tells the caller that the call was handled.
+    /// Builds the response to the remote call `name`, with `body` as its result. The body is sent even if it is empty,
+    /// because the caller treats a missing body as a call that the node does not support.
     #[must_use]
     pub fn response(name: &str, body: Vec<u8>) -> Self {
         Self { updates: vec![Setting { name: name.to_owned(), version: Version::default(), body }], known: Vec::new() }

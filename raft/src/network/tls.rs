@@ -31,7 +31,8 @@ const CERT: &str = "peer.cert";
 const KEY: &str = "peer.key";
 const CA: &str = "peer.ca";
 
-/// The advice in messages about an expiring or expired certificate.
+/// The advice that is appended to messages about an expiring or expired certificate. It explains how to renew the
+/// certificate.
 pub(crate) const RENEWAL_HINT: &str = "renew it, e.g. with `certificates.sh renew`";
 
 /// A node's PEM files: its certificate, which is issued for `node-ID`, its private key, and the cluster's CA

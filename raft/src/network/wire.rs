@@ -115,7 +115,8 @@ pub(super) fn decode_append_response(response: peer::AppendResponse) -> Result<S
     })
 }
 
-/// Decodes the response to a heartbeat. A heartbeat has no entries, so `Stored` always means complete success.
+/// Decodes a follower's protobuf response to a heartbeat into openraft's type. A heartbeat has no log entries, so a
+/// partial success is impossible and any acknowledgment becomes `Success`.
 pub(super) fn decode_heartbeat_response(
     response: peer::AppendResponse,
 ) -> Result<AppendEntriesResponse<TypeConfig>, Status> {

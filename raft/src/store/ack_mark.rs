@@ -29,8 +29,9 @@ pub(super) struct Progress {
     pub(super) term: u64,
 }
 
-/// A high-water mark of the log entries and the vote that the store has acknowledged, kept in a separate file. At
-/// startup it reveals whether sled has discarded acknowledged writes because of corruption.
+/// A record of the log length and vote term that the store has acknowledged as durable, kept in a file outside the sled
+/// database. sled silently discards a corrupt log tail, so the store compares the log with this record at startup to
+/// detect lost writes.
 #[derive(Debug)]
 pub(crate) struct AckMark {
     file: File,
@@ -42,8 +43,9 @@ struct State {
     /// The log's current length and vote term, including writes that are not durable yet.
     log: Progress,
     written: Progress,
-    /// A cap on the entry count that is written to the `acknowledged` file while the log is being truncated, or
-    /// `u64::MAX` otherwise. It prevents a concurrent sync from recording the truncated entries as acknowledged again.
+    /// The highest entry count that may be recorded as acknowledged. It is the new log length during a truncation, and
+    /// `u64::MAX` otherwise. Without the cap, a concurrent sync could record the truncated entries as acknowledged
+    /// again.
     entries_max: u64,
 }
 
@@ -105,7 +107,8 @@ impl AckMark {
         self.file.sync_data()
     }
 
-    /// Removes the cap that `lower` put on the acknowledged entry count. Call this once the log truncation is durable.
+    /// Allows the recorded count of acknowledged entries to grow again after it was capped for a log truncation. Call
+    /// this once the truncation is durable.
     pub(super) fn finish_lowering(&self) {
         self.state().entries_max = u64::MAX;
     }

@@ -70,7 +70,8 @@ pub(super) fn open(dir: &Path) -> Result<(sled::Db, File), OpenError> {
     Ok((db, file))
 }
 
-/// Removes files left by a crash during an earlier open, and syncs any data that a killed process wrote.
+/// Prepares the store directory before sled opens it. Removes files left by a crash during an earlier open, and syncs
+/// the data file, because a killed process may have left its writes only in the page cache.
 fn prepare(dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     disk::sync_dir(disk::parent(dir))?;

@@ -62,7 +62,7 @@ pub(crate) struct StoredMembers {
     nodes: BTreeMap<u64, (String, [u8; 16])>,
 }
 
-/// The stored form of a membership together with the entry that set it.
+/// The on-disk form of a Raft membership, together with the ID of the log entry that introduced the membership.
 #[derive(bincode::Encode, bincode::Decode)]
 pub(crate) struct StoredMembersAt {
     at: Option<StoredId>,

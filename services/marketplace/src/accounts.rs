@@ -161,8 +161,8 @@ struct GatewayKey {
     public_key: PublicKey,
 }
 
-/// Handles `PUT /users/me/gateway-key`, which registers the public key with which the account's gateway signs its
-/// requests. Access passes that were issued for the previous key remain valid.
+/// Handles `PUT /users/me/gateway-key`, which registers the public key that verifies requests signed by the caller's
+/// gateway. Passes (tokens that authorize calls to a supplier) that were issued for the previous key remain valid.
 pub(crate) async fn set_gateway_key(
     State(market): State<Market>,
     headers: HeaderMap,

@@ -25,7 +25,7 @@ pub struct Config {
     pub listen: SocketAddr,
     /// The database URL, as `postgres://..` or `sqlite:PATH`. An empty value selects [`DEFAULT_DATABASE`].
     pub database_url: Secret,
-    /// The admin's API key.
+    /// The API key that authenticates the marketplace's administrator.
     pub admin_key: Secret,
     /// The hexadecimal seed of the marketplace's signing key. This key signs passes, which are the tokens that
     /// authorize a buyer to call a supplier.
@@ -45,8 +45,8 @@ pub struct Config {
     /// The average number of trial requests that the marketplace sends to each offer per day, to check that the
     /// supplier responds correctly. 0 disables trials.
     pub trials_per_day: u64,
-    /// The gateways that belong to the marketplace's operator. `GET /users/{id}/keys` queries them for the tier and
-    /// priority of their API keys.
+    /// The gateways that are run by the same company as the marketplace. `GET /users/{id}/keys` calls the account's
+    /// gateway to list its API keys with their tier and priority.
     pub gateways: Vec<Gateway>,
     /// The latest gateway version, which is returned to gateways that send telemetry.
     pub newest_version: String,
@@ -164,7 +164,8 @@ impl Config {
         }
     }
 
-    /// Returns the amount that is reserved from a buyer's balance for each supplier access pass, in nanodollars.
+    /// Returns `pass_usd` in nanodollars. This is the amount that is reserved from a buyer's balance for each pass (a
+    /// signed token that lets the buyer call one supplier).
     pub(crate) fn pass_nano_usd(&self) -> u64 {
         (self.pass_usd * 1e9).round() as u64
     }

@@ -23,8 +23,9 @@ const OFFERS_MAX: usize = 5;
 /// The maximum number of offers that discovery loads from the database, cheapest first, before it ranks them.
 const CANDIDATES_MAX: u64 = 1_000;
 
-/// The number of responses that a buyer must have received before its usage reporting is enforced. From then on, a
-/// buyer that has left more than 1% of its responses unreported can no longer buy.
+/// The minimum number of responses that a buyer must have received before the marketplace checks that the buyer reports
+/// its usage. Once the minimum is reached, a buyer that did not report usage for more than 1% of its responses can no
+/// longer buy.
 const RESPONSES_MIN: u64 = 100;
 
 #[derive(Deserialize)]

@@ -16,8 +16,8 @@ use store::db::sql::{Row, sql};
 /// health.
 pub(crate) const REPORT_TTL_US: u64 = 7 * 24 * 3_600_000_000;
 
-/// The minimum number of samples needed to rate a supplier's health. Buyers' reports are used if at least this many
-/// buyers have reported, and otherwise trial results are used if there are at least this many.
+/// The minimum number of buyer reports needed to rate a supplier's health from those reports. With fewer reports, the
+/// rating uses the marketplace's own trial requests, which need the same minimum count.
 const REPORTERS_MIN: usize = 5;
 
 /// The latency and success rate of one supplier for one model.
@@ -30,7 +30,8 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// The default values for a supplier with too little data.
+    /// The health that is assumed for a supplier with too few buyer reports and trial results: a 50% success rate and
+    /// moderate latency.
     pub(crate) const NEUTRAL: Self = Self { p50_ms: 1_250, p99_ms: 2_500, success: 5_000 };
 
     /// Returns the weighted mean of buyers' health reports. Each element of `reports` is `(report, weight)`, where the
@@ -78,8 +79,8 @@ struct Report {
     success_rate: f64,
     #[serde(default)]
     model: String,
-    /// The supplier's region, which is ignored because the offer already specifies it. The field is accepted because
-    /// gateways that follow the original protocol design still send it.
+    /// The supplier's region, which is ignored because the supplier's offer already specifies it. The field is accepted
+    /// only because some gateways still send it, as the original protocol specified.
     #[serde(default, rename = "region")]
     _region: String,
     latency_p99_ms: Option<f64>,

@@ -30,8 +30,9 @@ struct NewService {
     /// The available capacity in tokens per second.
     #[serde(default)]
     capacity: u64,
-    /// The endpoint of another account's offer for the same model, or empty for none. The marketplace sends its trial
-    /// requests to both endpoints and compares the responses.
+    /// The endpoint of a reference supplier, i.e. another account that offers the same model, or empty for none. The
+    /// marketplace sends the same test request to this offer and to the reference, and compares the responses to check
+    /// this supplier.
     #[serde(default)]
     reference: String,
 }

@@ -27,8 +27,8 @@ pub(crate) struct AvailableOffer {
     pub(crate) region: String,
 }
 
-/// The unspent amount that a buyer's access pass should have reserved after it is issued or renewed. Money that was
-/// already spent on the pass does not count.
+/// How much of a buyer's balance to reserve when a pass (a signed authorization to spend at one supplier) is issued or
+/// renewed. The pass is topped up until its unspent amount is `nano_usd`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PassSize {
     pub(crate) nano_usd: u64,

@@ -20,8 +20,9 @@ const SCHEMA_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const BATCH_SIZE: u64 = 500;
 
 impl Market {
-    /// Starts the background jobs that set up the database schema and that periodically close expired access passes and
-    /// unsettled usage reports. It is safe to run them in several processes.
+    /// Starts two background jobs. One creates the database schema, retrying until it succeeds. The other periodically
+    /// closes expired access passes and responses that the buyer never reported. It is safe to run the jobs in several
+    /// processes.
     pub fn start_sweeps(&self, jobs: &Jobs) {
         // A database that was down at startup gets its tables as soon as it responds.
         jobs.schedule(
@@ -50,9 +51,9 @@ impl Market {
         Ok(())
     }
 
-    /// Closes one batch of responses that the supplier reported before the time `before` but that the buyer never
-    /// reported. The supplier is not paid, and the buyer's count of unreported responses increases. Returns the size of
-    /// the batch.
+    /// Closes up to `BATCH_SIZE` responses whose usage the supplier reported before the time `before` and the buyer
+    /// never confirmed. The supplier is not paid for them, and each one counts against the buyer as unreported. Returns
+    /// the number of responses found, so 0 means that none remain.
     async fn close_unsigned(&self, before: u64, now_us: u64) -> Result<usize, ApiError> {
         let text = "SELECT r.pass_id, r.request_id, r.prompt_tokens, r.completion_tokens FROM usage_reports r \
                     WHERE r.at_us < $1 AND r.side = 'supplier' \
@@ -83,8 +84,8 @@ impl Market {
         Ok(rows.len())
     }
 
-    /// Closes one batch of access passes that expired before the time `before`, and returns their unspent funds to the
-    /// buyers. Returns the size of the batch.
+    /// Closes up to `BATCH_SIZE` access passes that expired before the time `before`, and releases their unspent funds
+    /// to the buyers. Returns the number of passes found, so 0 means that none remain.
     async fn close_passes(&self, before: u64, now_us: u64) -> Result<usize, ApiError> {
         let text = "SELECT id FROM passes WHERE closed_us IS NULL AND until_us < $1 ORDER BY id LIMIT $2";
         let rows = self.database.fetch_all(sql(text).bind(before).bind(BATCH_SIZE)).await?;

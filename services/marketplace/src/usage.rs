@@ -23,12 +23,12 @@ use store::db::sql::{Row, sql};
 /// The maximum number of usage records per request.
 const ROWS_MAX: usize = 1_000;
 
-/// The number of disputed responses, among the last 100 between a buyer and a supplier, at which the two are
-/// permanently barred from trading with each other. A response is disputed (frozen and not paid) if their reported
-/// token counts disagree.
+/// The limit on disputed responses among the last 100 between one buyer and one supplier. When it is reached, the two
+/// can never trade with each other again. A response is disputed (`frozen`, and not paid) if the two parties report
+/// different token counts.
 const FROZEN_MAX: u64 = 3;
-/// The number of interrupted responses with mismatched token counts, among the last 100 between a buyer and a supplier,
-/// at which the two are permanently barred from trading with each other.
+/// The limit on interrupted responses with mismatched token counts among the last 100 between one buyer and one
+/// supplier. When it is reached, the two can never trade with each other again.
 ///
 /// Real users interrupt responses less often than this, but a buyer who underreports its usage would claim an
 /// interruption.
@@ -288,8 +288,9 @@ async fn separate_if_disputed(tx: &mut DbTransaction, pass: &IssuedPass, now_us:
     Ok(())
 }
 
-/// The pending changes to each account in a transaction. The changes are written last and in account order, to prevent
-/// deadlocks.
+/// The balance and counter changes that one database transaction has accumulated, keyed by account ID. They are written
+/// at the end of the transaction in account ID order, so that concurrent transactions lock rows in the same order and
+/// cannot deadlock.
 #[derive(Debug, Default)]
 pub(crate) struct AccountDeltas(BTreeMap<String, AccountDelta>);
 
@@ -367,8 +368,8 @@ pub(crate) async fn list(
     Ok(json_response(StatusCode::OK, &json!({ "usage": rows, "waiting": waiting, "next": next })))
 }
 
-/// Returns the most recent usage reports of `account`'s trades that are not settled yet, because only the buyer or only
-/// the supplier has reported.
+/// Returns the most recent usage reports that are still waiting for the other party's report, for trades in which
+/// `account` is the buyer or the supplier.
 async fn pending_reports(market: &Market, account: &Account) -> Result<Vec<Value>, sqlx::Error> {
     let text = "SELECT r.pass_id, r.request_id, r.side, r.prompt_tokens, r.completion_tokens, r.at_us FROM usage_reports r \
                 JOIN passes p ON p.id = r.pass_id WHERE (p.buyer_id = $1 OR p.supplier_id = $1) \

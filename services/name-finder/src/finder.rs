@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The capacity of the LRU cache that maps the hash of a text passage to the entities found in it. A full cache uses
 /// about 50 MB and covers about 30 MB of text.
 const SEEN_MAX: NonZeroUsize = NonZeroUsize::new(400_000).expect("it is not zero");
-/// The amount of text per CPU core that one request may run through the model before it yields the model to the next
-/// waiting request.
+/// How much text a request may run through the model in one turn, per CPU core. After each turn, the next waiting
+/// request gets the model, so that a large request cannot block the others.
 ///
 /// Units: bytes.
 const TURN: usize = 1_600;
@@ -88,8 +88,9 @@ impl Finder {
         Ok(best as u64)
     }
 
-    /// Finds the entities that `wanted` selects, and returns one result per text. Each element of `texts` is `(text,
-    /// name of the field that contains it)`. Processed passages stay cached even if the caller stops waiting.
+    /// Searches each text for the entity types selected in `wanted`, and returns one result per text. Each element of
+    /// `texts` is `(text, name of the field that contains it)`. The model's results are cached per passage, even if the
+    /// caller cancels the request.
     pub(crate) async fn find(&self, texts: &[(&str, &str)], wanted: &SearchOptions) -> Result<Vec<Read>, NotRead> {
         let parts = |text: &str| -> Vec<(Range<usize>, Hash)> {
             let read = passages(text).into_iter().filter(|at| self.tagger.reads(&text[at.clone()]));

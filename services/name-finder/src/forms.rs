@@ -15,16 +15,16 @@ use std::sync::LazyLock;
 ///
 /// Units: bytes.
 const NEAR: usize = 60;
-/// The confidence score of every regex match, since a regex gives no probability. The value is above the score
-/// threshold that the gateway's guardrails request.
+/// The fixed confidence score that is assigned to every regex match, because a regex gives no probability. The value is
+/// above the minimum score that the gateway's guardrails request, so regex matches are always returned to them.
 const SCORE: f32 = 0.85;
 
 /// A regex for a value, such as a date, that counts as an entity only if a label, such as "date of birth", precedes it.
 struct LabeledPattern {
     kind: Kind,
     value: Regex,
-    /// The regex for the label. It must match the end of the text that precedes the value, after that text is
-    /// normalized by [`plain`].
+    /// The regex for the label, e.g. "date of birth". It is matched against the text right before the value, after
+    /// [`plain`] has normalized that text to lowercase words.
     label: Regex,
 }
 
@@ -33,8 +33,8 @@ struct Forms {
     address: Regex,
     /// The pattern for a title or label followed by a name. The name is a capture group.
     titled: Regex,
-    /// Regexes for field names and column headers, such as `last name`, whose entire value is an entity of the paired
-    /// type.
+    /// Pairs of an entity type and a regex for field names or column headers that imply that type. For example, the
+    /// entire value of a field called `last name` is a person's name.
     whole: [(Kind, Regex); 2],
 }
 
@@ -85,8 +85,8 @@ pub(crate) fn find(text: &str, member: &str) -> Vec<EntityMatch> {
     found
 }
 
-/// Returns the entity type of `value` if its field name or column header `head` identifies one, e.g. `date of birth`,
-/// and the whole value has a matching format.
+/// Classifies a whole field or table cell by its name. Returns an entity type if the field name or column header `head`
+/// implies one (e.g. `date of birth`) and all of `value` has the format of that type.
 fn kind_below(head: &str, value: &str) -> Option<Kind> {
     if value.len() > 120 || value.contains('\n') {
         return None;

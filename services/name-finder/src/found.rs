@@ -54,8 +54,8 @@ pub(crate) struct EntityMatch {
     pub(crate) score: f32,
 }
 
-/// The minimum confidence score at which a detected person's name is trusted enough to also mark its other occurrences
-/// in the same text.
+/// The confidence score at or above which a match for a person's name counts as certain. All other occurrences of such
+/// a name in the same text are then reported as matches too.
 const SURE: f32 = 0.85;
 
 /// Sorts the matches by position and merges overlapping matches.

@@ -19,11 +19,12 @@ const BODY_MAX: usize = 16 << 20;
 /// The default maximum number of characters per request that the model has to process. Text whose results are already
 /// cached does not count.
 const NEW_CHARACTERS_MAX: usize = 1_000_000;
-/// The special `entity_type` in a response that marks the first passage that was skipped because the request had too
-/// much uncached text.
+/// The `entity_type` of a marker that is added to a response when part of a text was not analyzed, because the request
+/// exceeded its limit on uncached text. The marker's range is the first skipped passage.
 const NOT_READ: &str = "NOT_READ";
 
-/// The service details that the gateway shows to the operator who enables the guardrail.
+/// The response of `GET /about`: the model's name, precision and measured throughput. The gateway shows these details
+/// to an operator who enables the name detection guardrail.
 #[derive(Clone, Serialize)]
 pub(crate) struct About {
     pub(crate) model: String,

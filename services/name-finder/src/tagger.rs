@@ -112,9 +112,9 @@ impl Tagger {
         own
     }
 
-    /// Converts the model's label probabilities for one passage into entity matches. Takes the passage's probabilities
-    /// from the front of `rest` and advances that slice. Each word is classified by its first token, and consecutive
-    /// words of the same type form one match.
+    /// Converts the model's label probabilities for one passage into entity matches. `rest` contains the probabilities
+    /// of this passage followed by later passages, and is advanced past this passage. Each word gets the entity type of
+    /// its first token, and consecutive words of the same type form one match.
     fn found(&self, passage: &str, words: &[Word], rest: &mut &[f32]) -> Vec<EntityMatch> {
         let mut all = Vec::<EntityMatch>::new();
         for Word { at, tokens } in words {
@@ -158,8 +158,9 @@ fn batches(sequences: &[Vec<u32>]) -> Vec<Vec<&[u32]>> {
     all
 }
 
-/// Returns whether the next word can be part of the same name, given the `name` so far and the separator `between` the
-/// two. Spaces, hyphens and apostrophes qualify, as does a period after an initial.
+/// Returns whether two words that are separated by the text `between` can belong to one name. `name` is the part of the
+/// name before the separator. A space, line break, hyphen or apostrophe is allowed, and so is a period if `name` ends
+/// with an initial.
 fn joins(name: &str, between: &str) -> bool {
     let is_initial = name.chars().next_back().is_some_and(char::is_uppercase);
     matches!(between, "" | " " | "\u{a0}" | "\n" | "\r\n" | "-" | "'" | "’")

@@ -83,8 +83,9 @@ pub(crate) fn may_be_name(passage: &str, at: &Range<usize>) -> bool {
         && !NO_NAMES.contains(&*word.to_lowercase())
 }
 
-/// Returns whether a single-word match is probably a false positive: a letter, an abbreviation, a field label, or a
-/// noun after its article.
+/// Returns whether the match at byte range `at` of `passage` is probably an ordinary word and not a name. This covers a
+/// single letter, a German noun after its article and, for locations, a short abbreviation or a field label followed by
+/// a colon.
 pub(crate) fn is_common(passage: &str, at: &Range<usize>, kind: Kind) -> bool {
     const ARTICLES: [&str; 16] = [
         "die", "das", "dem", "des", "ein", "eine", "einen", "einem", "einer", "ihr", "ihre", "ihren", "ihrer", "meine",

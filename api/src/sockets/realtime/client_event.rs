@@ -12,15 +12,16 @@ use serde_json::value::RawValue;
 /// the provider responds. OpenAI accepts 512 characters.
 const EVENT_ID_BYTES_MAX: usize = 4_096;
 
-/// The size up to which a client event does not count against the memory budget, in bytes. The size includes both the
-/// event's text and its parsed JSON.
+/// The largest client event that is exempt from the API key's memory limit, in bytes, counting both its text and its
+/// parsed JSON.
 const UNCOUNTED_BYTES_MAX: usize = 64 << 10;
 
 /// The number of copies of an event's parsed JSON tree to reserve memory for: the parsed event itself, and its copy in
 /// the pipeline request that admits it.
 const TREE_COPIES: usize = 2;
 
-/// A valid event. Its memory stays reserved until the provider has received it.
+/// A validated event from a realtime client, with the memory reservation that is held until the event has been sent to
+/// the provider.
 pub(super) enum ClientEvent {
     /// An `input_audio_buffer.append` event, which is forwarded unchanged. `base64_chars` is the length of its base64
     /// audio.

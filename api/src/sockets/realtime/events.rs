@@ -35,7 +35,8 @@ use tokio_tungstenite::tungstenite::Message;
 /// The duration of one input audio token. Source: OpenAI, "Managing costs" of the Realtime API.
 const INPUT_MS_PER_TOKEN: u64 = 100;
 
-/// The fields that are read from every provider event. Most of the data is audio, which is not copied.
+/// The fields that the gateway reads from every realtime event that the provider sends. `delta` and `response` are
+/// borrowed to avoid copying audio data.
 #[derive(Deserialize)]
 struct Head<'a> {
     r#type: String,
@@ -122,7 +123,8 @@ impl Conversation {
         Ok(Some((tree.to_string(), reserved)))
     }
 
-    /// Applies guardrails to an event. Returns the new event if guardrails changed it.
+    /// Applies guardrails to a client event. `named` lists the models that the event specifies, whose rules also apply.
+    /// Returns the changed event, or `None` if it is unchanged.
     async fn screen_event(&mut self, event: &str, named: &BTreeSet<&str>) -> Result<Option<String>, Error> {
         let (caller, screen) = self.current_policy(named).await?;
         let app = &self.context.app;
@@ -136,8 +138,8 @@ impl Conversation {
         Ok(outline.member(&changed, "response").filter(|_| changed != body).map(str::to_owned))
     }
 
-    /// Runs a request through the pipeline on this session's connection. `waits` is false for work that has already
-    /// started, which cannot wait long for capacity.
+    /// Runs a response or transcription request of this realtime session through the pipeline for admission. If `waits`
+    /// is false, the request waits at most one second for capacity, because the provider has already started the work.
     fn request(
         &self,
         kind: &'static EndpointKind,
@@ -240,7 +242,8 @@ impl Conversation {
         self.send_to_client(text.to_string()).await
     }
 
-    /// Screens an event about a conversation item, and settles the item's transcription if the event ends it.
+    /// Applies guardrails to a provider's `conversation.item.*` event and forwards it to the client. If the event ends
+    /// the transcription of `item`, also settles that transcription's usage.
     async fn on_item_event(&mut self, event_type: &str, item: &str, text: &str) -> Result<(), CloseReason> {
         let mut findings = Findings::default();
         let screened = match self.is_ending {

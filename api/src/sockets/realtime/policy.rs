@@ -20,8 +20,8 @@ const FREE_FORM_FIELDS: [&str; 4] = ["tools", "metadata", "tracing", "variables"
 const EVENT_MODELS_MAX: usize = 4;
 
 impl Conversation {
-    /// Checks that the session's caller may use its model, its target, its transcription model and the models in
-    /// `named`. Returns the caller, and the guardrail rules of all these models.
+    /// Checks that the caller may still use the realtime session's model, target and transcription model, as well as
+    /// the models in `named`. Returns the current caller and the guardrail rules that apply to these models.
     pub(super) async fn current_policy(
         &mut self,
         named: &BTreeSet<&str>,
@@ -48,8 +48,8 @@ impl Conversation {
         Ok((caller, screen))
     }
 
-    /// Checks that the session may continue, and updates the rules for its transcripts. A temporary error keeps the
-    /// earlier rules.
+    /// Checks that the realtime session's caller is still authorized, and reloads the guardrail rules for its
+    /// transcripts. After a temporary error, the session continues with the previous rules.
     ///
     /// # Errors
     /// Returns an error if the session must end.
@@ -78,7 +78,7 @@ impl Conversation {
     }
 }
 
-/// Returns the models that a client event names.
+/// Returns the model names that appear in a client's realtime event, such as a transcription model.
 pub(super) fn named_models(event: &Value) -> BTreeSet<&str> {
     let mut named = BTreeSet::new();
     collect_models(event, &mut named);

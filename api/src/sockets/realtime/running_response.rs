@@ -59,7 +59,8 @@ impl RunningResponse {
         self.audio_ms += milliseconds;
     }
 
-    /// Returns true once, when the response first exceeds its reserved output and must be canceled.
+    /// Returns whether the response has just exceeded its reserved output tokens and must be canceled. It returns
+    /// `true` only the first time.
     pub(super) fn check_cap_exceeded(&mut self) -> bool {
         let is_over = self.counted_usage().completion > self.output_max;
         is_over && !std::mem::replace(&mut self.is_cancelled, true)

@@ -17,7 +17,8 @@ const OUTPUT_FORMAT_PATHS: [&str; 2] = ["/audio/output/format/type", "/output_au
 /// The event ID of the `session.update` that the gateway itself sends to turn off the provider's automatic responses.
 pub(super) const GATEWAY_UPDATE_ID: &str = "tokligence_turns";
 
-/// The settings of a session.
+/// The settings of a realtime session that affect its cost, such as turn detection, the transcription model and the
+/// audio formats.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
     /// The settings that the provider last reported.
@@ -31,8 +32,8 @@ impl Settings {
         places.iter().find_map(|place| self.session.pointer(place))
     }
 
-    /// Records the session's initial settings. Returns the event that disables the provider's automatic responses, if
-    /// one is needed.
+    /// Records the session's initial settings. If the provider would respond automatically when the speaker stops,
+    /// returns the `session.update` event that turns this off, so that the gateway can admit each response first.
     pub(super) fn initialize(&mut self, session: &Value) -> Option<Value> {
         self.session = billed_settings(session);
         let mut turns = self

@@ -14,7 +14,7 @@ const TRANSCRIPTION: &str = "conversation.item.input_audio_transcription.";
 /// The guardrail state for the transcripts of one session.
 #[derive(Default)]
 pub(super) struct Transcripts {
-    /// The response rules of the session's models.
+    /// The guardrail rules to apply to transcripts, or `None` if no response rule is active for the session's models.
     pub(super) rules: Option<Arc<ResponseRules>>,
     /// The ID of the caller's team, under which blocked transcripts are counted in the guardrail statistics.
     pub(super) team: Option<[u8; 16]>,

@@ -24,7 +24,7 @@ pub struct Tag {
     pub description: &'static str,
 }
 
-/// The parts of an [`Endpoint`] that do not depend on its types.
+/// The method, path and documentation of an [`Endpoint`], without its query, body and response types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
     /// The HTTP method, in lowercase.
@@ -74,7 +74,8 @@ impl<Q, B, R> Endpoint<Q, B, R> {
         Self { operation, types: PhantomData }
     }
 
-    /// Marks the path as absolute, for an endpoint that does not require an admin role.
+    /// Marks the endpoint's path as absolute instead of relative to [`ADMIN_PREFIX`]. This is for endpoints that do not
+    /// require an admin role.
     #[must_use]
     pub const fn absolute(mut self) -> Self {
         self.operation.is_admin = false;

@@ -85,7 +85,8 @@ impl<T> Patch<T> {
 }
 
 impl Patch<String> {
-    /// Like [`Self::into_change`], but an empty string also removes the setting.
+    /// Returns `None` to keep the setting, `Some(None)` to remove it, or else its new value. Unlike
+    /// [`Self::into_change`], it also treats an empty string as a removal.
     pub fn into_text_change(self) -> Option<Option<String>> {
         self.into_change().map(|text| text.filter(|text| !text.is_empty()))
     }
@@ -163,7 +164,7 @@ impl<T: JsonSchema> JsonSchema for Row<T> {
     }
 }
 
-/// Serializes a request type.
+/// Serializes a request struct into a JSON object.
 pub(crate) fn to_object(value: &impl Serialize) -> JsonObject {
     match serde_json::to_value(value) {
         Ok(Value::Object(fields)) => fields,

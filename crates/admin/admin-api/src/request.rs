@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 use std::marker::PhantomData;
 
-/// A request whose response has the type `R`.
+/// A request to an admin API endpoint that a client can send. `R` is the type of the response.
 #[derive(Debug)]
 pub struct Request<R> {
     /// The endpoint to call.

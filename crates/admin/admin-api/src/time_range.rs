@@ -9,7 +9,7 @@ pub struct Period {
     /// The first date or time to include, e.g. `2026-11-23` or `2026-11-23T10:00:00Z`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// The first date or time to exclude.
+    /// The end of the period as a date or time, which is not included in the period.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// A month, e.g. `2026-12`. It cannot be combined with `from`, `to` or `through`.

@@ -10,8 +10,8 @@ use http::{HeaderValue, StatusCode};
 use ledger::state::State;
 use store::identity::StoreError;
 
-/// The maximum length at which a name that looks like an API key is still repeated in an error message. A longer value
-/// may be a complete secret, so it is omitted.
+/// The maximum length of a value with an API key prefix that may be echoed in an error message. A longer value could be
+/// a complete secret, so it is omitted.
 const KEY_PREFIX_CHARS_MAX: usize = 16;
 
 /// An error from an admin API request.
@@ -41,7 +41,7 @@ pub(crate) enum AdminError {
     /// the object's name is known.
     #[error("{}", not_found_message(.0, None))]
     NotFound(String),
-    /// The object is unknown. The message explains the possible reasons.
+    /// The requested object does not exist. Contains the complete error message for the client.
     #[error("{0}")]
     NotFoundWithMessage(String),
     /// No configured pool has this name, so no request would be routed to it.
@@ -69,10 +69,11 @@ pub(crate) enum AdminError {
         /// A description of the conflict.
         problem: String,
     },
-    /// Another request changed the object in the meantime.
+    /// Another request changed the object after the client read it, so the update was rejected. Contains the error
+    /// message.
     #[error("{0}")]
     Stale(String),
-    /// Too many reports are being requested.
+    /// The gateway is already generating too many reports, so the client must retry later.
     #[error("{problem}")]
     Busy {
         /// A message that describes the running work and when to retry.
@@ -80,17 +81,20 @@ pub(crate) enum AdminError {
         /// The time to wait before retrying, in seconds.
         retry_after_s: u64,
     },
-    /// The ledger or the store is currently unavailable. Nothing was changed.
+    /// A component that the request needs, such as the database or the cluster's leader, is unavailable. Contains the
+    /// component's name. Nothing was changed.
     #[error("{}", unavailable_message(.0))]
     Unavailable(String),
-    /// This node does not know yet which entries in its log are committed.
+    /// This node has not reached a Raft majority since it started, so it does not know which log entries are committed
+    /// and cannot read the cluster state.
     #[error(
         "This node has not been able to contact a majority of the nodes since it started, so it does not have the \
          current cluster state. Send the request to another node, or run `gateway cluster recover` to inspect the data \
          on this node's disk."
     )]
     CommitIndexUnknown,
-    /// The change may or may not have been applied.
+    /// The outcome of a change is unknown, e.g. because a connection was lost, so it may or may not have been applied.
+    /// Contains advice on how to check.
     #[error("The change may or may not have been applied. {0}")]
     Indeterminate(String),
     /// An internal error occurred in the gateway.

@@ -82,8 +82,8 @@ impl Issuers {
         Err(last)
     }
 
-    /// Completes an identity from a token with the checks that need more than the token. Sets whether its email domain
-    /// belongs to another issuer, and caps its issue time at the current time plus the allowed clock skew.
+    /// Fills in the identity fields that depend on the other issuers or on the clock. Sets whether the email domain
+    /// belongs to another issuer, and caps the token's issue time at the current time plus the allowed clock skew.
     fn complete(&self, identity: FederatedIdentity) -> FederatedIdentity {
         let email = identity.email.as_deref().unwrap_or_default();
         let mut others = self.0.iter().filter(|issuer| issuer.name != identity.issuer);

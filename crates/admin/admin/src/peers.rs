@@ -70,9 +70,10 @@ calls_without_arguments! {
     FindingsCall("doctor/findings") -> Vec<(String, Finding)>;
     /// Returns examples of the node's guardrail matches.
     GuardrailExamplesCall("firewall-examples") -> Vec<Example>;
-    /// Returns the capacity that the node has leased from each pool, as one row of numbers per pool.
+    /// Returns the rate limit capacity that the node has leased from the cluster leader, as one row of numbers for each
+    /// pool (the shared limits of a model).
     LeasedCapacityCall("capacity/held") -> Vec<Vec<u64>>;
-    /// Returns the IDs of the members that respond to the node.
+    /// Returns the IDs of the cluster members that the receiving node can reach.
     ReachableNodesCall("doctor/reached") -> Vec<u64>;
 }
 
@@ -85,7 +86,8 @@ impl DatabaseCall {
     pub(crate) const NAME: &str = "database/own";
 }
 
-/// Reloads the cache settings and clears one cache. Returns whether the reload succeeded.
+/// A peer call that makes the receiving node reload the response cache settings and clear the cache `id`. The response
+/// is whether the reload succeeded.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct InvalidateCacheCall {
     pub(crate) id: [u8; 16],
@@ -131,7 +133,8 @@ pub(crate) enum IncomingCall {
 }
 
 impl IncomingCall {
-    /// Parses a wire name. Returns `None` if this release has no such call.
+    /// Parses a peer call from the name string that identifies it between nodes. Returns `None` if this release does
+    /// not support the call.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         Some(match name {
             ActivityCall::NAME => Self::Activity(ActivityCall),
@@ -152,8 +155,8 @@ impl IncomingCall {
     }
 }
 
-/// Sends a request to every other member and returns the responses by node. A node that does not respond in time has
-/// `None`.
+/// Sends `call` to every other cluster member, and returns each member's node ID with its response. The response is
+/// `None` if the node does not respond within `timeout`.
 pub(crate) async fn query_all<C: PeerCall>(
     leader: &Leader,
     call: C,
@@ -165,7 +168,8 @@ pub(crate) async fn query_all<C: PeerCall>(
     query_nodes(leader, others, call, timeout).await
 }
 
-/// Sends the same request to each of `nodes`. A node that does not respond in time has no result.
+/// Sends `call` to each of `nodes`, and returns each node ID with its response. The response is `None` if the node does
+/// not respond within `timeout`.
 pub(crate) async fn query_nodes<C: PeerCall>(
     leader: &Leader,
     nodes: Vec<u64>,

@@ -98,7 +98,7 @@ impl BatchCommand {
     }
 }
 
-/// Returns all batches of the API key, newest first.
+/// Fetches all batches that were created with the caller's API key, newest first.
 async fn fetch_own_batches(context: &Context) -> Result<Vec<Value>, Failure> {
     let mut all: Vec<Value> = Vec::new();
     loop {

@@ -14,8 +14,8 @@ use std::time::Duration;
 /// The directory in which `gatewayd dev` stores its keys, relative to the working directory.
 const DEV_DIR: &str = "data/dev";
 
-/// The timeout for fetching one endpoint's metrics. A new TLS connection and the request take three round trips, which
-/// is 1.2 s at a round-trip time of 400 ms.
+/// The timeout for fetching one endpoint's metrics. It allows for opening a TLS connection and sending the request
+/// (three round trips) with a round-trip time of 400 ms.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The metrics of an endpoint.
@@ -86,8 +86,9 @@ impl<R> From<Request<R>> for Call {
 }
 
 impl Call {
-    /// Creates a GET request from path segments. The path is relative to `/api/v1/admin`, except that paths starting
-    /// with `v1` are absolute and those in `NON_ADMIN_ROUTES` are relative to `/api/v1`.
+    /// Creates a GET request from path segments. The path is normally relative to `/api/v1/admin`. If its first segment
+    /// is in `NON_ADMIN_ROUTES`, it is relative to `/api/v1`, and if its first segment is `v1`, it is relative to the
+    /// server root.
     pub(super) fn get(path: &[&str]) -> Self {
         let path = path.iter().map(|&segment| segment.to_owned()).collect();
         let query = Vec::new();
@@ -166,8 +167,8 @@ pub(super) struct Client {
     endpoints: Endpoints,
     admin_key: Option<String>,
     timeout: Duration,
-    /// If set, the client is in preview mode: it does not send mutating requests, and stores the first one here
-    /// instead.
+    /// If set, the client is in preview mode. It does not send requests that would change state, and instead stores the
+    /// first such request in this cell as JSON.
     captured_change: Option<Arc<OnceLock<Value>>>,
 }
 
@@ -203,8 +204,9 @@ impl Client {
         Self { timeout: self.timeout.max(timeout), ..self.clone() }
     }
 
-    /// Returns a client that fails mutating requests instead of sending them, and the cell in which it stores the first
-    /// such request. The stored JSON has the format that the preview endpoint expects.
+    /// Returns a copy of the client for previewing a command, and a cell that receives the command's first mutating
+    /// request. The copy never sends mutating requests and returns an error for them. The request is stored as JSON in
+    /// the format that the preview endpoint expects.
     pub(super) fn capture_changes(&self) -> (Self, Arc<OnceLock<Value>>) {
         let kept = Arc::new(OnceLock::new());
         (Self { captured_change: Some(kept.clone()), ..self.clone() }, kept)

@@ -153,7 +153,8 @@ impl ClusterCommand {
     }
 }
 
-/// Returns the cluster status from a node that reaches a majority, or else from the first node that responds.
+/// Fetches the cluster status. Prefers an endpoint whose node has a leader and can reach a majority of the cluster, and
+/// otherwise uses the first endpoint that responds.
 pub(super) async fn status(context: &Context) -> Result<Response<ClusterStatus>, Failure> {
     let mut first = None;
     for client in context.client.per_endpoint() {
@@ -176,8 +177,9 @@ fn has_majority(status: &ClusterStatus) -> bool {
     status.leader_id.is_some() && status.reaches_majority()
 }
 
-/// Returns `up`, `down` or `unreachable` for a node in the status table. If the reporting node cannot reach a majority,
-/// an unresponsive node is only `unreachable`, because the reporting node itself may be the one that is cut off.
+/// Returns a node's state for the status table: `up`, `down` or `unreachable`. An unresponsive node is shown as
+/// `unreachable` instead of `down` if the node that reported the status cannot reach a majority, because the reporting
+/// node may itself be partitioned.
 pub(super) fn node_state(status: &ClusterStatus, node: &ClusterNode) -> &'static str {
     match node.alive {
         true => "up",

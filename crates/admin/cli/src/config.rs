@@ -183,7 +183,7 @@ async fn apply_changes(context: &Context, changes: &[Change], models_before: Opt
 struct DesiredState {
     models: JsonObject,
     aliases: JsonObject,
-    /// The sections that are present in the file.
+    /// The sections other than models and aliases that are present in the file, each with its entries.
     sections: Vec<(ConfigSection, Entries)>,
 }
 

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 const HEADINGS: [&str; 6] = ["MONTH", "REQUESTS", "BEFORE", "AFTER", "DIFFERENCE", "RECORDED IN"];
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The number of polls between progress messages while waiting for a price correction to complete.
+/// The number of status checks between two progress messages while waiting for past costs to be recalculated after a
+/// backdated price change.
 const POLLS_PER_MESSAGE: u32 = 20;
 const STALLED_POLLS_MAX: u32 = 240;
 
@@ -29,7 +30,7 @@ fn cells(month: &MonthCorrection) -> [String; 6] {
     ]
 }
 
-/// Formats the effect of a correction on each month.
+/// Formats a table that shows how a backdated price change affects the recorded cost of each month.
 pub(super) fn months(months: &[MonthCorrection]) -> String {
     if months.is_empty() {
         "No past requests are affected.".to_owned()
@@ -57,8 +58,9 @@ pub(super) fn preview(preview: &PriceCorrectionPreview) -> String {
     )
 }
 
-/// Waits until a correction has processed all requests. Returns `None` if completion cannot be confirmed, in which case
-/// the correction continues in the background.
+/// Waits until the price correction `id` has recalculated the cost of all past requests, and returns the finished
+/// correction. Returns `None` if completion cannot be confirmed, in which case the correction continues in the
+/// background.
 pub(super) async fn wait_for_completion(
     context: &Context,
     id: u64,

@@ -182,7 +182,8 @@ fn add_sections(blocks: &mut Vec<String>, command: &Command, path: &str) {
     }
 }
 
-/// Former command and option names, collected from the aliases in the command tree.
+/// The former names of CLI commands and options, which still work as aliases, mapped to their current names for the
+/// reference page.
 #[derive(Default)]
 struct OldNames {
     commands: BTreeMap<String, String>,

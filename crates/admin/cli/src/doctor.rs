@@ -112,8 +112,8 @@ async fn notes(context: &Context) -> String {
     .concat()
 }
 
-/// Returns a note that the `settings` (e.g. "Limits") of `names` were changed at runtime, with the `command` that shows
-/// them. Returns an empty string if `names` is empty.
+/// Returns a note stating that a type of `settings` (e.g. "Limits") was changed at runtime for the models or targets in
+/// `names`, and that `command` shows the details. Returns an empty string if `names` is empty.
 fn override_note<'a>(settings: &str, names: impl Iterator<Item = &'a str>, command: &str) -> String {
     let names = names.map(text_cell).collect::<Vec<_>>().join(", ");
     if names.is_empty() {

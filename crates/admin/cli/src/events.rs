@@ -126,7 +126,8 @@ impl Tail<'_> {
     }
 }
 
-/// Formats one operation: its index, time, name and fields.
+/// Formats one operation of an event log entry as a line of `gateway events tail` output, with the log index, time,
+/// operation name and fields.
 fn line(event: &EventLogEntry, op: &Value) -> String {
     let time = event.time.as_deref().unwrap_or("-");
     let name = cell(&op["op"]) + if event.void { " (no effect)" } else { "" };

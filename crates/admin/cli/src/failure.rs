@@ -15,8 +15,8 @@ pub(super) const CHECK_FIRST: &str = "Check the current state before you try aga
 const INVALID_KEY: &str = "The gateway rejected the key as invalid. Check that it is correct and has not expired or \
                            been revoked. If you use SSO, run `gateway login` again.";
 
-/// The storage components that a 503 response can name as unavailable. Their outage is reported as `Failure::Unhealthy`
-/// and not as a lost quorum, because the cluster itself is still working.
+/// The names that a 503 response uses for an unavailable storage component. If the response names one of these, the CLI
+/// reports `Failure::Unhealthy` instead of `Failure::NoQuorum`, because the cluster itself is still working.
 const STORES: [&str; 2] = ["the database", "the key store"];
 
 /// The reason that a command failed.
@@ -74,14 +74,14 @@ impl Failure {
         ))
     }
 
-    /// Puts a sentence before the message, and keeps the exit code.
+    /// Prepends the sentence `first` to the error message. The exit code does not change.
     pub(super) fn with_prefix(mut self, first: &str) -> Self {
         let message = format!("{first} {self}");
         *self.message_mut() = message;
         self
     }
 
-    /// Puts a sentence after the message, and keeps the exit code.
+    /// Appends the sentence `last` to the error message. The exit code does not change.
     pub(super) fn with_suffix(mut self, last: &str) -> Self {
         let message = self.message_mut();
         *message = format!("{} {last}", ensure_period(message));

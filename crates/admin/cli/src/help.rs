@@ -24,7 +24,8 @@ pub(super) const MOVED_COMMANDS: &[(&str, &str)] = &[
     ("target", "model target"),
 ];
 
-/// The commands that call `Context::confirm`. Only their help shows `--yes` and `--confirm`.
+/// The commands that ask the user for confirmation through `Context::confirm`. The `--yes` and `--confirm` options are
+/// shown only in the help of these commands.
 const PROMPTING_COMMANDS: &[&str] = &[
     "cluster fence",
     "cluster recover",

@@ -134,8 +134,8 @@ struct ImportResult {
     /// The result of importing teams, users and API keys. `None` if LiteLLM has no API keys, in which case that step is
     /// skipped.
     tenants: Option<Response<SyncResult>>,
-    /// The previously imported API keys that have since been deleted in LiteLLM. They are stored here because the
-    /// import revokes them before its final sync request, whose response therefore omits them.
+    /// The previously imported API keys that have since been deleted in LiteLLM. The list comes from the import's dry
+    /// run, because the keys are revoked before the real sync request and so are missing from its response.
     missing_keys: Vec<MissingKey>,
 }
 
@@ -236,8 +236,8 @@ fn is_same_price(existing: &ModelPrice, imported: &PriceInput) -> bool {
     parts.into_iter().all(|(existing, imported)| imported.is_none() || existing == imported)
 }
 
-/// Returns a copy of `key`. In a dry run, the key's limit profile has not been created, so the copy contains the
-/// profile's limits instead of a reference to the profile.
+/// Returns a copy of `key` to send in the import request. In a dry run, the key's limit profile is replaced by the
+/// profile's limits, because the profile has not been created yet.
 fn inline_profile(key: &SyncKey, tenants: &Tenants, dry_run: bool) -> SyncKey {
     let mut key = key.clone();
     let settings = &mut key.settings;

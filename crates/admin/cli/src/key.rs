@@ -100,7 +100,7 @@ pub(super) fn priority(text: &str) -> Result<u8, String> {
     priority_names::parse(text, 9).map(|priority| priority.0).map_err(|error| error.to_string())
 }
 
-/// Validates a date in the format that the gateway accepts.
+/// Checks that `text` is a date in `YYYY-MM-DD` format, and returns it unchanged.
 fn day(text: &str) -> Result<String, String> {
     let format = time::macros::format_description!("[year]-[month]-[day]");
     time::Date::parse(text, format)
@@ -108,7 +108,7 @@ fn day(text: &str) -> Result<String, String> {
         .map_err(|_| "expected a date such as 2027-01-31".to_owned())
 }
 
-/// The option value that removes a restriction such as `--models`. Limit options such as `--rpm` accept the same word.
+/// The keyword that users pass to a CLI option to remove a restriction or limit, e.g. `--models none` or `--rpm none`.
 const NONE: &str = "none";
 
 /// Converts the `--allowed-ips` option of a team or profile to an admin API field. `none` or an empty value clears the

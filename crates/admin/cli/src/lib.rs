@@ -369,7 +369,8 @@ struct Context {
 }
 
 impl Context {
-    /// Prompts the user to type the name of the resource to be destroyed, unless `--confirm` or `--yes` was given.
+    /// Prints `warning` and asks the user to confirm a destructive action by typing `name`. Returns an error if the
+    /// input does not match. `--yes` skips the prompt, and `--confirm` supplies the input in advance.
     fn confirm(&self, warning: &str, name: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());

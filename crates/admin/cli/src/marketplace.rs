@@ -189,9 +189,9 @@ struct NewAccount {
 }
 
 impl NewAccount {
-    /// Requests that the gateway create the marketplace account and store its key, prompting for the emailed
-    /// verification code if needed. `terms` is the accepted version of the terms, and `at` identifies the marketplace
-    /// in the success message.
+    /// Creates the marketplace account through the gateway, which stores the account key. Prompts for the emailed
+    /// verification code if one is required. `terms` is the version of the terms that the user accepted, and `at` is
+    /// the marketplace address shown in the success message.
     async fn create(self, context: &Context, terms: &str, at: &str) -> Result<(), Failure> {
         let verification = |id: &str, code: &str| CreateMarketplaceAccountRequest {
             terms: None,
@@ -326,7 +326,7 @@ fn render_status(status: &MarketplaceStatus) -> String {
     lines.join("\n\n")
 }
 
-/// Formats a price as it appears in JSON, e.g. `2.0`.
+/// Formats a price in US dollars for a table cell, using JSON number notation, e.g. `2.0`.
 fn price_cell(usd: f64) -> String {
     Value::from(usd).to_string()
 }

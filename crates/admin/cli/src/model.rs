@@ -342,7 +342,8 @@ impl ModelArgs {
         })
     }
 
-    /// Creates or updates the model, then sets its price. The gateway validates the price before anything changes.
+    /// Creates or updates `model` with these options, then sets its price if one was given. The price is first
+    /// validated with a dry run, so an invalid price changes nothing.
     async fn apply(self, context: &Context, model: &str, is_new: bool) -> Result<(), Failure> {
         let price = self.price();
         let mut table = self.upstream.table(model)?;

@@ -19,7 +19,7 @@ impl Output {
         Self { format }
     }
 
-    /// Returns whether the output is human-readable.
+    /// Returns whether the output format is human-readable tables rather than JSON.
     pub(super) fn is_table(&self) -> bool {
         self.format == Format::Table
     }
@@ -33,8 +33,8 @@ impl Output {
         self.line(&text)
     }
 
-    /// Prints the `notes` of an admin API response, which warn that an applied change may be a mistake. Prints nothing
-    /// with `--output json`.
+    /// Prints the warnings (`notes`) from an admin API response to standard error. A note points out a change that
+    /// succeeded but may be a mistake. Prints nothing with `--output json`.
     pub(super) fn print_notes(&self, notes: &[String]) -> Result<(), Failure> {
         notes.iter().try_for_each(|note| self.progress(&format!("Note: {}", sanitize(note))))
     }

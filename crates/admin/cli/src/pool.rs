@@ -261,8 +261,8 @@ fn tokens(limits: &ModelLimitValues) -> String {
     if parts.is_empty() { "-".to_owned() } else { parts.join(", ") }
 }
 
-/// Formats the rate limits that a model's provider reports, and how long requests to the provider are paused, if they
-/// are.
+/// Formats a table cell with the rate limits that a model's provider has reported. If requests to the provider are
+/// paused, the cell also shows the length of the pause.
 fn provider(pool: &ModelLimits) -> String {
     let rests =
         pool.provider_rests_ms.map(|rest| format!("paused for {}", format::duration(rest.saturating_mul(1_000))));
@@ -276,8 +276,8 @@ fn provider(pool: &ModelLimits) -> String {
     if parts.is_empty() { "-".to_owned() } else { parts.join("; ") }
 }
 
-/// Formats which of a model's limits are set by which schedule. The admin API calls a schedule a "time rule" for
-/// compatibility, so that term is replaced.
+/// Formats a table cell that lists each model limit currently set by a schedule, along with the schedule's name. The
+/// admin API's older term "time rule" is displayed as "schedule".
 fn scheduled_limits(pool: &ModelLimits) -> String {
     let set_by =
         pool.set_by.iter().map(|(limit, from)| format!("{limit}: {}", from.replacen("time rule", "schedule", 1)));

@@ -64,7 +64,7 @@ pub(super) enum PriceCommand {
     },
 }
 
-/// Formats the input and output price for one line of text.
+/// Formats a model's input and output prices on one line, in dollars per million tokens.
 pub(super) fn summary(price: &ModelPrice) -> String {
     match [price.input_nano_usd_per_1k, price.output_nano_usd_per_1k] {
         _ if price.free => "free".to_owned(),
@@ -76,7 +76,7 @@ pub(super) fn summary(price: &ModelPrice) -> String {
     }
 }
 
-/// Describes the price that applies to a model now.
+/// Fetches the price currently in effect for `model` and formats it as one line of text.
 pub(super) async fn current(context: &Context, model: &str) -> Result<String, Failure> {
     let list = context.client.call(prices::LIST.request()).await?;
     Ok(match active_price(&list.prices, model, base::clock::wall_us()) {

@@ -7,8 +7,9 @@ use store::identity::Role;
 const NO_ROLE_NOTE: &str = "No role is required to run this command.";
 const DISK_ACCESS_NOTE: &str = "Requires direct access to the node's data directory or database.";
 
-/// Maps each CLI command to the most privileged admin route that it calls, or to a help note if the command needs no
-/// role. A command uses the entry with the longest matching prefix.
+/// Pairs each CLI command with the most privileged admin API route that it calls, so that its help can list the
+/// required roles. Commands that need no role have a help note instead of a route. A subcommand uses the entry with the
+/// longest matching prefix.
 const ROUTES: &[(&str, &str)] = &[
     ("key", "post /keys"),
     ("key list", "get /keys"),

@@ -79,7 +79,7 @@ async fn list(context: &Context, key: Option<String>) -> Result<Vec<Response<Age
     Ok(all)
 }
 
-/// Returns a field's value, unless the field is absent or null.
+/// Converts a `Patch` field to an `Option`, which is `None` if the field is absent or null.
 fn value<T>(field: &Patch<T>) -> Option<&T> {
     if let Patch::Set(value) = field { Some(value) } else { None }
 }

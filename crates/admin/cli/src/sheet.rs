@@ -34,7 +34,7 @@ pub(super) fn read(file: &Path, column: &str) -> Result<Sheet, Failure> {
     })
 }
 
-/// Reads a table like [`read`], but for files in which `column` contains free text that may include commas.
+/// Reads a table from a CSV or spreadsheet file in which `column` contains free text that may include commas.
 ///
 /// If that column is the only one, the header does not reveal the separator, and a comma may be part of the text.
 pub(super) fn read_free_text(file: &Path, column: &str) -> Result<Sheet, Failure> {

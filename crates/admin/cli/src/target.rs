@@ -110,7 +110,8 @@ pub(super) struct TargetSelector {
     untested: bool,
 }
 
-/// A target with its model and the state of its circuit breaker.
+/// One row of `gateway model target list`: a target (provider endpoint), the model that it serves, and its circuit
+/// breaker state.
 #[derive(Serialize)]
 struct TargetRow {
     #[serde(flatten)]
@@ -119,7 +120,8 @@ struct TargetRow {
     circuit: Option<String>,
 }
 
-/// Lists the targets of one model, or of all models.
+/// Runs `gateway model target list`, which prints the targets (provider endpoints) of `model`, or of all models if
+/// `model` is `None`.
 async fn list(context: &Context, model: Option<&str>) -> Result<(), Failure> {
     let models = match model {
         Some(model) => vec![context.client.call(definitions::GET.request().at(model)).await?.into_inner().summary],
@@ -146,7 +148,8 @@ async fn list(context: &Context, model: Option<&str>) -> Result<(), Failure> {
     })
 }
 
-/// Returns the request that creates or updates a target.
+/// Builds the admin API request body that creates or updates the model target (provider endpoint) `name` with the given
+/// CLI options.
 fn set_request(
     name: String,
     settings: UpstreamArgs,

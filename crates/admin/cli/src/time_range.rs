@@ -48,7 +48,7 @@ pub(super) async fn call_with_spinner<R: serde::de::DeserializeOwned>(
     response
 }
 
-/// Formats the time range that a response covers.
+/// Formats two RFC 3339 timestamps as the heading `From <time> to <time>`.
 pub(super) fn format_range(from: &str, to: &str) -> String {
     format!("From {} to {}", time_text(from), time_text(to))
 }

@@ -148,7 +148,8 @@ fn render_upcoming(rules: &[Response<Schedule>]) -> String {
     table(&["TIME", "SCHEDULE", "EVENT", "SETTINGS"], rows)
 }
 
-/// Converts the admin API's name for a schedule event to the word that users see: `begins` becomes `starts`.
+/// Returns the display text for a schedule's next event. The admin API's `begins` is shown as `starts`, and other names
+/// are unchanged.
 fn event(name: &str) -> &str {
     if name == "begins" { "starts" } else { name }
 }

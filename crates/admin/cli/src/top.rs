@@ -43,8 +43,8 @@ struct Overview {
     waiting: BTreeMap<u64, u64>,
     /// The circuit breaker state by target: 0 is closed, 1 is open and 2 is half-open.
     circuits: BTreeMap<String, f64>,
-    /// Each node's report of the API keys that have running or queued requests, and the keys with the most rejections
-    /// in the last few minutes.
+    /// The activity report from each node. A report lists the API keys that have running or queued requests, and the
+    /// keys that were rejected most often in the last few minutes.
     activity: Vec<Response<Activity>>,
 }
 
@@ -191,7 +191,8 @@ impl Overview {
         parts.join("\n\n")
     }
 
-    /// Formats the running, queued and rejected requests. Empty tables are omitted.
+    /// Returns up to three formatted tables, which count the running, queued and rejected requests of each API key.
+    /// Empty tables are omitted.
     fn activity_tables(&self) -> Vec<String> {
         let cells = |first: Option<&str>, second: Option<&str>, count: u64| {
             [text_cell(first), text_cell(second), count.to_string()]

@@ -29,8 +29,9 @@ pub(super) struct WhyArgs {
 }
 
 impl WhyArgs {
-    /// Runs `gateway why` through the admin route, which requires an admin or team lead. If `is_own` is set or access
-    /// is denied, uses the route that explains only the caller's own requests.
+    /// Runs `gateway why`. Normally calls the admin endpoint, which requires the admin or team lead role. If the caller
+    /// uses their own API key (`is_own`) or lacks the role, calls the self-service endpoint, which explains only the
+    /// caller's own requests.
     pub(super) async fn run(self, context: &Context, is_own: bool) -> Result<(), Failure> {
         let text = self.words.join(" ");
         let (own_query, admin_query) = if text.contains("req_") {

@@ -96,8 +96,8 @@ pub(crate) struct Admin {
     routes: Router,
     cache: std::sync::Arc<FallbackCache>,
     bearer: String,
-    /// Information about the client that sent the console request. It is forwarded to the admin routes, which record
-    /// rejected sign-ins under that client.
+    /// The identity of the HTTP client that sent the console request. It is attached to in-process admin API calls, so
+    /// that a failed sign-in is attributed to the real client.
     caller: Caller,
     /// Messages to show on the page about data that could not be fetched or is out of date.
     notices: Mutex<Vec<String>>,
@@ -109,7 +109,8 @@ impl Admin {
         Self { routes, cache: known, bearer, caller, notices: Mutex::default(), is_signed_out: Mutex::default() }
     }
 
-    /// Sends a request to an absolute path and returns the raw response.
+    /// Sends an in-process HTTP request to the gateway's API as the signed-in user, and returns the raw response. `uri`
+    /// is the full path, including the API prefix.
     pub(crate) async fn send(&self, method: Method, uri: &str, body: Body) -> Response {
         let request = http::Request::builder()
             .method(method)

@@ -20,7 +20,8 @@ const HOUR_US: u64 = 3_600_000_000;
 /// The maximum number of API keys that a confirmation prompt lists as the busiest.
 const LISTED_MAX: usize = 20;
 
-/// Fetches the usage totals of the last hour, grouped by `by`.
+/// Fetches the usage totals for roughly the last hour, grouped by the field named in `by`, e.g. `key` or `model`.
+/// Returns `None` if usage data is unavailable.
 async fn recent_totals(admin: &Admin, by: &str, filter: UsageFilter) -> Option<Vec<UsageGroup>> {
     // Round down to a quarter of an hour, for which totals are precomputed.
     let from = (wall_us() - HOUR_US) / (HOUR_US / 4) * (HOUR_US / 4);
@@ -97,7 +98,8 @@ pub(crate) async fn prompt_for(
         .then(|| "The node will report that it is not ready, so load balancers will stop sending it requests until you undrain it.".to_owned())
 }
 
-/// Returns the confirmation prompt for deleting or suspending a key, user or team, or for lowering its limit.
+/// Returns the confirmation prompt for deleting or suspending an API key, user or team, or for lowering one of its
+/// limits. Returns `None` if the change needs no confirmation.
 async fn tenant_prompt(
     admin: &Admin,
     kind: TenantKind,
@@ -189,8 +191,8 @@ async fn keys(admin: &Admin, id: &str) -> String {
     format!(" Keys that will stop working: {revoked}. Team keys that will keep working: {kept}.")
 }
 
-/// Returns whether the request `body` sets a limit that is lower than its current value in `limits`, or that is
-/// currently unset.
+/// Returns whether the request `body` makes any limit stricter, either by lowering its current value in `limits` or by
+/// setting a limit that was unset.
 fn is_lowered(limits: &Limits, body: &Map<String, Value>) -> bool {
     Limits::NAMES.iter().any(|name| {
         let current = limits.get(name).filter(|limit| *limit > 0).unwrap_or(u64::MAX);

@@ -43,8 +43,8 @@ pub fn link(address: SocketAddr, admin_key: &str) -> String {
     format!("http://{address}/console/enter/{ticket}")
 }
 
-/// Builds the plaintext of a session cookie or sign-in link that is valid for `seconds`. It contains the expiration
-/// time, the bearer key, the role that determines which pages are shown, and a random value that makes the session
+/// Builds the text that is encrypted into a session cookie or sign-in link. It has four space-separated fields: the
+/// expiration time (`seconds` from now), the bearer token, the user's role, and a random value that makes each session
 /// unique.
 fn ticket_text(bearer: &str, role: Option<&str>, seconds: u64) -> String {
     let until_s = wall_us() / 1_000_000 + seconds;
@@ -96,7 +96,8 @@ impl CookieAuth {
         ours.find_map(|(name, ticket)| (name == COOKIE_NAME).then(|| decrypt_ticket(&self.cookies, ticket)).flatten())
     }
 
-    /// Sets the session cookie and redirects to a console page.
+    /// Returns a response that signs the user in by setting the encrypted session cookie, and redirects to the console
+    /// page `to`.
     pub(crate) fn start_session(&self, bearer: &str, role: Option<&str>, is_https: bool, to: &str) -> Response {
         let secure = if is_https { "; Secure" } else { "" };
         let ticket = self.ticket(bearer, role, SESSION_TTL_S);
@@ -235,7 +236,8 @@ pub(crate) async fn sign_out(State(console): State<Console>, request: Request) -
     ([(SET_COOKIE, cookie)], Redirect::to("/console")).into_response()
 }
 
-/// Signs in with a link that `gatewayd dev` printed.
+/// Handles a console sign-in link, which `gatewayd dev` prints at startup. Starts a session if the encrypted `ticket`
+/// in the link is valid, and otherwise shows the sign-in page.
 pub(crate) async fn sign_in_with_link(
     State(console): State<Console>,
     headers: HeaderMap,

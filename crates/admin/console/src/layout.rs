@@ -6,7 +6,8 @@ use axum::response::{Html, IntoResponse, Response};
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-/// A page, which consists of a part that refreshes automatically and a static part with forms below it.
+/// The content of a console page: a `live` section that refreshes automatically, and a static section below it that
+/// contains the forms.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) title: String,
@@ -149,7 +150,8 @@ pub(crate) fn table(head: &[&str], is_available: bool, rows: &[Vec<Markup>], emp
     }
 }
 
-/// Returns the items of a list in a response, or no items if the response is unavailable.
+/// Returns the list that `list` selects from an admin API response, or an empty slice if the response is `None` because
+/// the request failed.
 pub(crate) fn items<'a, R, T>(response: Option<&'a R>, list: impl FnOnce(&'a R) -> &'a Vec<T>) -> &'a [T] {
     response.map_or(&[], |response| list(response))
 }

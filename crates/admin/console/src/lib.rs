@@ -76,8 +76,8 @@ pub(crate) struct Console {
     calendar: Calendar,
 }
 
-/// The request extensions that identify the client and its console session. The console copies them into its in-process
-/// calls to the admin routes.
+/// HTTP request extensions that identify the browser client and its console session. The console attaches them to its
+/// in-process admin API calls, so that those calls are attributed to the real client.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller(Extensions);
 
@@ -152,7 +152,8 @@ async fn serve_page(State(console): State<Console>, request: Request) -> Respons
     }
 }
 
-/// Renders the page for the view's path.
+/// Routes the URL path in `view` to the matching console page and builds that page. Returns a 404 error for an unknown
+/// path.
 pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
     let parts: Vec<&str> = view.segments.iter().map(String::as_str).collect();
     match parts[..] {
@@ -178,7 +179,8 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
     }
 }
 
-/// Serves a file download from the admin routes.
+/// Handles `/console/files/{file}`, which downloads a usage export or a cluster backup from the admin API as the
+/// signed-in user.
 async fn file(State(console): State<Console>, request: Request) -> Response {
     let Some((admin, _)) = console.admin(&request) else { return cookie_auth::page(&console, &request, None).await };
     let query = request.uri().query().unwrap_or_default();

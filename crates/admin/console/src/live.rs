@@ -10,8 +10,8 @@ use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-/// Returns a server-sent event with the HTML of the page's auto-refreshing part. If the hash of that HTML equals
-/// `last_seen`, the browser's last event ID, the event has no data.
+/// Builds the server-sent event that updates the auto-refreshing section of a page. The event ID is a hash of the
+/// section's HTML. If the browser already has that version (`last_seen`), the HTML is omitted.
 pub(crate) fn event(
     view: &View,
     page: &Page,

@@ -8,8 +8,9 @@ use admin_api::spend::prices::PriceList;
 use gateway_config::prices::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 use maud::{Markup, html};
 
-/// Describes how a price is entered and shown, as `(form field type, multiplier from the stored value to nano-USD per
-/// displayed unit, unit label)`. Returns `None` for a percentage.
+/// Returns `(form field type, multiplier, unit label)` for displaying and editing an optional price. The multiplier
+/// converts the stored value to nano-USD per displayed unit, e.g. per million tokens. Returns `None` if the price is a
+/// percentage.
 fn describe(price: &OptionalPrice) -> Option<(&'static str, u64, String)> {
     match price.unit {
         PriceUnit::Tokens => Some(("per_million", 1_000, format!("million {} tokens", price.label))),

@@ -61,8 +61,8 @@ pub(crate) async fn page(view: &View) -> Page {
         .with_static(html! { section { h2 { "Add a model" } (form(view, "put /models/*", &fields)) } })
 }
 
-/// Renders the form fields for a model or target on Vertex AI, Azure or Bedrock, which needs no URL or API key. `table`
-/// is the prefix of the field names: `set` for a model, or `target`.
+/// Renders the form fields for a model or target hosted on Vertex AI, Azure or Bedrock, such as its cloud identity and
+/// region. `table` is the prefix of the form field names: `set` in a model form, or `target` in a target form.
 fn cloud(table: &str) -> Markup {
     let choice = |label: &str, key: &str, options: [(&str, &str); 4]| {
         html! {

@@ -62,7 +62,8 @@ fn quota_status(limit: &CallerLimit) -> Option<QuotaStatus> {
     })
 }
 
-/// Explains one of the user's own requests. A team lead can also look up the team's requests by ID.
+/// Builds the page that explains why one of the user's requests was served, delayed or rejected. `id_or_time` is a
+/// request ID or a time. Team leads can also look up their team's requests by ID.
 async fn explanation_page(view: &View, id_or_time: &str) -> Page {
     let by_id = ExplainRequestQuery { id: Some(id_or_time.to_owned()), ..Default::default() };
     let by_time = ExplainRequestQuery { at: Some(id_or_time.to_owned()), ..Default::default() };
@@ -140,7 +141,8 @@ fn models(me: Option<&Me>) -> Markup {
     )
 }
 
-/// Renders the form with which a member of several teams chooses the team that pays.
+/// Renders the form in which a user chooses which of their teams is billed for their requests. Renders nothing unless
+/// the user belongs to several teams.
 fn teams(view: &View, me: &Me) -> Markup {
     let teams = me.teams.as_deref().unwrap_or_default();
     html! { @if teams.len() > 1 {

@@ -13,15 +13,15 @@ use maud::{Markup, html};
 use serde_json::{Map, Value};
 use store::identity::LIMITS;
 
-/// The maximum number of recorded requests from the last seven days that the console replays for a preview or for
-/// recommendations. The CLI replays all of them.
+/// The maximum number of recent requests that the console replays to preview a limit change or to recommend limits.
+/// Unlike the console, the CLI replays every request from the last seven days.
 const REQUESTS_MAX: u64 = 300_000;
 /// The maximum number of API keys listed in the preview table.
 const LINES_MAX: usize = 8;
 
-/// Renders a preview of how an admin API request that changes a limit would have affected recent traffic. Returns
-/// `None` if the request changes no limit, if the limit applied to no recorded request, or if the gateway rejects the
-/// preview request.
+/// Renders a preview of how a limit change would have affected recent traffic. `method`, `path` and `body` describe the
+/// admin API request that would make the change. Returns `None` if it changes no limit, affects no recorded request or
+/// is invalid.
 pub(crate) async fn for_change(
     admin: &Admin,
     method: &Method,

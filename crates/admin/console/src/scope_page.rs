@@ -155,8 +155,8 @@ fn model_budget_form(view: &View, kind: &str, id: &str) -> Markup {
     )
 }
 
-/// Renders the settings form that depends on the type of `tenant`: end user tracking for an API key, the role for a
-/// user, or the defaults for member keys for a team.
+/// Renders the settings form for an API key (how end users are identified), a user (their role) or a team (the defaults
+/// for its members' keys).
 fn settings(view: &View, address: &str, tenant: &Tenant, profiles: &[LimitProfile]) -> Markup {
     let (title, fields) = match tenant {
         Tenant::Key(key) if key.user.is_none() => (

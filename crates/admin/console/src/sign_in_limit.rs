@@ -7,7 +7,7 @@ use std::collections::HashMap;
 const SIGN_INS_PER_HOUR: u32 = 100;
 const HOUR_US: u64 = 3_600_000_000;
 
-/// A rate limiter that counts each account's console sign-ins on this node in one-hour windows.
+/// A per-node rate limiter for console sign-ins, which counts each account's sign-ins in fixed one-hour windows.
 #[derive(Debug, Default)]
 pub(crate) struct SignInLimit(Mutex<Window>);
 

@@ -147,8 +147,8 @@ fn corrections(view: &View, history: &PriceCorrectionList) -> Markup {
     } }
 }
 
-/// Returns the URL of the tab that groups usage by `by`. A daily view that is filtered, e.g. to one team or model,
-/// defaults to the last three months, because its totals are not precomputed.
+/// Returns the URL of the usage page tab that groups by `by`. If the tab shows daily usage with a filter (e.g. one
+/// team) and no date range, the URL limits it to the last three months, because such totals are not precomputed.
 fn tab(view: &View, by: &str) -> String {
     const RECENT_WINDOW_US: u64 = 92 * 86_400_000_000;
     let is_narrowed = DRILL_DOWNS.iter().any(|(narrowed, _)| view.param(narrowed).is_some());

@@ -111,7 +111,7 @@ impl Tenant {
         shared_field!(self, id)
     }
 
-    /// Returns `key:ID`, `user:ID` or `team:ID`.
+    /// Returns the identifier that the admin API uses for this key, user or team: `key:ID`, `user:ID` or `team:ID`.
     pub(crate) fn scope(&self) -> String {
         format!("{}:{}", self.kind().name(), self.id())
     }

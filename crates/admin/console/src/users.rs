@@ -77,7 +77,8 @@ fn row(tenant: &Tenant) -> Vec<Markup> {
     }
 }
 
-/// Shows the most used quota and the rate limits of a key, user or team.
+/// Renders the Limits table cell of a key, user or team: a gauge for the quota that is closest to exhaustion, followed
+/// by the rate limits.
 fn limits(tenant: &Tenant) -> Markup {
     let rates = rate_limits(|name| tenant.limits().get(name));
     html! {

@@ -43,7 +43,7 @@ impl View {
         Self { admin, segments: parts, role, calendar, query: query.filter(|(_, value)| !value.is_empty()).collect() }
     }
 
-    /// Returns the menu entries that the user can use.
+    /// Returns the `(path, title)` of each menu entry that is available to the user's role.
     pub(crate) fn menu(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         MENU.into_iter().filter(|(path, _)| self.offers_page(path))
     }
@@ -66,8 +66,8 @@ impl View {
         matches!(self.role.as_deref(), Some("auditor" | "finance" | "gateway_user"))
     }
 
-    /// Returns whether to show the user a form that submits to the admin route `call`, e.g. `post /keys`. Forms are
-    /// hidden from read-only roles, apart from those that they may use.
+    /// Returns whether the console should show a form for the admin route `call`, e.g. `post /keys`. Users with a
+    /// read-only role see only the forms for their own account, except that the finance role can also close a month.
     pub(crate) fn can_call(&self, call: &str) -> bool {
         !self.is_read_only()
             || call.contains(" /me/")

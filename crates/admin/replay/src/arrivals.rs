@@ -9,25 +9,27 @@ use std::ops::Range;
 use std::sync::Arc;
 use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, RequestSize, SLOT_US, Slot, WaitCause};
 
-/// The number of served requests that a caller needs for a model before usage estimates are based on the caller's own
-/// statistics instead of the model's overall statistics.
+/// The minimum number of served requests from one caller to one model for usage estimates to use that caller's
+/// statistics. With fewer requests, the estimates use the statistics of all the model's callers.
 const CALLS_MIN: f64 = 10.0;
 
-/// Identifies the requests that one caller sent to one model. A replay groups its limits and results by these streams.
+/// A (caller, model) pair. A replay groups recorded requests by this pair when it applies limits and reports results.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stream {
     /// The caller that sent the requests.
     pub caller: CallerIds,
     /// The model name that the client requested.
     pub model: Arc<str>,
-    /// The name of the capacity pool whose rate and concurrency limits apply to the model.
+    /// The name of the model's capacity pool, which is the set of rate and concurrency limits that requests for the
+    /// model count against.
     pub pool: Arc<str>,
 }
 
-/// A recorded request attempt, as it arrives for admission during a replay.
+/// One recorded request attempt, with the arrival time, size and usage that are needed to replay it against different
+/// limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Arrival {
-    /// The wall-clock time of arrival.
+    /// The time at which the request arrived, in microseconds since the Unix epoch.
     pub at_us: u64,
     /// The index of the request's [`Stream`], which identifies its caller and model.
     pub stream: usize,
@@ -37,7 +39,7 @@ pub struct Arrival {
     pub chosen_priority: Option<u8>,
     /// The effective priority that the request had when it was recorded.
     pub priority: u8,
-    /// The maximum time that the request can wait.
+    /// The maximum time that the request can wait in the queue before it is rejected, in microseconds.
     pub wait_us_max: u64,
     /// The tokens and cost that the request must reserve to be admitted.
     pub size: RequestSize,
@@ -60,7 +62,8 @@ pub struct Arrival {
 pub struct Batch {
     /// The arrivals in time order.
     pub arrivals: Vec<Arrival>,
-    /// The estimated time that the Raft leader took to process one round of admission requests during this time span.
+    /// The estimated time, in microseconds, that the Raft leader took to decide and commit one group of admission
+    /// requests while these arrivals were recorded.
     pub round_us: u64,
 }
 
@@ -73,8 +76,8 @@ pub struct RecordedOutcomes {
     pub tallies: Vec<Tally>,
     /// The number of requests that were not served in production, so their usage and duration have to be estimated.
     pub estimated: u64,
-    /// The number of unserved requests whose usage had to be estimated before any response from their model had been
-    /// observed.
+    /// The number of requests that were not served in production and whose usage estimate has no data behind it,
+    /// because no response from their model had been seen yet.
     pub estimated_without_samples: u64,
     /// The number of requests that were rejected for a reason other than a model, key, user or team limit. These
     /// requests are not replayed.
@@ -83,21 +86,22 @@ pub struct RecordedOutcomes {
     pub unpriced: u64,
 }
 
-/// Converts the recorded admission decisions, read in consecutive time slots, into [`Arrival`]s for a replay.
+/// A reader that converts the log of recorded admission decisions into time-ordered batches of [`Arrival`]s for a
+/// replay. The log is read in consecutive time intervals.
 #[derive(Debug)]
 pub struct Arrivals {
     /// The wall-clock period to analyze, in microseconds.
     period: Range<u64>,
     recorded: RecordedOutcomes,
     stream_indexes: HashMap<Stream, usize>,
-    /// For each stream (one caller's requests for one model), its usage statistics and the index of its model's entry
-    /// in `pool_stats`.
+    /// One `(usage statistics, index into pool_stats)` pair for each combination of caller and model. The index locates
+    /// the statistics of the model as a whole.
     stream_stats: Vec<(UsageStats, usize)>,
     pool_indexes: HashMap<Arc<str>, usize>,
     pool_stats: Vec<(UsageStats, PromptSizeStats)>,
     rounds: Rounds,
-    /// The attempts that were already read but arrive after the end of the last time slot. They are held back for a
-    /// later batch.
+    /// Requests that have been read but whose arrival time is after the end of the current batch. They are included in
+    /// a later batch.
     deferred: Vec<Arrival>,
 }
 
@@ -121,8 +125,9 @@ impl Arrivals {
         &self.recorded.streams
     }
 
-    /// Converts the next time slots of recorded decisions into a batch of arrivals in time order. Pass an empty `slots`
-    /// at the end to get all remaining arrivals.
+    /// Converts the admission decisions in `slots`, which are the next consecutive intervals of the decision log, into
+    /// a batch of arrivals in time order. After the last interval, call this with an empty slice to get the remaining
+    /// arrivals.
     pub fn batch(&mut self, slots: &[Slot]) -> Batch {
         let mut arrivals = std::mem::take(&mut self.deferred);
         slots.iter().for_each(|slot| self.read(slot, &mut arrivals));
@@ -176,9 +181,9 @@ impl Arrivals {
         }
     }
 
-    /// Returns the index of the stream for the caller and model in `head`, adding the stream if it is new. Returns
-    /// `None` for requests that cannot be replayed, e.g. because they had no API key or were not rejected by a model,
-    /// key, user or team limit.
+    /// Returns the index in `streams` of the (caller, model) pair in `head`, a recorded request's metadata, and adds
+    /// the pair if it is new. Returns `None` if the request cannot be replayed, e.g. because it had no API key or was
+    /// rejected for a reason other than a model, key, user or team limit.
     fn stream(&mut self, head: &Head) -> Option<usize> {
         let limit = head.limit.as_deref();
         let is_replayed =

@@ -8,14 +8,14 @@ use ledger::entry::Op;
 use ledger::model::{QuotaKind, QuotaWindow, Scope, Spend, TenantLimits, Windows};
 use std::collections::BTreeMap;
 
-/// Tracks the quota usage of keys, users and teams that have no limits other than quotas. While a quota is far from
-/// exhaustion, this is much cheaper than tracking it in the ledger (the simulated cluster state).
+/// Lightweight quota counters that speed up a replay. They track keys, users and teams whose only limits are quotas,
+/// which avoids the cost of the ledger (the simulated cluster state) while those quotas are far from exhaustion.
 #[derive(Debug, Default)]
 pub(crate) struct FastPathQuotas {
     tenants: Vec<Tenant>,
     tenant_indexes: BTreeMap<Scope, usize>,
-    /// The number of tenants that have left the fast path because they reached half of a quota, and are now tracked by
-    /// the ledger.
+    /// The number of keys, users and teams whose quota tracking has moved from these lightweight counters to the ledger
+    /// (the simulated cluster state), because they reached half of a quota.
     pub(crate) handed_over: u64,
 }
 
@@ -31,8 +31,9 @@ struct Quota {
     kind: QuotaKind,
     half_limit: u64,
     window: u64,
-    /// The amount used in the quota period `window` before the replay started, which is already recorded in the ledger.
-    /// `run_usage` is the amount used during the replay.
+    /// The amount of the quota that had already been used in the current quota period when the replay started. The
+    /// simulated cluster state already includes this amount. Usage during the replay is counted separately in
+    /// `run_usage`.
     prior_usage: u64,
     run_usage: u64,
     /// The worst-case usage that waiting and running requests have reserved.
@@ -40,8 +41,9 @@ struct Quota {
 }
 
 impl FastPathQuotas {
-    /// Starts tracking a tenant's quotas on the fast path. Does nothing if the tenant also has rate or concurrency
-    /// limits, or has a sliding-window quota.
+    /// Starts tracking the quotas of a key, user or team with these lightweight counters instead of the simulated
+    /// cluster state. Does nothing if `limits` also includes a rate limit, a concurrency limit or a sliding-window
+    /// quota.
     pub(crate) fn add(&mut self, limits: &TenantLimits) {
         let has_others = limits.concurrent.is_some() || limits.rates().iter().any(Option::is_some);
         let slides = limits.quotas.iter().any(|(kind, _)| kind.window() == QuotaWindow::Hour);
@@ -68,15 +70,15 @@ impl FastPathQuotas {
         }
     }
 
-    /// Returns the index of the tenant `scope` if its quotas are tracked on the fast path, or `None` if the ledger
-    /// tracks them.
+    /// Returns the index in `tenants` of the key, user or team `scope`. Returns `None` if its quotas are tracked by the
+    /// ledger (the simulated cluster state) instead of these counters.
     pub(crate) fn tenant_index(&self, scope: Scope) -> Option<usize> {
         self.tenant_indexes.get(&scope).copied().filter(|index| self.tenants[*index].is_on_fast_path)
     }
 
-    /// Moves each tenant in `indexes` from the fast path to the ledger if reserving `max_usage` would take it past half
-    /// of any quota. Returns the ledger operations that record the usage that those tenants accumulated on the fast
-    /// path.
+    /// Stops tracking each key, user or team in `indexes` that would exceed half of a quota by reserving `max_usage`,
+    /// so that the ledger (the simulated cluster state) enforces its quotas from now on. Returns the operations that
+    /// transfer their usage so far to the ledger.
     pub(crate) fn hand_over_to_ledger(&mut self, indexes: &[usize], max_usage: Spend, windows: Windows) -> Vec<Op> {
         let mut ops = Vec::new();
         for &index in indexes {
@@ -108,8 +110,9 @@ impl FastPathQuotas {
         }
     }
 
-    /// Adds the usage `used` of an admitted request to the quotas of the tenants in `indexes`. For tenants that have
-    /// left the fast path since the request arrived, returns ledger operations that record the usage instead.
+    /// Adds an admitted request's usage, `used`, to the quota counters of the keys, users and teams in `indexes`. Some
+    /// of them may have been handed over to the ledger (the simulated cluster state) since the request arrived. Returns
+    /// the ledger operations that charge those instead.
     pub(crate) fn charge(&mut self, indexes: &[usize], used: Spend, windows: Windows) -> Vec<Op> {
         let mut ops = Vec::new();
         for &index in indexes {

@@ -13,8 +13,9 @@ const RATES: [Dimension; 4] = [Dimension::Tokens, Dimension::Requests, Dimension
 /// How long an API key must have been waiting before it counts as queued behind other requests. Shorter waits are
 /// attributed to the latency of the Raft leader.
 const WAIT_THRESHOLD_US: u64 = 50_000;
-/// The average number of waiting API keys that are updated when a request starts or finishes. If more keys are waiting,
-/// only a sample of these events is recorded, which bounds the cost.
+/// The cap on the average number of queued API keys whose `waited_behind` counters are updated each time a request
+/// starts or finishes. With more queued keys, only a sample of the starts and finishes is counted, to keep the replay
+/// fast.
 const KEYS_PER_REQUEST: u64 = 16;
 
 /// Statistics on how each limit affected the requests in a replay, and on which API keys waited behind which others.
@@ -22,12 +23,12 @@ const KEYS_PER_REQUEST: u64 = 16;
 pub struct LimitEffects {
     /// The statistics of each limit that applied to at least one request.
     pub limits: Vec<LimitUse>,
-    /// For each `(waiting key, other key)` pair, the number of times that a request of the other key started or
-    /// finished while the waiting key was queued for the same model.
+    /// Measures which API keys delay each other. For each `(waiting key, other key)` pair, counts the other key's
+    /// requests that started or finished while the waiting key was queued for the same model.
     pub waited_behind: BTreeMap<(Scope, Scope), u64>,
     limit_indexes: BTreeMap<(ReachedLimitOwner, u8), usize>,
-    /// For each stream (one caller's requests for one model): its API key, its model's capacity pool, and the indexes
-    /// in `limits` of the limits that apply to it.
+    /// One `(API key, model's pool ID, indexes into limits)` entry for each combination of caller and model. The
+    /// indexes identify the limits that apply to that combination.
     streams: Vec<(Scope, PoolId, Vec<usize>)>,
     /// The API keys that have queued requests, by capacity pool. Each value is `(number of queued requests, time at
     /// which the key started waiting)`.
@@ -35,7 +36,7 @@ pub struct LimitEffects {
     contention_events: u64,
 }
 
-/// The usage and effects of one limit.
+/// Statistics for one limit during a replay: its peak usage, and how many requests it delayed or rejected.
 #[derive(Clone, Debug)]
 pub struct LimitUse {
     /// The limit's owner, type and base value, ignoring any schedule that overrides it.
@@ -190,8 +191,8 @@ impl LimitEffects {
         }
     }
 
-    /// Records that a request of `stream` started or finished, and counts every API key that is queued for the same
-    /// model as having waited behind that stream's key.
+    /// Updates `waited_behind` when a request starts or finishes. Every API key that is queued for the same model is
+    /// counted as having waited behind the request's key. `stream` is the index of the request's (caller, model) pair.
     fn record_contention(&mut self, stream: usize, now_us: u64) {
         let (key, pool, _) = self.streams[stream];
         let Some(keys) = self.waiting.get(&pool).filter(|keys| !keys.is_empty()) else { return };

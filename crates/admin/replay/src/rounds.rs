@@ -1,20 +1,21 @@
 //! Estimates the duration of a leader round from the recorded decisions. Under a concurrency limit, each permit is idle
 //! for this long between two calls.
 
-/// The time that the Raft leader is assumed to take for one round of admission decisions, until enough requests have
-/// been observed for an estimate. `ROUND_US_MAX` is the longest plausible round.
+/// The default for how long the Raft leader takes to decide and commit one group of admission requests, in
+/// microseconds. It is used until enough requests have been observed to estimate the real time. `ROUND_US_MAX` is the
+/// longest time that is accepted as plausible.
 const DEFAULT_ROUND_US: u64 = 2_000;
 const ROUND_US_MAX: u64 = 100_000;
 
-/// The minimum number of observed requests needed to estimate how long the leader takes for a round of admission
-/// decisions.
+/// The minimum number of timing samples needed to estimate the Raft leader's admission latency.
 const SAMPLES_MIN: usize = 20;
 
-/// Collects request timings to estimate how long the Raft leader takes for one round of admission decisions. Contains
-/// the timings observed since the last estimate.
+/// Estimates the Raft leader's admission latency: the time that it takes to decide and commit one group of requests (a
+/// round). Stores the request timings observed since the last estimate.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
-    /// The wait times of requests that were delayed only by the leader's decision, not by a limit.
+    /// The wait times, in microseconds, of requests that no limit delayed. These waits measure only the latency of the
+    /// Raft leader's admission decision.
     pub(crate) waits_us: Vec<u64>,
     /// The `(pool index, end time)` of each finished upstream request.
     pub(crate) ends: Vec<(usize, u64)>,
@@ -24,9 +25,9 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    /// Estimates how long the leader recently took for one round of admission decisions. Uses the mean time between a
-    /// request finishing and its concurrency permit being granted again. With too few such samples, falls back to the
-    /// waits for the leader, and then to the previous estimate.
+    /// Estimates the Raft leader's recent admission latency in microseconds, as the mean time from one request
+    /// finishing to its concurrency permit being granted to another. With too few such samples, uses the wait times in
+    /// `waits_us`, or else the previous estimate.
     pub(crate) fn estimate_us(&mut self) -> u64 {
         if !self.grants.is_empty() {
             self.ends.sort_unstable();

@@ -43,16 +43,17 @@ pub struct ReplayResult {
     pub limit_effects: Option<LimitEffects>,
 }
 
-/// The limits of one stream (one caller's requests for one model): its base limits, and a cached copy with the active
-/// schedules applied. The cache is rebuilt when a schedule changes or a tenant leaves [`FastPathQuotas`].
+/// The limits of one (caller, model) pair in a replay: the configured limits, and a cached copy with the active
+/// schedules applied. The copy is rebuilt when the schedules change, or when [`FastPathQuotas`] stops tracking a key,
+/// user or team.
 #[derive(Debug)]
 struct EffectiveLimits {
     base: StreamLimits,
     pool: PoolId,
     versions: Option<(u64, u64)>,
     tenants: Tenants,
-    /// The indexes in [`FastPathQuotas`] of the stream's tenants (key, user or team) whose quotas are tracked there.
-    /// These tenants are omitted from `tenants`.
+    /// The caller's API key, user or team whose quotas are tracked by the lightweight counters in [`FastPathQuotas`],
+    /// as indexes into that tracker. Their limits are excluded from `tenants`.
     fast_path_tenants: Rc<[usize]>,
     priority: Option<KeyPriority>,
 }
@@ -67,8 +68,8 @@ struct PendingRequest {
     priority: u8,
     /// Whether the request has waited for quota that other requests had reserved.
     waited_for_quota: bool,
-    /// The indexes of the request's tenants whose quotas [`FastPathQuotas`] tracks. Their limits were omitted from the
-    /// admission request.
+    /// The request's API key, user or team whose quotas are tracked by [`FastPathQuotas`], as indexes into that
+    /// tracker. The simulated cluster does not check their limits when it admits the request.
     fast_path_tenants: Option<Rc<[usize]>>,
     /// The key of the request's timeout in `timers`.
     timer: (u64, u64),
@@ -95,8 +96,8 @@ enum Timer {
 }
 
 impl Run {
-    /// Creates a run that starts at the wall-clock time `start_us`. If `tracks_effects` is set, the run tracks the
-    /// effects of each limit.
+    /// Creates a replay that starts at the wall-clock time `start_us`. If `tracks_effects` is set, the replay also
+    /// collects statistics on how many requests each limit delays or rejects.
     pub fn new(setup: Setup, start_us: u64, tracks_effects: bool) -> Self {
         Self {
             cluster: SimulatedCluster::new(setup, start_us),
@@ -143,7 +144,8 @@ impl Run {
         self.tallies.push(Tally::default());
     }
 
-    /// Replays the next batch of arrivals. The limits of their streams must already have been added.
+    /// Replays the next batch of recorded requests. The limits for every (caller, model) pair in the batch must already
+    /// have been registered with [`Self::add`].
     pub fn replay_batch(&mut self, batch: &Batch) {
         self.cluster.round_us = self.cluster.setup.estimate_bias.round_us(batch.round_us);
         for arrival in &batch.arrivals {
@@ -399,8 +401,8 @@ impl Run {
 }
 
 impl EffectiveLimits {
-    /// Recomputes the cached limits and priority if the schedules have changed or a tenant has left `fast_path` since
-    /// the last call.
+    /// Recomputes the cached limits and priority if they are out of date. That happens when the schedules change, or
+    /// when `fast_path` hands quota tracking for a key, user or team over to the cluster.
     fn refresh(&mut self, cluster: &SimulatedCluster, fast_path: &FastPathQuotas) {
         let rules = cluster.state.time_rules();
         let versions = (rules.version(), fast_path.handed_over);

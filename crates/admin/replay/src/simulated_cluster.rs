@@ -21,20 +21,21 @@ const MINUTE_US: u64 = 60_000_000;
 /// The simulated node's uptime at the start of a replay.
 const INITIAL_UPTIME_US: u64 = 10_000_000;
 
-/// The minimum interval at which the simulated node checks whether a lease message to the leader is due, as on a real
-/// node. `LEASE_CHECK_US_MAX` is the maximum interval.
+/// The minimum interval, in microseconds, at which the simulated node checks whether it must send the leader a message
+/// about its capacity leases. Real nodes use the same interval. `LEASE_CHECK_US_MAX` is the maximum interval.
 const LEASE_CHECK_US_MIN: u64 = 20_000;
 const LEASE_CHECK_US_MAX: u64 = 100_000;
-/// How long the simulated leader pauses after a round of admission decisions that produced no log entry.
+/// How long the simulated leader pauses, in microseconds, after an admission pass that had nothing to write to the Raft
+/// log.
 const EMPTY_ROUND_US: u64 = 1_000;
 /// The number of operations at which a log entry is considered full. More operations may be pending after a full entry,
 /// so the simulated leader skips its usual pause.
 const FULL_ENTRY_OPS: usize = 100;
-/// The simulation step grows by one `Setup::step_us` for every this many queued requests, because long queues are
-/// expensive to process and change slowly.
+/// The number of queued requests that lengthens the simulation's time step by one `Setup::step_us`. Long queues are
+/// simulated with coarser steps, because they are expensive to process and change slowly.
 const WAITERS_PER_STEP: u64 = 150;
-/// The maximum factor by which the interval between node and leader exchanges can grow beyond [`Setup::step_us`] when
-/// many requests are queued.
+/// The largest simulation time step, as a multiple of [`Setup::step_us`]. The step is the interval between message
+/// exchanges of the simulated node and leader, and it grows with the number of queued requests.
 pub const STEPS_MAX: u64 = 5;
 /// The maximum request duration configured for simulated pools. The value is irrelevant, because it only determines
 /// when a crashed node's permits are reclaimed, and no node crashes in a replay.
@@ -47,7 +48,7 @@ pub struct Setup {
     pub policy_config: Config,
     /// The maximum number of waiting requests per node, pool and priority.
     pub queue_depth: usize,
-    /// The schedules and their active hours.
+    /// The schedules that change limits at certain times of day, each paired with the hours during which it is active.
     pub rules: Vec<(TimeRule, Hours)>,
     /// The calendar that determines when quotas reset.
     pub calendar: Calendar,
@@ -72,13 +73,14 @@ pub(crate) struct SimulatedCluster {
     clock: LedgerClock,
     origin_us: u64,
     pub(crate) now_us: u64,
-    /// The time that the simulated leader takes to process and commit one round of admission requests.
+    /// The time, in microseconds, that the simulated leader takes to decide one group of admission requests and commit
+    /// the result.
     pub(crate) round_us: u64,
     /// The number of waiting requests.
     pub(crate) waiting: usize,
-    /// The number of queued requests that would already have left the queue if messages were not delayed by
-    /// `Setup::step_us`. The queue may exceed its maximum depth by this number, which is estimated as the number of
-    /// requests decided in the previous step.
+    /// The number of extra requests that a queue may contain beyond its maximum depth. The simulation delays messages
+    /// by `Setup::step_us`, so some queued requests would already have left in production. Their number is estimated
+    /// from the requests decided in the previous step.
     pub(crate) expected_departures: usize,
     /// The messages from the node that the leader has not processed yet.
     contacts: Vec<NodeMessage>,
@@ -91,7 +93,8 @@ pub(crate) struct SimulatedCluster {
     leader_free_us: u64,
     /// The time at which the leader must run a round of admission decisions even if no message has arrived.
     wake_us: u64,
-    /// The next time at which the node checks whether a lease message to the leader is due.
+    /// The next time at which the simulated node checks whether it must send the leader a message about its capacity
+    /// leases.
     lease_check_us: u64,
     /// The next time at which the simulation checks whether a new quota period has started or the active schedules have
     /// changed.
@@ -143,7 +146,8 @@ impl SimulatedCluster {
         BootTime(self.now_us - self.origin_us)
     }
 
-    /// Returns the ID of the pool `name`, creating the pool with `limits` if it does not exist.
+    /// Returns the ID of the capacity pool (a model's shared rate and concurrency limits) called `name`, creating it
+    /// with `limits` if it does not exist.
     pub(crate) fn pool(&mut self, name: &Arc<str>, limits: PoolLimits) -> PoolId {
         if self.state.pool(name, self.state.stamp()).is_none() {
             self.apply(vec![Op::SetPool { name: name.clone(), limits, request_us_max: REQUEST_US_MAX }]);
@@ -154,8 +158,8 @@ impl SimulatedCluster {
         pool.id
     }
 
-    /// Stores the `base` limits of a key, user or team in the schedule state, which needs them to compute the effective
-    /// limits. Does nothing unless a schedule refers to that tenant.
+    /// Registers the configured limits (`base`) of a key, user or team with the simulated cluster, so that schedules
+    /// can be applied on top of them. Does nothing if no schedule refers to that key, user or team.
     pub(crate) fn register_tenant(&mut self, base: &TenantLimits) {
         let known = self.state.time_rules().effective_limits(base.scope);
         if known.is_some_and(|known| known.store_version() < base.version) {
@@ -212,8 +216,9 @@ impl SimulatedCluster {
         decided
     }
 
-    /// Sends the node's next message to the leader if it is urgent, and schedules the next check for messages. Call
-    /// this after every operation on `holder`.
+    /// Sends the simulated node's pending message to the leader if it is urgent, and schedules the next check for
+    /// messages. Call this after every admission, settlement or cancellation on `holder`, because each can produce a
+    /// message.
     pub(crate) fn send(&mut self) {
         if self.now_us < self.paused_until_us {
             self.lease_check_us = self.lease_check_us.min(self.paused_until_us);

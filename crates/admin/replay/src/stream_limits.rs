@@ -8,7 +8,8 @@ use store::identity::Tier;
 /// The limits and priority that a replay applies to one stream (one caller's requests for one model).
 #[derive(Clone, Debug)]
 pub struct StreamLimits {
-    /// The name of the capacity pool whose rate and concurrency limits apply to the stream's model.
+    /// The name of the model's capacity pool, which is the set of rate and concurrency limits that requests for the
+    /// model count against.
     pub pool: Arc<str>,
     /// The model's rate and concurrency limits when no schedule overrides them.
     pub pool_limits: PoolLimits,
@@ -19,8 +20,8 @@ pub struct StreamLimits {
     pub tenants: Vec<TenantLimits>,
     /// The priority settings of the key. If this is `None`, each request keeps its recorded priority.
     pub priority: Option<KeyPriority>,
-    /// The quota that the stream's key, user and team had already used when the replay starts. To avoid double
-    /// counting, a tenant is listed only in the first stream that it belongs to.
+    /// The quota usage of the caller's API key, user and team at the start of the replay. Each key, user or team
+    /// appears in only one `StreamLimits`, so that its usage is not counted twice.
     pub prior_usage: Vec<PriorUsage>,
 }
 
@@ -35,7 +36,7 @@ pub struct KeyPriority {
     pub tier: Tier,
 }
 
-/// The usage of a quota at the start of a run.
+/// The amount of a quota that had already been used when the replay starts.
 #[derive(Clone, Copy, Debug)]
 pub struct PriorUsage {
     /// The limits of the tenant that owns the quota.

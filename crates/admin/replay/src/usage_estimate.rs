@@ -8,9 +8,9 @@
 use ledger::model::Spend;
 use store::usage::decisions::{Amounts, CallDetails, RequestSize};
 
-/// The decay factor of the moving averages for one stream (one caller's requests for one model): each new request
-/// multiplies the weight of earlier ones by it. The next two constants do the same for a prompt size class and for a
-/// whole model.
+/// The exponential decay factor for the usage statistics of one (caller, model) pair. Each new request multiplies the
+/// weight of earlier requests by this factor. `CLASS_DECAY` is the factor for a prompt size bucket, and `MODEL_DECAY`
+/// is the factor for a whole model.
 const STREAM_DECAY: f64 = 0.999;
 const CLASS_DECAY: f64 = 0.99;
 const MODEL_DECAY: f64 = 0.995;
@@ -19,17 +19,17 @@ const MODEL_DECAY: f64 = 0.995;
 /// the sum of the estimates is typically off by 2%.
 const SYSTEMATIC_ERROR: f64 = 0.05;
 
-/// The divisor that gives the uncertainty of a request's duration (1/200, or 0.5%). Under a saturated concurrency
-/// limit, even this small error changes wait times by 20% for an API key that barely gets its share.
+/// A request's duration is divided by this number to get its assumed error margin, which is 0.5%. Even such a small
+/// error matters: under a saturated concurrency limit, it can change an API key's wait times by 20%.
 const DURATION_ERROR_DIVISOR: u64 = 200;
 
-/// The number of buckets into which prompts are grouped by size, with four buckets per doubling of the token count. A
-/// bucket's own statistics have little weight until it has seen `CLASS_CALLS` requests.
+/// The number of buckets into which prompts are grouped by token count. The scale is logarithmic, with four buckets for
+/// each doubling. A bucket has little influence on estimates until it has seen `CLASS_CALLS` requests.
 const CLASSES: usize = 96;
 const CLASS_CALLS: f64 = 2.0;
 
-/// Scales how much of the difference between a caller's mean response length and the model's is treated as random
-/// noise. The difference is ignored unless its square exceeds this multiple of the mean's variance.
+/// The threshold for deciding whether a caller's mean response length really differs from the model's overall mean. The
+/// difference is treated as random noise unless its square exceeds this factor times the variance of the caller's mean.
 const NOISE_FACTOR: f64 = 2.0;
 
 /// The assumed duration of a request if no request to its model has been observed yet.
@@ -61,9 +61,8 @@ pub(crate) struct PromptSizeStats {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UsageStats {
     calls: f64,
-    /// The decayed sums of the `[input tokens, output tokens, cost]` that were predicted for the served requests
-    /// without using these statistics. `charged` has the actual values, and the ratio of the two corrects future
-    /// estimates.
+    /// The exponentially decayed sums of the baseline predictions of `[input tokens, output tokens, cost]` for served
+    /// requests. Future predictions are corrected by the ratio of the actual values (`charged`) to these sums.
     expected: [f64; 3],
     charged: [f64; 3],
     /// The decayed sum of the squared differences between actual and predicted output tokens, which measures how noisy
@@ -87,8 +86,8 @@ pub struct ErrorMargin {
     pub duration_us: u64,
 }
 
-/// Selects the likely, low or high estimate for the values that a replay cannot know exactly: the responses to requests
-/// that were never served, and how long concurrency permits are held.
+/// Selects whether a replay uses the most likely, low or high estimate for values that were not recorded, such as the
+/// response length of a rejected request or how long a concurrency permit is held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EstimateBias {
     /// The estimates are used unchanged.
@@ -120,8 +119,8 @@ impl EstimateBias {
         (used, moved(duration_us, error_margin.duration_us + duration_us / DURATION_ERROR_DIVISOR))
     }
 
-    /// Scales `seen_us`, the observed time for one round of the leader's admission decisions, according to this bias.
-    /// The time is uncertain because different limits put a different load on the leader.
+    /// Adjusts `seen_us`, the Raft leader's observed admission latency, for this bias: halved for `Shorter` and doubled
+    /// for `Longer`. The latency is uncertain because other limits would put a different load on the leader.
     pub(crate) fn round_us(self, seen_us: u64) -> u64 {
         match self {
             Self::Likely => seen_us,
@@ -212,8 +211,8 @@ impl UsageStats {
         add(&mut self.output_times_duration, output * took);
     }
 
-    /// Returns the ratio of the recorded requests' output tokens to the number that is typical for prompts of their
-    /// size, or 1 if there is no data.
+    /// Returns how long the observed responses were compared with typical responses to prompts of the same size, as a
+    /// ratio of output tokens. Returns 1 if there is no data.
     pub(crate) fn relative_length(&self) -> f64 {
         if self.expected[1] > 0.0 { self.charged[1] / self.expected[1] } else { 1.0 }
     }
@@ -256,7 +255,8 @@ impl UsageStats {
         (used, self.duration_us(output))
     }
 
-    /// Returns the uncertainty of the estimate for a request.
+    /// Returns the error margins of the output tokens, cost and duration that [`Self::estimate`] predicts for a
+    /// request.
     pub(crate) fn error_margin(&self, features: &RequestFeatures) -> ErrorMargin {
         let [(likely, likely_us), (longer, longer_us)] = [1.0, 1.0 + SYSTEMATIC_ERROR].map(|times| {
             self.estimate(&RequestFeatures { output_fraction: features.output_fraction * times, ..*features })

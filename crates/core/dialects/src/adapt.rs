@@ -19,12 +19,13 @@ const STOP_BYTES_MAX: usize = 1_024;
 /// The instruction that requests JSON output from a model that has no JSON mode.
 const JSON_INSTRUCTION: &str = "Answer with one JSON object and nothing else.";
 
-/// The user message that follows a trailing assistant message if the model does not support prefill.
+/// The text of a user message that tells the model to continue its previous response. It is appended when a request
+/// ends with an assistant message (prefill) and the model does not support prefill.
 const CONTINUE_PROMPT: &str =
     "<system-reminder>\nGo on right where your last message ends, and repeat nothing of it.\n</system-reminder>";
 
-/// The text that fills a tool result that would otherwise be empty, after its images and documents were moved out for a
-/// provider that does not accept them in tool results.
+/// The placeholder text for a tool result that contained only images or documents. For providers that reject media in
+/// tool results, the media is moved to after the result, which would otherwise be empty.
 const ATTACHMENT_PLACEHOLDER: &str = "See the attachment below.";
 
 /// The rewrites that were applied to a request and must be reversed in the response.
@@ -32,8 +33,8 @@ const ATTACHMENT_PLACEHOLDER: &str = "See the attachment below.";
 pub struct Rewrites {
     /// The renamed tools, as pairs of the upstream name and the client's name.
     renamed_tools: Vec<(String, String)>,
-    /// The upstream provider's name and the client's API family, set only if the upstream uses a different API family.
-    /// Reasoning signatures in the response are then tagged with the provider that issued them.
+    /// `(provider name, client's API family)`, used to tag reasoning signatures in the response with the provider that
+    /// issued them. `None` if the client and the provider use the same API family.
     signed_by: Option<(&'static str, Family)>,
     /// The name of the tool that the client forced, if the model does not support forced tool use. The model generates
     /// the arguments as structured output, which is converted back to a call of this tool.
@@ -77,8 +78,8 @@ impl Rewrites {
 pub(crate) struct Adaptation {
     /// The rewrites to reverse in the response.
     pub(crate) rewrites: Rewrites,
-    /// The names of the request fields that were dropped because the model does not support them. `changed` lists the
-    /// fields that were modified in a way that is not reversed in the response.
+    /// The names of the request fields that were dropped because the model does not support them. The `changed` field
+    /// lists the request fields that were modified instead, in ways that are not reversed in the response.
     pub(crate) omitted: Vec<Cow<'static, str>>,
     pub(crate) changed: Vec<&'static str>,
 }
@@ -204,7 +205,8 @@ fn emulate_forced_tool(
     (request.tools, request.tool_choice, request.parallel_tool_calls) = (Vec::new(), None, None);
 }
 
-/// Returns whether `turn` is an assistant turn without tool calls, which the model could continue.
+/// Returns whether `turn` is an assistant message without tool calls. At the end of a request, such a message is a
+/// prefill: the start of a response for the model to continue.
 fn is_prefill(turn: &Turn) -> bool {
     turn.role == Role::Assistant && !turn.parts.iter().any(|part| matches!(part, Part::ToolUse(_)))
 }

@@ -21,7 +21,8 @@ struct BufferedBlock {
 }
 
 impl BlockSequencer {
-    /// Returns the key of the open block, whose chunks are emitted immediately.
+    /// Returns the upstream's index of the content block that is currently being emitted, or `None` if no block is
+    /// open.
     pub(crate) fn open_key(&self) -> Option<u64> {
         self.open
     }
@@ -31,12 +32,14 @@ impl BlockSequencer {
         !self.waiting.is_empty()
     }
 
-    /// Returns whether a block has started and not yet ended.
+    /// Returns whether the content block with the upstream index `key` has started and not yet ended, whether it is
+    /// being emitted or buffered.
     pub(crate) fn contains(&self, key: u64) -> bool {
         self.open == Some(key) || self.waiting.iter().any(|block| block.key == key && !block.has_ended)
     }
 
-    /// Starts a block. The block is buffered if another block is open.
+    /// Starts the content block with the upstream index `key`. Its opening event, `first`, is appended to `out`, or
+    /// buffered if another block is still being emitted.
     pub(crate) fn start(&mut self, key: u64, first: Event, out: &mut Vec<Event>) {
         if self.open.is_some() {
             self.waiting.push_back(BufferedBlock { key, events: vec![first], has_ended: false });
@@ -46,7 +49,8 @@ impl BlockSequencer {
         }
     }
 
-    /// Adds an event to a block. Events for unknown blocks are dropped.
+    /// Passes on an event of the content block with the upstream index `key`. The event is appended to `out` if that
+    /// block is being emitted, buffered if the block is waiting, and dropped if the block is unknown.
     pub(crate) fn push(&mut self, key: u64, event: Event, out: &mut Vec<Event>) {
         if self.open == Some(key) {
             out.push(event);

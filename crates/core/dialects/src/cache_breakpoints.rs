@@ -17,8 +17,9 @@ const BREAKPOINTS_MAX: usize = 4;
 /// The `cache_control` value that makes Anthropic cache a prompt prefix for five minutes after its last use.
 const EPHEMERAL_CONTROL: &str = r#"{"type":"ephemeral"}"#;
 
-/// Removes the client's prompt cache breakpoints that the provider `to` would not accept. Anthropic allows four, so the
-/// first (which covers the system prompt) and the last three are kept. For other providers, all are removed.
+/// Removes the client's prompt cache breakpoints that the provider family `to` would reject. Anthropic allows four
+/// breakpoints, so the first (which covers the system prompt) and the last three are kept. Other providers support
+/// none.
 pub(crate) fn limit(request: &mut Request, to: Family) {
     let count = request.turns.iter().flat_map(|turn| &turn.parts).filter(|part| is_breakpoint(part)).count();
     let mut seen = 0;

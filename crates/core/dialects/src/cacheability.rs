@@ -27,8 +27,9 @@ const STATEFUL_FIELDS: [&str; 13] = [
     "audio",
 ];
 
-/// The quoted JSON names that indicate a reference to external content, which makes a request uncacheable. A plain byte
-/// search finds them at any depth and cannot match message text, in which quotes are escaped.
+/// JSON keys and values, including their quotes, that show that a request refers to external content such as an
+/// uploaded file. Such requests are not cached. With the quotes, a plain byte search cannot match message text, because
+/// quotes in text are escaped.
 const EXTERNAL_REFERENCES: [&str; 7] = [
     "\"file_id\"",
     "\"file_url\"",
@@ -43,9 +44,9 @@ const EXTERNAL_REFERENCES: [&str; 7] = [
 /// such values are inline.
 const URL_FIELDS: [&str; 3] = ["\"url\"", "\"image_url\"", "\"image\""];
 
-/// Returns why the response to a request must not be cached, or `None` if it may be. The reason is the name of a
-/// stateful request field, `file` for external content, `kind` for an uncacheable endpoint type, or `body` for invalid
-/// JSON.
+/// Returns why the response to a request must not be cached, or `None` if it can be cached. The reason is a short code:
+/// `"kind"` for an uncacheable endpoint type, `"body"` for invalid JSON, `"file"` for a reference to external content,
+/// or the name of a request field such as `"tools"`.
 pub fn uncacheable_reason(outline: &RequestOutline, body: &[u8]) -> Option<&'static str> {
     if outline.kind.is_some_and(|kind| !kind.is_cacheable) {
         return Some("kind");

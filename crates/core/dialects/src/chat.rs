@@ -40,8 +40,8 @@ pub struct RequestParams {
     pub output_max: Option<u64>,
     /// The number of choices requested, at least 1.
     pub choices: u64,
-    /// The reasoning token budget that the client requested. It is allowed on top of the output tokens if the request
-    /// has no limit that covers both.
+    /// The reasoning token budget that the client requested. If the request has no token limit that covers both
+    /// reasoning and output, these tokens are allowed in addition to the output tokens.
     pub thinking_tokens: u64,
     /// The requested OpenAI service tier.
     pub service_tier: RequestedTier,
@@ -64,10 +64,10 @@ pub enum RequestedTier {
 pub struct RequestChanges<'a> {
     /// The upstream model name.
     pub model: &'a str,
-    /// The output token limit per choice to add to a request in which the client set none. `None` if the gateway did
-    /// not choose a limit.
+    /// The output token limit per choice that the gateway adds to a request when the client did not set one. `None`
+    /// means that no limit is added.
     pub output_max: Option<u64>,
-    /// The name of the Chat Completions field that carries the output token limit.
+    /// The field name under which the output token limit is sent in a Chat Completions request, e.g. `max_tokens`.
     pub output_field: &'a str,
     /// The capabilities of the model.
     pub profile: Profile,
@@ -75,7 +75,8 @@ pub struct RequestChanges<'a> {
     pub caching: PromptCaching<'a>,
 }
 
-/// The policy that selects the prompts to cache at Anthropic when the client sets no cache breakpoints.
+/// Determines which prompts the gateway marks for Anthropic's prompt caching when the client has set no cache
+/// breakpoints.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum PromptCaching<'a> {
     /// Cache no prompts.
@@ -101,13 +102,14 @@ pub struct ResponseSummary {
     pub usage: Option<Usage>,
     /// The usage reported by an endpoint other than chat and embeddings.
     pub endpoint_usage: ReportedUsage,
-    /// Whether a choice has reported a finish reason.
+    /// Whether the upstream has sent a finish reason, which means that the model has stopped generating.
     pub finished: bool,
     /// Whether the end-of-stream marker has arrived.
     pub done: bool,
     /// The gateway's own count of output tokens.
     pub output_meter: Meter,
-    /// The billing details other than tokens.
+    /// The details of the response that affect its cost apart from token counts, such as the service tier and
+    /// provider-run tool calls.
     pub(crate) extras: BillingExtras,
     /// The number of calls to provider-run tools, such as web search, that the stream has started so far. These calls
     /// are billed even if the stream ends before its final usage report.
@@ -117,7 +119,8 @@ pub struct ResponseSummary {
 }
 
 impl ResponseSummary {
-    /// Creates an empty summary that uses the meter `written` to count output tokens.
+    /// Creates a summary for a response that has not started yet. `written` is the token counter that will count the
+    /// response's output.
     pub fn new(written: Meter) -> Self {
         Self {
             usage: None,
@@ -131,7 +134,7 @@ impl ResponseSummary {
         }
     }
 
-    /// Updates the summary with an event.
+    /// Updates the token counts and completion state of this summary with the next event of the upstream response.
     pub fn record(&mut self, event: &Event) {
         match event {
             Event::Open(Block::Tool { name, .. }) => self.output_meter.add_buffered(TokenSource::Text(name)),

@@ -14,7 +14,7 @@ use crate::{Error, Wire, percent_encode};
 use edit::{contains, edit_objects, visit};
 use openai::MISTRAL_PREFIX;
 
-/// The API of a cloud platform.
+/// A cloud platform that hosts other vendors' models and needs requests adapted to its own API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cloud {
     /// Vertex AI.

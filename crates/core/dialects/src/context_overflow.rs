@@ -33,9 +33,10 @@ const PHRASES: [&str; 13] = [
 /// not state it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ContextOverflow {
-    /// The length of the input.
+    /// The number of input tokens in the rejected request.
     pub prompt: Option<u64>,
-    /// The requested output token limit, if the input and the limit together exceed the context window.
+    /// The output token limit of the rejected request. Set only if the error says that the input plus this limit
+    /// exceeds the context window.
     pub output: Option<u64>,
     /// The model's context window.
     pub context_window: Option<u64>,

@@ -35,8 +35,8 @@ pub struct EndpointKind {
     pub is_unversioned: bool,
     /// How clients send requests to this endpoint: as JSON, as a form with files, or over a WebSocket.
     pub encoding: RequestEncoding,
-    /// The API format used to parse this endpoint's stream events. Endpoints without conversation turns all use
-    /// `Wire::Embeddings`.
+    /// The API format whose parser handles this endpoint's streamed responses. Endpoints that are not conversational
+    /// use `Wire::Embeddings` as a placeholder.
     pub wire: Wire,
     /// The scope (permission) that an API key needs to call this endpoint, if the key is restricted to certain scopes.
     pub scope: Scope,
@@ -51,8 +51,8 @@ pub struct EndpointKind {
     pub output_cap_field: Option<&'static str>,
     /// The billable unit that this endpoint counts in addition to tokens, e.g. images or seconds of audio.
     pub unit: Unit,
-    /// The JSON pointers at which a response may report its quantity of `unit`, tried in order. If a pointer refers to
-    /// an array, the array's length is the quantity.
+    /// JSON pointers to the places in a response where providers report the billable quantity, e.g. the number of
+    /// images or seconds of audio. The first pointer that matches is used. For an array, the quantity is its length.
     amount_pointers: &'static [&'static str],
     /// The function that computes the worst-case usage to reserve.
     estimate_worst_case: fn(&RequestView<'_>) -> WorstCaseUsage,
@@ -75,7 +75,7 @@ impl Eq for EndpointKind {}
 pub enum RequestEncoding {
     /// A JSON object.
     Json,
-    /// A JSON object or a form with files.
+    /// The request can be a multipart form with file uploads, or a JSON object.
     Form,
     /// The request is an event on a WebSocket connection that the gateway relays to the provider.
     Socket,
@@ -107,7 +107,8 @@ pub enum Unit {
     Character,
     /// Document pages processed.
     Page,
-    /// Priced per request, or per search unit if the provider bills those, as Cohere does for reranking.
+    /// Requests. For providers that bill by search unit, as Cohere does for reranking, search units are counted
+    /// instead.
     Request,
 }
 
@@ -120,7 +121,7 @@ pub enum OutputKind {
     Images,
     /// Audio, which is forwarded as it arrives.
     Audio,
-    /// Data that the server returns without running the model, such as the result of `/tokenize`. It is free unless a
+    /// The response is computed without running the model, as for `/tokenize`. Such requests are free unless a
     /// per-request price is set.
     Lookup,
 }
@@ -143,8 +144,8 @@ impl EndpointKind {
         if self.unit == Unit::Image { &mut usage.image } else { &mut usage.audio }
     }
 
-    /// Returns whether this endpoint responds over HTTP in the Chat Completions format, as `/completions` does, so that
-    /// its responses are relayed like chat responses.
+    /// Returns whether this is an HTTP endpoint whose responses have the Chat Completions structure, such as the legacy
+    /// `/completions`. The gateway relays these responses with the same code as chat responses.
     pub fn is_like_chat(&self) -> bool {
         self.wire == Wire::Chat && self.encoding != RequestEncoding::Socket
     }

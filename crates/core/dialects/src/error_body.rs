@@ -5,7 +5,8 @@ use crate::context_overflow::{self, ContextOverflow};
 use crate::{Family, Wire};
 use serde_json::{Value, json};
 
-/// The contents of an error response in OpenAI's terms, from which the other formats are derived.
+/// The contents of an error response, using the fields of OpenAI's error format. Anthropic and Gemini error bodies are
+/// built from the same fields.
 #[derive(Debug)]
 pub struct ErrorContent<'a> {
     /// The HTTP status.
@@ -56,22 +57,23 @@ pub fn from_failure(failure: &Failure, family: Family, id: &str) -> Value {
     build(&content, family, id)
 }
 
-/// Returns whether an upstream error can be forwarded to the client unchanged. This requires that both use the same API
-/// family, and that a context length error for an OpenAI client already has the error code that such clients check.
+/// Returns whether an upstream error response can be forwarded to the client unchanged. The client and the upstream
+/// must use the same API family. For an OpenAI client, a context length error must also already have the code
+/// `context_length_exceeded`, which those clients check.
 pub fn can_forward(failure: &Failure, upstream: Wire, client: Wire) -> bool {
     let says_less = client.family() == Family::Openai && failure.code.as_deref() != Some(context_overflow::CODE);
     client.family() == upstream.family() && !(says_less && ContextOverflow::from_failure(failure).is_some())
 }
 
-/// Returns whether `body` has the JSON structure that the API `family` uses for errors. It may not, because cloud
-/// platforms also return errors in their own formats.
+/// Returns whether `body` has the standard JSON error structure of the API `family`. The check is needed because cloud
+/// platforms that host a vendor's models can return errors in their own formats.
 pub fn is_in_envelope(family: Family, body: &[u8]) -> bool {
     let parsed = crate::json_limits::parse_tree(body).unwrap_or_default();
     parsed["error"]["message"].is_string() && (family != Family::Anthropic || parsed["type"] == "error")
 }
 
-/// Returns the HTTP status to send to a client of the API `family`. An overload status (503 or 529) becomes the one
-/// that this family uses, and other statuses are unchanged.
+/// Returns the HTTP error status to send to a client of the API `family`. Vendors differ in whether they signal
+/// overload with 503 or 529, so either becomes the status that the client expects. Other statuses are unchanged.
 pub fn status(status: u16, family: Family) -> u16 {
     if matches!(status, 503 | 529) { family.vendor().overloaded_status } else { status }
 }

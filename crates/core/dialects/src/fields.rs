@@ -20,8 +20,8 @@ use std::rc::Rc;
 /// contain further tool results.
 const DEPTH_MAX: usize = 32;
 
-/// The maximum number of dropped request fields whose paths are recorded for the client, which is enough to locate the
-/// problem. Each path is truncated to `PATH_MAX` characters.
+/// The maximum number of untranslatable request fields whose paths are reported to the client. A few paths are enough
+/// to locate the problem. Each path is truncated to `PATH_MAX` characters.
 const PATHS_MAX: usize = 16;
 const PATH_MAX: usize = 64;
 
@@ -165,8 +165,9 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Removes the field `name`, and checks that it was absent or had the raw JSON value `default`. Use this for
-    /// features that cannot be translated and that the client would depend on.
+    /// Removes the field `name`, and rejects the request unless the field is absent or equals the raw JSON value
+    /// `default`. Use this for features that cannot be translated and that would break the client if they were silently
+    /// dropped.
     ///
     /// # Errors
     /// Returns an error that names the field if it has any other value.
@@ -287,8 +288,8 @@ impl<'a> JsonNode<'a> {
         json::string(self.raw)
     }
 
-    /// Returns the string value, still JSON-escaped. For any other type, the error says that a string or an array is
-    /// expected, so use this for `content` fields after handling the array case.
+    /// Returns a message's `content` string without decoding its JSON escapes. Callers handle array content first, so
+    /// the error for a non-string value says that a string or an array is expected.
     pub(crate) fn content(&self) -> Result<Text, Error> {
         Text::from_json(self.raw).ok_or_else(|| type_error(&self.path(), "a string or an array"))
     }

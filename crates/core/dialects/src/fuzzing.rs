@@ -62,8 +62,8 @@ pub(crate) fn parse_cases(text: &str) -> Vec<Case> {
     cases
 }
 
-/// Returns the JSON object `base`, which a fixture file defines once for all its cases, with the fields of one case
-/// (`more`) merged in.
+/// Merges two JSON objects from a fixture file: `base` has the fields that all test cases share, and `more` has the
+/// fields of one case, which take precedence.
 pub(crate) fn merge_case(base: &str, more: &str) -> String {
     let read = |text| serde_json::from_str::<serde_json::Map<String, Value>>(text).expect("a fixture is an object");
     let mut all = read(base);
@@ -214,8 +214,8 @@ pub fn stream(dialect: &str, bytes: &[u8], cuts: &[usize]) {
     }
 }
 
-/// A stream consumer for fuzzing that handles each event as the gateway does in production. It runs both the parser
-/// used for translation and the inspection of untranslated Chat Completions streams.
+/// A stream consumer for fuzzing. It passes each event to both production code paths: the parser for translated
+/// streams, and the usage reader for Chat Completions streams that are forwarded unchanged.
 struct StreamCheck {
     reader: Reader,
     events: Vec<Event>,

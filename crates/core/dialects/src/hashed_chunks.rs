@@ -18,8 +18,9 @@ const KEY_BYTES: usize = BYTES_MIN - 32;
 
 const SLOTS: usize = 1 << 15;
 
-/// The number of bits in a cache entry that store the chunk's length. Chunks that are too long for this are not cached
-/// and are scanned every time, which limits the hashing wasted on a false match.
+/// The number of bits in a cache entry that store the length of a chunk of JSON array elements. Longer chunks are not
+/// cached and are scanned every time. The length cap also bounds how many bytes are hashed in vain when a lookup finds
+/// a different chunk in the slot.
 const LENGTH_BITS: u32 = 16;
 
 /// A cache of the chunks of JSON array elements that are already known to be valid, indexed by a hash of each chunk's
@@ -44,8 +45,9 @@ struct ChunkBoundary {
 }
 
 impl ChunkBoundaries {
-    /// Called by the JSON parser at the comma at offset `at`, after it has validated the array that begins at `start`
-    /// up to that comma. If the current chunk is long enough, ends and caches the chunk there.
+    /// Splits a JSON array into cached chunks while the array is being parsed. The parser calls this at the comma at
+    /// offset `at`, after validating the array from offset `start` up to that comma. If the current chunk is long
+    /// enough, it ends at the comma and is cached.
     ///
     /// Returns the offset of the comma to resume from. This is a later comma if the elements before it are in the
     /// cache.
@@ -63,8 +65,9 @@ impl ChunkBoundaries {
         at
     }
 
-    /// Yields the byte range of each chunk of the JSON value at `value`, with the chunk's hash if it is known. A value
-    /// that was not split is yielded whole, and a split array is yielded as runs of elements without its brackets.
+    /// Yields the byte range of each chunk (a run of array elements) in the JSON value that spans `value`, with the
+    /// chunk's hash if it is known. The ranges of a split array exclude its brackets. A value that was not split is
+    /// yielded as a single range.
     pub(crate) fn chunks(&self, value: &Range<usize>) -> impl Iterator<Item = (Range<usize>, Option<TextHash>)> {
         let place = |at: usize| self.0.partition_point(|cut| cut.offset < at);
         let cuts = &self.0[place(value.start)..place(value.end)];

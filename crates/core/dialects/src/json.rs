@@ -38,9 +38,9 @@ pub fn members<F: Field>(text: &str) -> Result<Vec<Member<'_, F>>, serde_json::E
     members_with(text, |_, at| at)
 }
 
-/// Like [`members`], but calls `comma` with the array's start offset and the comma's offset at each comma in a field
-/// that is an array. The callback returns the offset of the comma to resume from, which lets it skip elements. See
-/// [`Cursor::value_with`].
+/// Returns the recognized fields of the JSON object `text`, like [`members`], but lets the caller skip elements of
+/// array fields. At each comma in such an array, `comma` receives the offsets of the array and of the comma, and
+/// returns the offset of the comma to resume from. See [`Cursor::value_with`].
 pub(crate) fn members_with<F: Field>(
     text: &str,
     mut comma: impl FnMut(usize, usize) -> usize,
@@ -132,7 +132,8 @@ pub fn visit_texts(raw: &str, sink: &mut dyn FnMut(TokenSource<'_>)) {
     });
 }
 
-/// Works like [`visit_texts`], but does not decode strings that contain escapes. Also accepts several comma-separated values.
+/// Passes every text in the JSON `raw` to `sink` for token counting, like [`visit_texts`], but leaves escapes in
+/// strings undecoded. `raw` may also be several comma-separated values.
 pub(crate) fn visit_raw_texts(raw: &str, sink: &mut dyn FnMut(TokenSource<'_>)) {
     let mut cursor = Cursor::new(raw);
     while visit_value(&mut cursor, DEPTH_MAX, sink).is_some() {

@@ -19,8 +19,9 @@ pub const UNCOUNTED_VALUES_MAX: usize = 10_000;
 /// The maximum number of JSON values in a text that [`parse_tree`] accepts.
 const TREE_VALUES_MAX: usize = 100_000;
 
-/// The limit on text that is duplicated when a request is translated to another API format. The copies may total the
-/// size of the original request plus this many bytes.
+/// Limits how much a request can grow when translation to another API format duplicates text, such as the description
+/// of a tool namespace. The total size of the copies may exceed the size of the original request by at most this many
+/// bytes.
 const REPEATED_BYTES_MAX: usize = 4 << 20;
 
 /// The estimated memory in bytes of one parsed JSON object or array, in the worst case. A `serde_json` object allocates
@@ -76,7 +77,7 @@ impl Input {
 /// A category of JSON elements that is counted and has its own limit, such as messages or tools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Item {
-    /// Values of every type, except token IDs.
+    /// JSON values of every type. Numbers that are counted as token IDs are excluded.
     Values,
     /// Objects and arrays.
     Containers,
@@ -101,7 +102,8 @@ impl Item {
     }
 }
 
-/// The number of elements of each `Item` category, such as values or messages, in a JSON text that exceeds no limit.
+/// The element counts of a JSON text that is within the structure limits, with one count per `Item` category, such as
+/// values or messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shape([usize; Item::TokenIds as usize + 1]);
 
@@ -162,7 +164,8 @@ pub fn is_acceptable_response(text: &[u8]) -> bool {
         || scan::scan(Input::Response, text).is_ok()
 }
 
-/// Whether a text has few enough values to be parsed without counting against the memory budget.
+/// Returns whether the JSON `text` has at most `TREE_VALUES_MAX` values, which is few enough to parse it into a tree
+/// without counting against the memory budget.
 pub fn is_small_tree(text: &[u8]) -> bool {
     is_within(text, TREE_VALUES_MAX)
         || scan::scan(Input::Admin, text).is_ok_and(|shape| shape.count(Item::Values) <= TREE_VALUES_MAX)

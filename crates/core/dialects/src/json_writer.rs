@@ -157,7 +157,8 @@ impl Array<'_> {
         object(self.next(), write);
     }
 
-    /// Writes an object, and removes it again if `write` returns `Ok(false)`.
+    /// Appends an object whose fields are written by `write`. If `write` returns `Ok(false)`, the object is discarded
+    /// and the array is left unchanged.
     pub(crate) fn object_if<E>(&mut self, write: impl FnOnce(&mut Object<'_>) -> Result<bool, E>) -> Result<(), E> {
         let before = self.out.len();
         let was_first = self.is_first;

@@ -198,7 +198,7 @@ impl Wire {
     /// The formats that generate model responses, as opposed to embeddings.
     const GENERATIVE: [Self; 4] = [Self::Chat, Self::Responses, Self::Anthropic, Self::Gemini];
 
-    /// Returns the API family of this format.
+    /// Returns the provider whose API defines this wire format: OpenAI, Anthropic or Gemini.
     pub fn family(self) -> Family {
         match self {
             Self::Chat | Self::Responses | Self::Embeddings => Family::Openai,
@@ -217,7 +217,8 @@ impl Wire {
         }
     }
 
-    /// Returns the names of the arrays that can contain signed reasoning, or `None` if the format has no signatures.
+    /// Returns the names of the request arrays that can contain reasoning blocks with a provider's signature, or `None`
+    /// if this API format has no such signatures.
     ///
     /// The first name is the array of turns. The second is the array of parts in each turn, or empty if there is none.
     fn signed_arrays(self) -> Option<(&'static str, &'static str)> {
@@ -481,7 +482,8 @@ impl Writer {
         }
     }
 
-    /// Ends a JSON array stream with `error` as the last element. Returns whether the stream is a JSON array.
+    /// Ends a stream that is framed as a JSON array (a Gemini option) by writing `error` as the last element. Returns
+    /// `false` if the stream is not framed as an array.
     pub fn end_array(&mut self, error: &str, out: &mut Vec<u8>) -> bool {
         if let FormatWriter::Gemini(writer) = &mut self.0 { writer.end_array(error, out) } else { false }
     }

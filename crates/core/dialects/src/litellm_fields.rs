@@ -21,7 +21,8 @@ const LITELLM_FIELDS: [&str; 8] = [
     "guardrails",
 ];
 
-/// Returns `TopField::Other` if `name` is a top-level request field that only LiteLLM recognizes, and `None` otherwise.
+/// Recognizes the top-level request fields that are specific to LiteLLM. Returns `TopField::Other` with the field's
+/// name for such a field, and `None` for any other `name`.
 pub(crate) fn classify(name: &str) -> Option<TopField> {
     LITELLM_FIELDS.into_iter().find(|known| *known == name).map(TopField::Other)
 }

@@ -26,7 +26,8 @@ const ROUTING_FIELDS: [&str; 7] = [
 pub(crate) enum ModelField {
     /// A field whose name differs from `model` only in letter case, such as `Model`.
     CaseVariant,
-    /// One of [`ROUTING_FIELDS`], in any letter case.
+    /// A field that asks the upstream to choose among models, such as `fallbacks`. Matches any name in
+    /// [`ROUTING_FIELDS`], ignoring letter case.
     Routing,
 }
 

@@ -33,8 +33,8 @@ pub(crate) struct Vendor {
     /// Whether the API supports the `developer` role.
     pub(crate) developer: bool,
     pub(crate) tool_name_max: usize,
-    /// The maximum length of a tool call ID, or 0 if the API accepts any ID. If it is not 0, IDs may also contain only
-    /// ASCII letters, digits, `_` and `-`.
+    /// The maximum length of a tool call ID. With a nonzero limit, IDs are also restricted to ASCII letters, digits,
+    /// `_` and `-`. 0 means that the API accepts any ID.
     pub(crate) call_id_max: usize,
     /// Whether tool results may contain images.
     pub(crate) pictures_in_results: bool,
@@ -67,13 +67,14 @@ pub(crate) struct Model {
     /// Whether the model supports forced tool use.
     #[serde(default = "default_true")]
     pub(crate) forced_tools: bool,
-    /// Whether the model continues a trailing assistant message.
+    /// Whether the model supports prefill: if a request ends with an assistant message, the model continues that
+    /// message.
     #[serde(default = "default_true")]
     pub(crate) prefill: bool,
     /// Whether the model supports the verbosity setting.
     #[serde(default)]
     pub(crate) verbosity: bool,
-    /// Whether the model expects its earlier reasoning to be sent back.
+    /// Whether the model expects its reasoning from earlier turns to be included in later requests.
     #[serde(default)]
     pub(crate) thoughts_go_back: bool,
     /// The context window in input and output tokens combined, if known.
@@ -292,8 +293,9 @@ impl Model {
         })
     }
 
-    /// Returns the supported effort level nearest to `thinking`, preferring the higher level on a tie. Returns `None`
-    /// if the model may decide for itself or does not support reasoning.
+    /// Maps the requested reasoning setting `thinking` to the nearest effort level that this model supports, preferring
+    /// the higher level on a tie. Returns `None` if the request leaves the effort to the model, or if the model does
+    /// not support reasoning.
     pub(crate) fn effort(&'static self, thinking: Thinking) -> Option<&'static str> {
         if self.thinking == ThinkingStyle::None {
             return None;

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use simdutf8::basic::from_utf8;
 use std::borrow::Cow;
 
-/// The size in bytes up to which a request body counts as small. Parsing and rewriting a small body takes negligible
-/// time, so it is done inline once the request has been granted capacity.
+/// The maximum size in bytes of a request body that counts as small. Parsing and rewriting a small body takes
+/// negligible time, so it is done inline, after the request has been admitted.
 ///
 /// JSON is processed at about a gigabyte per second. A context of 200,000 tokens has roughly this size.
 pub const SMALL_BYTES_MAX: usize = 1 << 20;
@@ -24,8 +24,8 @@ pub struct UpstreamBody {
     pub body: SegmentedBytes,
     /// The changes made to the request, such as renamed tools, that must be undone in the response.
     pub rewrites: Rewrites,
-    /// The request fields that were dropped because the model does not support them and the client can do without them.
-    /// Known fields are listed by their OpenAI name, and other fields by their JSON path.
+    /// The names of the optional request fields that were dropped because the model does not support them. Known fields
+    /// are listed by their OpenAI name, and other fields by their JSON path.
     pub omitted: Vec<Cow<'static, str>>,
     /// The request fields whose values were changed so that the model accepts them, listed by their OpenAI names.
     pub changed: Vec<&'static str>,
@@ -131,8 +131,9 @@ fn clamp_output_cap(outline: &RequestOutline, to: Wire, changes: RequestChanges<
     changes.output_max.map(|cap| if fills_cache(&cap) { cap } else { changes.profile.clamp_output_cap(cap) })
 }
 
-/// Converts the rewritten request `written` to `SegmentedBytes`. If the original `body` is large, the result points to
-/// the long strings in `body` instead of keeping copies. This saves memory, because both are kept for the same time.
+/// Converts the rewritten request `written` to `SegmentedBytes`. If the client's original `body` is large, the long
+/// strings that both contain are referenced from `body` instead of being stored twice. This saves memory, because
+/// `body` stays in memory as long as the rewritten request does.
 pub fn share_memory(body: &Bytes, written: Bytes) -> SegmentedBytes {
     if body.len() <= SMALL_BYTES_MAX { written.into() } else { SegmentedBytes::from_shared(body, &written) }
 }

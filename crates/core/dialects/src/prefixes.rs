@@ -13,8 +13,8 @@ use std::hash::{DefaultHasher, Hasher};
 /// doubling of this length.
 const PREFIX_BYTES_MIN: u64 = 512;
 
-/// The number of a conversation's most recent earlier requests that are hashed as prompt prefixes. One is not enough,
-/// because the client may have withdrawn its last request.
+/// The number of earlier requests in a conversation, counting back from the latest, whose prompts are hashed as
+/// prefixes of the current prompt. The latest alone is not enough, because the client may have withdrawn it.
 const EARLIER_REQUESTS_MAX: usize = 2;
 
 /// Hashes of several leading portions of one prompt. They identify the prefixes that an inference engine may have in

@@ -40,8 +40,9 @@ impl ToolKind {
     ];
 }
 
-/// Maps a name prefix to the kind of provider-run tool. The name is the tool's `type`, or its field name in Google's
-/// format. `None` means that the tool has no fee beyond the tokens of its results.
+/// The tools that providers run themselves, as pairs of a name prefix and the tool's kind. The prefix is matched
+/// against the tool's `type`, or its field name in Google's format. A kind of `None` means that the tool has no fee
+/// beyond the tokens of its results.
 const TYPES: [(&str, Option<ToolKind>); 21] = [
     ("web_search", Some(ToolKind::WebSearch)),
     ("x_search", Some(ToolKind::WebSearch)),
@@ -66,8 +67,8 @@ const TYPES: [(&str, Option<ToolKind>); 21] = [
     ("video_read", None),
 ];
 
-/// The maximum number of provider-run tools that are read from one request. A request with more must repeat a tool
-/// type, which providers reject anyway.
+/// The maximum number of provider-run tools that are read from one request. Any further tools are ignored, because such
+/// a request would contain duplicate tool types, which providers reject.
 const TOOLS_MAX: usize = 32;
 
 /// A provider-run tool in a request.
@@ -87,7 +88,8 @@ pub struct ProviderTool {
     pub max_tokens: Option<u64>,
     /// The options of the image generation tool.
     pub image_options: ImageOptions,
-    /// The memory of the code container in GB, which multiplies its fee.
+    /// The memory size in GB of the container that a code execution tool runs in, if the request sets it. The tool's
+    /// fee scales with this size.
     pub container_gb: Option<u32>,
 }
 

@@ -27,21 +27,23 @@ const CHOICES_MAX: u64 = 128;
 /// The largest accepted output token limit. No model generates more in one response, so larger values are mistakes.
 const OUTPUT_MAX: u64 = 1 << 31;
 
-/// A partially parsed request, with the byte ranges of the body that may be rewritten.
+/// A shallow summary of a request body: the parameters that the gateway needs, such as the model, and the byte ranges
+/// of the fields that it may read or rewrite later.
 #[derive(Clone, Debug)]
 pub struct RequestOutline {
     /// The wire format of the request.
     pub wire: Wire,
     /// The endpoint type, for endpoints other than chat and embeddings.
     pub kind: Option<&'static EndpointKind>,
-    /// The number of prompts in the request that are each completed separately.
+    /// The number of independent prompts in the request. Each prompt gets its own completion.
     pub prompt_count: u64,
     /// The request parameters that the gateway needs.
     pub params: RequestParams,
     /// The offset just after the opening brace of the body.
     pub(super) fields_start: usize,
     pub(super) model_ranges: Vec<Range<usize>>,
-    /// Whether a field besides `model` can make an upstream use another model.
+    /// Whether the request has a field other than `model`, such as `fallbacks`, that could make the upstream use a
+    /// different model.
     pub has_extra_model_fields: bool,
     pub(super) caps: Vec<OutputCapField>,
     /// The positions of the Gemini `generationConfig` objects that have no output token limit, so that the gateway can
@@ -90,7 +92,7 @@ pub(crate) enum TopField {
     Other(&'static str),
     /// Gemini's `generationConfig`.
     Generation,
-    /// A field besides `model` that can make an upstream use another model.
+    /// A field other than `model`, such as `fallbacks`, that could make the upstream use a different model.
     ExtraModel,
 }
 
@@ -98,7 +100,7 @@ fn extra_model_field(name: &str) -> Option<TopField> {
     ModelField::from_name(name).map(|_| TopField::ExtraModel)
 }
 
-/// The field names of an API format.
+/// Describes the top-level request fields of one API format, so that a single parser can read requests in every format.
 pub(crate) trait FieldNames {
     /// The name of the required prompt field.
     const PROMPT: &'static str;
@@ -287,8 +289,8 @@ impl RequestOutline {
         Ok(())
     }
 
-    /// Returns the byte range of each `developer` role value in OpenAI messages. Servers for other models do not
-    /// recognize that role.
+    /// Returns the byte range of each `"developer"` role value in the messages of an OpenAI request, so that the role
+    /// can be replaced for servers that do not recognize it.
     pub(super) fn developer_role_ranges(&self, body: &[u8]) -> Vec<Range<usize>> {
         const DEVELOPER: &str = "\"developer\"";
         static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(DEVELOPER));

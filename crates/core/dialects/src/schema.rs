@@ -46,8 +46,9 @@ fn nested_members(raw: &str, depth: usize) -> Option<Members<'_>> {
     (depth > 0).then(|| Members::parse(raw)).flatten()
 }
 
-/// Writes the fields of a schema to `o` with the changes described in [`close_objects`], recursing at most `depth` more
-/// levels. All levels write to the same buffer, so deeply nested text is copied only once.
+/// Writes the fields of a schema to `o`, adding `additionalProperties: false` to objects and dropping the constraints
+/// that Anthropic does not support (see [`close_objects`]). Recurses at most `depth` more levels. All levels write to
+/// the same buffer, so deeply nested text is copied only once.
 fn write_closed(o: &mut Object<'_>, Members(members): &Members<'_>, depth: usize) {
     let is_object = members.iter().any(|(name, raw)| name == "type" && *raw == "\"object\"" || name == "properties");
     for (name, raw) in members {

@@ -5,11 +5,12 @@ use bytes::Bytes;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 
-/// The minimum length of a string that is shared instead of copied, in bytes.
+/// The minimum length in bytes of a JSON string that a rewritten request body references from the original body instead
+/// of copying.
 const SHARED_MIN: usize = 1 << 10;
 
-/// The number of bytes at the end of a long string that are used as its hash map key when matching strings between the
-/// original and the rewritten body.
+/// The length in bytes of the suffix by which long strings are indexed. The suffix is used to find the same string in
+/// the original and the rewritten request body.
 const TAIL_KEY_BYTES: usize = 32;
 
 /// A byte sequence stored in one or more segments.
@@ -97,8 +98,8 @@ impl SegmentedBytes {
         pieces.filter(|piece| !source.as_ptr_range().contains(&piece.as_ptr())).map(Bytes::len).sum()
     }
 
-    /// Replaces the last segment with the result of `wrap`. That segment is dropped last when the body is sent, so a
-    /// guard attached to it lives as long as the body.
+    /// Replaces the last segment with the result of calling `wrap` on it. Use this to attach a guard that must live
+    /// until the whole body has been sent, because the last segment is dropped last.
     pub fn map_last(&mut self, wrap: impl FnOnce(Bytes) -> Bytes) {
         let last = self.rest.last_mut().unwrap_or(&mut self.first);
         *last = wrap(std::mem::take(last));

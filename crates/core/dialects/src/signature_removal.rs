@@ -24,7 +24,8 @@ pub fn strip_signatures(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     has_signatures.then(|| written.into_bytes())
 }
 
-/// Serializes an object, calling `write` to rewrite each element of the array field `list`.
+/// Serializes `members` as a JSON object. Each element of the array field named `list` is rewritten by calling `write`,
+/// and all other fields are copied unchanged.
 fn members_text(
     members: &[(std::borrow::Cow<'_, str>, &str)],
     list: &str,

@@ -12,11 +12,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use memchr::memmem;
 
-/// The separator between the provider name and the signature. Signatures never contain this character.
+/// The separator in a tagged reasoning signature, which has the form `provider:signature`. Providers' own signatures
+/// never contain this character.
 const TAG_SEPARATOR: char = ':';
 
-/// The marker at the start of a tool call signature in which the gateway has embedded reasoning text. Marker and text
-/// are base64-encoded together, because Gemini clients treat signatures as bytes.
+/// The prefix that identifies a synthetic tool call signature, which the gateway creates to carry reasoning text to the
+/// next turn. The prefix and the text are base64-encoded together, because Gemini clients treat signatures as bytes.
 const REASONING_PREFIX: &[u8] = b"tokligence-thoughts:";
 
 /// Embeds reasoning text that has no signature in a synthetic signature for the tool call that follows it. This
@@ -149,8 +150,8 @@ fn strip_embedded_reasoning(body: &[u8]) -> Option<Vec<u8>> {
     (rest.len() < body.len()).then(|| [&out, rest].concat())
 }
 
-/// Returns the prefixes that identify a reasoning signature as coming from a provider other than `own_family`. Each
-/// prefix includes the opening quote of the JSON string.
+/// Returns the string prefixes that mark a reasoning signature as issued by a provider other than `own_family`, e.g.
+/// `"openai:`. The prefixes include the opening quote, so that they can be searched for in raw JSON.
 fn foreign_prefixes(own_family: Family) -> impl Iterator<Item = &'static str> {
     let forms = if own_family.vendor().signatures_are_bytes { 2 } else { 1 };
     let others = Family::ALL.into_iter().filter(move |family| *family != own_family);

@@ -16,7 +16,9 @@ use bytes::Bytes;
 use simdutf8::basic::from_utf8;
 use std::ops::Range;
 
-/// Applies `changes` to the request body. Returns the new body and whether the reasoning setting was changed.
+/// Prepares a request for an upstream that uses the client's API format, by editing only the affected bytes of `body`,
+/// e.g. the model name and the output token limit. Returns the new body and whether the reasoning setting had to be
+/// replaced with one that the model supports.
 pub(crate) fn splice(outline: &RequestOutline, body: &Bytes, changes: RequestChanges<'_>) -> (SegmentedBytes, bool) {
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut first = String::new();
@@ -69,7 +71,8 @@ fn rename_caps(
     }
 }
 
-/// Returns an edit that replaces the client's reasoning setting if the model does not support it.
+/// Returns an edit, as a byte range and its new text, that replaces the client's reasoning setting with one that the
+/// model supports. Returns `None` if no change is needed.
 fn thinking_edit(
     outline: &RequestOutline,
     body: &Bytes,
@@ -91,9 +94,9 @@ fn thinking_edit(
     Some((range_in(body, raw), quoted(supported)))
 }
 
-/// Adds the edits that set the output token limit to `edits`, or to `first` if a new top-level field is needed.
-/// Duplicate limit fields that are `null` are overwritten too, because an upstream that reads such a duplicate would
-/// otherwise see no limit.
+/// Adds the edits that set a request's output token limit. Changes to existing JSON go to `edits`, and a new top-level
+/// field is appended to `first`, the text to insert at the start of the body. Duplicate limit fields that are `null`
+/// are overwritten too, because an upstream that reads such a duplicate would otherwise see no limit.
 fn splice_caps(
     outline: &RequestOutline,
     changes: RequestChanges<'_>,
@@ -126,7 +129,7 @@ fn splice_caps(
     }
 }
 
-/// Returns whether `stream_options` requests usage.
+/// Returns whether `raw`, the JSON value of a request's `stream_options` field, sets `include_usage` to `true`.
 pub(super) fn wants_usage(raw: &str) -> Result<bool, Error> {
     if raw == "null" {
         return Ok(false);

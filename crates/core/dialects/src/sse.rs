@@ -74,8 +74,8 @@ impl Scanner {
         Ok(remove_ranges(chunk.slice(..scan.end), &scan.removals))
     }
 
-    /// Processes the end of the stream. If the last event was still buffered because it lacks its terminating blank
-    /// line, returns the bytes of it to forward. Otherwise returns empty bytes.
+    /// Handles the end of the stream. If a final event is still buffered because no blank line followed it, passes that
+    /// event to `inspector` and returns the bytes to forward. Otherwise returns empty bytes.
     pub fn finish(&mut self, inspector: &mut impl EventInspector) -> Bytes {
         let rest = self.pending.split().freeze();
         self.line_start = 0;

@@ -23,18 +23,18 @@ use stream::TextId;
 /// as plain text.
 const DEPTH_MAX: usize = 4;
 
-/// The maximum number of bytes read from a field name, tool name or media type when building the context of a text.
-/// These labels are read again for each value, so the limit keeps very long labels from slowing the scan.
+/// The maximum number of bytes of a field name, tool name or media type that are used to describe where a text appears.
+/// Such a label is read again for every value under it, so the limit keeps very long labels from slowing the scan.
 const LABEL_BYTES_MAX: usize = 256;
 
 /// The context in which a text appears.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TextContext<'a> {
-    /// The name of the field that contains the text, either directly or in an array.
+    /// The name of the JSON field whose value is the text, or is an array that contains the text.
     pub member: Cow<'a, str>,
     /// The name of the tool, if the text is part of a tool call's arguments.
     pub tool: Option<Cow<'a, str>>,
-    /// The signature status, if the text is model reasoning.
+    /// Whether the text is signed or unsigned model reasoning. `None` if the text is not reasoning.
     pub reasoning: Option<ReasoningStatus>,
 }
 
@@ -67,7 +67,8 @@ pub fn visit(body: &str, visitor: &mut dyn TextVisitor) -> Option<String> {
 }
 
 /// Passes every text in a stream event to `visitor`, and returns the edited event or `None` if nothing was replaced.
-/// The strings at the ranges in `chunks` are pieces of longer streamed texts and go to [`TextVisitor::visit_chunk`].
+/// `chunks` lists the strings that are only a piece of a longer streamed text, by byte range and text ID. They are
+/// passed to [`TextVisitor::visit_chunk`] instead of being visited as whole texts.
 pub fn visit_event(event: &str, chunks: &[(Range<usize>, TextId)], visitor: &mut dyn TextVisitor) -> Option<String> {
     visit_json(event, &TextContext::default(), chunks, visitor, 0)
 }

@@ -16,7 +16,8 @@ use tokenizer::Vocabulary;
 
 /// The tokens added per message for its role and delimiters.
 pub const PER_MESSAGE: u64 = 4;
-/// The tokens added per request for the start of the response, plus a safety margin.
+/// The fixed number of tokens added to the input token count of every request. It covers the tokens that prompt the
+/// model to start its response, plus a safety margin.
 pub const PER_REQUEST: u64 = 8;
 /// The tokens counted per image, which is the maximum under OpenAI's tiling scheme.
 pub const PER_IMAGE: u64 = 1_445;
@@ -88,14 +89,15 @@ impl Tokenizer {
 }
 
 impl Tokenizer {
-    /// Counts the tokens of one text.
+    /// Returns the number of tokens in `text`.
     pub fn count(self, text: &str) -> u64 {
         let mut remaining_bytes = usize::MAX;
         self.count_within(RawString::Plain(text), &mut remaining_bytes).unwrap_or_default()
     }
 
-    /// Counts the tokens of a text while limiting the tokenizer's work. A cached text is free. An uncached text
-    /// subtracts its length from `remaining_bytes`, and `None` is returned if it is longer than that.
+    /// Counts the tokens of `written`, within a budget of `remaining_bytes` bytes that may still be tokenized. A text
+    /// whose count is cached uses none of the budget. Any other text uses its length, and the function returns `None`
+    /// if the text does not fit.
     fn count_within(self, written: RawString<'_>, remaining_bytes: &mut usize) -> Option<u64> {
         let read = || match written {
             RawString::Plain(text) => Cow::Borrowed(text),
@@ -176,7 +178,7 @@ pub enum TokenSource<'a> {
     Opaque(usize),
 }
 
-/// A running token count.
+/// A token counter that keeps a running total over the texts, images and other content added to it.
 #[derive(Debug)]
 pub struct Meter {
     tokenizer: Tokenizer,
@@ -228,8 +230,9 @@ impl Meter {
         });
     }
 
-    /// Adds the cached token count of the request fragment whose hash is `part`, so that the fragment need not be
-    /// parsed. On a cache miss, calls `count` to add the fragment's contents to the meter, and caches the result.
+    /// Adds the token count of a request fragment, looking it up in the cache by the fragment's hash `part` so that the
+    /// fragment need not be parsed. On a cache miss, calls `count` to add the fragment's contents to the meter, and
+    /// caches the result.
     pub(crate) fn add_cached(&mut self, part: TextHash, count: impl FnOnce(&mut Self)) {
         if !self.is_within_limit() {
             return;

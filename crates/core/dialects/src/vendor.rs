@@ -26,14 +26,15 @@ pub struct Vendor {
     /// The environment variable from which the provider's SDK reads the API key. Sources: `openai/_client.py`,
     /// `anthropic/_client.py`, `google/genai/_api_client.py`.
     pub key_variable: &'static str,
-    /// The endpoint paths, such as `/chat/completions`, that users mistakenly leave at the end of a base URL. An entry
-    /// that ends in `/`, such as `/models/`, is followed by further path segments in the URL.
+    /// The endpoint paths, such as `/chat/completions`, that users mistakenly include in a base URL. An entry that ends
+    /// in `/`, such as `/models/`, stands for that path plus whatever follows it.
     pub endpoints: &'static [&'static str],
     /// Whether the provider's SDK appends the API version to a base URL, so that users configure the URL without it.
     pub sdk_adds_version: bool,
     /// The name of the API key header and the prefix of its value.
     pub key_header: (&'static str, &'static str),
-    /// A header that every request requires, with the value to use if the client omits it.
+    /// The name and default value of a header that the provider requires on every request, if any. The default is used
+    /// when the client omits the header.
     pub required_header: Option<(&'static str, &'static str)>,
     /// The name prefixes of the client request headers that are forwarded to this provider, including the headers of
     /// its SDK. Matching by prefix also covers headers that the provider adds later.
@@ -49,29 +50,31 @@ pub struct Vendor {
     /// Sources: Anthropic, "Rate limits", "cache-aware ITPM"; OpenAI, "Prompt caching", "Does prompt caching affect
     /// rate limits?".
     pub cached_input_percent: u8,
-    /// The wire formats for generation requests and, if supported, for embeddings requests.
+    /// The provider's API formats: first for text generation, and second for embeddings. The second is `None` if the
+    /// provider has no embeddings API.
     pub wires: (Wire, Option<Wire>),
     /// Substrings that suggest that a response body reports a failure despite its successful HTTP status.
     pub failure_markers: &'static [&'static str],
     /// The HTTP status that the provider's clients interpret as overload.
     pub overloaded_status: u16,
-    /// The text that precedes the data line of an error event in a stream.
+    /// The SSE text to write before the `data:` line of an error event, such as an `event: error` line. Empty if the
+    /// provider's error events have no name.
     pub error_event: &'static str,
     /// The keep-alive message for streams.
     pub ping: &'static str,
     /// Whether the provider's clients ignore comments in a stream. Google's Python SDK parses every non-empty line that
     /// is not a data line as JSON (`google/genai/_api_client.py`).
     pub ignores_sse_comments: bool,
-    /// An additional response header that contains the request ID.
+    /// The name of an additional response header in which the provider's clients expect the request ID, if any.
     pub request_id_header: Option<&'static str>,
     /// The names of the rate limit response headers. The first array is for requests and the second for tokens, each in
     /// the order limit, remaining, reset time.
     pub rate_limit_headers: [[&'static str; 3]; 2],
     /// Whether the provider's rate limit reset headers contain a timestamp instead of a duration.
     pub resets_are_timestamps: bool,
-    /// How this provider's reasoning signatures start in a JSON body once the gateway has tagged them with the provider
-    /// name, e.g. `"openai:`. The first entry is the plain form, and the second is the base64 form used for Gemini
-    /// clients.
+    /// The prefixes that identify this provider's reasoning signatures in a JSON body. The gateway tags signatures with
+    /// the provider name, so the first entry is that tag with its opening quote, e.g. `"openai:`. The second entry is
+    /// the base64 form of the tag, which is used for Gemini clients.
     pub signature_prefixes: [&'static str; 2],
     /// Whether the provider's clients decode reasoning signatures as base64 bytes, so that any signature sent to them
     /// must be valid base64.
@@ -218,8 +221,8 @@ impl Vendor {
         is_among(self.client_headers) && !is_among(self.withheld_headers)
     }
 
-    /// Returns the format in which this provider accepts a request received as `wire`, or `None` if it has no
-    /// equivalent endpoint.
+    /// Returns the API format in which to send a request to this provider, given the client's format `wire`. Returns
+    /// `None` for an embeddings request if the provider has no embeddings API.
     pub fn upstream_wire(&self, wire: Wire) -> Option<Wire> {
         let (generation, embeddings) = self.wires;
         match wire.is_embedding() {

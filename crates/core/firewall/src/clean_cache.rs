@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) const BYTES_MIN: usize = 128;
 const SLOTS: usize = 1 << 14;
 
-/// A fixed-size cache of the hashes of texts without matches, in which a newer entry overwrites an older entry.
+/// A fixed-size cache that remembers the hashes of texts in which no guardrail rule matched, so that they need not be
+/// scanned again. A new entry overwrites the older entry in its slot.
 ///
 /// A false hit occurs once in 2^64 lookups. An attacker cannot cause a false hit, because the hash is keyed.
 #[derive(Debug)]

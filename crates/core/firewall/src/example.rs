@@ -14,8 +14,9 @@ const SHOWN_CHARS_MAX: [usize; 3] = [28, 40, 12];
 static WORDS: LazyLock<BTreeSet<&str>> =
     LazyLock::new(|| include_str!("example_words.txt").split_whitespace().collect());
 
-/// Returns a masked example of a match, e.g. `part no. [###-###-####] xx xxxxx`. `member` is the name of the JSON
-/// member that contains `text`.
+/// Returns an excerpt of `text` around the guardrail match at `at`, masked so that operators can recognize a false
+/// positive without seeing the value, e.g. `part no. [###-###-####] xx xxxxx`. `member` is the name of the JSON field
+/// that contains `text`.
 pub fn mask_match(text: &str, at: Range<usize>, member: &str) -> String {
     let line = |letter: &char| *letter != '\n';
     let before: Vec<char> = text[..at.start].chars().rev().take(SHOWN_CHARS_MAX[0]).take_while(line).collect();

@@ -10,25 +10,28 @@ use crate::scan::{Modes, Scanner};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The minimum number of digits in a scanned number. Shorter numbers cannot identify a person.
+/// The minimum number of digits that a JSON integer must have to be scanned by the guardrail rules. Shorter numbers
+/// cannot identify a person.
 const DIGITS_MIN: usize = 7;
 /// The approximate number of bytes of a JSON field name that the filter remembers as context for scanning the field's
 /// value. The rest of a longer name is ignored.
 const NAME_MAX: usize = 64;
 
-/// A streaming filter for a JSON document.
+/// Applies the guardrail rules to a JSON document that arrives in chunks, such as the arguments of a streamed tool
+/// call.
 #[derive(Debug)]
 pub struct JsonFilter {
     scanner: Arc<Scanner>,
     modes: Modes,
     destination: TextDestination,
-    /// The filter for the current string.
+    /// The filter that applies the guardrail rules to the decoded text of the JSON string that is being read.
     string_filter: ResponseFilter,
     state: State,
     /// The part of the current JSON string that has not been forwarded yet, with its original escapes, so that
     /// unchanged text can be forwarded byte for byte.
     raw_segments: RawSegments,
-    /// The start of the most recently read JSON string. It becomes the current field name if a `:` follows.
+    /// The first characters of the most recently read JSON string. If a `:` follows the string, it was a field name,
+    /// and it is kept as context for scanning the field's value.
     last_string: String,
     member: String,
 }
@@ -95,7 +98,8 @@ impl JsonFilter {
         }
     }
 
-    /// Processes the next chunk of JSON, and passes the resulting events to `out`.
+    /// Scans `piece`, the next chunk of the JSON document, and calls `out` with the text to forward, each replacement,
+    /// and each rule that matched or blocked.
     pub fn push(&mut self, values: &Placeholders, piece: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
         let mut rest = piece;
         while let Some(letter) = rest.chars().next() {

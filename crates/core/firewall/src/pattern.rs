@@ -20,9 +20,9 @@ use std::sync::LazyLock;
 /// The memory limit for building and storing the automaton of one pattern.
 const PATTERN_BYTES_MAX: usize = 8 << 20;
 
-/// A prefilter that quickly rules out positions where a pattern cannot match. It records the possible values of a
-/// match's first byte and of its first two byte pairs. The pairs use only the lower five bits of each byte, which makes
-/// them case-insensitive.
+/// A prefilter that quickly rules out text positions where a pattern cannot match, by looking at the next four bytes.
+/// It records which values the first byte of a match can have, and which pairs of values bytes 0 and 1, and bytes 2 and
+/// 3, can have. Pairs are compared by the lower five bits of each byte, which ignores letter case.
 #[derive(Clone, Debug)]
 pub(crate) struct MatchStarts {
     pub(crate) first: [bool; 256],
@@ -69,7 +69,7 @@ pub(crate) struct Pattern {
     kind: Kind,
     /// The maximum length of a match, in bytes.
     pub(crate) max_match_len: usize,
-    /// Whether a match must start at a word boundary, and whether it must end at a word boundary.
+    /// Whether a match must be delimited by word boundaries, as `[at its start, at its end]`.
     pub(crate) word_boundaries: [bool; 2],
     /// The character classes, such as digits or `@`, that every match must contain. A text that lacks one of them
     /// cannot match and need not be scanned.
@@ -81,7 +81,8 @@ pub(crate) struct Pattern {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CharClasses(u8);
 
-/// The byte predicate for each bit of [`CharClasses`].
+/// The tests that define the character classes of [`CharClasses`]. The function at index `i` returns whether a byte
+/// belongs to the class of bit `i`.
 const CLASS_PREDICATES: [fn(u8) -> bool; 5] = [
     // `%` covers the `%40` in URLs.
     |byte| matches!(byte, b'@' | b'%'),
@@ -226,7 +227,8 @@ impl Pattern {
         }
     }
 
-    /// Appends the lengths of all matches at the start of `text` to `ends`, shortest first.
+    /// Finds every match of the pattern that starts at the beginning of `text`, and appends the match lengths to
+    /// `ends`, shortest first. Returns whether more input could produce further matches.
     pub(crate) fn match_prefix(&self, text: &[u8], ends: &mut Vec<usize>) -> MatchStatus {
         let within = &text[..text.len().min(self.max_match_len)];
         let is_open = match &self.kind {
@@ -302,8 +304,8 @@ fn parse(pattern: &str) -> Result<Hir, String> {
     })
 }
 
-/// Removes a leading and a trailing `\b` from a pattern. Returns the remaining pattern and `[had a leading one, had a
-/// trailing one]`.
+/// Removes `\b` from the start and the end of a parsed pattern. Returns the remaining pattern and two flags: whether it
+/// started with `\b`, and whether it ended with `\b`.
 fn strip_word_boundaries(hir: Hir) -> (Hir, [bool; 2]) {
     let is_bound = |hir: &Hir| matches!(hir.kind(), HirKind::Look(hir::Look::WordAscii | hir::Look::WordUnicode));
     let HirKind::Concat(parts) = hir.kind() else { return (hir, [false; 2]) };

@@ -17,26 +17,30 @@ const COLLISION_DIGITS: usize = 12;
 /// An upper bound on the length of a placeholder in bytes. It allows for a rule name of up to 40 characters, the hash,
 /// and the few characters added to escape a placeholder that the client typed itself.
 const PLACEHOLDER_BYTES_MAX: usize = 128;
-/// The maximum number of URLs containing a placeholder that are remembered for one request.
+/// The maximum number of entries in a request's list of URLs that contain a redaction placeholder. A redacted value is
+/// restored inside a response URL only if the request contained that URL.
 const URLS_MAX: usize = 4_096;
-/// The limit on the work spent searching one request for values that were already redacted. The work is measured as the
-/// number of bytes searched times the number of values.
+/// The maximum work spent searching one request for further occurrences of values that were already redacted. The work
+/// is measured as the number of bytes searched times the number of values.
 const SEARCH_BYTES_MAX: usize = 256 << 20;
 
-/// The placeholders of one request and their original values.
+/// The mapping, for one request, between redacted values and the placeholders that the model sees instead, such as
+/// `<EMAIL_7f3a9c>`. It is used to restore the original values in the response.
 #[derive(Clone, Default)]
 pub struct Placeholders {
     secret: [u8; 32],
     by_value: BTreeMap<(String, String), String>,
     values: BTreeMap<String, OriginalValue>,
-    /// The request's URLs that contain a placeholder, each cut off after the placeholder, or after the host if the
-    /// placeholder is part of it. Values may be restored in response URLs that start the same way.
+    /// The prefixes of the request's URLs that contain a placeholder. A redacted value is restored inside a response
+    /// URL only if the URL has one of these prefixes. Each prefix ends after the placeholder, or after the host if the
+    /// placeholder is part of the host.
     urls: BTreeSet<String>,
-    /// The placeholders, keyed by the uppercase form of the name between their brackets.
+    /// A case-insensitive index of the placeholders. It maps each placeholder's uppercase name without brackets, e.g.
+    /// `EMAIL_7F3A9C`, to the placeholder.
     names: BTreeMap<String, String>,
     pub(crate) numbers: RequestNumbers,
-    /// Whether the client is a coding agent. Such clients are treated specially, because they edit redacted lines of
-    /// files and build new URLs for hosts that they already know.
+    /// Whether the client is a coding agent. If so, multi-line values are redacted line by line, so that the agent can
+    /// edit files, and a redacted host is restored even in URLs that the request did not contain.
     pub(crate) is_coding_agent: bool,
     searched_bytes: usize,
 }
@@ -86,8 +90,8 @@ impl Placeholders {
         &self.by_value[&name]
     }
 
-    /// Returns the parts of the match at `at` that each get their own placeholder. Normally this is just the whole
-    /// match.
+    /// Splits the match at byte range `at` of `text` into the ranges that each get their own placeholder. A match is
+    /// split only for coding agents, and only if it spans several lines.
     ///
     /// For a coding agent, each line gets a separate placeholder that excludes the line number and indentation. The
     /// agent can rewrite the lines with different numbers and indentation, or with patch markers.
@@ -111,8 +115,9 @@ impl Placeholders {
         parts
     }
 
-    /// Adds an edit to `edits` for each occurrence in `text` of a value that was already redacted elsewhere in the
-    /// request. `text` is from a tool call's arguments, and only coding agents' requests are searched.
+    /// Redacts further occurrences of values that already have a placeholder in this request, by adding an edit to
+    /// `edits` for each occurrence in `text`. `text` comes from a tool call's arguments. Does nothing unless the client
+    /// is a coding agent.
     ///
     /// These values were restored in the arguments, possibly without the context that a rule needs to detect them. An
     /// example is two lines of a key in a patch. `edits` is sorted by position before and after the call.
@@ -140,8 +145,8 @@ impl Placeholders {
         edits.dedup_by(|(next, _), (last, _)| next.start < last.end);
     }
 
-    /// Computes the placeholder for the value `text`, with `digits` hexadecimal hash digits, without recording it. Used
-    /// directly for values in a response that the client did not send, which are never restored.
+    /// Returns the placeholder for the value `text` matched by `rule`, with `digits` hexadecimal hash digits. The value
+    /// is not recorded, so it cannot be restored, which suits sensitive values that first appear in a response.
     pub fn compute(&self, rule: &str, text: &str, digits: usize) -> String {
         let hash = Sha256::new().chain_update(self.secret).chain_update(rule).chain_update([0]).chain_update(text);
         let hash = hash.finalize();
@@ -149,8 +154,9 @@ impl Placeholders {
         format!("<{}_{hex}>", rule.to_uppercase())
     }
 
-    /// Returns the replacement for a value in a response: the value itself if the client sent it, and otherwise a
-    /// placeholder.
+    /// Returns the text to show in place of `text`, a value that `rule` matched in a response. A value that was
+    /// redacted from the request is returned unchanged, because the client already knows it. Any other value is
+    /// replaced by a placeholder.
     pub fn response_replacement(&self, rule: &str, text: &str) -> String {
         match self.by_value.contains_key(&(rule.to_owned(), text.to_owned())) {
             true => text.to_owned(),
@@ -158,7 +164,8 @@ impl Placeholders {
         }
     }
 
-    /// Records the URLs with placeholders in a text that is sent to the model.
+    /// Records the URLs in the request text `text` that contain a placeholder, so that redacted values can be restored
+    /// in the same URLs in the response.
     ///
     /// Values can be restored in a URL that the client sent itself, because that URL discloses nothing new.
     pub fn record_urls(&mut self, text: &str) {
@@ -182,13 +189,14 @@ impl Placeholders {
         }
     }
 
-    /// Records the long numbers in a request text, so that they are not redacted in the response.
+    /// Records the long numbers in the request text `text`. If the response repeats one of them, it is not redacted,
+    /// because the client already knows it.
     pub fn record_numbers(&mut self, text: &str) {
         self.numbers.record(text);
     }
 
-    /// Returns whether the client sent a URL that starts with `prefix`. If the placeholder is in the host, `prefix`
-    /// must include the rest of the host.
+    /// Returns whether the request contained a URL that starts with `prefix`. `prefix` must end with a placeholder, or
+    /// at the end of the host if the placeholder is part of the host.
     pub(crate) fn has_url(&self, prefix: &str) -> bool {
         self.urls.contains(prefix)
     }

@@ -16,7 +16,8 @@ pub(crate) enum PlaceholderMatch<'a> {
     Found(&'a str, usize, EscapeStyle),
 }
 
-/// The escaping of the text around a placeholder, which must also be applied to the restored value.
+/// The way in which a model escaped a placeholder in its output, e.g. with HTML entities. The restored value is escaped
+/// in the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EscapeStyle {
     None,
@@ -44,7 +45,8 @@ pub(crate) fn can_start(byte: u8, is_in_word: bool) -> bool {
     matches!(byte, b'<' | b'&' | b'%' | b'\\') || !is_in_word && byte.is_ascii_alphanumeric()
 }
 
-/// Looks for a placeholder at the start of `text`. More input can follow unless `is_whole` is set.
+/// Checks whether `text` starts with one of the placeholders in `values`, even if the model escaped it or dropped its
+/// brackets. `is_whole` means that no more input will follow `text`.
 pub(crate) fn match_placeholder<'a>(values: &'a Placeholders, text: &[u8], is_whole: bool) -> PlaceholderMatch<'a> {
     let each = BRACKETS.into_iter().map(|brackets| match_delimited(values, text, brackets));
     each.into_iter()

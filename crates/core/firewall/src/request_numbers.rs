@@ -5,11 +5,13 @@
 
 use crate::unicode_variants;
 
-/// The minimum number of digits in a tracked number. Shorter numbers occur in every text.
+/// The minimum number of digits that a number in a request must have to be remembered, which exempts it from redaction
+/// in the response. Shorter numbers occur in every text.
 const DIGITS_MIN: usize = 7;
 /// The maximum number of separator bytes between two digits of one number, as in `(030) 12`.
 const SEPARATOR_BYTES_MAX: usize = 3;
-/// The maximum number of digits that are tracked for one request.
+/// The maximum total number of digits that are stored when remembering the long numbers in one request. Further numbers
+/// are ignored.
 const DIGITS_MAX: usize = 256 << 10;
 
 /// The long numbers that occur in a request, stored as space-separated runs of digits. A number in the response that is

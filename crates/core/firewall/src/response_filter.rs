@@ -40,9 +40,11 @@ pub enum FilterEvent<'a> {
         /// The replacement text.
         text: &'a str,
     },
-    /// The rule with this index found a match.
+    /// Reports that the guardrail rule with the given index matched. The event only serves to count matches and carries
+    /// no text.
     Found(u16),
-    /// The rule with this index blocks the rest of the response.
+    /// Reports that the guardrail rule with the given index matched in `enforce` mode, so the rest of the response must
+    /// be blocked.
     Blocked(u16),
 }
 
@@ -78,7 +80,8 @@ impl ResponseFilter {
         Self { scanner, modes, enforcing, monitoring, restorer }
     }
 
-    /// Processes the next chunk of the text, and passes the resulting events to `out`.
+    /// Scans `piece`, the next chunk of the text, and calls `out` with the text to forward, each replacement, and each
+    /// rule that matched or blocked. `member` is the name of the JSON field that contains the text.
     pub fn push(&mut self, values: &Placeholders, piece: &str, member: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
         let Self { scanner, modes, enforcing, monitoring, restorer: returning } = self;
         if let Some(monitoring) = monitoring {
@@ -172,8 +175,8 @@ struct Restorer {
     /// Buffered text that might be the start of a placeholder.
     pending: String,
     url: UrlTracker,
-    /// A placeholder found in the host of a URL, and the part of the host read after it. Both are held back until the
-    /// host is complete, to check whether the client sent the same host before restoring the value.
+    /// A placeholder found in the host of a URL, paired with the host text that has followed it so far. Both are held
+    /// back until the host is complete, because whether the value may be restored depends on the full host.
     host: Option<(PlaceholderSpelling, String)>,
     /// Whether the last forwarded character is a letter or digit.
     is_in_word: bool,
@@ -194,8 +197,8 @@ struct PlaceholderSpelling {
 enum HostState {
     /// The host is complete.
     Complete,
-    /// The host seems to end here but could continue, because the next character may start another placeholder or the
-    /// host has exceeded the buffer limit.
+    /// The host might continue, because the next character could start another placeholder, or because buffering
+    /// stopped at the size limit before the host ended.
     MayEnd,
     /// The host is incomplete, because it is directly followed by text that a guardrail rule matched.
     Continues,
@@ -264,7 +267,9 @@ impl Restorer {
         }
     }
 
-    /// Decides whether to restore the pending placeholder in a URL's host, and emits the result.
+    /// Emits the placeholder that was held back inside a URL's host, followed by the rest of the host. The original
+    /// value is restored only if the client sent the same URL, or if the client is a coding agent and the value alone
+    /// determines which server the URL points to.
     fn resolve_host_placeholder(
         &mut self,
         values: &Placeholders,

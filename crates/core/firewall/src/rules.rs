@@ -16,10 +16,11 @@ pub const RULES_MAX: usize = 500;
 /// The maximum total number of words in all word lists.
 pub const WORDS_MAX: usize = 200_000;
 
-/// The default limit on the number of previously unscanned characters that the name detection model processes per
-/// request. It is large enough for a coding agent's first request.
+/// The default for `Service::new_characters_max`, the most text per request that is sent to the model that detects
+/// personal names. Text that was scanned before does not count. The value is large enough for a coding agent's first
+/// request.
 pub const NEW_CHARACTERS_MAX: u64 = 150_000;
-/// The entity types that `tokligence-names` detects.
+/// The types of personal data that `tokligence-names`, the external name detection service, can find.
 pub const ENTITY_TYPES: [&str; 5] = ["PERSON", "LOCATION", "ADDRESS", "BIRTH_DATE", "DOCUMENT_NUMBER"];
 
 /// The complete guardrail configuration.
@@ -49,7 +50,8 @@ pub struct Rule {
     /// The rule's mode for each scope. The narrowest scope that covers a request wins, in this order: API key, team,
     /// model, cluster.
     pub modes: BTreeMap<RuleScope, Mode>,
-    /// The context words, one of which must appear shortly before a match.
+    /// Labels such as `phone`, one of which must appear shortly before a value for it to count as a match. They are
+    /// added to the labels of a built-in rule. Without any labels, none is required.
     pub near: Vec<String>,
     /// Case-insensitive exceptions that never count as a match. An entry with a leading `*` matches a suffix, and an
     /// entry with a trailing `*` matches a prefix.
@@ -58,7 +60,7 @@ pub struct Rule {
     /// of the narrowest scope that covers it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub allow_for: BTreeMap<RuleScope, Vec<String>>,
-    /// The traffic that the rule scans.
+    /// Whether the rule scans requests, responses or both.
     pub looks_at: ScanTarget,
 }
 
@@ -86,7 +88,7 @@ pub enum Detector {
     Guardrail(Service),
     /// A Presidio analyzer.
     Presidio(Service),
-    /// The `tokligence-names` service.
+    /// The `tokligence-names` service, which uses a model to detect personal names, addresses and similar data.
     Names(Service),
     /// Azure Prompt Shields, which detects attacks.
     PromptShields(Service),
@@ -125,7 +127,8 @@ impl Detector {
         }
     }
 
-    /// Returns whether the detector can reject a whole text, as opposed to only locating values in it.
+    /// Returns whether the detector is an external service that can give a verdict on a text as a whole, such as
+    /// "blocked". Other detectors only report the positions of sensitive values.
     pub fn can_reject_text(&self) -> bool {
         self.service().is_some() && !matches!(self, Self::Presidio(_) | Self::Names(_))
     }
@@ -182,11 +185,12 @@ pub struct Service {
     pub entities: Vec<String>,
     /// The minimum score of a match, in percent. Matches with a lower score are ignored.
     pub score_percent_min: u8,
-    /// The maximum number of previously unscanned characters that the name detection model processes per request.
-    /// Defaults to [`NEW_CHARACTERS_MAX`].
+    /// The maximum number of characters per request that are sent to the model that detects personal names. Text that
+    /// was scanned before does not count. Defaults to [`NEW_CHARACTERS_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_characters_max: Option<u64>,
-    /// The policy for a request that exceeds `new_characters_max`. By default, the request is rejected.
+    /// Whether to forward or reject a request that has more unscanned text than `new_characters_max` allows. By
+    /// default, the request is rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub beyond: Option<UnreadablePolicy>,
     /// The ARN of the Bedrock guardrail.
@@ -295,8 +299,8 @@ pub enum UnreadablePolicy {
 pub enum RuleScope {
     /// All requests.
     Cluster,
-    /// Requests for the model with this name. The name can be the requested name, the name after alias resolution, or
-    /// the configured name (see [`ModelNames`]).
+    /// Requests for the model with the given name. The name is compared with the name that the client requested, the
+    /// name after alias resolution, and the configured name (see [`ModelNames`]).
     Model(String),
     /// Requests with any of a team's API keys.
     Team([u8; 16]),
@@ -305,7 +309,7 @@ pub enum RuleScope {
 }
 
 impl RuleScope {
-    /// Returns whether this scope covers the caller or the model that receives the request.
+    /// Returns whether the request described by `subject` is in this scope, based on its API key, team or model.
     fn covers(&self, subject: RuleSubject<'_>) -> bool {
         match self {
             Self::Cluster => true,
@@ -379,14 +383,16 @@ pub struct RuleSubject<'a> {
 }
 
 impl RuleSubject<'_> {
-    /// Yields this subject, followed by a copy for each of `other_models` with `model` set to that model.
+    /// Yields one `RuleSubject` for each model whose guardrail settings apply to the request: first `self`, then a copy
+    /// with `model` replaced by each entry of `other_models`.
     fn per_model(self) -> impl Iterator<Item = Self> {
         std::iter::once(self).chain(self.other_models.iter().map(move |&model| Self { model, ..self }))
     }
 }
 
 impl Rule {
-    /// Returns the rule's mode for a request, which is the strictest mode among the request's models.
+    /// Returns the mode in which this rule applies to the request `subject`. If several models are involved, e.g. after
+    /// a fallback, the strictest of their modes is returned.
     pub fn mode(&self, subject: RuleSubject<'_>) -> Mode {
         subject.per_model().map(|subject| self.mode_for_one_model(subject)).max().unwrap_or_default()
     }

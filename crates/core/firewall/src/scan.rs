@@ -89,8 +89,8 @@ struct CompiledRule {
     /// The context words, one of which must precede a match, or `None` if the rule needs no context.
     context_words: Option<AhoCorasick>,
     allow: Vec<AllowPattern>,
-    /// The scope whose `allow_for` exceptions are included in this compiled rule. A rule is compiled once for each such
-    /// scope, and once with `None` for requests that none of those scopes covers.
+    /// The scope whose `allow_for` exceptions are compiled into this copy of the rule. A rule has one compiled copy for
+    /// each scope in `allow_for`, plus a copy with `None` for all other requests.
     exception_scope: Option<RuleScope>,
 }
 
@@ -110,7 +110,8 @@ pub enum Direction {
     Response,
 }
 
-/// The mode of each rule for one request, indexed by rule.
+/// The mode (disabled, monitor, redact or enforce) in which each guardrail rule applies to one request, indexed by the
+/// rule's position in the `Scanner`.
 pub type Modes = Arc<[Mode]>;
 
 /// A match of a rule in a text.
@@ -127,11 +128,11 @@ pub struct RuleMatch {
 pub struct Progress {
     /// The earliest offset at which the next match can start.
     pub offset: usize,
-    /// The index of each rule that has matched, with the end offset of its last match. That rule's next match cannot
-    /// start before this offset.
+    /// For each rule that has matched, a pair of the rule's index and the end offset of its latest match. A rule cannot
+    /// match again before that offset, so its matches never overlap.
     match_ends: Vec<(u16, usize)>,
-    /// Finds the column header for a position in tabular text, so that the header can serve as a rule's context word.
-    /// Set only when a complete text is scanned.
+    /// Tracks table headers, so that a column header such as `phone` can serve as the label that a rule requires for
+    /// the values in that column. `None` when the text is scanned in chunks.
     table: Option<HeaderTracker>,
 }
 
@@ -314,7 +315,8 @@ impl Scanner {
         modes.chunks(GROUP_SIZE).zip(self.rules.chunks(GROUP_SIZE)).map(bits).collect()
     }
 
-    /// Matches one rule at one position. Returns [`MatchStatus::NeedsMoreInput`] if the result is still undecided.
+    /// Tries the rule with index `rule` at offset `at` of `text`, and appends its longest valid match to `found`.
+    /// Returns [`MatchStatus::NeedsMoreInput`] if text that has not arrived yet could change the result.
     fn match_rule(
         &self,
         rule: usize,

@@ -13,13 +13,13 @@ const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
 /// forward through the text and reads each line only once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HeaderTracker {
-    /// The start offset of the current line. `line_end` is the line's end offset, once it has been computed.
+    /// The byte offset at which the current line starts.
     line_start: usize,
     line_end: Option<usize>,
     /// The byte ranges of the header cells, which are delimited by `separator`.
     header_cells: Vec<Range<usize>>,
     separator: char,
-    /// The offset up to which the current line has been read, and the column index at that offset.
+    /// The progress within the current line, as `(byte offset read up to, index of the column at that offset)`.
     column: (usize, usize),
     is_quoted: bool,
     /// Whether the current line is a row of the table, or `None` if that has not been checked yet.

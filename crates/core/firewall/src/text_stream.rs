@@ -11,14 +11,16 @@ use std::sync::Arc;
 pub enum ScanEvent<'a> {
     /// Text without a match.
     Text(&'a str),
-    /// Matched text, with the index of the rule that acts on it.
+    /// Text that a rule matched. The fields are the rule's index and the text. If several matches overlap, they are
+    /// merged and the strictest rule is reported.
     Match(u16, &'a str),
     /// Reports that the rule with this index matched. The matched text is emitted later in a `Match` event, possibly
     /// merged with overlapping matches.
     Found(u16),
 }
 
-/// A streaming scanner for one text.
+/// Runs the guardrail rules over one text that arrives in chunks. Text that could still become part of a match is held
+/// back until later chunks decide it.
 #[derive(Debug)]
 pub struct TextStream {
     scanner: Arc<Scanner>,

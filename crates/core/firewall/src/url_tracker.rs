@@ -3,13 +3,15 @@
 /// A state machine that detects URLs in a streamed text.
 #[derive(Debug, Default)]
 pub(crate) struct UrlTracker {
-    /// The end of the word being read, at most about `WORD_MAX` bytes long. It is checked for the start of a URL, such
-    /// as `https://`.
+    /// The word that is being read, which is checked for the start of a URL, such as `https://`. Only about the last
+    /// `WORD_MAX` bytes of a long word are kept.
     word: String,
-    /// The closing quote or bracket that would end a URL starting here. If this is `None`, whitespace ends the URL.
+    /// The quote or bracket that closes the current or next URL, e.g. `"` after an opening `"`. `None` if the URL is
+    /// not enclosed and ends at whitespace.
     terminator: Option<char>,
     is_inside: bool,
-    /// The URL so far, including its placeholders.
+    /// The text of the URL that is being read, up to the current position. Redacted values appear as their
+    /// placeholders.
     text: String,
 }
 
@@ -18,7 +20,7 @@ const WORD_MAX: usize = 256;
 const URL_MAX: usize = 2_048;
 
 impl UrlTracker {
-    /// Advances the state over the next part of the text.
+    /// Reads `text`, the next chunk of the stream, and updates whether the current position is inside a URL.
     pub(crate) fn advance(&mut self, text: &str) {
         for letter in text.chars() {
             let is_mark = matches!(letter, '"' | '\'' | '<' | '>');
@@ -97,7 +99,8 @@ pub(crate) fn ends_host(letter: char) -> bool {
     letter.is_whitespace() || "/?#\\\"'`<>()[]{},;|".contains(letter)
 }
 
-/// Returns whether `word` has just become the start of a URL, e.g. `https://`, `//`, `www.` or `host.tld/`.
+/// Returns whether `word` ends with something that marks it as a URL, such as `//`, `www.` or a host name followed by
+/// `/`. It is called after each character is appended to `word`.
 fn is_url_start(word: &str) -> bool {
     let is_www = |end: &str| end.eq_ignore_ascii_case("www.");
     if word.ends_with("//") || word.len().checked_sub(4).and_then(|at| word.get(at..)).is_some_and(is_www) {

@@ -39,8 +39,8 @@ pub struct LogPos {
 /// An entry of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The Raft term in which the proposing node was the leader. If the entry ends up being appended in a different
-    /// term, its operations are ignored.
+    /// The Raft term of the leader that proposed this entry. If the entry is appended in a different term, its
+    /// operations are ignored.
     pub proposer_term: u64,
     /// The entry's timestamp in ledger time, the cluster's shared clock, which never goes backward.
     pub stamp: Stamp,
@@ -65,7 +65,8 @@ pub enum Op {
         /// after this time, when its requests must have ended.
         request_us_max: u64,
     },
-    /// Sets a pool's limits like `SetPool`, unless the limits have been set again since the caller read them.
+    /// Sets a pool's limits like `SetPool`, but only if the pool's version still equals `version`. This prevents
+    /// overwriting a concurrent change.
     ChangePool {
         /// The name of the pool.
         name: Arc<str>,
@@ -93,7 +94,8 @@ pub enum Op {
         /// `NodeUp`, which must not register the process again.
         life: u64,
     },
-    /// Applies a node's usage report and renews its lease.
+    /// Records a node's periodic message to the leader. Applies the node's usage report and renews its lease, which is
+    /// its time-limited permission to admit requests locally.
     Contact {
         /// The lease of the reporting node.
         who: LeaseId,
@@ -105,8 +107,8 @@ pub enum Op {
         /// The lease to end.
         who: LeaseId,
     },
-    /// Releases the concurrency permits still held by lost node processes, once enough time has passed that their
-    /// requests must have ended.
+    /// Releases the concurrency permits of node processes that crashed or became unreachable. Permits are released only
+    /// after the maximum request duration has passed, so the requests that used them must have ended.
     FreeLost,
     /// Gives a node part of a pool's capacity in advance (a slice), so that the node can admit requests without
     /// contacting the leader.
@@ -131,8 +133,8 @@ pub enum Op {
         /// The limits of the API key, user and team that sent the request.
         tenants: Tenants,
     },
-    /// Reserves capacity for one request like `Reserve`, and also assigns the request to one of the pool's inference
-    /// replicas. Requires cluster feature level 6.
+    /// Reserves capacity for one request like `Reserve`, and also assigns the request to one of the inference engine
+    /// replicas that serve the model. Can be used only once the cluster's feature level is at least 6.
     Place {
         /// The lease of the node that serves the request.
         who: LeaseId,
@@ -170,8 +172,9 @@ pub enum Op {
         /// The limits of the API key, user and team that the capacity is reserved from.
         tenants: Tenants,
     },
-    /// Lowers the charge for a reservation to its actual usage, after it was charged in full because its node was lost.
-    /// A charge can be corrected only once, and only until its quota window ends.
+    /// Refunds an overcharge. When a node is lost, its reservations are charged in full, and this operation lowers one
+    /// such charge to the actual usage once that is known. A charge can be corrected only once, and only until its
+    /// quota window ends.
     Correct {
         /// The node that held the reservation.
         node: NodeId,
@@ -235,8 +238,8 @@ pub enum Op {
         /// The change in the cost of the requests, which is negative if they cost less.
         delta: i64,
     },
-    /// Sets a tenant's limits. Reservations carry their own copy of the limits, and these limits override that copy if
-    /// its version is older.
+    /// Stores new limits for a tenant (an API key, user or team). Each reservation carries a copy of its tenants'
+    /// limits, and the stored limits take precedence over a copy with an older version.
     SetTenant {
         /// The tenant's new limits.
         limits: TenantLimits,
@@ -256,7 +259,8 @@ pub enum Op {
         /// The percentage of the pool's capacity that is split into fixed per-node shares in `fair_share` mode. The
         /// rest stays available to all nodes through the leader.
         share_percent: u8,
-        /// The nodes that each get a fixed share of the pool. They are the cluster's Raft voters, in order.
+        /// The nodes that each get a fixed share of the pool in `fair_share` mode. The list contains the cluster's Raft
+        /// voters, in order.
         owners: Vec<NodeId>,
     },
     /// Reports the results of upstream requests to a target's circuit breaker. Nodes report every failure, but report a
@@ -265,13 +269,13 @@ pub enum Op {
     ReportCalls {
         /// The name of the target.
         target: Arc<str>,
-        /// Whether the target returned a response before the failures that `failures` counts, which ends any earlier
-        /// run of failures. A response that rejects the request also counts.
+        /// Whether the target responded to a request before the failures counted in `failures`. Any response, even a
+        /// rejection, resets the target's count of consecutive failures.
         answered: bool,
         /// The number of consecutive failures, counting only failures that the target caused.
         failures: u32,
-        /// The ID of the circuit breaker probe, if the request was one. A probe that is reported with `answered` unset
-        /// and no failures was never sent.
+        /// The probe ID, if the reported request was a trial request to a target whose circuit breaker is open. If
+        /// `answered` is `false` and `failures` is 0, the probe was never sent.
         probe: Option<ProbeId>,
         /// The settings for opening the circuit and probing the target.
         limits: CircuitLimits,
@@ -418,15 +422,14 @@ pub struct ProviderReport {
     pub rest_us: Option<u64>,
 }
 
-/// Identifies a lease, which is a node's time-limited permission to admit requests locally. It consists of the node,
-/// the run of its process (incarnation) and the lease's sequence number (epoch).
+/// Identifies a lease, which is a node's time-limited permission to admit requests without contacting the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize)]
 pub struct LeaseId {
     /// The node that holds the lease.
     pub node: NodeId,
     /// The number that identifies the current run of the node's process. It changes with every restart.
     pub incarnation: Incarnation,
-    /// The sequence number of the lease.
+    /// The sequence number of the lease, which distinguishes it from the node's earlier and later leases.
     pub epoch: Epoch,
 }
 
@@ -447,23 +450,25 @@ pub struct ProbeId {
 pub struct Report {
     /// The node's counters for each pool.
     pub pools: Vec<PoolReport>,
-    /// The sequence numbers of the reservations that the leader granted individually and that the node has since
-    /// started. Their tokens and requests are now included in the counters in `pools`.
+    /// The sequence numbers of the requests that the leader admitted individually and that the node has since started.
+    /// The node now counts their tokens and requests in `pools`, so the ledger must transfer their reserved capacity to
+    /// the node.
     pub absorbed: Vec<u64>,
     /// The reservations that have ended.
     pub ends: Vec<ReservationEnd>,
-    /// The low-water mark. Every reservation with a lower sequence number has ended.
+    /// A sequence number below which all of the node's reservations have ended (a low-water mark).
     pub low: u64,
-    /// The node's fixed shares of pools (for `fair_share` mode) that it has saved to disk, as pairs of pool ID and
-    /// share version.
+    /// Confirms which fixed pool shares the node has saved to disk, as pairs of pool ID and share version. In
+    /// `fair_share` mode, a node serves from its share when it cannot reach a majority of the cluster.
     pub shares: Vec<(PoolId, u64)>,
-    /// The new, smaller sizes of the slices (capacity reserved in advance from a caller's limits) of which the node has
-    /// returned an unused part.
+    /// The slices that the node has shrunk by returning unused capacity, with their new sizes. A slice is capacity that
+    /// a node reserves in advance from a caller's limits.
     pub lowered: Vec<SliceReduction>,
 }
 
-/// Reports that a node has returned the unused part of a slice (capacity reserved in advance from a caller's limits),
-/// and how much the slice keeps. The rate and quota amounts are final, so the slice admits no further requests.
+/// A node's report that it has shrunk a slice by returning unused capacity. A slice is capacity that a node reserves in
+/// advance from a caller's limits. Once its rate limit and quota amounts have been reduced, it admits no further
+/// requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct SliceReduction {
     /// The sequence number of the reservation that is being reduced.
@@ -471,7 +476,8 @@ pub struct SliceReduction {
     /// The amount of each limit that stays reserved. The rest is returned to the caller's limits.
     #[serde(flatten)]
     pub amounts: CallerAmounts,
-    /// The tokens that the requests admitted from this reservation have used so far beyond what was reserved for them.
+    /// The total number of tokens by which the requests admitted from this slice have exceeded their reservations so
+    /// far.
     #[serde(skip_serializing_if = "is_zero")]
     pub overrun: u64,
 }
@@ -489,8 +495,8 @@ pub struct ReservationEnd {
     /// The tokens and cost that were actually used, or `None` if the reservation was released unused, e.g. because the
     /// request was never sent.
     pub used: Option<Spend>,
-    /// The number of requests that were sent under this reservation, if it covered many requests (a slice of a caller's
-    /// limits). Otherwise 0.
+    /// For a reservation that covered many requests (a slice of a caller's limits), the number of requests that were
+    /// sent. 0 for the reservation of a single request.
     #[serde(skip_serializing_if = "is_zero")]
     pub requests: u64,
 }

@@ -112,7 +112,7 @@ impl Rate {
         u64::try_from(units).unwrap_or(u64::MAX).max(1)
     }
 
-    /// Returns the default burst size for a request rate, which is one second's worth of requests.
+    /// Returns the default burst size for a request rate limit, which is one second's worth of requests.
     ///
     /// If the rate's period is longer than a second, the burst also covers one page load, as far as the rate allows
     /// that many requests per period.
@@ -125,9 +125,9 @@ impl Rate {
 /// The number of requests that a client typically sends together, for example to load a page.
 const TYPICAL_REQUEST_BURST: u64 = 5;
 
-/// The period, in microseconds, that determines the largest allowed request: a single request may use as many units as
-/// the rate limit refills in this time. Providers define their limits per minute, and accept a prompt as large as that
-/// limit.
+/// The period, in microseconds, that caps the size of a single request. A request may use at most what its rate limit
+/// refills in this period. It is one minute, because providers define their limits per minute and accept a prompt as
+/// large as that limit.
 const REQUEST_WINDOW_US: u64 = 60_000_000;
 
 /// The parameters of a token bucket: a refill rate and a burst size.
@@ -151,8 +151,8 @@ impl BucketLimit {
         u64::try_from(filled).unwrap_or(u64::MAX).max(self.burst)
     }
 
-    /// Returns whether a request of `units` exceeds the burst size but may still be admitted when the bucket is full.
-    /// This requires that `rules` allows such requests and, if it caps their size, that `units` is at most
+    /// Returns whether a request of `units` is larger than the burst size and can nevertheless be admitted once the
+    /// bucket is full. `rules` determines whether such requests are allowed, and whether their size is capped at
     /// [`Self::request_max`] (rules t and u in the crate documentation).
     pub(crate) fn admits_above_burst(&self, units: u64, rules: crate::rules::Rules) -> bool {
         rules.admits_above_burst && units > self.burst && (!rules.request_size_is_capped || units <= self.request_max())
@@ -262,8 +262,9 @@ impl TenantLimits {
         !Self { requests: None, ..*self }.is_unlimited()
     }
 
-    /// Returns whether the tenant has no limits other than token quotas that nodes can reserve from in advance. In a
-    /// release 1 cluster, nodes can enforce only such limits locally.
+    /// Returns whether the tenant's only limits, if any, are token quotas that a node can reserve from in advance. In a
+    /// cluster at the feature level of release 1, these are the only limits that nodes can enforce without asking the
+    /// leader.
     pub fn has_only_token_quotas(&self) -> bool {
         let has_rates = self.rates().iter().any(Option::is_some) || self.concurrent.is_some();
         !has_rates && self.is_lendable() && self.quotas.iter().all(|(kind, _)| kind.unit() == QuotaUnit::Tokens)

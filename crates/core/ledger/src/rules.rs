@@ -8,8 +8,9 @@
 /// off one at a time to show that it is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// Rule (a): units that were leased to a node count against the bucket's burst size until they are spent or
-    /// returned, so that the bucket cannot refill in their place.
+    /// Rule (a): tokens or requests that were granted to a node in advance still take up space in the token bucket
+    /// until they are spent or returned. Otherwise the bucket would refill that space, and the capacity could be used
+    /// twice.
     pub(crate) leased_units_occupy: bool,
     /// Rule (b): the lease holder checks the lease's expiration at every admission.
     pub(crate) holder_checks_expiry: bool,
@@ -42,7 +43,8 @@ pub struct Rules {
     /// Rule (l): the capacity of a node that an operator declared dead (fenced) is released only after its lease has
     /// expired, because the node could use it until then.
     pub(crate) fence_waits_for_expiry: bool,
-    /// Rule (m): the maximum usage of running requests counts as used.
+    /// Rule (m): the maximum usage reserved for running requests counts against a budget as if it were already spent,
+    /// so that parallel requests cannot overspend it together.
     pub(crate) holds_count_as_used: bool,
     /// Rule (n): if a node's process is lost, its open reservations are charged at their full amount, because the
     /// provider may still bill for those requests.
@@ -57,7 +59,8 @@ pub struct Rules {
     pub(crate) provider_limits_apply: bool,
     /// Rule (r): no node calls a provider during a backoff.
     pub(crate) provider_backoff_applies: bool,
-    /// Rule (s): a new leader's timestamps continue from the last timestamp in the log.
+    /// Rule (s): a new leader's timestamps continue from the last timestamp in the log, so that token buckets keep
+    /// refilling after a restart.
     pub(crate) stamps_continue_from_log: bool,
     /// Rule (t): a full bucket admits a request that is larger than the burst size.
     pub(crate) admits_above_burst: bool,

@@ -27,8 +27,8 @@ pub const RENEW_US: u64 = 200_000;
 /// Units: microseconds.
 pub const SEND_TIMEOUT_US: u64 = 100_000;
 
-/// The length of a slot, in microseconds of ledger time. Refunds are grouped by the slot in which their reservation was
-/// made.
+/// The length of a refund time slot, in microseconds of ledger time. Refunds of unused capacity are grouped by the time
+/// slot in which the capacity was reserved.
 pub const SLOT_US: u64 = 100_000;
 
 /// A reading of one node's boot clock, in microseconds.
@@ -40,7 +40,8 @@ pub struct BootTime(pub u64);
 pub struct Stamp(pub u64);
 
 impl Stamp {
-    /// Returns the refund slot for a reservation that is made at this time.
+    /// Returns the index of the `SLOT_US`-long time slot that contains this time. Refunds are grouped by the slot in
+    /// which their reservation was made.
     pub fn slot(self) -> u64 {
         self.0 / SLOT_US
     }
@@ -76,7 +77,7 @@ pub struct LedgerClock {
 /// The state of a ledger clock, saved for the next process that runs during the same machine boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ClockSnapshot {
-    /// The term in which the offset was observed.
+    /// The Raft term in which `offset_us` was measured.
     pub term: u64,
     /// Ledger time minus boot time, in microseconds.
     pub offset_us: i64,
@@ -101,7 +102,8 @@ impl LedgerClock {
         Self { offset: i128::from(last.0) - i128::from(discount_drift(now)), term: 0, rules }
     }
 
-    /// Updates the clock from an entry that another node timestamped in `term`.
+    /// Synchronizes the clock with `stamp`, the timestamp of a log entry from the leader of Raft term `term`, received
+    /// at local time `now`. Within a term, the clock only moves forward. A later term resets it.
     pub fn observe(&mut self, term: u64, stamp: Stamp, now: BootTime) {
         let offset = i128::from(stamp.0) - i128::from(discount_drift(now));
         if term > self.term {

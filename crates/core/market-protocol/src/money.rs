@@ -68,7 +68,8 @@ impl Price {
         cost.saturating_add(self.commission(cost))
     }
 
-    /// Returns the highest supplier cost whose total, including the commission, fits within `total_nano_usd`.
+    /// Returns the highest amount that a supplier can charge so that the amount plus the commission does not exceed
+    /// `total_nano_usd`.
     pub fn cost_within(self, total_nano_usd: u64) -> u64 {
         let whole = u128::from(total_nano_usd) * 100 / u128::from(100 + self.commission_percent);
         let mut cost = u64::try_from(whole).unwrap_or(0);

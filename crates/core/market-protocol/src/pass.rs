@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 /// The lifetime of a regular marketplace pass, in seconds.
 pub const LIFETIME_S: u64 = 600;
 
-/// The lifetime in seconds of the backup pass that a buyer keeps for marketplace outages. It has the same ID as the
-/// buyer's regular pass, so the two share one spending limit.
+/// The lifetime in seconds of a backup pass, which lets a buyer keep calling a supplier during a marketplace outage. A
+/// backup pass has the same ID as the buyer's regular pass, so the two share one spending limit.
 pub const LONG_LIFETIME_S: u64 = 24 * 3_600;
 
 /// The maximum tolerated clock skew between two gateways.

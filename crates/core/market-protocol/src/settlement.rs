@@ -14,8 +14,8 @@ pub enum Settlement {
     /// The response was interrupted, so the buyer and the supplier counted different numbers of tokens. The supplier
     /// receives this amount, in nanodollars.
     Interrupted(u64),
-    /// The costs that the buyer and the supplier reported differ too much. Nothing is paid, and the mismatch is
-    /// recorded for both sides.
+    /// The costs that the buyer and the supplier reported differ by more than the tolerance. Nothing is paid, and the
+    /// mismatch is recorded for both sides.
     Frozen,
 }
 

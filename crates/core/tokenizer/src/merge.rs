@@ -5,8 +5,8 @@ use crate::table::{NO_RANK, Table};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// The maximum length in bytes of a piece of text for which the next pair to merge is found by a linear search. Up to
-/// this length, the search is faster than maintaining a heap.
+/// The maximum length in bytes of text for which byte pair encoding finds the next pair to merge with a linear scan.
+/// Longer text uses a heap, which is slower for short text.
 const SHORT_BYTES_MAX: usize = 64;
 
 /// Counts the tokens that byte pair encoding produces for one piece of pre-split text.

@@ -5,14 +5,14 @@
 
 use crate::class::Class;
 
-/// The character classes that cannot be the optional prefix character of a word, which is typically a space or
-/// punctuation. Line breaks are excluded separately.
+/// Letters and digits, which cannot be the optional character (typically a space or punctuation) that precedes a word
+/// in the tokenizer's splitting pattern. Line breaks cannot be either, but are checked separately.
 const NON_LEADING: Class = Class::LETTER.or(Class::NUMBER);
 /// The classes of the letters that can start a word in `o200k_base`.
 const WORD_START: Class = Class::UPPER.or(Class::CASELESS).or(Class::MARK);
 /// The classes of the letters that can end a word in `o200k_base`.
 const WORD_END: Class = Class::LOWER.or(Class::CASELESS).or(Class::MARK);
-/// The classes that cannot be part of a run of symbols.
+/// Whitespace, letters and digits. The tokenizer treats every other character as a symbol, such as punctuation.
 const NON_SYMBOL: Class = Class::SPACE.or(Class::LETTER).or(Class::NUMBER);
 
 /// Splits `text` into pieces for `cl100k_base`.
@@ -77,14 +77,16 @@ fn match_contraction(text: &str) -> usize {
     }
 }
 
-/// Returns the byte offsets at which a word's letters can start, in the order to try. The first is just after `first`,
-/// if that character can be a word's prefix (e.g. a space). The second is 0.
+/// Returns the candidate byte offsets at which a word's letters start, in the order to try them. The first candidate
+/// skips the character `first`, and is `None` unless that character can precede a word (e.g. a space). The second
+/// candidate is always 0.
 fn word_starts(first: char) -> [Option<usize>; 2] {
     let leads = !is_line_end(first) && !Class::from_char(first).intersects(NON_LEADING);
     [leads.then_some(first.len_utf8()), Some(0)]
 }
 
-/// Matches `[^\r\n\p{L}\p{N}]?\p{L}+`.
+/// Returns the byte length of the word at the start of `text`, matching the pattern `[^\r\n\p{L}\p{N}]?\p{L}+`. `first`
+/// is the first character of `text`.
 fn match_plain_word(text: &str, first: char) -> Option<usize> {
     word_starts(first).into_iter().flatten().find_map(|start| {
         let letters = class_run_len(&text[start..], Class::LETTER);
@@ -92,7 +94,8 @@ fn match_plain_word(text: &str, first: char) -> Option<usize> {
     })
 }
 
-/// Matches a word of `o200k_base`.
+/// Returns the byte length of the word at the start of `text`, whose first character is `first`, or `None` if no word
+/// starts there. Implements the two alternatives for words in the `o200k_base` splitting pattern.
 ///
 /// The first alternative is
 /// `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+(?i:'s|'t|'re|'ve|'m|'ll|'d)?`. The
@@ -111,7 +114,8 @@ fn match_cased_word(text: &str, first: char) -> Option<usize> {
     Some(end + match_contraction(&text[end..]))
 }
 
-/// Matches `[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+`.
+/// Returns the byte length of a run of optional uppercase letters followed by lowercase letters at the start of `text`.
+/// The exact pattern is `[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+`.
 fn match_upper_then_lower(text: &str) -> Option<usize> {
     let head = class_run_len(text, WORD_START);
     let tail = class_run_len(&text[head..], WORD_END);
@@ -123,7 +127,8 @@ fn match_upper_then_lower(text: &str) -> Option<usize> {
     last.map(|(at, char)| at + char.len_utf8())
 }
 
-/// Matches ` ?[^\s\p{L}\p{N}]+` and any subsequent characters that satisfy `follows`.
+/// Returns the byte length of the run of symbols at the start of `text` (` ?[^\s\p{L}\p{N}]+`), including any
+/// subsequent characters that satisfy `follows`.
 fn match_symbols(text: &str, follows: impl Fn(char) -> bool) -> Option<usize> {
     let start = usize::from(text.starts_with(' '));
     let symbols_len = run_len(&text[start..], |char| !Class::from_char(char).intersects(NON_SYMBOL));
@@ -131,13 +136,14 @@ fn match_symbols(text: &str, follows: impl Fn(char) -> bool) -> Option<usize> {
     (symbols_len > 0).then(|| end + run_len(&text[end..], follows))
 }
 
-/// Matches `\p{N}{1,3}`.
+/// Returns the byte length of up to three digits at the start of `text`, matching the pattern `\p{N}{1,3}`.
 fn match_number(text: &str) -> usize {
     let digits = text.chars().take(3).take_while(|&char| Class::from_char(char) == Class::NUMBER);
     digits.map(char::len_utf8).sum()
 }
 
-/// Matches `\s*[\r\n]+|\s+(?!\S)|\s+`.
+/// Returns the byte length of the whitespace piece at the start of `text`, matching the pattern
+/// `\s*[\r\n]+|\s+(?!\S)|\s+`.
 fn match_whitespace(text: &str) -> usize {
     let end = class_run_len(text, Class::SPACE);
     if let Some(line_end) = text[..end].rfind(['\r', '\n']) {

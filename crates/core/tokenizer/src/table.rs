@@ -2,8 +2,8 @@
 
 use std::sync::OnceLock;
 
-/// An open-addressing hash table of token ranks. A lookup reads a slot, and compares the token's bytes only if the
-/// slot's tag matches the hash.
+/// An open-addressing hash table that maps a token's bytes to its rank (its ID in the vocabulary). Each slot stores
+/// part of the hash, so that a lookup rarely needs to compare bytes that do not match.
 #[derive(Debug)]
 pub(crate) struct Table {
     /// The tokens in rank order, each prefixed by one byte with its length.
@@ -14,7 +14,8 @@ pub(crate) struct Table {
     pairs: Box<[u32]>,
     /// The length of the longest token.
     max_token_len: usize,
-    /// The offset of each token, indexed by rank. The index is built on first use.
+    /// The byte offset of each token in `tokens`, indexed by the token's rank. Built on first use, because only
+    /// decoding needs it.
     starts: OnceLock<Box<[u32]>>,
 }
 
@@ -23,7 +24,7 @@ pub(crate) const NO_RANK: u32 = u32::MAX;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
-    /// The upper half of the token's hash.
+    /// The upper 32 bits of the token's hash, which let a lookup skip most non-matching slots without comparing bytes.
     tag: u32,
     /// The offset of the token, or 0 for an empty slot. No token is at offset 0, because a length byte comes first.
     offset: u32,

@@ -8,8 +8,8 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-/// The offset of the majority's wall clock from this machine's boot clock, in microseconds, or [`UNKNOWN_OFFSET`] while the
-/// offset is unknown.
+/// The microseconds to add to this machine's boot clock to get the wall-clock time that a majority of the cluster
+/// agrees on, or [`UNKNOWN_OFFSET`] if there is no agreed time yet.
 static CLUSTER_OFFSET_US: AtomicI64 = AtomicI64::new(UNKNOWN_OFFSET);
 const UNKNOWN_OFFSET: i64 = i64::MIN;
 

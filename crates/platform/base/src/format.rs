@@ -40,7 +40,8 @@ pub fn price_per_million(nano_usd_per_1k: u64) -> String {
     exact_dollars(nano_usd_per_1k, 6)
 }
 
-/// Formats a fixed-point amount that has `decimals` decimal places, showing at least two of them.
+/// Formats `amount`, in units of 10^-`decimals` dollars, as a dollar string without rounding. Trailing zeros are
+/// removed, but at least two decimal places are shown.
 fn exact_dollars(amount: u64, decimals: u32) -> String {
     let dollar = 10_u64.pow(decimals);
     let fraction = format!("{:0width$}", amount % dollar, width = decimals as usize);

@@ -102,8 +102,8 @@ fn flatten(
     }
 }
 
-/// Returns a setting with an empty `provider.local.NAME` table for each of `models`, so that a model that is listed
-/// only by name gets the default settings.
+/// Returns one empty `provider.local.NAME` table for each name in `models`. This gives the default settings to models
+/// that the configuration lists only by name.
 fn empty_model_tables(models: Vec<String>, layer: &Layer) -> impl Iterator<Item = Setting> {
     models.into_iter().map(|model| {
         let path = ["provider".to_owned(), "local".to_owned(), model].to_vec();
@@ -137,8 +137,8 @@ fn map_litellm_key(key: &str) -> Option<&'static str> {
     names.into_iter().find(|(name, _)| *name == key).map(|(_, known)| known)
 }
 
-/// Returns whether `path` is directly inside a table with a user-chosen name, which is either `provider.local.NAME` or
-/// `prices.NAME`.
+/// Returns whether `path` is a key directly inside a `provider.local.NAME` or `prices.NAME` table, where `NAME` is a
+/// model name chosen by the user.
 fn is_in_named_table(path: &[String]) -> bool {
     match path {
         [provider, local, _, _] => provider == "provider" && local == "local",
@@ -170,8 +170,9 @@ fn unquoted_name_fault(path: &[String], mut table: &Table, layer: &Layer) -> Fau
     Fault::new(layer, format_key(path), format!("a name that contains a dot must be quoted; write `{line}`"))
 }
 
-/// Returns the error for a plain value where a table is expected. If the key resembles a known key, it is reported as a
-/// typo instead, because sections with user-chosen names treat any unknown key as a table name.
+/// Returns the error for a configuration key that has a plain value where a table is expected. If the key resembles a
+/// known key, the error suggests that spelling instead. A misspelled key ends up here in sections that treat any
+/// unknown key as a table name.
 fn not_a_table(schema: &Schema, path: &[String], value: &Value, layer: &Layer) -> Fault {
     let key = path.last().map_or("", String::as_str);
     match nearest(key, schema.keys()).filter(|known| *known != key) {
@@ -224,7 +225,8 @@ fn kind(value: &Value) -> &'static str {
     }
 }
 
-/// Returns whether Kubernetes injects this variable for a service named `tokligence` or `tokligence-..`.
+/// Returns whether the environment variable is one that Kubernetes injects for a service named `tokligence` or
+/// `tokligence-..`, such as `TOKLIGENCE_SERVICE_HOST`. Such variables must not be read as settings.
 ///
 /// See <https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>.
 fn is_service_link(name: &str, value: Option<&str>) -> bool {
@@ -239,7 +241,7 @@ fn is_service_link(name: &str, value: Option<&str>) -> bool {
     }
 }
 
-/// Reads settings from the environment.
+/// Reads configuration settings from the `TOKLIGENCE_*` environment variables, and appends any errors to `faults`.
 ///
 /// `lower_layers` contains the settings of the lower layers. They determine the user-chosen names, and which variables
 /// are referenced as secrets.

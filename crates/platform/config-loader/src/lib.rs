@@ -47,7 +47,7 @@ pub struct Config {
     pub api: gateway_config::Config,
     /// The settings for logging to standard error.
     pub log: Log,
-    /// The shorthand for enabling `provider.marketplace`.
+    /// The `[marketplace]` section, a shorter way to enable or disable `provider.marketplace`.
     pub marketplace: Marketplace,
 }
 
@@ -84,8 +84,8 @@ pub enum LogFormat {
 pub struct Marketplace {
     /// Whether this gateway participates in the marketplace.
     pub enabled: bool,
-    /// Enables the marketplace only if this gateway has a marketplace account. Unlike with `enabled`, a node without an
-    /// account still starts.
+    /// Whether to enable the marketplace if this gateway has a marketplace account. Without an account, this key only
+    /// causes a warning, whereas `enabled` prevents the node from starting.
     pub marketplace_enabled: bool,
     /// Whether this gateway may sell capacity on the marketplace. If `false`, nothing is sold, even for models that are
     /// published.
@@ -122,7 +122,8 @@ impl fmt::Display for Layer {
     }
 }
 
-/// A configuration problem and the layer that caused it.
+/// An error or warning about the configuration, with the source (file, environment variable or flag) and the key that
+/// caused it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The source of the value.
@@ -279,9 +280,9 @@ fn allow_secret_commands(value: &Value) {
     }
 }
 
-/// Decides whether the marketplace is enabled, because three different keys can set this. A flag takes precedence over
-/// an environment variable, and a variable over the file. Within one source, `provider.marketplace.enabled` takes
-/// precedence.
+/// Sets `provider.marketplace.enabled` from whichever of the three keys that can enable the marketplace has the highest
+/// precedence. A flag overrides an environment variable, which overrides the file. Within one source,
+/// `provider.marketplace.enabled` itself wins.
 fn switch_marketplace(config: &mut Config, origin: &BTreeMap<String, Layer>) {
     let precedence = |key: &str| match origin.get(key) {
         None | Some(Layer::Default) => 0,

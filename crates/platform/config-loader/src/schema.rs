@@ -18,7 +18,8 @@ pub(super) enum Schema {
 }
 
 impl Schema {
-    /// Returns the schema of the whole file.
+    /// Returns the schema of the complete configuration file, derived from the default values of the configuration
+    /// structs.
     pub(super) fn for_config() -> Self {
         let mut root = Self::from_defaults(&Config::default());
         let mut pool = Self::from_defaults(&Pool::default());

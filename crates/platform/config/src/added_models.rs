@@ -23,7 +23,7 @@ pub struct AddedModels {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AddedModel {
-    /// Whether this entry overrides a model with the same name in the configuration file.
+    /// Whether this model takes precedence over a model with the same name in the configuration file.
     pub over_file: bool,
     /// The model's settings, with the keys of a `provider.local` table.
     pub fields: Map<String, Value>,
@@ -147,9 +147,9 @@ impl Config {
         Ok(pool)
     }
 
-    /// Replaces a placeholder in `key` with the actual secret. A redacted key becomes `in_file`, the key from the
-    /// configuration file. A `secret:NAME` reference becomes that entry of the file's `[secrets]` section. An error is
-    /// `(field, message)`.
+    /// Replaces a placeholder in the provider API key `key` with the real secret. The redaction placeholder is replaced
+    /// by `in_file`, the key in the configuration file. A `secret:NAME` reference is replaced by that entry of
+    /// `[secrets]`. Returns `(field, message)` as the error if the named secret does not exist.
     fn resolve_key(&self, key: &mut Secret, in_file: &Secret, field: &str) -> Result<(), (String, String)> {
         if key.is_text(HIDDEN) {
             key.clone_from(in_file);
@@ -163,7 +163,8 @@ impl Config {
         Ok(())
     }
 
-    /// Returns the origin of a served model, given the `added` models.
+    /// Returns whether the model `label` comes from the configuration file, was added at runtime (is in `added`), or
+    /// was added at runtime and overrides the file.
     pub fn origin(&self, label: &str, added: &AddedModels) -> Origin {
         match (self.provider.local.pools.contains_key(label), added.models.get(label)) {
             (true, Some(model)) if model.over_file => Origin::ClusterOverFile,

@@ -87,7 +87,8 @@ fn keep_first_host(address: &str) -> String {
     [&address[..first], &address[end..]].concat()
 }
 
-/// Returns whether an address parses as intended, with no part of the password ending up after the host.
+/// Returns whether a database URL parses correctly as written. Returns `false` if an unescaped `/`, `?` or `#` in the
+/// password makes part of the password parse as the path, query or fragment.
 fn is_well_formed(address: &str) -> bool {
     let Ok(url) = Url::parse(address) else { return false };
     let is_cut = url.path().contains('@') || url.path().is_empty() && !url.query().is_none_or(is_query);

@@ -4,7 +4,8 @@
 use super::CloudVariables;
 use std::collections::BTreeMap;
 
-/// The merged settings of one profile from both files. It does not implement `Debug` because the settings include keys.
+/// The settings of one AWS profile, merged from `~/.aws/config` and `~/.aws/credentials`. It does not implement
+/// `Debug`, because the settings include access keys.
 #[derive(Default)]
 pub struct AwsProfile(BTreeMap<String, String>);
 

@@ -10,12 +10,13 @@ use serde::{Deserialize, Serialize};
 pub struct Batches {
     /// The maximum time for which files and finished batches are kept.
     pub retention_days: u64,
-    /// The total size of one key's files at which further uploads are rejected.
+    /// The storage quota for the batch files of one API key, in megabytes. Once it is reached, further uploads are
+    /// rejected.
     pub max_key_mb: u64,
-    /// The maximum number of lines of one batch that run concurrently on one node.
+    /// The maximum number of requests from one batch that run concurrently on one node.
     pub max_concurrent: u64,
-    /// The maximum number of batch lines that run concurrently on a model that has no limits, because the free capacity
-    /// of such a model is unknown.
+    /// The maximum number of batch requests that run concurrently on a model that has no configured limits. A separate
+    /// cap is needed because the free capacity of such a model is unknown.
     pub max_concurrent_without_limits: u64,
     /// Whether a batch's requests are forwarded to the provider's own batch API when that is cheaper.
     pub provider_services: bool,

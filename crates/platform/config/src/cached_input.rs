@@ -3,7 +3,8 @@
 use super::Dialect;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-/// The weight of cached input tokens: `auto` or a percentage.
+/// The percentage at which input tokens that the provider read from its prompt cache count against token limits: `auto`
+/// or a fixed percentage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CachedInput {
     /// Counts cached tokens in the same way as the provider.

@@ -52,7 +52,8 @@ impl Calendar {
         Windows { day: u64::try_from(days).unwrap_or(0), month: u64::try_from(months).unwrap_or(0), quarter }
     }
 
-    /// Returns the time from `wall_us` until the quota resets, or `None` if `retry` does not wait for a reset.
+    /// Returns how long after the wall-clock time `wall_us` the quota window that `retry` waits for will start. Returns
+    /// `None` if `retry` is not waiting for a quota reset.
     pub fn time_until_reset(&self, retry: Retry, wall_us: u64) -> Option<Duration> {
         let now = self.local(wall_us);
         let first = match retry {
@@ -89,7 +90,8 @@ impl Calendar {
         i64::from(self.local(wall_us).offset().seconds()).div_euclid(900)
     }
 
-    /// Returns the time at which a day ends, or `None` if the date does not exist.
+    /// Returns the midnight that ends the given date in this time zone, in microseconds since the Unix epoch. Returns
+    /// `None` if the date does not exist.
     pub fn end_of_day(&self, year: i32, month: u8, day: u8) -> Option<u64> {
         let date = Date::new(i16::try_from(year).ok()?, i8::try_from(month).ok()?, i8::try_from(day).ok()?).ok()?;
         self.wall_us(date.tomorrow().ok()?.at(0, 0, 0, 0))

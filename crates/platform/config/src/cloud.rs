@@ -33,8 +33,9 @@ impl Auth {
     }
 }
 
-/// If `host` is one of a cloud's own model endpoints, returns that cloud and the region in the host name (empty for
-/// Azure). These hosts are trusted, because no customer of the cloud can see the requests sent to them.
+/// Identifies the official model endpoints of Google Cloud, Azure and AWS. Returns the cloud and the region in the host
+/// name (empty for Azure), or `None` for any other host. These hosts are trusted, because no other customer of the
+/// cloud can see the requests sent to them.
 ///
 /// Sources: `vertex/_client.py`, `foundry.py` and `bedrock/_mantle.py` of anthropic; AWS, "Amazon Bedrock endpoints".
 pub(super) fn parse_cloud_host(host: &str) -> Option<(Auth, &str)> {
@@ -201,7 +202,7 @@ impl Config {
         self.cloud_variables = variables;
     }
 
-    /// Returns whether the machine's credentials can be sent to a target that an admin added.
+    /// Returns whether it is safe to send the machine's cloud credentials to a target that an admin added at runtime.
     ///
     /// The target must be on its cloud's own host, or at an origin to which this node's configuration file or
     /// environment already sends those credentials.

@@ -54,8 +54,8 @@ impl CloudVariables {
         names.iter().find_map(|name| self.get(name))
     }
 
-    /// Returns the path in the environment variable `name`. If the variable is unset, returns `at_home` joined to the
-    /// home directory.
+    /// Returns the path in the environment variable `name`. If the variable is unset, returns the default path
+    /// `at_home`, relative to the home directory.
     pub fn path(&self, name: &str, at_home: &str) -> Option<PathBuf> {
         self.get(name).map(PathBuf::from).or_else(|| Some(PathBuf::from(self.get("HOME")?).join(at_home)))
     }
@@ -70,7 +70,8 @@ impl CloudVariables {
         }
     }
 
-    /// Returns the URL of a token service, without a trailing `/`.
+    /// Returns the URL of a cloud service that issues access tokens, without a trailing `/`. The cloud SDK's
+    /// environment variable for that service overrides the default URL.
     pub fn address(&self, service: TokenService<'_>) -> String {
         let (names, scheme, default): (&[&str], _, _) = match service {
             TokenService::GoogleMetadata => {

@@ -27,8 +27,8 @@ const SALT_LEN: usize = 16;
 /// decryption.
 static KEYS: OnceLock<Vec<LessSafeKey>> = OnceLock::new();
 
-/// An encryption key for data that a client stores and sends back, such as a browser's sign-in state. It is separate
-/// from the process-wide keys for encryption at rest.
+/// An AES-256-GCM key for encrypting data that a client stores and later sends back, such as a browser's sign-in state.
+/// It is separate from the process-wide keys for encryption at rest.
 #[derive(Debug)]
 pub struct Cipher(LessSafeKey);
 

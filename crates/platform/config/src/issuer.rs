@@ -20,7 +20,7 @@ pub const ROLES: [&str; 6] = ["gateway_user", "gateway_admin", "root_admin", "te
 pub struct Issuer {
     /// The issuer URL, as it appears in the `iss` claim. `kubernetes` refers to the cluster in which the node runs.
     pub issuer: String,
-    /// The audiences for which tokens are accepted in place of API keys.
+    /// The accepted values of the `aud` claim. A token with one of these audiences can be used instead of an API key.
     pub audiences: Vec<String>,
     /// The gateway's client ID at the issuer, which is used for user sign-in.
     pub client_id: String,
@@ -60,8 +60,8 @@ pub struct Issuer {
     pub team_profile: String,
     /// The time for which a sign-in is valid.
     pub sign_in_hours: u64,
-    /// The number of days after a user's last sign-in until the user's keys stop working. 0 means never. The default
-    /// depends on whether the install is new or upgraded.
+    /// The number of days after a user's last sign-in at which the user's API keys stop working. 0 means never. If this
+    /// is not set, the default differs between new and upgraded installations.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub away_days: Option<u64>,
     /// The certificate file of the issuer's CA, if the nodes do not already trust that CA.

@@ -77,7 +77,8 @@ pub use usage::Usage;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The complete configuration of this crate.
+/// The gateway's configuration, with one field for each section of the configuration file. The node, cluster and
+/// logging sections are defined elsewhere.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Config {
@@ -111,7 +112,7 @@ pub struct Config {
     pub provider: Provider,
     /// The model aliases, as `alias = "model"`.
     pub aliases: BTreeMap<String, String>,
-    /// Named secrets for models that are added at runtime, as `NAME = "env:VARIABLE"`.
+    /// Secrets that a model added at runtime can refer to as `secret:NAME`, defined as `NAME = "env:VARIABLE"`.
     pub secrets: BTreeMap<String, Secret>,
     /// The keys that encrypt secrets on disk and in the database.
     pub seal: Encryption,
@@ -127,7 +128,7 @@ pub struct Config {
     pub monthly_report: MonthlyReport,
     /// The schedule rules, by name.
     pub time_rules: BTreeMap<String, TimeRule>,
-    /// The trusted token issuers, by their local names.
+    /// The trusted token issuers, such as identity providers, keyed by the name in `[issuers.NAME]`.
     pub issuers: BTreeMap<String, Issuer>,
     /// The cloud providers' environment variables. They cannot be set in a configuration file.
     #[serde(skip)]
@@ -193,8 +194,8 @@ pub struct Telemetry {
     pub consent: String,
     /// The URL of the service that receives the reports.
     pub base_url: String,
-    /// An arbitrary string that determines the installation ID in telemetry reports. Change it to make the cluster
-    /// appear as a new installation.
+    /// An arbitrary string from which the installation ID in telemetry reports is derived. Change it to get a new ID,
+    /// so that the cluster appears as a new installation.
     pub renewal: String,
 }
 
@@ -262,7 +263,7 @@ pub enum KeyMode {
 pub struct Scheduling {
     /// Whether limits and queues are enabled. Authentication and usage recording are not affected.
     pub enabled: bool,
-    /// The kinds of limits that are enforced for models in the configuration file.
+    /// Which of the limits in the configuration file are enforced for models: only request rate limits, or all limits.
     pub capacity_model: CapacityModel,
     /// The order in which queued requests are served.
     pub policy: Policy,
@@ -284,8 +285,9 @@ pub struct Scheduling {
     pub queue_depth: u32,
     /// The behavior of a node that cannot reach a majority of the cluster.
     pub degraded_mode: DegradedMode,
-    /// The percentage of a `fair_share` model's limits that is divided among the Raft voters, so that each can keep
-    /// serving without a majority. The rest is available to any node that needs it.
+    /// The percentage of a `fair_share` model's limits that is divided equally among the voting nodes, so that each
+    /// node can keep serving its share while it cannot reach a Raft majority. The rest of the limits is available to
+    /// any node.
     pub fair_share_percent: u8,
 }
 
@@ -308,7 +310,8 @@ impl Default for Scheduling {
     }
 }
 
-/// The kinds of limits that are enforced for models in the configuration file.
+/// Selects which of the limits in the configuration file are enforced for models: only request rate limits, or all
+/// limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CapacityModel {
@@ -352,8 +355,9 @@ pub struct Circuit {
     pub failures: u32,
     /// The time for which a circuit breaker stays open before a single request in the cluster probes the target.
     pub open_ms: u64,
-    /// How long a target can leave several requests without any response before new requests are routed to other
-    /// targets, in milliseconds. The time is extended for targets that are usually slow. 0 disables this check.
+    /// The time in milliseconds after which a target that has several pending requests and has sent no response is
+    /// considered unresponsive. New requests are then routed to other targets. The time is extended for targets that
+    /// are usually slow. 0 disables this check.
     pub silent_ms: u64,
 }
 
@@ -473,7 +477,8 @@ impl Default for ToolLoops {
     }
 }
 
-/// The `[provider]` section, which configures the sources of models.
+/// The `[provider]` section, which configures the models that the gateway serves, either from its own upstreams or
+/// through the marketplace.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Provider {
@@ -483,7 +488,8 @@ pub struct Provider {
     pub marketplace: Marketplace,
 }
 
-/// The `[provider.local]` section, which has the `enabled` flag and one table per pool.
+/// The `[provider.local]` section, which lists the models that the gateway serves, with one table of settings per
+/// model.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LocalProvider {
@@ -501,7 +507,8 @@ impl Default for LocalProvider {
 }
 
 impl Config {
-    /// Returns the pools that are served, with their labels.
+    /// Returns the name (or name pattern) and settings of each configured model. Returns nothing if
+    /// `provider.local.enabled` is `false`.
     pub fn pools(&self) -> impl Iterator<Item = (&str, &Pool)> {
         let on = self.provider.local.enabled;
         self.provider.local.pools.iter().filter(move |_| on).map(|(label, pool)| (label.as_str(), pool))

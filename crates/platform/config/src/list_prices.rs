@@ -72,7 +72,8 @@ pub struct Seller {
     /// The prefixes, such as `openai/`, under which to look up this seller's models in the price list, most specific
     /// first.
     prefixes: Vec<String>,
-    /// Whether this seller lets customers give models custom names, as with Azure deployments.
+    /// Whether customers choose their own names for models, as with Azure deployments. The upstream model name might
+    /// then not appear in the price list.
     has_deployments: bool,
     /// Whether the seller's host processes requests in only one region, as `eu.api.openai.com` does.
     pub is_regional: bool,
@@ -101,8 +102,8 @@ impl Seller {
         Some(Self { prefixes, has_deployments: cloud == Auth::Azure, is_regional: false })
     }
 
-    /// Returns the list price of `upstream_model`, the model's name at the provider. If the seller allows custom
-    /// deployment names, `served_as`, the model's name at the gateway, is tried as a fallback.
+    /// Returns the list price of the model that the provider calls `upstream_model`. For a seller with custom
+    /// deployment names, such as Azure, falls back to looking up `served_as`, the model name that clients request.
     pub fn price(&self, upstream_model: &str, served_as: &str) -> Option<&'static Price> {
         let names =
             [upstream_model, base_name(upstream_model)].into_iter().chain(self.has_deployments.then_some(served_as));

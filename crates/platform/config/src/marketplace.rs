@@ -113,8 +113,9 @@ pub struct Publication {
     pub share_percent: u8,
     /// The tokens per second that buyers can expect. 0 means unknown.
     pub tokens_per_sec: u64,
-    /// The URL at which another marketplace account offers the same model. The marketplace checks this offer by
-    /// comparing its responses with responses from that URL. Empty if there is no such reference.
+    /// The URL of another marketplace account's offer for the same model, to use as a reference. The marketplace
+    /// verifies this publication by comparing its responses with the reference's responses. Empty if there is no
+    /// reference.
     // Omit the field if it is empty, because nodes of earlier versions read the replicated state and do not know this
     // field.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -136,8 +137,8 @@ impl Default for Publication {
 }
 
 impl Publication {
-    /// Returns a sample publication in which no field is skipped during serialization, so that the configuration schema
-    /// can be derived from it.
+    /// Returns a sample publication with all optional fields set, so that serializing it lists every valid key for the
+    /// configuration schema.
     pub fn with_every_key() -> Self {
         Self { reference: "https://llm.example.org".to_owned(), ..Self::default() }
     }
@@ -271,8 +272,8 @@ pub(super) fn check(config: &Config, found: &mut Vec<Problem>) {
     }
 }
 
-/// Checks that a marketplace target refers to a single model. Returns an error message if the model name `label` is a
-/// pattern and `upstream_model` is not set. Such a target has no URL to validate.
+/// Returns an error message if it is unclear which model a marketplace target should buy. This is the case if the model
+/// name `label` is a wildcard pattern and `upstream_model` is empty.
 pub(super) fn check_target(label: &str, upstream_model: &str) -> Option<String> {
     let is_pattern = label.contains('*') && upstream_model.is_empty();
     is_pattern.then(|| format!("is required because {} is a pattern that matches multiple models", quote(label)))

@@ -8,8 +8,8 @@ use ledger::model::{BucketLimit, DegradedMode, PoolLimits, Rate};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A `[provider.local."MODEL"]` section, which configures one pool. In every numeric setting, 0 means unlimited or
-/// selects a derived default.
+/// A `[provider.local."MODEL"]` section, which configures the upstreams and limits of one model. In every numeric
+/// setting, 0 means unlimited or selects a derived default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Pool {
@@ -43,9 +43,11 @@ pub struct Pool {
     pub max_tokens_per_sec: u64,
     /// The maximum tokens per minute. It cannot be combined with `max_tokens_per_sec`.
     pub max_tokens_per_min: u64,
-    /// The maximum input tokens per minute, for providers that limit them separately. The burst has the same size.
+    /// The maximum input tokens per minute, for providers that limit input tokens separately. A full minute's worth of
+    /// tokens can be used in one burst.
     pub max_input_tokens_per_min: u64,
-    /// The maximum output tokens per minute, for providers that limit them separately. The burst has the same size.
+    /// The maximum output tokens per minute, for providers that limit output tokens separately. A full minute's worth
+    /// of tokens can be used in one burst.
     pub max_output_tokens_per_min: u64,
     /// The percentage at which input tokens from the provider's cache count against all token limits. `auto` follows
     /// the provider, which is 0 for Anthropic and 100 for others.
@@ -59,10 +61,10 @@ pub struct Pool {
     /// The burst capacity of the token rate limit. 0 selects the number of tokens that the limit allows in four
     /// seconds.
     pub burst_tokens: u64,
-    /// The burst capacity of the request rate limit. 0 selects the number of requests that the limit allows in one
-    /// second, but at least five if a per-minute limit allows that many.
+    /// The burst capacity of the request rate limit. 0 selects the default, which is one second's worth of requests.
+    /// For a per-minute limit, the default is raised to five requests, but not above the limit itself.
     pub burst_requests: u64,
-    /// The maximum number of input and output tokens combined.
+    /// The model's context window: the maximum number of input and output tokens combined in one request.
     pub max_context_length: u64,
     /// The output token limit for requests that do not set one. 0 leaves the output unlimited.
     pub default_max_tokens: u64,
@@ -76,8 +78,8 @@ pub struct Pool {
     /// The client headers that are forwarded in addition to the headers of the API format, e.g. `X-Title` or
     /// `Helicone-*`.
     pub client_headers: Vec<HeaderPattern>,
-    /// The request field in which the output token limit is sent upstream, `max_tokens` or `max_completion_tokens`, if
-    /// the client's request used neither.
+    /// The name of the field that carries the output token limit in upstream requests: `max_tokens` or
+    /// `max_completion_tokens`. It applies only if the client's request used neither field.
     pub max_tokens_field: MaxTokensField,
     /// The maximum duration of an upstream request. 0 selects ten minutes, and lets a stream continue for as long as
     /// events arrive.
@@ -88,7 +90,8 @@ pub struct Pool {
     pub larger_model: String,
     /// The pool's behavior on a node that cannot reach a majority of the cluster.
     pub degraded_mode: PoolMode,
-    /// The settings for a changing set of upstream replicas.
+    /// The settings for discovering and load balancing the replicas of a self-hosted model, whose addresses can change
+    /// at runtime.
     pub replicas: Replicas,
     /// The pool's targets, if it has several upstreams instead of one.
     pub targets: Vec<Target>,
@@ -172,7 +175,8 @@ impl Dialect {
         }
     }
 
-    /// Returns the provider-specific details, or `None` for targets that have no URL.
+    /// Returns the built-in details of the provider that defines this API format, such as its host and endpoint paths.
+    /// Returns `None` for `Loopback` and `Marketplace`, which have no configured URL.
     pub fn vendor(self) -> Option<&'static Vendor> {
         (!matches!(self, Self::Loopback | Self::Marketplace)).then(|| self.family().vendor())
     }
@@ -201,7 +205,7 @@ pub enum Api {
     Responses,
 }
 
-/// The policy that determines which prompts Anthropic is requested to cache.
+/// Controls for which prompts the gateway turns on Anthropic's prompt caching.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cache {
@@ -289,11 +293,11 @@ pub struct Target {
     /// The client headers that are forwarded in addition to the headers of the API format, e.g. `X-Title` or
     /// `Helicone-*`.
     pub client_headers: Vec<HeaderPattern>,
-    /// The request field in which the output token limit is sent upstream, `max_tokens` or `max_completion_tokens`, if
-    /// the client's request used neither.
+    /// The name of the field that carries the output token limit in upstream requests: `max_tokens` or
+    /// `max_completion_tokens`. It applies only if the client's request used neither field.
     pub max_tokens_field: MaxTokensField,
-    /// The maximum tokens per second. A target's limits apply in addition to the pool's limits and have the same
-    /// meaning.
+    /// The maximum tokens per second for this target. All of a target's limits work like the model's limits of the same
+    /// name, and apply in addition to them.
     pub max_tokens_per_sec: u64,
     /// The maximum tokens per minute. It cannot be combined with `max_tokens_per_sec`.
     pub max_tokens_per_min: u64,
@@ -313,8 +317,8 @@ pub struct Target {
     /// The burst capacity of the token rate limit. 0 selects the number of tokens that the limit allows in four
     /// seconds.
     pub burst_tokens: u64,
-    /// The burst capacity of the request rate limit. 0 selects the number of requests that the limit allows in one
-    /// second, but at least five if a per-minute limit allows that many.
+    /// The burst capacity of the request rate limit. 0 selects the default, which is one second's worth of requests.
+    /// For a per-minute limit, the default is raised to five requests, but not above the limit itself.
     pub burst_requests: u64,
 }
 
@@ -370,7 +374,8 @@ impl Target {
         }
     }
 
-    /// Returns the target's own limits in the ledger's form.
+    /// Returns the target's own rate and concurrency limits, converted to the token bucket limits that the ledger
+    /// enforces.
     pub fn limits(&self) -> PoolLimits {
         self.rates().limits()
     }
@@ -383,8 +388,8 @@ impl Target {
 }
 
 impl Pool {
-    /// Returns the pool's `targets`, or a single implicit target with the pool's name. Each base URL is normalized,
-    /// regardless of how much of the path was configured.
+    /// Returns the model's configured targets. If it has none, returns one target named `label` that is built from the
+    /// model's own upstream settings. Cloud settings are inferred and base URLs are normalized.
     pub fn targets(&self, label: &str) -> Vec<Target> {
         let mut targets = self.configured_targets(label);
         for target in &mut targets {
@@ -426,7 +431,8 @@ impl Pool {
         Duration::from_millis(if self.max_request_ms == 0 { 600_000 } else { self.max_request_ms })
     }
 
-    /// Returns the pool's limits in the ledger's form.
+    /// Returns the model's rate and concurrency limits, converted to the token bucket limits that the ledger enforces.
+    /// Unset burst sizes get their defaults.
     pub fn limits(&self) -> PoolLimits {
         let tokens = rate(self.max_tokens_per_sec, self.max_tokens_per_min);
         let requests = rate(self.max_rps, self.max_rpm);

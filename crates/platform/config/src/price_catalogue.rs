@@ -62,7 +62,8 @@ enum Part {
     WriteLong,
 }
 
-/// The five token prices of a rate, indexed by `Part`. A price is `None` if the catalog omits it.
+/// The input, output, cache read, cache write and long-lived cache write prices for tokens, in that order. A price is
+/// `None` if the catalog omits it.
 type Parts = [Option<u64>; 5];
 
 impl<'a> Catalogue<'a> {
@@ -176,8 +177,9 @@ fn read(fields: &Fields<'_>) -> Result<Option<Entry>, String> {
     Ok(Some(Entry { price: media::with_media(price, fields)?, unknown }))
 }
 
-/// Returns the five token prices in `parts`, taking omitted input, output and cache read prices from the defaults in
-/// `usual`. Omitted cache write prices become 0, which selects the provider's usual percentage of the input price.
+/// Returns the input, output, cache read and two cache write prices in `parts`, with omitted prices filled in. The
+/// first three default to the prices in `usual`. An omitted cache write price becomes 0, which selects the provider's
+/// usual percentage of the input price.
 fn complete(parts: Parts, usual: Parts) -> [u64; 5] {
     let [input, output, cached, write, write_long] = parts;
     let input = input.or(usual[0]).unwrap_or(0);

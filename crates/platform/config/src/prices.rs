@@ -35,7 +35,8 @@ pub struct Price {
     /// provider's usual rate.
     #[serde(skip_serializing_if = "is_default")]
     pub cache_write_1h_nano_usd_per_1k: u64,
-    /// The token prices for a request that is served in one region, as a percentage of the regular prices.
+    /// The surcharge for requests that are guaranteed to be processed in one region, given as a percentage of the
+    /// regular token prices, e.g. 110 for 10% more.
     #[serde(skip_serializing_if = "is_default")]
     pub region_percent: Option<u64>,
     /// The price of a web search with the provider's built-in tool, in nano-USD.
@@ -92,14 +93,14 @@ pub struct Price {
     /// The price of a processed page, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub page_nano_usd: Option<u64>,
-    /// The price of a rerank, score, classification or moderation request, or of each search that the provider counts
-    /// for such a request, in nano-USD.
+    /// The price in nano-USD of one rerank, score, classification or moderation request. If the provider counts such a
+    /// request as several searches, the price applies to each search.
     #[serde(skip_serializing_if = "is_default")]
     pub request_nano_usd: Option<u64>,
     /// Whether the model is explicitly free.
     #[serde(skip_serializing_if = "is_default")]
     pub free: bool,
-    /// The rates for long prompts and for other service tiers.
+    /// Alternative token prices that apply to long prompts or to service tiers other than the standard tier.
     #[serde(skip_serializing_if = "<[Rate]>::is_empty")]
     pub rates: Arc<[Rate]>,
     /// Prices of images by size and quality. They take precedence over `image_nano_usd`.
@@ -173,7 +174,7 @@ impl Price {
         self.standard().is_priced() || self.has_positive(|field| field.unit == PriceUnit::Tokens)
     }
 
-    /// Returns whether `unit` has a price.
+    /// Returns whether the model has a price for the given billing unit, such as tokens, images or pages.
     pub fn has_unit_price(&self, unit: Unit) -> bool {
         match unit {
             Unit::Token => self.has_token_price(),
@@ -185,7 +186,7 @@ impl Price {
         }
     }
 
-    /// Returns whether this price covers requests of an endpoint type.
+    /// Returns whether this price list has the prices that are needed to bill requests to the endpoint type `kind`.
     ///
     /// Token prices do not cover pages, because providers report no tokens for them. Text prices do not cover realtime
     /// audio, which costs many times more.
@@ -260,7 +261,8 @@ impl Price {
         ImagePrice::problem(&self.images).map(|problem| ("images", problem))
     }
 
-    /// Returns the standard rate, which applies to most requests.
+    /// Returns the base token prices, which apply in the standard service tier to prompts below any long-prompt
+    /// threshold.
     pub fn standard(&self) -> Rate {
         let prices = [
             self.input_nano_usd_per_1k,

@@ -13,7 +13,8 @@ pub const PLACEHOLDER: &str = "***";
 /// The replacement for a setting whose whole value is a secret.
 pub const HIDDEN: &str = "(hidden)";
 
-/// Query parameters that select an API or a deployment and never authenticate.
+/// The URL query parameters that are not redacted, because they only select an API or a deployment and never contain
+/// credentials.
 const PUBLIC_PARAMETERS: [&str; 7] = ["api-version", "api_version", "alt", "deployment", "location", "model", "region"];
 
 /// The minimum length for a secret to be redacted from a provider's messages. Shorter values are left alone, because
@@ -33,7 +34,8 @@ enum PartKind<'a> {
     Fragment,
 }
 
-/// Finds the secret parts of a URL, in order. The URL can be malformed, because error messages repeat such URLs.
+/// Finds the parts of a URL that can contain secrets (credentials, query values and the fragment), in order of
+/// position. Malformed URLs are accepted, because they also appear in error messages and must be redacted there.
 fn secret_parts(url: &str) -> Vec<SecretPart<'_>> {
     let find = |from: usize, signs: &[char]| url[from..].find(signs).map_or(url.len(), |at| from + at);
     let start = url.find("://").filter(|at| *at < find(0, &['?', '@'])).map_or(0, |at| at + 3);
@@ -120,8 +122,8 @@ fn redact_member(name: &str, value: &mut Value) {
     }
 }
 
-/// Returns a description of each part of the URLs in `value` that is a redaction placeholder, e.g. "the user name and
-/// password". An empty list means that nothing was redacted.
+/// Finds the parts of the URLs in `value` that have been replaced by the redaction placeholder, and returns a
+/// description of each, e.g. "the user name and password". Returns an empty list if nothing was redacted.
 pub fn missing_secrets(value: &str) -> Vec<String> {
     let mut missing = Vec::new();
     for url in urls_in(value).into_iter().map(|range| &value[range]) {

@@ -25,7 +25,8 @@ const HOST_KEYS: [&str; 2] = ["addr", "node"];
 pub struct RedisServers {
     /// The listed servers, which all use the same password.
     pub servers: Vec<ConnectionInfo>,
-    /// Whether the URL identifies the servers as a cluster. A single server can also be part of a cluster.
+    /// Whether the URL specifies a Redis cluster, by using a cluster scheme or by listing several servers. If `false`,
+    /// the single server might still turn out to be part of a cluster.
     pub is_cluster: bool,
     /// The TLS files, if TLS is enabled.
     pub tls: Option<TlsFiles>,

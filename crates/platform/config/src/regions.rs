@@ -58,8 +58,8 @@ pub struct Location {
 }
 
 impl Target {
-    /// Returns the target's location. A cloud's host identifies that cloud even if the target authenticates with an API
-    /// key.
+    /// Returns the cloud, region and deployment type that determine where the target processes requests. The cloud is
+    /// recognized from the host name, even if the target authenticates with an API key.
     pub fn location(&self) -> Location {
         let host = self.host();
         let (cloud, region) = parse_cloud_host(&host).unwrap_or((self.auth, ""));
@@ -80,9 +80,9 @@ impl Location {
         &self.region
     }
 
-    /// Returns the region and the wider geographic area (e.g. `eu`) within which requests for the upstream model
-    /// `model` are guaranteed to be processed, smallest first. The iterator is empty if requests can go anywhere or the
-    /// location is unknown.
+    /// Returns the locations within which requests for the upstream model `model` are guaranteed to be processed, for
+    /// data residency checks. The cloud region comes first, followed by its geographic area (e.g. `eu`). The iterator
+    /// is empty if there is no such guarantee.
     pub fn processing_regions(&self, model: &str) -> impl Iterator<Item = &str> {
         let region = self.region.as_str();
         let area = area_for_region(&self.region);

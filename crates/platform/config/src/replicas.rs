@@ -79,7 +79,8 @@ pub enum ReplicaDiscovery {
 }
 
 impl Replicas {
-    /// Returns the settings that the ledger needs.
+    /// Returns the subset of these settings that the ledger uses to assign requests to replicas and to calculate the
+    /// desired number of replicas.
     pub fn terms(&self) -> ReplicaSettings {
         ReplicaSettings {
             kv_percent: self.kv_percent,
@@ -95,9 +96,9 @@ impl Replicas {
         self.service.split_once('/').filter(|(namespace, name)| is_name(namespace) && is_name(name))
     }
 
-    /// Returns the name of the first protected setting that differs from `in_file`, the settings in the configuration
-    /// file. Protected settings make the node run a command or read a file, so they must not be changed through the
-    /// API.
+    /// Returns the name of the first of `command`, `kubernetes_url` and `kubernetes_dir` that differs from `in_file`,
+    /// the settings in the configuration file. These settings control which command the node runs or which files it
+    /// reads, so they must not be changed through the API.
     pub(super) fn changed_protected_field(&self, in_file: &Self) -> Option<&'static str> {
         [
             ("command", &self.command, &in_file.command),

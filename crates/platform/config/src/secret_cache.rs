@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time for which a result is reused. It is short so that a rotated key file takes effect promptly.
+/// How long a secret that was read from a file or a command is cached. The time is short so that a rotated key file
+/// takes effect promptly.
 const TTL: Duration = Duration::from_secs(1);
 
 /// The cache entry of one secret source, as `(expiry time, latest result)`. The lock is held while the source is read.

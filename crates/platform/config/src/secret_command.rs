@@ -11,10 +11,12 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-/// The time for which a command's output is reused. Several settings may name one secret, and each is read twice at startup.
+/// How long the output of a secret command is cached. This avoids repeated runs at startup, where each secret is read
+/// twice and several settings can use the same command.
 const OUTPUT_TTL: Duration = Duration::from_secs(10);
 
-/// The time for which a failure is reused, so that callers that waited for a slow command do not each run it again.
+/// How long the failure of a secret command is cached, so that callers that were waiting for a slow command do not each
+/// run it again.
 const FAILURE_TTL: Duration = Duration::from_secs(2);
 
 const TIMEOUT: Duration = Duration::from_secs(10);

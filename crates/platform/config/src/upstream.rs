@@ -22,15 +22,15 @@ pub struct Upstream {
     pub ping_interval_ms: u64,
     /// The maximum number of retries on other targets of a pool after a failure before the first byte.
     pub retries_max: u32,
-    /// The maximum number of retries that can go to a target that has already failed, once no other target remains.
-    /// They count toward `retries_max`.
+    /// How many retries can go to a target that has already failed for the request, when no other target is left. These
+    /// retries count toward `retries_max`.
     pub same_target_retries_max: u32,
     /// The maximum delay before the first retry on the same target. It doubles with each retry, and the actual delay is
     /// a random fraction of it.
     pub retry_backoff_ms: u64,
     /// The upper bound of the retry backoff.
     pub retry_backoff_ms_max: u64,
-    /// The maximum number of retries over time, as a percentage of a model's requests.
+    /// The retry budget, which limits retries to this percentage of a model's requests over time.
     pub retry_budget_percent: u32,
     /// The maximum size of a non-streaming response.
     pub max_response_bytes: usize,

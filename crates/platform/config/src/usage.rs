@@ -10,7 +10,8 @@ pub struct Usage {
     pub sync_interval_ms: u64,
     /// The number of days for which usage records are kept in the database. 0 keeps them permanently.
     pub retention_days: u64,
-    /// The number of days for which the usage totals behind reports are kept. 0 keeps them permanently.
+    /// The number of days for which the aggregated usage totals, from which reports are built, are kept. 0 keeps them
+    /// permanently.
     pub sums_retention_days: u64,
     /// How much of the local usage journal is kept after it has been written to the database, in megabytes. These
     /// records are needed if the database is restored to an older state.

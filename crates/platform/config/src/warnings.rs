@@ -64,7 +64,8 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     found
 }
 
-/// Returns the provider's API key environment variable if a target uses the provider's own host and has no key.
+/// If the target calls a provider's official host without an API key, returns the name of that provider's standard API
+/// key environment variable, for use in a warning.
 fn lacks_key(target: &Target) -> Option<&'static str> {
     let url = reqwest::Url::parse(&target.base_url).ok()?;
     let vendor = target.dialect.vendor()?;

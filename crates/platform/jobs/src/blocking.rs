@@ -2,8 +2,8 @@
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Runs `work` on a thread of the blocking pool. The work completes even if the future is dropped, and its panic
-/// resumes in the caller.
+/// Runs `work` on Tokio's blocking thread pool and returns its result. The work completes even if the future is
+/// dropped. If `work` panics, the panic is propagated to the caller.
 pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await {
         Ok(output) => output,
@@ -15,8 +15,8 @@ pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     }
 }
 
-/// Runs `work` on this thread, after moving the thread's other tasks to another one. Use it where the caller cannot
-/// await.
+/// Runs blocking `work` on the current thread. On a multi-threaded Tokio runtime, the thread's other tasks are first
+/// moved to another thread so that they do not stall. Use it where the caller cannot await.
 ///
 /// Only the shared runtime, which runs jobs and admin routes, can move tasks. Code that serves model requests must use
 /// [`run`].

@@ -8,7 +8,8 @@ const FIRST_RETRY: Duration = Duration::from_secs(5);
 /// The result of one run. The error is logged and shown by `gateway doctor`, so it must contain no secret.
 pub type Outcome = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
-/// The name and conditions of a job. Several instances can run under one name.
+/// The definition of a background job: its name and the conditions under which it runs, such as only on the leader.
+/// Several instances can run under one name.
 #[derive(Clone, Copy, Debug)]
 #[must_use]
 pub struct Job {
@@ -46,7 +47,7 @@ impl Job {
         Self { is_leader_only: true, ..self }
     }
 
-    /// Postpones the job while the database is down.
+    /// Marks the job as needing the database, so that its runs are postponed while the database is down.
     pub const fn needs_database(self) -> Self {
         Self { database: DatabaseUse::Waits, ..self }
     }
@@ -63,8 +64,8 @@ impl Job {
         Self { is_reported_elsewhere: true, ..self }
     }
 
-    /// Keeps the job running after [`Jobs::stop`](crate::Jobs::stop), for jobs that are needed by the Raft leadership
-    /// transfer later in the shutdown.
+    /// Marks the job to keep running after [`Jobs::stop`](crate::Jobs::stop). Use it for jobs that the Raft leadership
+    /// transfer depends on, because the transfer happens later in the shutdown.
     pub const fn outlives_stores(self) -> Self {
         Self { outlives_stores: true, ..self }
     }
@@ -104,7 +105,7 @@ impl Schedule {
         Self { retry: Backoff { first, max }, ..self }
     }
 
-    /// Adds a last run at shutdown, for a job that writes buffered data. The runner never cancels a run of such a job.
+    /// Makes the job run one last time at shutdown, e.g. to flush buffered data. A run of such a job is never canceled.
     pub fn with_final_run(self) -> Self {
         Self { has_final_run: true, ..self }
     }

@@ -28,7 +28,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that a scheduled run gets to complete at shutdown before it is canceled.
 const STOP_GRACE: Duration = Duration::from_millis(500);
 
-/// The job runner of a process. Clones share it.
+/// The runner that starts, restarts and stops the background jobs of a process. Clones refer to the same runner.
 ///
 /// A job's state is kept across a panic, so that a restarted job loses nothing that is queued for it. The state must
 /// therefore be valid wherever a run can be interrupted.
@@ -41,7 +41,8 @@ struct Inner {
     stop: CancellationToken,
     /// The tasks that [`Jobs::stop`] waits for.
     tasks: TaskTracker,
-    /// The first panic of a critical task.
+    /// A watch channel that holds the message of the first panic in a critical task, which tells the node to exit.
+    /// `None` until such a panic occurs.
     fatal: watch::Sender<Option<String>>,
 }
 
@@ -73,13 +74,14 @@ impl<S: Send, F: Send + for<'a> FnMut(&'a mut S, &'a Reporter) -> BoxFuture<'a, 
 }
 
 impl Jobs {
-    /// Sets the check for [`Job::leader_only`]. Until it is set, such jobs do not run. Only the first call has an
-    /// effect.
+    /// Sets the function that returns whether this node is the Raft leader. Jobs marked [`Job::leader_only`] do not run
+    /// until it is set. Only the first call has an effect.
     pub fn set_leader_check(&self, is_leader: impl Fn() -> bool + Send + Sync + 'static) {
         let _ = self.0.registry.is_leader.set(Box::new(is_leader));
     }
 
-    /// Sets the check for [`Job::needs_database`] and [`Job::uses_database`]. Only the first call has an effect.
+    /// Sets the function that returns whether the database is down, for jobs marked [`Job::needs_database`] or
+    /// [`Job::uses_database`]. Only the first call has an effect.
     pub fn set_database_check(&self, is_down: impl Fn() -> bool + Send + Sync + 'static) {
         let _ = self.0.registry.database_is_down.set(Box::new(is_down));
     }
@@ -111,7 +113,8 @@ impl Jobs {
         self.start_critical(name, Box::pin(task))
     }
 
-    /// Returns a reporter for work that runs inside another job and needs a separate status.
+    /// Registers `job` without starting a task, and returns a handle for reporting its successes and failures. Use it
+    /// for work that runs inside another job but needs its own status.
     pub fn reporter(&self, job: Job) -> Reporter {
         self.0.registry.reporter(job)
     }

@@ -45,8 +45,8 @@ pub struct SupplierClient {
 }
 
 impl SupplierClient {
-    /// Creates a client for calling marketplace suppliers from a program other than the gateway. If `is_private` is
-    /// set, suppliers on private networks are also allowed.
+    /// Creates a client that calls marketplace suppliers, for use by programs other than the gateway. Only public
+    /// addresses are allowed, unless `is_private` is set, which also allows private networks.
     ///
     /// # Errors
     /// Returns an error if the HTTP client cannot be built.

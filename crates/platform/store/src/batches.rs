@@ -58,8 +58,8 @@ impl Page {
     }
 }
 
-/// The store for batches, in the same database as the API keys. Operations fail immediately while the database is down.
-/// Clones share the store.
+/// The SQL store for batch jobs, which uses the same database as the API keys. Operations fail immediately while the
+/// database is down. Clones share one connection limit.
 #[derive(Clone, Debug)]
 pub struct BatchStore {
     identity: Identity,
@@ -236,8 +236,8 @@ fn to_json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).expect("what is kept of a batch is plain structs")
 }
 
-/// Parses a row into `(batch ID, batch)`. The batch is `None` if this node cannot decrypt or parse it, so that it is
-/// skipped and left to the other nodes.
+/// Parses a database row into `(batch ID, batch)`. If this node cannot decrypt or parse the batch, the error is logged
+/// and the batch is `None`, so that callers skip it and another node can process it.
 fn read_if_readable(row: &Row) -> Result<(Id, Option<Batch>), sqlx::Error> {
     let batch = read_batch(row).inspect_err(|cause| tracing::error!(%cause, "failed to read a batch"));
     Ok((row.bytes("id")?, batch.ok()))

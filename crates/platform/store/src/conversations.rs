@@ -226,8 +226,8 @@ fn conversation_query(key_id: [u8; 16], id: &str) -> Query {
     .bind(DEPTH_MAX as u64)
 }
 
-/// Returns the hour, counted from the Unix epoch, at which to start searching for a key's oldest stored responses.
-/// Returns 0 if `key_filter` is `None`.
+/// Returns a lower bound on the creation time of an API key's oldest stored response, in hours since the Unix epoch, so
+/// that the search for responses to evict can start there. Returns 0 if `key_filter` is `None`.
 async fn first_hour(database: &Database, key_filter: Option<Owner>) -> Result<u64, sqlx::Error> {
     let Some(owner) = key_filter else { return Ok(0) };
     // Sizes that are not in the database yet belong to very recent responses.

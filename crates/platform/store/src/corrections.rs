@@ -47,10 +47,10 @@ impl PriceNames {
 /// The effect of a backdated price correction on monthly costs and on budgets.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
-    /// The cost changes, keyed by `(month of the requests, month in which the change is recorded)`. The two months
-    /// differ if the month of the requests is already closed.
+    /// The cost changes per month, keyed by `(month of the requests, month in which the change is booked)`. If the
+    /// requests' month is already closed for accounting, the change is booked in the current month.
     pub months: BTreeMap<(String, String), MonthChange>,
-    /// The amount added to the spend of each budget window.
+    /// The change in spend for each affected budget and time window, in nano-USD.
     pub budgets: BTreeMap<BudgetWindow, i64>,
 }
 
@@ -66,7 +66,7 @@ pub struct Corrector<'a> {
     pub other_names: OtherNames<'a>,
 }
 
-/// One pass over the requests that a correction affects.
+/// The state of one scan over the usage records that a backdated price correction affects.
 struct Pass<'a> {
     correction: Correction,
     /// The two price histories to compare, as `[with the correction, without the correction]`.
@@ -136,7 +136,8 @@ impl Pass<'_> {
     /// receive a new price within seconds, but a request can be queued for minutes with the old price.
     const PROPAGATION_US: u64 = 900_000_000;
 
-    /// Returns the requested model names that resolve to the corrected model.
+    /// Returns the model names in the usage records, including aliases, that resolve to the model whose price is being
+    /// corrected.
     fn models(&self) -> Vec<&str> {
         let priced = self.correction.names();
         let is_priced = |others: &PriceNames| {

@@ -55,11 +55,13 @@ struct ServedModels {
     built_in: HashSet<String>,
 }
 
-/// What was known at the last read of the prices from the database. It is used to skip a reload if nothing has changed.
+/// The state saved after the last read of prices from the database. It lets the next refresh skip the reload if nothing
+/// has changed.
 #[derive(Clone, Copy, Debug, Default)]
 struct LastRead {
-    /// The database's latest change number at the start of each of the last two reads, older first. A change can commit
-    /// late and be missed by one read, so a reload is skipped only if both numbers are still current.
+    /// The database's latest change number at the start of each of the last two price reloads, older first. A change
+    /// can commit late and be missed by one reload, so reloading is skipped only if both numbers equal the current
+    /// change number.
     changes: [Option<u64>; 2],
     /// The time at which the prices must be reloaded even if the database has not changed. It is the end of the cache
     /// TTL or the start of the next scheduled price, whichever is earlier.

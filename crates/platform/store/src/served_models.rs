@@ -25,14 +25,14 @@ pub struct UpstreamModel {
     pub host: String,
     /// The API format of the upstream.
     pub dialect: Dialect,
-    /// The name `MODEL@TARGET` under which a price can be set for this target alone. `None` unless the target's price
-    /// may differ from the prices of the model's other targets.
+    /// The name, in the form `MODEL@TARGET`, for setting a price that applies only to this target. It is `Some` only if
+    /// the model's targets may have different prices, e.g. because they are in different regions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priced_as: Option<String>,
     /// The names under which a price catalog may list this model for its cloud provider and region, best match first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_catalogue: Vec<String>,
-    /// The provider whose list prices can apply.
+    /// The provider whose built-in list prices can be used for this model, if there is one.
     #[serde(skip)]
     pub seller: Option<Seller>,
 }

@@ -31,8 +31,8 @@ const PRIORITY_MAX: u64 = 9;
 /// The maximum number of entries in one schedule, which bounds the size of the ledger.
 const SETTINGS_MAX: usize = 100;
 
-/// The values that a schedule applies while it is active, grouped by the model, target, key, user, team or tier that
-/// they apply to.
+/// The overrides that a schedule applies while it is active. Each item pairs a subject (a model, target, key, user,
+/// team or tier) with the values to apply to it.
 pub(crate) type Settings = Vec<(Subject, Vec<TimedValue>)>;
 
 /// The object whose settings a schedule entry overrides, identified by its name in the configuration.
@@ -55,8 +55,8 @@ pub struct RuleSubjects(BTreeMap<String, SubjectKind>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SubjectKind {
     Pool,
-    /// One of a model's targets. `is_limited` is whether the target has limits of its own, which a schedule can then
-    /// override.
+    /// A target (one upstream endpoint) of a model. `is_limited` is true if the target has its own limits, which a
+    /// schedule can then override.
     Target {
         is_limited: bool,
     },

@@ -34,7 +34,7 @@ pub(crate) struct ChunkStore {
     bucket: Option<Bucket>,
     /// The node from which a chunk was last fetched.
     last_source_node: AtomicU64,
-    /// Signals that this node or another node has created a batch.
+    /// Wakes up this node's batch scheduler when a batch has been created on any node, or canceled through this node.
     pub(crate) batch_created: Notify,
 }
 
@@ -43,8 +43,9 @@ impl ChunkStore {
         Self { disk: Disk(folder), group, bucket, last_source_node: AtomicU64::new(0), batch_created: Notify::new() }
     }
 
-    /// Stores chunk `number` of `file` in the bucket, or without a bucket on the local disk and one other node.
-    /// `partner` is the node to try first for the copy, and is updated to the node that stored it.
+    /// Stores chunk `number` of `file`. If an S3 bucket is configured, the chunk goes to the bucket. Otherwise it is
+    /// written to the local disk and copied to one other node. `partner` is the ID of the node to try first for the
+    /// copy, and is updated to the node that stored it.
     pub(crate) async fn put(&self, file: Id, number: u64, data: &[u8], partner: &mut u64) -> Result<(), Error> {
         let packed = pack(file, number, data);
         if let Some(bucket) = &self.bucket {
@@ -126,8 +127,8 @@ impl ChunkStore {
         self.query_peers(PresentCall).await.into_keys().collect()
     }
 
-    /// Copies each local chunk that no responding node has to another node. Returns whether all chunks now have a
-    /// second copy.
+    /// Restores redundancy by copying each chunk that only this node has, as far as the responding nodes show, to
+    /// another node. Returns whether all local chunks now have a second copy.
     pub(crate) async fn repair_copies(&self) -> bool {
         let Ok(local) = self.disk.listing().await else { return false };
         let remote: Vec<Listing> = self.query_peers(ListCall).await.into_values().collect();
@@ -154,8 +155,8 @@ impl ChunkStore {
         false
     }
 
-    /// Returns the IDs of the other cluster members in the order in which to try them, starting with `first`. The rest
-    /// are rotated based on `file`, to spread files across nodes.
+    /// Returns the IDs of the other cluster nodes in the order in which to try them for a chunk. The node `first` comes
+    /// first. The order of the others depends on the `file` ID, which spreads files across nodes.
     fn peer_order(&self, file: Id, first: u64) -> Vec<u64> {
         let own_id = self.group.identity().node_id;
         let mut others: Vec<u64> =

@@ -16,8 +16,8 @@ pub(crate) const SECOND_US: u64 = 1_000_000;
 pub(crate) const HOUR_US: u64 = 3_600 * SECOND_US;
 pub(crate) const DAY_US: u64 = 24 * HOUR_US;
 
-/// The maximum completion window of a batch, in microseconds. It equals the time for which an idle session is kept,
-/// because a batch's limits are tracked as a session.
+/// The maximum completion window of a batch, in microseconds. A batch's limits are tracked as a session, so the window
+/// must not be longer than the time for which an idle session is kept.
 pub(crate) const WINDOW_US_MAX: u64 = 7 * DAY_US;
 
 pub(crate) struct BatchContext {
@@ -28,7 +28,7 @@ pub(crate) struct BatchContext {
     pub(crate) node: u64,
     /// A number that distinguishes this process from other runs of the same node.
     pub(crate) process: u64,
-    /// Signals that there might be a file to purge.
+    /// Wakes up the cleanup job when a file may have expired and need to be deleted.
     pub(crate) sweep: Notify,
 }
 
@@ -63,7 +63,7 @@ impl BatchContext {
         })
     }
 
-    /// Returns a unique worker number.
+    /// Generates a unique number that identifies a new batch worker.
     pub(crate) fn worker_number(&self) -> u64 {
         unique_number(self.app.request_ids.next().0)
     }

@@ -19,8 +19,8 @@ use tokio::time::Instant;
 /// The number of past weeks of usage on which the forecast of a batch's completion time is based.
 const HISTORY_WEEKS: u64 = 4;
 
-/// The window over which a batch's throughput is measured. Throughput is unknown until the samples span
-/// `THROUGHPUT_WINDOW_MIN`.
+/// The sliding window over which a batch's throughput is measured. No throughput is reported until the samples cover at
+/// least `THROUGHPUT_WINDOW_MIN`.
 const THROUGHPUT_WINDOW: Duration = Duration::from_secs(300);
 const THROUGHPUT_WINDOW_MIN: Duration = Duration::from_secs(2);
 
@@ -40,8 +40,9 @@ struct Coordinator {
     /// Samples of `(time, number of finished batch requests)`, taken once per second to measure throughput.
     completed_samples: VecDeque<(Instant, u64)>,
     last_forecast_at: Option<Instant>,
-    /// The cached past usage for forecasts: the hour at which it was loaded (in hours since the Unix epoch), and for
-    /// each past week the hourly non-batch usage from the corresponding hour on.
+    /// The cached usage history for completion forecasts, as `(first hour, weeks)`. The first hour is the hour in which
+    /// the history was loaded, counted from the Unix epoch. Each week is a series of hourly non-batch usage that starts
+    /// at the same hour of a past week.
     history: Option<(u64, Vec<Vec<HourlyUsage>>)>,
 }
 
@@ -102,8 +103,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Marks another worker of the batch as dead if its heartbeat counter has not changed for `2 * LEASE`, during which
-    /// this worker kept syncing with the database.
+    /// Marks a worker of the batch as dead if its heartbeat counter has not changed for `2 * LEASE`. Only time during
+    /// which this worker was itself able to sync with the database counts.
     ///
     /// This check compares no clocks across nodes, and a database outage cannot cause a worker to be declared dead.
     async fn detect_dead_workers(&mut self, work: &BatchWork, batch: &Batch) -> Result<(), Error> {
@@ -184,9 +185,9 @@ impl Coordinator {
     }
 }
 
-/// Loads past non-batch usage of the batch's model for the forecast. Returns the current hour (since the Unix epoch)
-/// and, for each past week with any requests, the hourly usage during the hours that correspond to the batch's
-/// remaining completion window.
+/// Loads the past non-batch usage of the batch's model, for forecasting spare capacity. Returns the current hour
+/// (counted from the Unix epoch) and one series of hourly usage per past week that had requests. Each series starts at
+/// the same hour of the week as now and covers the batch's remaining completion window.
 async fn history(work: &BatchWork, now: u64) -> Result<(u64, Vec<Vec<HourlyUsage>>), Error> {
     let app = &work.shared.app;
     let batch = &work.batch;

@@ -80,7 +80,7 @@ pub(crate) async fn prepare(
     })
 }
 
-/// Feeds the next chunk of a file to `reader` on a blocking thread.
+/// Passes the next chunk of a batch input file to the parser `reader` on a blocking thread, and returns the parser.
 pub(crate) async fn feed(mut reader: InputReader, chunk: Bytes) -> Result<InputReader, Error> {
     run_blocking(move || {
         reader.feed(&chunk);

@@ -22,9 +22,9 @@ const BYTES_PER_TOKEN: f64 = 4.0;
 const DEFAULT_OUTPUT_TOKENS: f64 = 256.0;
 const DEFAULT_LINE_SECONDS: f64 = 5.0;
 
-/// The half-life, in hours, with which the forecast assumes that the batch's current throughput converges to the
-/// throughput that past weeks predict. This is the most likely value, and `HALF_LIFE_H_MIN` is the lowest value
-/// considered.
+/// The half-life, in hours, of the influence that the batch's current throughput has on the forecast. As that influence
+/// decays, the forecast relies on the throughput predicted from past weeks. This value gives the most likely finish
+/// time, and `HALF_LIFE_H_MIN` is used for the earliest and latest.
 const HALF_LIFE_H: f64 = 3.0;
 const HALF_LIFE_H_MIN: f64 = 1.0;
 
@@ -80,8 +80,8 @@ impl Limits {
         self == Self::NONE
     }
 
-    /// Returns the maximum number of a batch's requests that one node runs concurrently. A separate setting applies if
-    /// the model has no limits.
+    /// Returns the maximum number of a batch's requests that one node runs concurrently. This is `max_concurrent` from
+    /// `config`, or `max_concurrent_without_limits` if the model has no limits.
     pub(crate) fn line_concurrency(self, config: &gateway_config::Batches) -> u64 {
         if self.is_none() { config.max_concurrent_without_limits } else { config.max_concurrent }
     }
@@ -133,11 +133,11 @@ pub(crate) struct ForecastInput<'a> {
     pub(crate) caller_limits: Limits,
     /// The maximum number of the batch's requests that run concurrently across the whole cluster.
     pub(crate) concurrency: u64,
-    /// One series of hourly non-batch usage for each past week. Index 0 corresponds to the hour `first_hour`, and a
-    /// series wraps around if the forecast extends beyond its end.
+    /// The model's non-batch usage in past weeks, with one series of hourly values per week. Index 0 of a series has
+    /// the same hour of the week as `first_hour`. A series repeats if the forecast extends beyond its end.
     pub(crate) weeks: &'a [Vec<HourlyUsage>],
     pub(crate) first_hour: u64,
-    /// The recent throughput in lines per second.
+    /// The batch's recent throughput in completed requests per second, or `None` if it has not been measured yet.
     pub(crate) throughput: Option<f64>,
 }
 

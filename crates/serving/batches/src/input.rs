@@ -57,7 +57,7 @@ pub(crate) fn request_body(line: &[u8]) -> Option<&[u8]> {
 #[derive(Debug, Default)]
 pub(crate) struct Input {
     pub(crate) lines: Vec<NewLine>,
-    /// The model of the first line.
+    /// The model that the first request in the file uses.
     pub(crate) model: String,
     /// Each model in the file, with the number of the first line that uses it.
     pub(crate) models: BTreeMap<String, u64>,

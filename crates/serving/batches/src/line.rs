@@ -27,8 +27,8 @@ use store::batches::{Costs, LineResult, Totals};
 use store::identity::{Caller, PayerError};
 use tokio::time::{Instant, sleep};
 
-/// The maximum number of retries of a batch request after provider failures that cost nothing. The delay doubles with
-/// each retry, and the last failure becomes the request's result.
+/// The maximum number of times that a batch request is retried after a provider error for which nothing was charged.
+/// The delay doubles with each retry. If the last retry also fails, that error becomes the request's result.
 const FAILURES_MAX: u32 = 3;
 
 /// The default delay before a retry, if the error specifies none. `RETRY_DELAY_MAX` is the maximum delay.
@@ -40,14 +40,14 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 const NO_LEADER_BACKOFF: Duration = Duration::from_secs(3);
 
-/// The action to take after an attempt.
+/// What to do with a batch request after one attempt to run it: keep the result, retry, or pause the batch.
 #[derive(Debug, PartialEq, Eq)]
 enum NextAction {
     /// Use the response as the result.
     Keep,
     /// Retry after this delay, with no limit on the number of retries.
     Wait(Duration),
-    /// Retry a limited number of times.
+    /// The provider failed. Retry with backoff, up to `FAILURES_MAX` times.
     Failed,
     /// No Raft leader could admit the request. Retry shortly, or hand the request back to other nodes if this lasts too
     /// long.
@@ -214,8 +214,8 @@ fn action_for_error(error: &Error) -> NextAction {
     }
 }
 
-/// Marks the batch as paused for `reason`, and waits until this request should be retried. Only one of the worker's
-/// requests retries periodically, as a probe, while the others wait until it gets through.
+/// Marks the batch as paused for `reason`, and waits until this request should be retried. While the batch is paused,
+/// only one of the worker's requests retries periodically. The others wait until that request is admitted.
 async fn pause(slot: &LineSlot, reason: String) {
     slot.work.pause(reason);
     let own_probe = slot.state().probe.take();
@@ -253,16 +253,17 @@ struct LineAttempt {
     slot: Arc<LineSlot>,
     submitter: Arc<BatchSubmitter>,
     session: Option<Session>,
-    /// The target to whose provider batch API the request is submitted, or `None` if it is sent as a regular request.
+    /// The target whose provider-side batch API will receive this request, or `None` if the request is sent as a
+    /// regular request.
     target: Option<Arc<Target>>,
     checked: CheckedPolicy,
     is_unanswered: Arc<AtomicBool>,
 }
 
 impl LineAttempt {
-    /// Records in the database that this batch request is being sent, and returns whether sending may proceed. The
-    /// record prevents a third send after node failures. Returns `false` if the batch is closing or other nodes may
-    /// have declared this worker dead.
+    /// Records in the database that this batch request is about to be sent, and returns whether sending may proceed.
+    /// The record ensures that node failures cause a request to be sent at most twice. Returns `false` if the batch is
+    /// ending or other nodes may have declared this worker dead.
     async fn may_send(&self) -> bool {
         let slot = &self.slot;
         let work = &self.slot.work;

@@ -36,8 +36,8 @@ pub(crate) const LINES_MAX: u64 = 2_000;
 /// itself.
 const WINDOW_US_MIN: u64 = 4 * HOUR_US;
 
-/// Queued requests are submitted to the provider's batch API once no new request has been queued for this long, or
-/// after `SUBMIT_WAITS_MAX` such intervals at the latest.
+/// How long the queue must receive no new request before the queued requests are submitted to the provider's batch API.
+/// They are submitted after at most `SUBMIT_WAITS_MAX` such intervals, even if more keep arriving.
 const SUBMIT_IDLE_TIME: Duration = Duration::from_secs(1);
 const SUBMIT_WAITS_MAX: usize = 60;
 
@@ -45,9 +45,9 @@ const SUBMIT_WAITS_MAX: usize = 60;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
-/// Returns the name of the target to whose provider batch API a new batch should be forwarded, or `None` if the gateway
-/// should run the batch itself. Only the model's first target is eligible, and only if its batch price is lower than
-/// its regular price.
+/// Decides whether a new batch should be forwarded to a provider's batch API. Returns the name of the target to forward
+/// it to, or `None` if the gateway should run the batch itself. Only the model's first target is eligible, and only if
+/// its batch price is lower than its regular price.
 pub(crate) fn eligible_target(
     shared: &BatchContext,
     caller: &Caller,
@@ -80,12 +80,13 @@ pub(crate) fn should_recall_lines(batch: &Batch, now: u64, local_us: u64) -> boo
     now + local_us.saturating_add(HOUR_US).min(window / 2) >= batch.params.expires_at
 }
 
-/// The error for a batch request that should go to a provider's batch API, when that target is no longer configured or
-/// no longer supports batches.
+/// The error returned when a request is meant for a provider's batch API, but the target has been removed from the
+/// configuration or no longer supports batches.
 #[derive(Debug)]
 pub(crate) struct TargetGone;
 
-/// Returns the target whose batch API should serve a line, or `None` if the gateway runs the line itself.
+/// Returns the target whose provider-side batch API should serve the batch request in `slot`, or `None` if the gateway
+/// should send it as a regular request.
 ///
 /// The gateway runs the first lines of a long batch itself, as the sample for the cost estimate.
 pub(crate) fn target_for(slot: &LineSlot) -> Result<Option<Arc<Target>>, TargetGone> {
@@ -120,9 +121,9 @@ impl fmt::Debug for BatchSubmitter {
     }
 }
 
-/// The team and the versions of the limits, guardrails and models against which a batch request was checked. The
-/// request can wait a long time before it is submitted to the provider, so it is checked again if any of these have
-/// changed.
+/// A snapshot of the policy that a batch request was checked against: the caller's team, and the versions of the
+/// limits, guardrails and models. A request can wait a long time before it is submitted to the provider, so it is
+/// checked again if the snapshot is outdated by then.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CheckedPolicy {
     team: Option<[u8; 16]>,
@@ -143,7 +144,7 @@ impl CheckedPolicy {
     }
 }
 
-/// The result of offering a line to a provider's batch service.
+/// The result of trying to run one batch request through a provider's batch API.
 pub(crate) enum ServiceResult {
     Response(Response<Bytes>),
     /// The provider's batch API returned no response for the request, so it has to be sent as a regular request.
@@ -159,8 +160,8 @@ struct QueuedLine {
     slot: Arc<LineSlot>,
     path: String,
     body: Bytes,
-    /// Notifies the waiting request that it must be checked again, because `checked` is outdated. Otherwise the sender
-    /// is dropped once the submission has finished or been abandoned.
+    /// A channel to the waiting request. A message means that `checked` is outdated and the request must be checked
+    /// again. Dropping the sender without a message means that the submission has finished or been abandoned.
     policy_changed: oneshot::Sender<()>,
 }
 

@@ -9,8 +9,9 @@ use tokio::sync::{mpsc, oneshot};
 /// The maximum number of lines per commit.
 const COMMIT_LINES_MAX: usize = 512;
 
-/// A queued update of whether a batch request is recorded as sent, identified by its line number. With a channel, the
-/// request is marked as sent and the channel is notified after the commit. Without a channel, the mark is cleared.
+/// A queued database update that marks a batch request as sent, or clears that mark. The first field is the request's
+/// line number. The second field is `Some` to set the mark, with a channel that is notified after the commit, or `None`
+/// to clear it.
 #[derive(Debug)]
 pub(crate) struct SentLogEntry(u64, Option<oneshot::Sender<()>>);
 
@@ -35,8 +36,8 @@ impl SentLog {
     }
 }
 
-/// Writes the queued updates of which batch requests are being sent to the database, in order, until the channel
-/// closes. Consecutive updates share a commit.
+/// Receives the queued `entries` that mark batch requests as sent or not sent, and writes them to the database in order
+/// until the channel closes. Consecutive entries of the same kind share a commit.
 pub(crate) async fn write(
     store: &BatchStore,
     (batch, worker): (Id, u64),

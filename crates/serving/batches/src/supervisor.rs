@@ -19,8 +19,8 @@ const BUSY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RUNNING_PER_KEY: u64 = 8;
 const RUNNING_MAX: usize = 64;
 
-/// The maximum number of extra workers, beyond `RUNNING_MAX`, that only finalize queued batches that were canceled or
-/// have expired.
+/// The maximum number of additional workers that finalize canceled or expired batches that were still queued. These
+/// workers do not count toward `RUNNING_MAX`.
 const ENDING_MAX: usize = 64;
 
 /// The number of open batches that one poll checks for cancellation and expiry.
@@ -89,8 +89,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Starts a worker for each batch in `next`, the batches that should be running now. If `RUNNING_MAX` is reached,
-    /// stops the workers of the newest batches that are not in `next`, to make room.
+    /// Starts a worker for each batch in `next`, which lists the batches that should be running now. If `RUNNING_MAX`
+    /// workers are already running, makes room by stopping workers whose batches are not in `next`, newest batch first.
     fn start_next(&mut self, next: Vec<Batch>) {
         let is_displaced = |id: &Id, worker: &Worker| !worker.is_ending && next.iter().all(|batch| batch.id != *id);
         let mut displaced: Vec<Id> =

@@ -54,7 +54,8 @@ async fn start_lines(work: &Arc<BatchWork>) {
     }
 }
 
-/// Starts the next line, if the worker's limits allow it.
+/// Starts the next of the batch requests that this worker has claimed, and returns its slot. Returns `None` if no
+/// request is ready or the worker's concurrency or memory limits are reached.
 fn start_next_line(work: &Arc<BatchWork>, running_max: u64) -> Option<Arc<LineSlot>> {
     let mut state = work.state();
     let bytes = state.ready.front()?.bytes;
@@ -111,9 +112,9 @@ async fn run_sync_loop(work: &BatchWork, reporter: &Reporter) {
     }
 }
 
-/// Builds the worker's next update to the database, with its results and the number of requests to claim. Returns
-/// `None` if there is nothing to sync and no heartbeat is due (`is_due`). `got_lines` is whether the last sync claimed
-/// any requests.
+/// Builds the worker's next database update, which contains its finished results and the number of new requests to
+/// claim. Returns `None` if there is nothing to write or claim and no heartbeat is due. `is_due` is whether a heartbeat
+/// is due, and `got_lines` is whether the last update claimed any requests.
 fn build_report(work: &BatchWork, got_lines: bool, is_due: bool) -> Option<Report> {
     let is_judged = work.progress.borrow().is_judged;
     let mut state = work.state();

@@ -27,7 +27,7 @@ pub(crate) const LEASE: Duration = Duration::from_secs(5);
 /// timeout, a request is retried with the current limits and prices.
 const WAIT_MS: &str = "60000";
 
-/// The processing stage of a line.
+/// The processing stage of one request in a batch (a line of its input file).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// The line is waiting for capacity, budget or its next attempt.
@@ -45,7 +45,7 @@ pub(crate) enum Stage {
     Done,
 }
 
-/// The outcome of a line on this worker.
+/// The outcome of this worker's processing of one batch request (a line of the input file).
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Result(Box<LineResult>),
@@ -67,11 +67,11 @@ pub(crate) struct BatchWork {
     pub(crate) headers: HeaderMap,
     pub(crate) input: Reader,
     pub(crate) sent_log: SentLog,
-    /// Canceled when the worker stops. This also cancels the child token `closing`, which signals that no more requests
-    /// may be sent.
+    /// A token that is canceled when the worker stops. Canceling it also cancels its child token `closing`, which
+    /// forbids sending further requests.
     pub(crate) stopping: CancellationToken,
     pub(crate) closing: CancellationToken,
-    /// Signals that another line might be able to start.
+    /// Wakes up the loop that starts batch requests, when a state change may allow another request to start.
     pub(crate) changed: Notify,
     /// While the batch is paused, only the request that holds this lock keeps retrying, to find out when the batch can
     /// resume.
@@ -84,7 +84,7 @@ pub(crate) struct BatchWork {
 pub(crate) struct State {
     /// The batch requests that this worker has claimed from the database but has not started yet.
     pub(crate) ready: VecDeque<Line>,
-    /// All lines that the database has assigned to this worker.
+    /// The line numbers of all batch requests that the database has assigned to this worker.
     pub(crate) assigned: BTreeSet<u64>,
     /// The results and other updates that the next sync will write to the database.
     pub(crate) report: Report,
@@ -93,8 +93,8 @@ pub(crate) struct State {
     pub(crate) bytes: u64,
     /// The number of batch requests that have started since the last sync with the database.
     pub(crate) started: u64,
-    /// The start time of the last successful database sync, which confirms that the worker may send requests for the
-    /// duration `LEASE`.
+    /// The start time of the worker's last successful database sync. The worker may send requests only for the duration
+    /// `LEASE` after this time.
     pub(crate) confirmed_at: Option<Instant>,
     /// The time until which the worker claims no batch requests, because this node could not reach the Raft leader to
     /// get them admitted.
@@ -197,7 +197,7 @@ pub(crate) fn tenants(app: &App, caller: &Caller, model: &str) -> Tenants {
     }
 }
 
-/// The runtime state of a line that has started.
+/// The runtime state of one batch request (a line of the input file) that this worker has started.
 #[derive(Debug)]
 pub(crate) struct LineSlot {
     pub(crate) work: Arc<BatchWork>,
@@ -257,8 +257,8 @@ impl LineSlot {
         true
     }
 
-    /// Completes when the batch is closing and this request can be handed back unfinished, and marks the request as
-    /// `Done`.
+    /// Waits until the batch is closing and this request can be given up without a result, and then marks the request
+    /// as `Done`.
     ///
     /// A line that has been sent runs to completion. A line at a provider's batch API is kept until the worker stops.
     pub(crate) async fn await_release(&self) {

@@ -24,8 +24,8 @@ pub struct Finding {
     /// The affected target, scope or node, if `kind` alone does not identify it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub about: String,
-    /// Whether this node only saw the issue's effect in the shared cluster state, and does not know its cause. A
-    /// first-hand report from another node takes precedence.
+    /// Whether this is a second-hand report: the node saw only the issue's effect in the shared cluster state, and does
+    /// not know the cause. A first-hand report from another node takes precedence.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_hearsay: bool,
     /// The key, user or team that the issue is about. Its name replaces the `{}` placeholder in the text fields.
@@ -34,15 +34,16 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// Returns the sort key for listing issues. Critical issues come first. Within a severity, `not_ready` and
-    /// `no_majority` come last because they are only symptoms of other issues, and ties are ordered oldest first.
+    /// Returns the sort key for listing issues, as `(severity, is only a symptom, start time)`. Critical issues sort
+    /// first. Within a severity, `not_ready` and `no_majority` sort last because they are only symptoms of other
+    /// issues. Ties are ordered oldest first.
     pub fn rank(&self) -> (&str, bool, &str) {
         (&self.severity, ["not_ready", "no_majority"].contains(&&*self.kind), &self.since)
     }
 }
 
-/// A node's active issues, keyed by kind and subject (e.g. the affected target), each with the time at which it
-/// started. The key lets a lasting issue be logged only once.
+/// A node's active operational issues, each stored with its start time. Issues are keyed by kind and subject (e.g. the
+/// affected target), so that an ongoing issue is recognized and logged only once.
 #[derive(Debug, Default)]
 pub struct ActiveFindings(Mutex<BTreeMap<(String, String), (u64, Finding)>>);
 

@@ -38,7 +38,8 @@ const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request to reserve capacity from a pool's limits and the caller's limits before an upstream request is sent.
 #[derive(Clone, Debug)]
 pub struct AdmissionRequest {
-    /// The pool's name, which is used to look up the pool ID for `request`.
+    /// The name of the pool (a model or target with its own limits) to reserve capacity from. It is resolved to the
+    /// pool ID that `request` needs.
     pub pool: Arc<str>,
     /// The maximum time that the request may wait in the queue.
     pub max_wait: Duration,
@@ -78,26 +79,27 @@ pub struct AdmissionPermit {
     pub quota_remaining: Option<u64>,
     /// The remaining amount of the caller's smallest budget, in nano-USD.
     pub budget_remaining: Option<u64>,
-    /// The session's remaining budget in nano-USD, followed by its remaining tokens.
+    /// What remains of the session's limits, as `[budget in nano-USD, tokens]`. An element is `None` if the session has
+    /// no such limit.
     pub session_remaining: [Option<u64>; 2],
-    /// The reserved amounts.
+    /// The tokens and cost that are reserved for the request.
     pub spend: Spend,
     /// The ID of the node's process run that made the reservation. It changes with every restart.
     pub incarnation: Incarnation,
     /// The ID of the ledger reservation that the request holds against the limits of its key, user and team, or 0 if
     /// there is none.
     pub reservation: u64,
-    /// The epoch that identifies the lease from which the capacity was taken. A lease is the share of a pool's capacity
-    /// that is granted to this node.
+    /// The epoch number of the lease that supplied the capacity. A lease is the share of a model's rate limits that has
+    /// been granted to this node.
     pub epoch: Epoch,
-    /// The total number of tokens that this node has used from its current lease of the pool's capacity, including this
-    /// request's tokens.
+    /// The total number of tokens that this node has used from its current lease (its share of the model's rate
+    /// limits), including this request's tokens.
     pub lease_tokens_spent: u64,
     /// The quotas that the request counts toward.
     pub counted_quotas: CountedQuotas,
     ticket: Option<(Arc<SharedAdmission>, Ticket)>,
     is_sent: bool,
-    /// The admission for the target, if the target has its own limits.
+    /// A second permit for the chosen target's own limits, if the target has limits in addition to the model's.
     target_permit: Option<Box<AdmissionPermit>>,
 }
 
@@ -121,8 +123,9 @@ impl AdmissionPermit {
         self.ticket.as_ref()?.1.replica()
     }
 
-    /// Returns whether the permit is still valid, and if so marks the request as sent. Call this immediately before
-    /// writing the request headers (ledger rule g). If it returns `false`, the request must be admitted again.
+    /// Returns whether the permit is still valid, and if so marks the request as sent. Permits expire quickly (ledger
+    /// rule g), so call this immediately before writing the request headers. If it returns `false`, the request must be
+    /// admitted again.
     pub fn may_send(&mut self) -> bool {
         self.set_sent(self.is_fully_valid());
         self.is_sent
@@ -197,8 +200,9 @@ impl Admission {
         self.shared.as_ref().is_none_or(|shared| shared.has_release(release))
     }
 
-    /// Returns the maximum network delay of an admission decision by the Raft leader, estimated as 2.5 times the
-    /// measured round-trip time. It is zero if the nodes are close together, as in a single-zone cluster.
+    /// Returns the longest expected network delay for an admission decision by the Raft leader, estimated as 2.5 times
+    /// the measured round-trip time. Returns zero if the latency between nodes is negligible, as in a single-zone
+    /// cluster.
     pub fn decision_time(&self) -> Duration {
         self.shared.as_ref().and_then(|shared| shared.round_trip()).unwrap_or_default() * 5 / 2
     }

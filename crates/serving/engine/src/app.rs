@@ -65,7 +65,8 @@ pub struct Parts {
     pub marketplace: Marketplace,
     /// Metrics, with one histogram for each of `scheduling.priority_levels`.
     pub metrics: Arc<Metrics>,
-    /// The detected cases in which a second copy of this cluster or of one of its nodes is running.
+    /// The tracker for duplicate instances, i.e. cases in which a second copy of this cluster or of one of its nodes is
+    /// detected to be running.
     pub duplicates: DuplicateInstances,
     /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
@@ -108,13 +109,14 @@ pub struct App {
     /// The read-only view of the ledger.
     pub limit_status: Arc<dyn LimitStatus>,
     pub metrics: Arc<Metrics>,
-    /// The detected cases in which a second copy of this cluster or of one of its nodes is running.
+    /// The tracker for duplicate instances, i.e. cases in which a second copy of this cluster or of one of its nodes is
+    /// detected to be running.
     pub duplicates: DuplicateInstances,
     /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
     /// The models and the targets that serve them.
     pub pools: Pools,
-    /// The replicas of the models that have any.
+    /// The replicas (server instances) of each model that is served by replicas.
     pub replicas: Replicas,
     pub prices: Arc<dyn Prices>,
     /// The HTTP client for providers.
@@ -156,7 +158,7 @@ pub struct App {
     pub findings: ActiveFindings,
     /// Notices that need an operator's attention but are not component failures, by kind.
     notices: RwLock<BTreeMap<&'static str, Vec<String>>>,
-    /// The callback that loads models that the cluster has but this node does not have yet.
+    /// The callback that fetches the cluster's latest model list, for when this node's list may be out of date.
     model_loader: OnceLock<ModelLoader>,
     /// The handler for other nodes' requests about files and batches. It is set once at startup.
     pub batch_peer: OnceLock<Arc<dyn raft::Settings>>,
@@ -279,7 +281,7 @@ impl App {
         let _ = self.model_loader.set(loader);
     }
 
-    /// Loads the cluster's current models, because this node might not have the newest yet.
+    /// Fetches the cluster's latest model list, in case a recently added model has not reached this node yet.
     pub async fn catch_up_models(&self) {
         if let Some(ask) = self.model_loader.get() {
             ask().await;

@@ -45,8 +45,8 @@ impl RetrySettings {
         }
     }
 
-    /// Returns the delay before a retry on the same target: a random fraction of an interval that doubles with each
-    /// retry.
+    /// Returns the delay before a retry on the same target, using exponential backoff with full jitter. `retries` is
+    /// the number of earlier retries on that target.
     fn backoff(&self, retries: u32) -> Duration {
         let span = self.backoff.saturating_mul(1 << retries.min(16)).min(self.backoff_max);
         // Without random bytes, all requests retry at the same time, which is better than not retrying.
@@ -111,8 +111,9 @@ impl AlternativeTargets for Targets<'_> {
 }
 
 impl ChosenTarget {
-    /// Returns the name of the ledger pool that holds this target's own limits, or else the rate limits that its
-    /// provider reported. These apply in addition to the model's limits. Returns `None` if there is no such pool.
+    /// Returns the name of the ledger pool for the limits that apply to this target in addition to the model's limits.
+    /// These are the target's configured limits if it has any, and otherwise the rate limits that its provider
+    /// reported. Returns `None` if there are neither.
     pub fn own_pool(&self, admission: &Admission) -> Option<Arc<str>> {
         let Target { own_pool, provider_pool, .. } = &*self.target;
         let of_provider = || self.has_others && admission.has_pool(provider_pool);
@@ -164,8 +165,8 @@ pub struct Attempts {
     last_failure: Option<Box<FinalFailure>>,
     /// The reason why a target was skipped. The client receives this error if no target could be called.
     skip_reason: Option<Error>,
-    /// The name of a target whose circuit breaker is open, with the permission to send it one probe request. It is kept
-    /// for the next attempt if the probe was not sent.
+    /// A permit to send one probe request to a target whose circuit breaker is open, paired with the target's name. It
+    /// is stored here if the probe was not sent, so that the next attempt can use it.
     probe: Option<(Arc<str>, Probe)>,
 }
 
@@ -197,8 +198,8 @@ impl Attempts {
         self.probe.as_ref().is_some_and(|(probed, probe)| **probed == *target && probe.may_send())
     }
 
-    /// Checks the target's circuit breaker after the request has been admitted. If the circuit is open, the request can
-    /// proceed only as the probe.
+    /// Checks the chosen target's circuit breaker after the request has been admitted. Returns `None` if the circuit is
+    /// closed. If the target is due to be tested, returns a `Probe`, which permits this one request.
     ///
     /// # Errors
     /// Returns [`Error::CircuitOpen`] if the circuit has opened in the meantime or another request holds the probe.
@@ -328,8 +329,8 @@ impl Attempts {
         self.last_failure.take().map_or(FinalFailure { response: Err(error), outcome: None }, |failed| *failed)
     }
 
-    /// Returns the failure for a request that has no attempts left. The last upstream failure takes precedence over the
-    /// reason why no target could be called.
+    /// Returns the failure to report for a request that has no attempts left. It is the last upstream failure if there
+    /// was one, otherwise the reason why targets were skipped, and otherwise the error `otherwise`.
     pub fn give_up(&mut self, otherwise: Error) -> FinalFailure {
         let skipped_failure =
             || FinalFailure { response: Err(self.skip_reason.take().unwrap_or(otherwise)), outcome: None };
@@ -337,7 +338,8 @@ impl Attempts {
     }
 }
 
-/// Stores `error` in `skip_reason` if it allows an earlier retry than the reason that is already there.
+/// Replaces `skip_reason`, the error to report if no target can be called, with `error` if `error` lets the client
+/// retry sooner.
 ///
 /// A reason without a retry delay has lower precedence. A target outside the request's regions is always replaced as
 /// the reason.

@@ -27,8 +27,8 @@ pub trait BatchLine: Debug + Send + Sync {
     /// Returns an error if the batch's API key can no longer use this endpoint or cannot be checked.
     fn caller(&self) -> BoxFuture<'_, Result<Arc<Caller>, Error>>;
 
-    /// Returns the target to whose provider batch API this request is submitted, or `None` if it is sent as a regular
-    /// upstream request.
+    /// Returns the target whose provider-side batch API will receive this request, or `None` if the request is sent as
+    /// a regular upstream request.
     fn service_target(&self) -> Option<&Arc<Target>>;
 
     /// A hook that runs just before the upstream request, after the batch request has been admitted and its `body` has

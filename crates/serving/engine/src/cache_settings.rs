@@ -18,7 +18,8 @@ use tokio::time::Instant;
 /// The time for which loaded settings remain valid.
 pub const SETTINGS_TTL: Duration = Duration::from_secs(5);
 
-/// The interval after which a request triggers a reload in the background, in microseconds.
+/// The minimum interval between background reloads of the cache settings, in microseconds. The first request after this
+/// interval triggers a reload.
 const RELOAD_INTERVAL_US: u64 = 3_000_000;
 
 /// The timeout for reading the cache settings from the database. It is extended based on the measured round-trip time.

@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The maximum time between asking the ledger for permission to probe a target whose circuit breaker is open and
-/// sending the probe request, in microseconds.
+/// The time within which a circuit breaker probe must be sent, in microseconds, measured from when the node asks the
+/// ledger for permission. A probe is a single request that tests whether a failed target has recovered.
 ///
 /// The ledger measures a probe's lifetime from the grant. The grant takes one decision by the leader, which is under
 /// 400 ms at the largest supported distance between nodes (150 ms).
@@ -64,8 +64,8 @@ struct CircuitReporter {
     limits: CircuitLimits,
     /// The version of the ledger's circuits. It increases as soon as a log entry is applied.
     version: Arc<AtomicU64>,
-    /// The last value of `version` at which the ledger had no circuit breaker state for any target. While `version`
-    /// still equals it, status checks can skip reading the ledger.
+    /// The most recent value of `version` at which the ledger had no circuit breaker state at all. If `version` still
+    /// has this value, all circuits are closed, and status checks can skip reading the ledger.
     empty_version: AtomicU64,
     pending: Mutex<PendingReports>,
     wake: Notify,
@@ -87,8 +87,8 @@ struct PendingReports {
     probes: Vec<(Arc<str>, ProbeId, CallResults)>,
 }
 
-/// A summary of a sequence of upstream requests to one target: whether the target responded, and how many consecutive
-/// failures came after that response.
+/// A summary of consecutive upstream requests to one target, for its circuit breaker. `responded` is whether any of
+/// them got a response, and `failures` is the number of consecutive failures at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct CallResults {
     responded: bool,

@@ -15,7 +15,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
-/// The maximum time that shutdown waits for blocking work, such as a hung disk. No network is involved.
+/// The maximum time that shutdown waits for a core thread's blocking work, such as I/O on a hung disk. This work does
+/// not involve the network.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tokio's `global_queue_interval` for the per-core runtimes: the number of local tasks that a busy core runs before it
@@ -91,7 +92,8 @@ impl Drop for CoreThreads {
     }
 }
 
-/// The cores to which connections can be assigned. The default is empty, and clones share the same cores.
+/// A handle to the per-core runtimes, used to assign connections to them. The default value has no cores, and clones
+/// share the same cores.
 #[derive(Clone, Debug, Default)]
 pub struct Cores(Arc<[Core]>);
 

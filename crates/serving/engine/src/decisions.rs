@@ -31,7 +31,8 @@ const IDENTICAL_REJECTIONS_MAX: u64 = 1_000;
 const ANONYMOUS_REJECTIONS_MAX: u64 = 100;
 const TOTAL_REJECTIONS_MAX: u64 = 3_000;
 
-/// The minimum free disk space for recording decisions. `BACKLOG_BYTES_MAX` is the maximum backlog for the database.
+/// The minimum free disk space, in bytes, that is required to record admission decisions. Recording also pauses when
+/// the journal data not yet sent to the database exceeds `BACKLOG_BYTES_MAX`.
 ///
 /// Beyond these limits, only usage records are written, because a request cannot be served without its usage record.
 const FREE_DISK_MIN: u64 = 512 << 20;
@@ -61,8 +62,8 @@ struct RejectionWindow {
     second: u64,
     total: u64,
     written: HashMap<RejectionKey, u64>,
-    /// The rejections that exceeded the per-second recording limits. Each group of identical rejections keeps only its
-    /// first decision, which counts how often the rejection was repeated.
+    /// The rejections that were too frequent to record individually. For each group of identical rejections, only the
+    /// first decision is kept, with a count of how often it was repeated.
     counted: HashMap<RejectionKey, Decision>,
 }
 
@@ -191,8 +192,8 @@ pub fn caller_ids(caller: &Caller) -> CallerIds {
     CallerIds { key: Some(caller.key_id), user: caller.user, team: caller.team }
 }
 
-/// Builds the admission decision to record for a failed request whose context has none. Either the request failed
-/// before admission, or its decision is recorded separately with its upstream attempt.
+/// Builds an admission decision to record for a failed request that has no decision in its context. The decision is
+/// missing if the request failed before admission, or if the decision was recorded separately with an upstream attempt.
 fn pre_admission_decision(context: &RequestContext, error: &Error) -> Decision {
     let model = match error {
         Error::UnknownModel { model } | Error::ModelNotAllowed { model } => Some(truncate_input(model).into()),

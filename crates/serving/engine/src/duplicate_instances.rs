@@ -13,9 +13,9 @@ use std::sync::Arc;
 pub struct DuplicateInstances(Arc<Mutex<BTreeMap<&'static str, String>>>);
 
 impl DuplicateInstances {
-    /// Another cluster uses the same database.
+    /// The kind of duplicate that is reported when another cluster uses the same database.
     pub const TWO_CLUSTERS: &'static str = "two_clusters";
-    /// Two processes are running as the same node.
+    /// The kind of duplicate that is reported when two processes are running as the same node.
     pub const DUPLICATE_NODE: &'static str = "node_twice";
     /// The kind of duplicate that is reported when this node's data directory was last used somewhere else, and so
     /// might be a copy.

@@ -128,7 +128,7 @@ pub fn as_event(error: &str, family: Family) -> String {
     format!("{}data: {error}\n\n", family.vendor().error_event)
 }
 
-/// Converts a gateway error into the form of an upstream error, with OpenAI's error code.
+/// Converts a gateway error into a `Failure`, the type that describes upstream errors, using OpenAI's error code.
 pub fn failure(error: &Error) -> Failure {
     let class = classify(error);
     let code = class.code.unwrap_or(class.kind).to_owned();
@@ -155,7 +155,7 @@ pub fn respond_failure(failure: &Failure, family: Family, id: RequestId) -> Resp
     response
 }
 
-/// Returns `span` as a number of whole units, rounded up and at least 1.
+/// Returns `span` as a whole number of `unit`s, e.g. seconds, rounded up and at least 1.
 fn ceil_units(span: Duration, unit: Duration) -> u64 {
     let units = span.as_micros().div_ceil(unit.as_micros()).max(1);
     u64::try_from(units).unwrap_or(u64::MAX)
@@ -307,7 +307,8 @@ fn message(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) 
     words.unwrap_or_else(|| error.describe(subject))
 }
 
-/// Returns the retry delay as error details in Google's format.
+/// Returns the `details` array of a Google-format error: the retry delay and, for a 429, the quota violation. The array
+/// is empty if the error has no retry delay.
 fn details(error: &Error, subject: &Subject<'_>, class: &ErrorClass) -> Value {
     let Some(after) = error.retry_after() else { return json!([]) };
     let delay = format!("{}s", ceil_units(after, Duration::from_secs(1)));

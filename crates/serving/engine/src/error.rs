@@ -55,7 +55,8 @@ pub enum Error {
         /// The reason why the token was rejected.
         reason: &'static str,
     },
-    /// The request cannot be served for the user or team that it specifies.
+    /// The request cannot be attributed to the end user or team that it specifies, e.g. because the user is suspended
+    /// or is not a member of the team.
     #[error(transparent)]
     Payer(#[from] store::identity::PayerError),
     /// The API key is not allowed to use this model.
@@ -73,12 +74,12 @@ pub enum Error {
         /// The team's allowed regions.
         regions: String,
     },
-    /// The API key is not allowed to use this group of routes.
+    /// The API key does not have the scope (group of routes) that this endpoint requires.
     #[error(
         "This API key does not have the `{group}` scope, which this endpoint requires. Ask an administrator to add it."
     )]
     RouteNotAllowed {
-        /// The group of routes.
+        /// The scope (group of routes) that the API key is missing.
         group: &'static str,
     },
     /// The client's address is not on the key's IP allow-lists.
@@ -161,7 +162,8 @@ pub enum Error {
     /// Files and batches are unavailable.
     #[error("Files and batches are temporarily unavailable because {reason}. Try again later.")]
     BatchesUnavailable {
-        /// The cause of the outage, as a clause that names the failing component.
+        /// The cause of the outage. It names the failing component and completes the sentence "Files and batches are
+        /// temporarily unavailable because ...".
         reason: &'static str,
     },
     /// A different request has used the same idempotency key.

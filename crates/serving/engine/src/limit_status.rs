@@ -22,8 +22,8 @@ pub struct Queue {
 /// A read-only view of the node's rate limits, queues and cluster health. All methods that return data read from memory
 /// and do not block.
 pub trait LimitStatus: Send + Sync {
-    /// Returns the tightest request rate limit and the tightest token rate limit that apply to a caller's requests to a
-    /// pool.
+    /// Returns the tightest request rate limit and the tightest token rate limit that apply when a caller uses a pool
+    /// (a model). `tenants` holds the limits of the caller's API key, user and team.
     fn rates(&self, _pool: &str, _tenants: &Tenants) -> Rates {
         Rates::default()
     }
@@ -33,7 +33,7 @@ pub trait LimitStatus: Send + Sync {
         Box::pin(async {})
     }
 
-    /// Returns the pools and their usage.
+    /// Returns the limits and current usage of every pool (model).
     fn pools(&self) -> Vec<PoolGauge> {
         Vec::new()
     }
@@ -59,20 +59,21 @@ pub trait LimitStatus: Send + Sync {
         0
     }
 
-    /// Returns the worst priority inversion that this node has seen as the leader: the longest time that a request had
-    /// been queued when a lower-priority request in the same pool was admitted. Returns zero if this node has never
-    /// been the leader.
+    /// Returns the worst priority inversion that this node has seen as the leader. An inversion is the time that a
+    /// request had already been queued when a lower-priority request for the same model was admitted ahead of it.
+    /// Returns zero if this node has never been the leader.
     fn inversion_max(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Returns the age of this node's lease, which allows it to admit requests. The age is measured from when the node
-    /// sent its last successful renewal. An idle node lets its lease expire.
+    /// Returns the age of this node's lease, the time-limited permission from the cluster leader to admit requests. The
+    /// age is measured from when the node sent its last successful renewal. An idle node lets its lease expire.
     fn lease_age(&self) -> Option<Duration> {
         None
     }
 
-    /// Returns the degraded mode of each pool. The list is empty while the node can reach a majority.
+    /// Returns each pool's degraded mode, which determines how requests are admitted while this node cannot reach a
+    /// majority of the cluster. The list is empty while a majority is reachable.
     fn degraded_modes(&self) -> Vec<DegradedMode> {
         Vec::new()
     }
@@ -82,8 +83,9 @@ pub trait LimitStatus: Send + Sync {
         None
     }
 
-    /// Returns two counts of the requests that this node served in degraded mode, without a lease: first those admitted
-    /// against its local share of the limits (fair share), then those admitted without any limit (fail open).
+    /// Returns how many requests this node served while it had no lease from the cluster leader, as `(fair_share,
+    /// fail_open)`. Fair-share requests were admitted against the node's local share of the limits. Fail-open requests
+    /// were admitted without any limit.
     fn served_without_lease(&self) -> (u64, u64) {
         (0, 0)
     }
@@ -99,12 +101,14 @@ pub trait LimitStatus: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the duration of this process's last stall and the time since the stall ended.
+    /// Returns the last time that this process stalled (stopped running for a while), as `(length of the stall, time
+    /// since it ended)`.
     fn last_stall(&self) -> Option<(Duration, Duration)> {
         None
     }
 
-    /// Returns the nodes that are too far away for the configured election timeouts, with the round-trip time to each.
+    /// Returns the ID and round-trip time of each node whose network latency is too high for the configured Raft
+    /// election timeouts.
     fn nodes_too_far(&self) -> Vec<(u64, Duration)> {
         Vec::new()
     }

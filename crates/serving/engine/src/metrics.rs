@@ -24,7 +24,8 @@ use std::time::Duration;
 use store::identity::Identity;
 use token_accuracy::TokenAccuracy;
 
-/// Histogram buckets from 100 µs, the scale of local admission, up to the longest queue waits.
+/// Histogram buckets, in seconds, for the time that a request waits for admission. They range from 100 µs, which is
+/// typical when a node admits a request locally, up to the longest queue waits.
 const WAIT_BUCKETS: [f64; 18] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 const UPSTREAM_BUCKETS: [f64; 12] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0];
@@ -237,8 +238,8 @@ impl Metrics {
         &self.registry
     }
 
-    /// Records an admitted request. `since` is the time since its arrival, excluding time spent on the client and on
-    /// upstreams.
+    /// Counts an admitted request and records its scheduling latency. `since` is the time from the request's arrival to
+    /// its admission, excluding time spent waiting for the client or for upstream providers.
     pub fn record_admission(&self, path: AdmissionPath, priority: u8, since: Duration) {
         let path = match path {
             AdmissionPath::Local => 0,

@@ -28,12 +28,12 @@ use tokio::sync::oneshot;
 
 /// The number of request body bytes that add one unit to the request's estimated CPU cost.
 const BYTES_PER_UNIT: u64 = 16 << 10;
-/// The cap on one request's estimated CPU cost, in units of work. It is half of the most that a throttle lets start in
-/// one pass through the runtime's task queue.
+/// The cap on one request's estimated CPU cost, in work units. It is half of `ALLOWANCE_MAX`, the most work that an
+/// overload throttle can start in one pass through the runtime's task queue.
 const UNITS_MAX: u64 = 64;
-/// The maximum number of tasks that can remain in Tokio's global queue when a throttle ends a round (one pass through
-/// the runtime's task queue). Tasks that other threads wake go to the global queue, so the round continues while more
-/// are waiting there.
+/// The number of tasks in Tokio's global queue above which the measurement of the runtime's queueing delay is extended.
+/// Tasks that other threads wake go to the global queue, which the measuring task does not pass through, so it keeps
+/// yielding while more than this many tasks wait there.
 const REMOTE_TASKS_MAX: usize = 16;
 /// The time after the last shed request at which a period of overload is considered over.
 const EPISODE_GAP_US: u64 = 60_000_000;
@@ -49,8 +49,8 @@ pub struct Overload {
     waits: Histogram,
 }
 
-/// The two overload throttles of one runtime, indexed by [`Stage`]. One limit on the number of queued requests applies
-/// to both together.
+/// The two overload throttles of one runtime, indexed by [`Stage`]. They share a single limit on the number of queued
+/// requests.
 struct Throttles([Throttle; 2]);
 
 impl Throttles {
@@ -74,7 +74,7 @@ struct Episode {
     by_key: HashMap<Option<Arc<str>>, u64>,
 }
 
-/// A summary of the requests that were shed in the current episode of overload.
+/// A summary of the requests that were shed (rejected for lack of CPU) during the current period of overload.
 #[derive(Debug)]
 pub struct ShedSummary {
     pub requests: u64,
@@ -94,9 +94,9 @@ pub enum Stage {
     Workers,
 }
 
-/// Returns the throttling stages that a request with a body of this size must pass, in order. Only large bodies pass
-/// the worker stage. It comes last so that requests cannot pile up in a later queue and then reach the worker threads
-/// in a burst.
+/// Returns the overload throttles that a request with a body of this size must pass, in order. Only large bodies also
+/// pass the worker-thread throttle. That throttle comes last, because requests could otherwise pile up behind it and
+/// then reach the worker threads in a burst.
 fn stages_for_size(body_bytes: u64) -> &'static [Stage] {
     if body_bytes > INLINE_BYTES_MAX as u64 { &[Stage::Runtime, Stage::Workers] } else { &[Stage::Runtime] }
 }
@@ -162,7 +162,7 @@ impl Overload {
         Verdict::Start
     }
 
-    /// Counts a shed request for the metrics and for `doctor`.
+    /// Counts a request that was shed because of overload, for the metrics and for the `gateway doctor` report.
     pub fn count_shed(&self, class: Class, key_name: Option<Arc<str>>) {
         let priority = class.key.map_or_else(|| "none".to_owned(), |_| class.priority.0.to_string());
         self.shed.with_label_values(&[&priority]).inc();
@@ -213,7 +213,7 @@ impl Overload {
 }
 
 /// Repeatedly measures how long this task waits in the runtime's task queue, and reports each delay to the runtime's
-/// throttle as one round. Returns when the throttle has no more queued requests.
+/// overload throttle. Returns when the throttle has no more queued requests.
 async fn run_rounds(throttles: Arc<Mutex<Throttles>>, mut queued_us: u64) {
     let runtime = Handle::current().metrics();
     loop {
@@ -231,7 +231,7 @@ async fn run_rounds(throttles: Arc<Mutex<Throttles>>, mut queued_us: u64) {
 }
 
 /// Repeatedly measures how long a large body would wait for a worker thread, and reports each delay to the
-/// [`Stage::Workers`] throttle as one round. Returns when the throttle has no more queued requests.
+/// [`Stage::Workers`] throttle. Returns when the throttle has no more queued requests.
 async fn run_worker_rounds(throttles: Arc<Mutex<Throttles>>) {
     loop {
         let started_us = boot_us();

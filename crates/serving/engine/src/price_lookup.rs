@@ -38,7 +38,8 @@ pub fn first_target_price(prices: &dyn Prices, name: &str, found: &ResolvedModel
     explicit_price(prices, name, found).or_else(|| list_price(prices, found, found.pool.first_target()))
 }
 
-/// Returns the explicit or imported price of a model that a provider runs in addition to the requested model.
+/// Returns the manually set or imported price of a secondary model, which the provider runs in addition to the
+/// requested model while it serves a request.
 ///
 /// `name` is the provider's name for the model, so the price of any configured model with that upstream name applies.
 pub fn explicit_secondary_price(prices: &dyn Prices, pools: &Pools, name: &str) -> Option<Price> {

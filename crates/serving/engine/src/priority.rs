@@ -27,7 +27,7 @@ const HEADER_VALUE_MAX: u8 = 31;
 #[derive(Clone, Copy, Debug)]
 pub struct Priorities {
     levels: u8,
-    /// The priority of every request when priorities are disabled.
+    /// The single priority that every request gets when priority scheduling is disabled, or `None` when it is enabled.
     fixed: Option<Priority>,
 }
 

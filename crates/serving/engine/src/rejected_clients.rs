@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The maximum number of address and event pairs that are remembered. Further pairs are not logged.
+/// The maximum number of (client address, event) pairs that are remembered so that each is logged only once. When the
+/// limit is reached, new pairs are not logged.
 const REMEMBERED_MAX: usize = 1_000;
 
-/// The address and event pairs that have already been logged. Clones share the same set.
+/// Logs each kind of rejection only once per client address, by remembering the (address, event) pairs that it has
+/// logged. Clones share the same set.
 #[derive(Clone, Debug, Default)]
 pub struct RejectedClients(Arc<Mutex<BTreeSet<(IpAddr, &'static str)>>>);
 

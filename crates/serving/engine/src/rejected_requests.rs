@@ -17,8 +17,8 @@ use store::usage::RequestId;
 const ENTRIES_MAX: usize = 10_000;
 /// The time window in which rejections with the same API key, reason and limit owner are combined into one log line.
 const BURST_WINDOW: Duration = Duration::from_secs(10);
-/// The maximum number of log lines per `BURST_WINDOW` that each describe one group of similar rejections. The remaining
-/// groups are summarized in one more line.
+/// The maximum number of groups of similar rejections that get their own log line in each `BURST_WINDOW`. The remaining
+/// groups are summarized in one additional line.
 const LOG_LINES_MAX: usize = 9;
 
 /// A request that was rejected.

@@ -4,8 +4,8 @@ use ledger::model::{Dimension, Scope, ScopeKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The synthetic team scope against which all requests to marketplace suppliers are counted for the free tier limit. It
-/// cannot collide with a real team, because team IDs are random.
+/// A synthetic team that represents the marketplace free tier. Every request to a marketplace supplier counts against
+/// this team's limit. Its ID cannot collide with a real team's, because team IDs are random.
 pub const FREE_TIER: Scope = Scope { kind: ScopeKind::Team, id: *b"marketplace/free" };
 
 /// The reason that a request was not admitted.
@@ -25,7 +25,8 @@ pub enum Rejection {
         /// The delay after which a retry may succeed.
         retry_after: Duration,
     },
-    /// The request exceeds a tenant's limit.
+    /// The request exceeds a rate limit, concurrency limit, budget or quota of a tenant (an API key, user, team or
+    /// session).
     Tenant {
         /// The tenant that owns the limit.
         scope: Scope,
@@ -55,11 +56,11 @@ pub enum Rejection {
         limit: u64,
         /// The owner of the limit.
         owner: LimitOwner,
-        /// The size of the request and the rate that it exceeds, if known.
+        /// The request's token counts and the token rate limit that they exceed, if known.
         oversize: Option<Oversize>,
     },
-    /// The request's session was stopped, or its remaining budget or token quota will be too small for the request even
-    /// after the session's running requests complete.
+    /// The request's session cannot continue. Either the session was stopped, or it will have too little budget or
+    /// token quota left for this request even after its running requests complete.
     SessionEnded {
         /// The name of the session.
         name: Arc<str>,
@@ -76,12 +77,13 @@ pub enum Rejection {
     },
 }
 
-/// The remaining amount of a quota and the larger amount that a request needs at minimum.
+/// The amounts that explain why a quota rejected a request: what is left of the quota, and the minimum that the request
+/// needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortfall {
     /// The unused amount of the quota.
     pub remaining: u64,
-    /// The amount needed for the prompt plus the shortest useful response.
+    /// The minimum amount of the quota that the request needs: enough for its prompt plus the shortest useful response.
     pub needed: u64,
 }
 
@@ -104,6 +106,6 @@ pub enum LimitOwner {
     Model,
     /// The limit belongs to an API key, a user or a team.
     Caller(Scope),
-    /// The limit is shared by all API keys that cannot currently be verified.
+    /// The limit is the one that applies while the gateway cannot verify API keys. All unverified keys share it.
     UncheckedKeys,
 }

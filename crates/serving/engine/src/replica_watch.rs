@@ -87,7 +87,8 @@ async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
     }
 }
 
-/// Returns the changes that remove the replicas of a model that is no longer configured to have any.
+/// Returns the ledger changes that remove all replicas in `set` and set its desired count to zero. Used when a model is
+/// no longer configured to have replicas.
 fn removal_changes(set: &ReplicaSet) -> impl Iterator<Item = ReplicaChange> + use<> {
     let stays = set.rows.values().any(|row| row.status != ReplicaStatus::Leaving);
     let found = stays.then(|| ReplicaChange::Found { terms: set.terms, addresses: Vec::new(), problem: None });
@@ -179,9 +180,9 @@ impl ModelWatcher {
         self.propose(ReplicaChange::Found { terms, addresses: addresses.into_iter().collect(), problem }).await;
     }
 
-    /// Writes the model's desired replica count to the ledger if it has changed. The count is the highest demand in the
-    /// last `keep_ms`, which delays scaling down. `peaks` stores the recent (time, replicas needed) samples between
-    /// calls.
+    /// Writes the model's desired replica count to the replicated ledger if it has changed. To delay scaling down, the
+    /// count is the highest demand seen in the last `keep_ms` milliseconds. `peaks` keeps the recent `(time, replicas
+    /// needed)` samples between calls.
     async fn publish_desired_count(&self, peaks: &mut VecDeque<(Instant, u32)>) {
         let stamp = self.leader.stamp();
         let queues = self.leader.queue_depths();

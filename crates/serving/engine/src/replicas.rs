@@ -42,7 +42,8 @@ impl Replicas {
         let _ = self.leader.set(leader);
     }
 
-    /// Reads this node's copy of the ledger.
+    /// Calls `read` with this node's copy of the replicated cluster state (the ledger). Returns `None` if the state is
+    /// not available yet during startup.
     pub fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> Option<T> {
         self.leader.get().map(|leader| leader.with_state(read))
     }

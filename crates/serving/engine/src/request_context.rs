@@ -43,8 +43,8 @@ pub struct RequestContext {
     pub is_codex: bool,
     /// The request body, if it was read before the pipeline started.
     pub body: Option<Bytes>,
-    /// The optional tag that the client supplied to label the request in usage reports. It is an error if the tag is
-    /// invalid, in which case a later check rejects the request.
+    /// The optional tag that the client supplied to label the request in usage reports. An invalid tag is stored as
+    /// `Err`, and a later check rejects the request.
     pub tag: Result<Option<Arc<str>>, InvalidTag>,
     /// The requested model, once it is known to exist.
     pub model: Option<Arc<str>>,
@@ -65,7 +65,7 @@ pub struct RequestContext {
     pub quota_remaining: Option<u64>,
     /// The smallest remaining amount among the budgets that apply to the request, in nano-USD.
     pub budget_remaining: Option<u64>,
-    /// The session's remaining budget in nano-USD and its remaining tokens.
+    /// What is left of the session's limits, as `[budget in nano-USD, tokens]`.
     pub session_remaining: Option<[Option<u64>; 2]>,
     /// The limit that capped the response length: a session limit or the model's context window.
     pub capped_by: Option<&'static str>,
@@ -96,7 +96,8 @@ pub struct RequestContext {
     pub was_charged: bool,
     /// The request's trace, if it is traced.
     pub trace: Option<Arc<RequestTrace>>,
-    /// The marketplace deal, if the response is bought or sold.
+    /// The price and usage reporting state for a response that is bought or sold on the marketplace. It is `None` for
+    /// all other responses.
     pub deal: Option<Deal>,
     /// A flag that is set once a streaming request has been sent upstream. From then on, the gateway can send response
     /// headers and keepalive pings to the client while it waits for the upstream response.
@@ -173,7 +174,8 @@ impl RequestContext {
     }
 }
 
-/// A flag that is set as soon as an upstream is called for an event stream.
+/// A shared flag that is set as soon as a streaming request has been sent upstream. From then on, the gateway can send
+/// response headers and keepalive pings to the client.
 #[derive(Clone, Debug, Default)]
 pub struct CalledFlag(Arc<AtomicBool>);
 

@@ -39,7 +39,8 @@ use tokio::sync::watch;
 const HOUR_US: u64 = 3_600_000_000;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The fake HTTP status in the plaintext head of a response file that marks the rest of the file as encrypted.
+/// A placeholder HTTP status that marks a stored response file as encrypted. It is written to the file's plaintext
+/// metadata in place of the real status.
 const ENCRYPTED_STATUS: u16 = 0;
 
 /// The delay before a failed Raft proposal to claim or release an idempotency key is retried.
@@ -120,8 +121,8 @@ pub struct ResponseStore {
     /// The requests on this node that hold or are claiming an idempotency key, by request ID. Each channel closes when
     /// its request finishes, which wakes the tasks that are waiting for the response.
     running: Mutex<HashMap<[u8; 16], watch::Receiver<()>>>,
-    /// The number of response cache misses so far. Every `MISSES_PER_RECOUNT` misses, the ledger's claims are recounted
-    /// to update `is_full`.
+    /// The number of response cache misses so far. Every `MISSES_PER_RECOUNT` misses, the store recounts the cluster's
+    /// active cache entries and idempotency keys to update `is_full`.
     misses: AtomicUsize,
     is_full: AtomicBool,
 }
@@ -224,7 +225,8 @@ impl SavedResponse {
 }
 
 impl ResponseStore {
-    /// Returns the current claim on an idempotency key, according to this node's copy of the ledger.
+    /// Returns which request currently holds the idempotency key `key`, according to this node's copy of the replicated
+    /// ledger, or `None` if the key is free.
     pub fn current_claim(&self, key: [u8; 16]) -> Option<IdempotencyClaim> {
         let now = self.leader.stamp();
         self.leader.with_state(|state| state.active_claim(&key, now))

@@ -83,8 +83,9 @@ pub struct Pool {
     pub(crate) sticky_targets: StickyTargets,
     /// Whether the pool has a marketplace target.
     pub has_marketplace_target: bool,
-    /// Tracks which provider account last served each conversation, so that signed reasoning blocks go back to the same
-    /// account. All pools share one tracker. It is `None` if no target of this pool has an `account` configured.
+    /// Tracks which provider account last served each conversation, so that reasoning blocks signed by an account are
+    /// sent back to that account. All pools share one tracker. The field is `None` if no target of this pool has an
+    /// `account` configured.
     pub accounts: Option<Arc<ConversationAccounts>>,
     /// The maximum number of input and output tokens combined.
     pub context_max: Option<u64>,
@@ -98,15 +99,16 @@ pub struct Pool {
     pub fingerprint: [u8; 32],
 }
 
-/// One upstream of a pool.
+/// One upstream endpoint and credential that serves a model, together with its runtime state.
 #[derive(Debug)]
 pub struct Target {
     /// The target's name, which targets in several pools can share.
     pub name: Arc<str>,
-    /// The name under which the ledger tracks the limits that are configured for this target alone, or `None` if the
-    /// target has no such limits.
+    /// The name of the separate limit pool that enforces the limits configured for this target alone, as opposed to the
+    /// limits of the whole model. It is `None` if the target has no limits of its own.
     pub own_pool: Option<Arc<str>>,
-    /// The name under which the ledger tracks the rate limits that the provider reports for this target.
+    /// The name of the limit pool in which the cluster tracks the rate limits that the provider reports for this
+    /// target. It is the model's name or `MODEL@TARGET`.
     pub(crate) provider_pool: Arc<str>,
     /// The percentage of cached input tokens (those read from the provider's prompt cache) that counts toward rate
     /// limits.
@@ -130,8 +132,9 @@ pub struct Target {
     /// The text before and after the `*` in the pool's pattern.
     wildcard_affixes: Option<(Box<str>, Box<str>)>,
     pub output_field: &'static str,
-    /// Whether the target is OpenAI itself or a cloud that hosts OpenAI's API, and so supports both Chat Completions
-    /// and Responses. Other OpenAI-compatible servers support only the API in the `api` field.
+    /// Whether the target is OpenAI itself or a cloud that hosts OpenAI's API. Such a target supports both the Chat
+    /// Completions API and the Responses API. Other OpenAI-compatible servers support only the API that is configured
+    /// in `Target::api`.
     is_at_openai: bool,
     /// The host name that is used to look up model capabilities in the built-in model table. For OpenAI models hosted
     /// at a cloud, this is OpenAI's host.
@@ -158,7 +161,7 @@ pub struct Target {
     pub supplier: Option<Supplier>,
 }
 
-/// The location at which a target is called.
+/// Where requests to a target are sent: this process, a marketplace supplier, or an HTTP base URL.
 #[derive(Debug)]
 pub enum TargetLocation {
     /// The target runs in this process.
@@ -250,7 +253,8 @@ impl Pool {
         })
     }
 
-    /// Returns the number of output tokens to reserve per choice.
+    /// Returns the number of output tokens to reserve for each completion choice of a request that has `prompt` input
+    /// tokens.
     ///
     /// This is the client's limit `requested` if there is one. Otherwise it is the pool's default or `typical_output`,
     /// reduced to fit the context window.
@@ -269,7 +273,8 @@ impl Pool {
         Ok(output)
     }
 
-    /// Returns the number of output tokens that fit after `prompt` input tokens, if that is enough for a response.
+    /// Returns the number of output tokens that fit in the context window after `prompt` input tokens. Returns `None`
+    /// if no context length is configured or fewer than `OUTPUT_TOKENS_MIN` tokens fit.
     pub fn remaining_output(&self, prompt: u64) -> Option<u64> {
         let left = self.context_max?.saturating_sub(prompt);
         (left >= OUTPUT_TOKENS_MIN).then_some(left)
@@ -303,7 +308,8 @@ impl Pool {
         self.targets.first().expect("a pool is built with at least one target")
     }
 
-    /// Sets the load balancing weights. A target for which `set` returns `None` uses its configured weight.
+    /// Sets the load balancing weights of the pool's targets. The callback `set` receives a target's name and returns
+    /// its new weight, or `None` to use the configured weight.
     pub fn set_weights(&self, set: impl Fn(&str) -> Option<u32>) {
         self.rotation.set_weights(|target| set(&self.targets[target].name));
     }
@@ -384,8 +390,8 @@ impl Target {
         Self::new(&target.name, &target, true, None).expect("a target in this process has neither address nor key")
     }
 
-    /// Returns the wire format to send upstream and the model's capability profile in that format. `client_wire` is the
-    /// format that the client used, and `to` is the format that the target would normally receive.
+    /// Returns the wire format to use upstream, and the capability profile of `model` in that format. `client_wire` is
+    /// the format that the client used, and `to` is the format that this target would normally receive.
     ///
     /// The format can differ from `to`, because OpenAI serves some models better through its Responses API.
     pub fn profile(&self, client_wire: Wire, to: Wire, model: &str) -> (Wire, Profile) {
@@ -407,8 +413,9 @@ impl Target {
         if *usual_wire == wire && **usual_model == *model { *profile } else { lookup() }
     }
 
-    /// Returns whether an upstream `status` means that the provider rejects the gateway's own API key. A 401 always
-    /// does. A 403 is recorded for `caller`, and counts only once several different callers have received one.
+    /// Returns whether an upstream HTTP `status` means that the provider rejects the gateway's own API key. A 401
+    /// always means that. A 403 can also be caused by a single request, so it is recorded for `caller`, and the key is
+    /// blamed only after several different callers have received a 403.
     pub fn is_key_rejection(&self, status: StatusCode, caller: [u8; 16]) -> bool {
         match status {
             StatusCode::UNAUTHORIZED => true,

@@ -19,7 +19,8 @@ pub struct GateState {
     /// The request's admission, or `None` after the upstream request has finished.
     pub permit: Option<AdmissionPermit>,
     pub status: GateStatus,
-    /// Permission to call a target whose circuit is open.
+    /// The permission to send this request as a recovery probe while the target's circuit breaker is open, or `None`
+    /// for an ordinary request.
     pub probe: Option<Probe>,
     pub circuits: Circuits,
     pub target: Arc<Target>,
@@ -118,8 +119,8 @@ impl SendGate {
         self.lock().is_duplicate_failure = true;
     }
 
-    /// Marks the request as sent without checking its admission or the circuit breaker. Use this for a request that
-    /// already has a response, from a provider's batch service or from opening a WebSocket.
+    /// Marks the request as sent without checking its admission or the circuit breaker. Use this when the provider has
+    /// already responded, e.g. through its batch service or by accepting a WebSocket connection.
     ///
     /// The checks are skipped because the request's usage must be recorded in any case.
     pub fn pass_responded(&self) {

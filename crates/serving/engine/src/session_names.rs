@@ -12,8 +12,8 @@ use time::OffsetDateTime;
 /// The maximum length of a session name, in bytes.
 const NAME_MAX: usize = 256;
 
-/// The headers in which agents identify their run: Claude Code's header, Codex's current and former headers, and the
-/// headers of LiteLLM clients.
+/// The request headers from which a session name is taken when a coding agent sends its own session ID. They are Claude
+/// Code's header, Codex's current and former headers, and the headers of LiteLLM clients.
 const AGENT_SESSION_HEADERS: [&str; 5] =
     ["x-claude-code-session-id", "session-id", "session_id", "x-litellm-session-id", "x-litellm-trace-id"];
 

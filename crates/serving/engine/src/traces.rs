@@ -38,8 +38,8 @@ pub enum AttributeValue {
     StaticText(&'static str),
     Request(RequestId),
     Number(u64),
-    /// A captured request or response body. On export, it expands into `gen_ai.*` attributes, and the name that it is
-    /// paired with is ignored.
+    /// A captured request or response body. When the span is exported, the body is converted to `gen_ai.*` attributes,
+    /// so the attribute name stored with this value is ignored.
     Content(Arc<Content>),
 }
 
@@ -94,7 +94,8 @@ pub struct Traces(Option<Arc<Exporter>>);
 struct Exporter {
     messages: mpsc::Sender<Message>,
     sample_percent: u64,
-    /// The memory budget for content, or `None` if content capture is disabled.
+    /// The memory budget for prompt and response bodies that are waiting to be exported, or `None` if capturing them is
+    /// disabled.
     content: Option<ContentBudget>,
     /// The state of the span ID generator.
     next: AtomicU64,

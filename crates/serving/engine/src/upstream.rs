@@ -147,8 +147,8 @@ impl Client {
     }
 }
 
-/// Updates the target's pacer with the rate limits or out-of-credit error that a response reports. Out-of-credit errors
-/// from marketplace suppliers are ignored, because the gateway has no account with them.
+/// Updates the target's rate limit state with the limits or the out-of-credit error that a response reports.
+/// Out-of-credit errors from marketplace suppliers are ignored, because the gateway has no account with them.
 fn record_rate_limits(target: &Target, response: &mut UpstreamResponse) {
     let now = Instant::now();
     if target.supplier.is_some() {
@@ -166,7 +166,8 @@ fn record_rate_limits(target: &Target, response: &mut UpstreamResponse) {
     target.pacer.record_response(response.status().as_u16(), response.headers(), now, base::clock::wall_us());
 }
 
-/// Reports the rate limits in a response's headers to the ledger, if the provider has ever reported limits.
+/// Sends the rate limits in a provider's response headers to the replicated ledger, so that all nodes respect them.
+/// Does nothing if the provider has never reported limits or the account is out of credit.
 pub async fn record_provider_limits(
     admission: &Admission,
     pool: &Pool,

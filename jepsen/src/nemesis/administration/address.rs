@@ -7,7 +7,8 @@ use crate::fabric;
 use reqwest::Method;
 use serde_json::json;
 
-/// The nemesis that moves a node's peer listener to another port.
+/// The nemesis that restarts a node with a different port for peer (node-to-node) traffic, and then registers the new
+/// address with the cluster.
 pub(in crate::nemesis) const MOVE: Nemesis = Nemesis {
     name: "move",
     description: "a node restarts with its data at a new peer address, which is then registered with the cluster",

@@ -33,8 +33,8 @@ fn path(node: &Node) -> String {
     format!("/cluster/members/{}/drain", node.member())
 }
 
-/// Drains `node` and waits until the drain completes. Once the node reports that it is not ready, test clients use
-/// other nodes until the nemesis releases its claim on the node.
+/// Drains `node` for maintenance and waits until the drain completes. As soon as the node reports that it is not ready,
+/// the test clients are diverted to other nodes. They return when the nemesis releases the node.
 pub(super) async fn drain(injection: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
     send_with_retry(injection, Method::PUT, &path(node), Some(&json!({}))).await?;
     wait_for_readiness(injection, node, false).await?;

@@ -19,8 +19,8 @@ use tokio::process::Child;
 /// because a debug build on a busy machine is slow.
 const NODE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The exit code with which `cluster restore` rejects a restore while the original cluster is still running. Two live
-/// clusters would each admit traffic up to the full limits.
+/// The exit code of `cluster restore` when it rejects a restore because the original cluster is still running. The
+/// restore is rejected because two live clusters would each admit traffic up to the full limits.
 const EXIT_CONFLICT: Option<i32> = Some(6);
 
 /// The nemesis that runs a recovery drill: it restores a backup as a separate single-node cluster and runs that cluster

@@ -13,8 +13,8 @@ use reqwest::Method;
 use serde_json::json;
 use std::time::Duration;
 
-/// The daily quotas, in requests, that the nemesis sets on its key one after another. The quota is first raised and
-/// then lowered.
+/// The daily quotas, in requests, that the `limits` nemesis sets on its test API key, in this order. The sequence tests
+/// both raising and lowering a quota.
 const QUOTAS: [u64; 3] = [5, 8, 6];
 /// The burst capacity, in requests, that the nemesis sets on the test pool together with a rate limit of one request
 /// per minute.
@@ -81,7 +81,7 @@ pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
     },
 };
 
-/// Counts of the requests that were sent before a limit rejected one, split into served requests and requests with an
+/// Request counts from a test that sends requests until a limit rejects one: how many were served, and how many had an
 /// uncertain outcome.
 #[derive(Default)]
 struct ServedCount {
@@ -92,7 +92,8 @@ struct ServedCount {
 }
 
 impl ServedCount {
-    /// Reports a violation if the number of served requests is outside the expected range.
+    /// Records a violation if more than `max` requests were served, or if fewer than `min` were served even when the
+    /// requests with an uncertain outcome are included.
     fn check_range(&self, injection: &Injection<'_>, limit_name: &str, min: u64, max: u64) {
         let Self { served, uncertain: unsure } = *self;
         if served > max || served + unsure < min {

@@ -19,13 +19,15 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-/// The log messages of a node that exits because its cluster was replaced, in this release and in older releases.
+/// The phrases to search for in a node's log to confirm that the node exited because a disaster recovery replaced its
+/// cluster. The first is the current wording, and the second is the wording of older releases.
 const REPLACED_MESSAGES: [&str; 2] = ["was replaced by cluster", "is over: it went on as cluster"];
-/// The time to wait for a node of the replaced cluster to exit on its own. The value exceeds any startup time, and a
-/// checker decides later whether the node exited soon enough.
+/// The time to wait for a node to exit on its own after a disaster recovery replaced its cluster. The timeout is
+/// deliberately longer than any startup, because a checker decides later whether the node exited soon enough.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The maximum number of polls while waiting for the survivors to catch up.
+/// The maximum number of polls while waiting for the nodes that will survive the simulated disaster to catch up with
+/// the leader's commit index.
 const POLLS_MAX: u32 = 500;
 
 /// The nemesis that kills a majority of the nodes and then recovers the cluster from the data of one surviving node.
@@ -71,7 +73,7 @@ pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
     },
 };
 
-/// Polls the leader's commit index until every survivor has applied the first index that was sampled. Returns the
+/// Repeatedly samples the leader's commit index until all `survivors` have caught up with the first sample. Returns the
 /// samples as `(time in microseconds just before the poll, commit index)`.
 async fn sample_commit_index(injection: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u64, u64)>> {
     let db = &injection.env.db;
@@ -115,8 +117,9 @@ async fn recover(injection: &Injection<'_>, node: &Node, more: &[&str]) -> anyho
     injection.env.db.command(Some(node.id), &words).await?.json()
 }
 
-/// Restarts the `lost` nodes with their data from before the recovery, and waits until they exit on their own. In half
-/// of the cases, the nodes are partitioned from `survivor` and can reach only the database.
+/// Restarts the `lost` nodes with their data from before the disaster recovery, and waits until they detect that their
+/// cluster was replaced and exit. With 50% probability, the nodes are first partitioned from `survivor`, so that they
+/// can detect this only through the database.
 async fn restart_lost_nodes(
     injection: &Injection<'_>,
     rng: &mut Rng,

@@ -11,8 +11,8 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// The maximum number of lines per minute that one logging call site may emit if it belongs to `NOISY_TARGETS` or
-/// `NOISY_MODULE`.
+/// The maximum number of lines per minute that one log statement may emit in code that is known to log heavily
+/// (`NOISY_TARGETS` and `NOISY_MODULE`).
 const LINES_MAX: u32 = 10;
 
 /// The maximum number of warnings or errors per minute that one logging call site may emit, which averages one per
@@ -25,8 +25,8 @@ const WINDOW_US: u64 = 60_000_000;
 /// The crates that can log so often that all their lines are rate limited, regardless of log level.
 const NOISY_TARGETS: [&str; 2] = ["openraft", "raft"];
 
-/// A module whose log lines are all rate limited, because it logs every time that the database or Redis switches
-/// between failing and responding.
+/// The module path of the circuit breaker for the database and Redis. Its log lines are rate limited at every level,
+/// because it logs each time that a store fails or recovers.
 const NOISY_MODULE: &str = "store::identity::breaker";
 
 /// A `tracing` layer that drops log lines from call sites that log too often. For each call site, it stores `(current

@@ -31,7 +31,8 @@ pub(super) const NUMBER: &str =
 
 const WORD_FOR_NUMBER: &str = "number|no|nr|num|id|nummer|numéro|número|numero|numer|n|nº";
 
-/// Returns the pattern for labels that precede a document number or an organization's ID for a person.
+/// Returns the regex for labels that introduce an identity document number or a personal ID, e.g. "passport" or
+/// "employee number", in several languages.
 pub(super) fn document() -> String {
     let alone = "passport|mrn|driv(?:ing|er s|ers?) licen[cs]e|id card|identity card|residence permit|reisepass|personalausweis|führerschein|\
         passeport|permis de conduire|carte d identité|titre de séjour|matricule|pasaporte|historia clínica|nhc|passaporto|patente|\

@@ -14,7 +14,7 @@ pub const LIST: Endpoint<ListAuditQuery, NoBody, AuditLog> =
 /// The pagination parameters for listing the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListAuditQuery {
-    /// The `next` value of the previous page.
+    /// The pagination cursor. Pass the `next` value of the previous page to get older entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = i64::MAX))]
     pub before: Option<u64>,
@@ -48,7 +48,8 @@ pub struct AuditEntry {
     pub target_id: String,
     /// The name of the changed object, or its type and ID, e.g. `key:ID`.
     pub target_name: String,
-    /// The name of the changed key, user or team, if `target_name` contains only its type and ID.
+    /// The display name of the changed key, user or team. It is included only if `target_name` has the form `key:ID`
+    /// instead of a name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The values that were set, which depend on the action.

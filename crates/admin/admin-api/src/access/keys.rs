@@ -12,7 +12,7 @@ const TAG: Tag = Tag {
 
 /// The longest lifetime of a key, in seconds: 100 years.
 pub(super) const EXPIRES_S_MAX: u64 = 100 * 366 * 24 * 3_600;
-/// The longest grace period of a rotation, in seconds: 90 days.
+/// The longest time for which a key's old secret can stay valid after a rotation, in seconds: 90 days.
 const OVERLAP_S_MAX: u64 = 90 * 24 * 3_600;
 
 /// `GET /keys`
@@ -54,7 +54,7 @@ pub struct ListKeysQuery {
     /// Whether to include revoked keys.
     #[serde(default, skip_serializing_if = "is_false")]
     pub revoked: bool,
-    /// The `next` value of the previous page.
+    /// The pagination cursor. Pass the `next` value of the previous page to get the following page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// The text that a key's name must contain.
@@ -81,10 +81,11 @@ pub struct UpdateKeyRequest {
     /// The key's new name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The version that the key must have for the update to succeed.
+    /// The key's expected current `version`. The update is rejected if the key has changed since you read that version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// Whether to prevent schedules from overriding the new limits and priority until you update them again.
+    /// Whether the limits and priority in this update take precedence over scheduled limits. If so, schedules do not
+    /// override them until you update them again.
     #[serde(default, skip_serializing_if = "is_false")]
     pub keep: bool,
     /// The settings to change.
@@ -204,7 +205,7 @@ pub struct ApiKey {
     pub models: Vec<String>,
     /// The tag by which usage is reported for requests that do not specify a tag.
     pub tag: Option<String>,
-    /// The version, which every change increments.
+    /// The key's version number, which increases with every change. Pass it in an update to detect concurrent changes.
     pub version: u64,
     /// The time at which the previous secret expires, during the grace period of a rotation.
     pub previous_until: Option<String>,
@@ -233,7 +234,7 @@ pub struct ApiKey {
     pub people_profile: Option<String>,
     /// The IP addresses or CIDR ranges that requests must come from. An empty list allows any address.
     pub allowed_ips: Vec<String>,
-    /// The role of the key's creator, or `null` for a key from an earlier release.
+    /// The role of the user who created the key, or `null` if the key was created by a release that did not record it.
     pub created_by_role: Option<String>,
     /// The key's limits.
     #[serde(flatten)]

@@ -106,8 +106,8 @@ pub struct CallerUsage {
     pub models: Vec<UsageGroup>,
 }
 
-/// A limit that applies to the caller. For a quota or budget, `quota` contains its name and the usage fields are set.
-/// For any other limit, such as a rate limit, `limit_of` contains its name.
+/// A limit that applies to the caller. It is either a quota or budget, which has `quota` and the usage fields, or
+/// another limit such as a rate limit, which has `limit_of`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct CallerLimit {
@@ -115,7 +115,7 @@ pub struct CallerLimit {
     pub whose: LimitHolder,
     /// The value of the limit. Budgets are in nano-USD.
     pub limit: u64,
-    /// The name of a limit that is not a quota or budget, e.g. `rpm`.
+    /// The name of the limit if it is a rate or concurrency limit rather than a quota or budget, e.g. `rpm`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit_of: Option<String>,
     /// The name of a quota or budget, e.g. `tokens_per_day`.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The filters for a list of users or teams.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListOwnersQuery {
-    /// The `next` value of the previous page.
+    /// The pagination cursor. Pass the `next` value of the previous page to get the following page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// The text that a name must contain.

@@ -45,7 +45,7 @@ pub struct LimitProfile {
     pub name: String,
     /// The IP addresses or CIDR ranges that requests must come from. An empty list allows any address.
     pub allowed_ips: Vec<String>,
-    /// The version, which every change increments.
+    /// The limit profile's version number, which increases with every change.
     pub version: u64,
     /// The number of API keys, users and teams that use the profile.
     pub had_by: ProfileAssignments,
@@ -58,11 +58,11 @@ pub struct LimitProfile {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ProfileAssignments {
-    /// The number of API keys.
+    /// The number of API keys that use the limit profile.
     pub keys: u64,
-    /// The number of users.
+    /// The number of users that use the limit profile.
     pub users: u64,
-    /// The number of teams.
+    /// The number of teams that use the limit profile.
     pub teams: u64,
 }
 

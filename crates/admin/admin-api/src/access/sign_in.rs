@@ -40,7 +40,8 @@ pub struct IdentityProviderList {
 pub struct IdentityProvider {
     /// The provider's name in the configuration.
     pub name: String,
-    /// The URL to open in the browser, or `null` while the provider is not responding.
+    /// The identity provider's authorization URL, which the browser opens to start signing in. It is `null` while the
+    /// provider is not responding.
     pub authorization_endpoint: Option<String>,
     /// The gateway's client ID at the provider.
     pub client_id: String,
@@ -89,7 +90,8 @@ pub struct SsoSession {
 pub struct SignOutResult {
     /// Whether the session was revoked, which is always true.
     pub signed_out: bool,
-    /// The state of the session's device logins: `revoked`, `none`, or `pending` until the database is available.
+    /// What happened to the device logins that this SSO session had approved: `revoked`, `none` (there were none), or
+    /// `pending` (they will be revoked when the database is available).
     pub device_logins: String,
 }
 

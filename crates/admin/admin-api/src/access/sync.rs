@@ -105,7 +105,7 @@ pub struct SyncKeySecrets {
     /// The abbreviated secret that the source displays, e.g. `sk-...abcd`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shown: Option<String>,
-    /// The previous secrets that are still valid after a rotation.
+    /// The API key's previous secrets that are still valid during the grace period of a rotation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<PreviousSecret>,
 }
@@ -138,11 +138,12 @@ pub struct SyncResult {
     pub same: u64,
     /// The number of rejected rows.
     pub refused: u64,
-    /// The keys from an earlier sync that are no longer in the source. They are not revoked.
+    /// The API keys that an earlier sync imported but that the source gateway no longer has. The sync does not revoke
+    /// them.
     pub missing_keys: Vec<MissingKey>,
-    /// The rows that were skipped because their object was deleted or revoked in this gateway.
+    /// The rows that were skipped because their user, team or API key has been deleted or revoked in this gateway.
     pub skipped: Vec<SyncStep>,
-    /// The changes and the rejected rows.
+    /// The outcome for each user, team or API key that the sync changed or rejected.
     pub steps: Vec<SyncStep>,
 }
 
@@ -181,8 +182,8 @@ pub struct SyncStep {
 pub struct SyncChange {
     /// The field's name.
     pub field: String,
-    /// The old value.
+    /// The field's value before the sync.
     pub was: Value,
-    /// The new value.
+    /// The field's value after the sync.
     pub now: Value,
 }

@@ -47,10 +47,12 @@ pub struct UpdateTeamRequest {
     /// The team's new name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The version that the team must have for the update to succeed.
+    /// The team's expected current `version`. The update is rejected if the team has changed since you read that
+    /// version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// Whether to prevent schedules from overriding the new limits until you update them again.
+    /// Whether the limits in this update take precedence over scheduled limits. If so, schedules do not override them
+    /// until you update them again.
     #[serde(default, skip_serializing_if = "is_false")]
     pub keep: bool,
     /// The settings to change.
@@ -113,7 +115,7 @@ pub struct Team {
     /// The source from which the team was imported, e.g. `litellm:ID`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
-    /// The version, which every change increments.
+    /// The team's version number, which increases with every change. Pass it in an update to detect concurrent changes.
     pub version: u64,
     /// The time at which the team was created, in RFC 3339 format.
     pub created_at: String,

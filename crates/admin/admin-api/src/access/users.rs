@@ -79,10 +79,12 @@ pub struct UpdateUserRequest {
     /// The user's new name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The version that the user must have for the update to succeed.
+    /// The user's expected current `version`. The update is rejected if the user has changed since you read that
+    /// version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// Whether to prevent schedules from overriding the new limits until you update them again.
+    /// Whether the limits in this update take precedence over scheduled limits. If so, schedules do not override them
+    /// until you update them again.
     #[serde(default, skip_serializing_if = "is_false")]
     pub keep: bool,
     /// The settings to change.
@@ -131,7 +133,7 @@ pub struct ImportUsersRequest {
     /// The users, each with the same fields as a request to create one user.
     #[serde(default)]
     pub users: Vec<Row<CreateUserRequest>>,
-    /// Whether to only validate the rows.
+    /// Whether to only validate the rows, without creating any users.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -164,7 +166,7 @@ pub struct User {
     /// The source from which the user was imported, e.g. `litellm:ID`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
-    /// The version, which every change increments.
+    /// The user's version number, which increases with every change. Pass it in an update to detect concurrent changes.
     pub version: u64,
     /// The time at which the user was created, in RFC 3339 format.
     pub created_at: String,
@@ -226,9 +228,9 @@ pub struct UserImportError {
 pub struct UserKeys {
     /// The user's name.
     pub user: String,
-    /// The user's own keys, which would be revoked.
+    /// The user's own API keys, which would be revoked if you deleted the user.
     pub stop: Vec<KeySummary>,
-    /// The keys that belong to the user's teams and have no user, which would stay valid.
+    /// The API keys of the user's teams that belong to no user. They would stay valid if you deleted the user.
     pub stay: Vec<KeySummary>,
 }
 

@@ -36,7 +36,8 @@ pub const STATE_AT: Endpoint<NoQuery, NoBody, PastClusterState> = Endpoint::new(
 /// The part of the event log to return.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListEventsQuery {
-    /// The index of the first entry. The default is the end of the log, minus `last` entries.
+    /// The log index of the first entry to return. If you omit it, the response starts with the `last` most recent
+    /// entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
     /// The number of recent entries to return if `from` is omitted. The default is 0.
@@ -55,7 +56,7 @@ pub struct ListEventsQuery {
 pub struct EventPage {
     /// The entries, in log order.
     pub events: Vec<EventLogEntry>,
-    /// The value of `from` for the next request, which is valid on any node.
+    /// The pagination cursor. Pass it as `from` in your next request, to any node, to continue reading the log.
     pub next: u64,
 }
 
@@ -70,7 +71,8 @@ pub struct EventLogEntry {
     /// The estimated time of the entry. Entries for leader and membership changes have no time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
-    /// Whether the entry had no effect, because the leader changed before it was added.
+    /// Whether the entry was ignored, because the cluster's leader changed between proposing the entry and adding it to
+    /// the log.
     #[serde(skip_serializing_if = "is_false")]
     pub void: bool,
     /// The entry's operations, in order. Each is an object with its type in `op`, and other fields that depend on the
@@ -78,7 +80,7 @@ pub struct EventLogEntry {
     pub ops: Vec<Value>,
 }
 
-/// The cluster state at an index of the event log.
+/// The cluster state as it was at an earlier position (index) in the event log.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PastClusterState {
@@ -111,11 +113,11 @@ pub struct PastClusterState {
 pub struct PastNodeState {
     /// The node's ID.
     pub id: u64,
-    /// The event log index at which the node's current process had started, which distinguishes that process from the
-    /// node's earlier ones.
+    /// An identifier for this run of the node's process: the event log index at which the process started. It changes
+    /// when the node restarts.
     pub incarnation: u64,
-    /// The node's epoch. It is 1 when the node's process starts, and increases each time that the capacity reserved by
-    /// the node expires.
+    /// A counter that starts at 1 when the node's process starts, and increases each time the capacity that the node
+    /// had reserved expires.
     pub epoch: u64,
     /// The node's state: `whole` (in normal service), `draining`, `drained` or `fenced` (declared failed, with its
     /// reserved capacity released).
@@ -130,9 +132,9 @@ pub struct PastQuotaState {
     pub scope: String,
     /// The name of the quota or budget, e.g. `tokens_per_day`, which determines the unit of the amounts.
     pub quota: String,
-    /// The amount that was allowed.
+    /// The limit of the quota or budget at that point in the event log.
     pub limit: u64,
-    /// The amount that had been used.
+    /// The amount of the quota or budget that had been used at that point in the event log.
     pub used: u64,
     /// The amount that was reserved for requests in flight.
     pub pending: u64,

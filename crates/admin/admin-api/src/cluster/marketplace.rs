@@ -87,7 +87,8 @@ pub struct CreateMarketplaceAccountRequest {
     /// The public name of the account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The ID of the account to verify, from `waits_for_code`.
+    /// The ID of the account whose email address you are verifying. Use the `waits_for_code` value from the response
+    /// that created the account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The verification code that was sent to the email address.
@@ -95,7 +96,8 @@ pub struct CreateMarketplaceAccountRequest {
     pub code: Option<String>,
 }
 
-/// Your decisions about the marketplace terms. An omitted decision is unchanged.
+/// Your acceptance or refusal of the marketplace terms, separately for buying and selling. An omitted field keeps your
+/// earlier decision.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SetMarketplaceAgreementRequest {
     /// Whether you accept the terms for buying. `null` declines them.
@@ -158,7 +160,8 @@ pub struct MarketplaceStatus {
 pub struct MarketplaceSignUp {
     /// Whether the gateway has a marketplace account.
     pub account: bool,
-    /// The ID of the new account, if its email address has yet to be verified.
+    /// The ID of the new account, if its email address still needs verification. Send it as `id`, together with the
+    /// emailed `code`, to complete the sign-up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for_code: Option<String>,
     /// The gateway's marketplace settings. They are omitted until the account's email address is verified.
@@ -178,7 +181,8 @@ pub struct MarketplaceSettings {
     pub marketplace: Option<String>,
     /// The current terms.
     pub terms: MarketplaceTerms,
-    /// A message that explains what to do next. It is present only if the gateway has no marketplace account.
+    /// A message that explains how to start using the marketplace. It is present only if the gateway has no marketplace
+    /// account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
     /// The latest decision to accept or decline the terms for buying, or `null` if there is none. The field is omitted
@@ -256,7 +260,7 @@ pub struct MarketplaceOffer {
     pub reference: Option<String>,
 }
 
-/// An offer that the marketplace lists.
+/// One of this gateway's offers, as it is currently listed on the marketplace.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct MarketplaceListing {

@@ -88,7 +88,7 @@ pub struct MarketplaceAccount {
     /// The number of responses that the account has bought.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answers: Option<u64>,
-    /// The number of bought responses for which the account did not report usage.
+    /// The number of responses that the account bought without reporting their usage to the marketplace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unsigned: Option<u64>,
     /// The other fields that the marketplace returned.
@@ -96,7 +96,7 @@ pub struct MarketplaceAccount {
     pub other: JsonObject,
 }
 
-/// The total of one day's trades that have the same model, buyer, supplier and state.
+/// The aggregated marketplace trades for one combination of day, model, buyer, supplier and payment state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct MarketplaceTradeTotal {
@@ -112,7 +112,7 @@ pub struct MarketplaceTradeTotal {
     /// The supplier's public name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub supplier: Option<String>,
-    /// The buyer's public name, if you are the buyer or the marketplace is private.
+    /// The buyer's public name. It is shown only if you are the buyer or the marketplace is a private one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub buyer: Option<String>,
     /// The state: `paid`, `cut` (interrupted and paid in part), `frozen` (unpaid, because the two sides reported
@@ -131,7 +131,7 @@ pub struct MarketplaceTradeTotal {
     /// The amount that the supplier receives, in nano-USD.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cost_nano_usd: Option<i64>,
-    /// The commission that the buyer pays in addition, in nano-USD.
+    /// The marketplace commission that the buyer pays on top of `cost_nano_usd`, in nano-USD.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commission_nano_usd: Option<i64>,
     /// The other fields that the marketplace returned.

@@ -141,8 +141,8 @@ pub struct ClusterStatus {
     /// The cluster's feature level, a number that determines which features are enabled. It increases when you finalize
     /// an upgrade.
     pub level: u32,
-    /// The IDs of the unresponsive voters that a pending membership change is waiting for. The change cannot complete
-    /// without one of them.
+    /// The IDs of the unresponsive voting nodes that block a pending membership change. At least one of them must
+    /// respond for the change to complete.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub change_waits_for: Vec<u64>,
     /// The latest gateway version, if the responding node has learned it through telemetry.
@@ -191,8 +191,8 @@ pub struct ClusterNode {
     /// Whether the node's copy of the cluster state is corrupt, which only a `thorough` check detects.
     #[serde(skip_serializing_if = "is_false")]
     pub damaged: bool,
-    /// The event log index at which the node's `digest` checksum was computed. If the nodes have an index in common,
-    /// all of them report that index, so that you can compare their checksums.
+    /// The event log index at which the node's `digest` checksum was computed. Where possible, all nodes report the
+    /// same index, so that you can compare their checksums.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub digest_index: Option<u64>,
     /// The gateway version that the node runs.
@@ -205,8 +205,8 @@ pub struct ClusterNode {
     /// The time at which the node's peer certificate or its CA certificate expires, whichever is earlier.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<String>,
-    /// The offset of the node's clock from the majority's clocks, in milliseconds, negative if the node is behind. If
-    /// no majority agrees, the offset is relative to the responding node's clock.
+    /// How far the node's clock is ahead of the clocks of most nodes, in milliseconds. It is negative if the clock is
+    /// behind. If no majority of the clocks agree, the responding node's clock is the reference.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
     /// The round-trip time from the responding node, in milliseconds, if it has been measured.

@@ -67,7 +67,7 @@ pub struct QueueActivity {
     pub longest_us: u64,
 }
 
-/// The recent rejections of one client for one reason.
+/// The number of recently rejected requests from one client that have the same error code.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RejectionActivity {

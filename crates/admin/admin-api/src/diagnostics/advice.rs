@@ -16,7 +16,7 @@ pub const GET: Endpoint<AdviceQuery, NoBody, Advice> = Endpoint::new(
 )
 .description("The gateway replays the recorded requests with the current limits. The default is the last 7 days.");
 
-/// The requests to replay.
+/// The query parameters that select which recorded requests are replayed to evaluate the current limits.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AdviceQuery {
     /// The maximum number of requests to replay, starting from the most recent.
@@ -28,7 +28,7 @@ pub struct AdviceQuery {
     pub time: TimeRange,
 }
 
-/// An evaluation of the current limits, in lists of at most 25 entries.
+/// An evaluation of the current limits, based on a replay of recorded requests. Each list has at most 25 entries.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Advice {
@@ -52,13 +52,13 @@ pub struct Advice {
     pub would_save: Vec<Recommendation>,
 }
 
-/// The effect that one limit had.
+/// How often one limit rejected or delayed the replayed requests, and its peak usage.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LimitAdvice {
     /// A sentence that describes the limit's effect on requests.
     pub sentence: String,
-    /// The limit.
+    /// The limit that these statistics describe.
     pub limit: LimitDescription,
     /// The number of days on which the limit applied to a request.
     pub days_used: u64,
@@ -86,17 +86,17 @@ pub struct QueueAdvice {
     pub waited: u64,
     /// The total queue time, in milliseconds.
     pub wait_total_ms: u64,
-    /// The keys that were served most often while this key waited, up to three.
+    /// The API keys, up to three, whose requests were served most often while this key's requests were queued.
     pub behind: Vec<QueueShare>,
 }
 
-/// Another API key's share of the requests that were served while the queued key's requests were waiting.
+/// One API key's share of the requests that were served while another key's requests were waiting in the queue.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct QueueShare {
     /// The name of the API key.
     pub key: String,
-    /// This key's percentage of the requests that were served during the wait.
+    /// The API key's percentage of all requests that were served while the delayed key's requests were queued.
     pub percent: u64,
 }
 
@@ -112,13 +112,16 @@ pub struct Recommendation {
     pub key_id: Option<String>,
     /// The CLI command that applies the change, if there is one.
     pub command: Option<String>,
-    /// The outcome for the model's or key's requests with the current limits.
+    /// The simulated outcome for the requests of the recommendation's model or API key under the current limits.
     pub today: RecommendationOutcome,
-    /// The outcome for the model's or key's requests with the change.
+    /// The simulated outcome for the requests of the recommendation's model or API key if you apply the recommended
+    /// change.
     pub changed: RecommendationOutcome,
-    /// The outcome for all other requests with the current limits.
+    /// The simulated outcome under the current limits for the requests that do not belong to the recommendation's model
+    /// or API key.
     pub others_today: RecommendationOutcome,
-    /// The outcome for all other requests with the change.
+    /// The simulated outcome after the recommended change for the requests that do not belong to the recommendation's
+    /// model or API key.
     pub others_changed: RecommendationOutcome,
 }
 

@@ -43,8 +43,8 @@ pub struct Issue {
     /// The affected target, scope or node, if `kind` alone does not identify the issue.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub about: String,
-    /// Whether the issue's cause is missing from the description. This happens if the reporting node did not observe
-    /// the failure itself and detected the issue only from the shared cluster state.
+    /// Whether the reporting node learned of the issue only from the shared cluster state instead of observing the
+    /// failure itself. If so, the description does not include the cause.
     #[serde(skip_serializing_if = "is_false")]
     pub is_hearsay: bool,
 }

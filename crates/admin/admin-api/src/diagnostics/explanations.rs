@@ -44,7 +44,7 @@ pub struct RequestExplanation {
     pub at: String,
     /// The ID of the node that received the request.
     pub node: u64,
-    /// The three sentences that tell the caller what happened, why, and what to do next.
+    /// The explanation in three sentences: what happened to the request, why, and what the caller can do next.
     pub sentences: Vec<String>,
     /// The outcome of the last attempt.
     pub outcome: String,
@@ -62,8 +62,8 @@ pub struct RequestExplanation {
     pub wait_us: u64,
     /// The number of identical rejections in the same 10 seconds, or `null` if the request was not rejected.
     pub equal_refusals: Option<u64>,
-    /// Whether the details describe an earlier, identical rejection instead of this request. This happens when there
-    /// were too many rejections to record each one.
+    /// Whether this explanation is based on an earlier, identical rejection, because the gateway was rejecting too many
+    /// requests to record each one.
     pub is_of_flood: bool,
     /// The attempts, in order.
     pub tries: Vec<AttemptExplanation>,
@@ -77,19 +77,20 @@ pub struct RequestExplanation {
     /// The callers that were served while the request was queued. Only admins and team leads see this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub went_first: Option<Vec<LimitShare>>,
-    /// The start of the period over which the shares in `held_by` are measured, or `null` for a concurrency limit or a
-    /// lifetime quota.
+    /// The start of the period over which the callers' usage in `held_by` is measured. It is `null` for a concurrency
+    /// limit or a lifetime quota.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub held_since: Patch<String>,
     /// Whether there were too many requests to analyze, so that `held_by` and `went_first` cover only the requests
     /// closest in time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is_partial: Option<bool>,
-    /// The number of requests that counted toward the concurrency limit but are missing from `held_by`, because a
-    /// request is recorded only when it completes.
+    /// The number of concurrent requests that counted toward the limit but whose callers are unknown and missing from
+    /// `held_by`. A request's caller is recorded only when the request completes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holders_unknown: Option<u64>,
-    /// The caller's traffic around the specified time, if the request was found by time.
+    /// A summary of the caller's requests shortly before and after the time in `at`. It is present only if you searched
+    /// by time instead of by request ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub around: Option<NearbyTraffic>,
 }
@@ -140,7 +141,7 @@ pub struct AttemptExplanation {
     pub target: Option<String>,
     /// The time in the queue, in microseconds.
     pub wait_us: u64,
-    /// The position in the queue on arrival, starting at 1, or `null` if there was none.
+    /// The attempt's position in the queue when it arrived, starting at 1, or `null` if it was not queued.
     pub queue_position: Option<u32>,
     /// The price that applied, or `null` if the model had no price.
     pub price: Option<AttemptPrice>,
@@ -202,7 +203,7 @@ pub struct AttemptAmounts {
     pub cost_nano_usd: u64,
 }
 
-/// One caller's share of a limit.
+/// The amount of a limit's capacity that one caller used, and its percentage of the total.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LimitShare {
@@ -218,7 +219,7 @@ pub struct LimitShare {
     pub amount: u64,
     /// The amount as text, e.g. `2,000 tokens`.
     pub in_words: String,
-    /// This caller's `amount` as a percentage of the total of all callers in the list.
+    /// The caller's share of the total amount that all listed callers used, as a percentage.
     pub percent: u64,
 }
 

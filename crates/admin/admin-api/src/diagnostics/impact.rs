@@ -24,7 +24,7 @@ pub const REFUND: Endpoint<NoQuery, ImpactSelection, ImpactReport> = Endpoint::n
      has reset since the request is skipped. Refunds do not change usage reports.",
 );
 
-/// The requests to analyze or refund.
+/// The selection of past requests to analyze or refund, by limit owner, API key and time range.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ImpactSelection {
     /// The owner of the limit: a model name, `key:NAME`, `user:NAME` or `team:NAME`.
@@ -46,17 +46,17 @@ pub struct ImpactReport {
     pub from: String,
     /// The end of the time range.
     pub to: String,
-    /// The totals as text.
+    /// A human-readable summary of the report's totals.
     pub summary: String,
     /// The results for up to 500 keys, highest cost first.
     pub keys: Vec<KeyImpact>,
-    /// The number of keys that are not listed.
+    /// The number of additional API keys that were omitted because `keys` is limited to 500 entries.
     pub more_keys: u64,
     /// The number of upstream requests in the time range that have already been refunded.
     pub calls_given_back_before: u64,
     /// The amount that a refund returns to each affected quota or budget.
     pub gives_back: Vec<QuotaRefund>,
-    /// Whether the amounts in `gives_back` have been refunded.
+    /// Whether the refunds in `gives_back` have been applied, as opposed to only being reported.
     pub is_repaired: bool,
 }
 
@@ -86,9 +86,9 @@ pub struct KeyImpact {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct QuotaRefund {
-    /// The quota or budget.
+    /// The quota or budget that receives the refund.
     pub limit: LimitDescription,
-    /// The amount in requests, tokens or nano-USD.
+    /// The refunded amount, in the quota's unit: requests, tokens or nano-USD.
     pub amount: u64,
     /// The amount as text, e.g. `$3.00`.
     pub in_words: String,

@@ -21,7 +21,7 @@ pub const RUN: Endpoint<NoQuery, PreviewRequest, Preview> = Endpoint::new(
 /// The changes to preview, and the requests to replay.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PreviewRequest {
-    /// The changes, of which there must be between 1 and 100.
+    /// The limit changes to preview. Specify between 1 and 100.
     #[serde(default)]
     pub changes: Vec<PreviewChange>,
     /// The maximum number of requests to replay, starting from the most recent.
@@ -57,18 +57,20 @@ pub struct Preview {
     pub summary: String,
     /// The assumptions and uncertainties that affect the result.
     pub notes: Vec<String>,
-    /// Whether the replay with the current limits matches what actually happened for every key.
+    /// Whether the simulation is validated for every API key, meaning that replaying the requests under the current
+    /// limits reproduces the recorded outcome.
     pub is_confirmed: bool,
-    /// Whether the uncertainty of the prediction is small for every key: within 2% of the requests for rejections, and
-    /// 10% for the median queue time.
+    /// Whether the prediction is precise for every API key. This means that the number of rejections is uncertain by at
+    /// most 2% of the requests, and the median queue time by at most 10%.
     pub is_close: bool,
-    /// The number of replayed requests that are subject to a limit that the changes may affect.
+    /// The number of replayed requests that the proposed changes could affect, because a changed limit may apply to
+    /// them.
     pub requests_touched: u64,
     /// The result for all keys combined.
     pub all: PreviewComparison,
     /// The results for up to 500 keys, most affected first.
     pub keys: Vec<KeyPreview>,
-    /// The number of keys that are not listed.
+    /// The number of additional API keys that were omitted because `keys` is limited to 500 entries.
     pub more_keys: u64,
 }
 
@@ -80,7 +82,7 @@ pub struct KeyPreview {
     pub key_id: String,
     /// The name of the API key, or its ID if it no longer exists.
     pub key: String,
-    /// The key's results.
+    /// The API key's recorded outcome, compared with its simulated outcomes under the current and the changed limits.
     #[serde(flatten)]
     pub comparison: PreviewComparison,
 }
@@ -91,7 +93,7 @@ pub struct KeyPreview {
 pub struct PreviewComparison {
     /// The number of recorded requests.
     pub requests: u64,
-    /// The number of additional requests that would be rejected.
+    /// How many more requests would be rejected with the changed limits than with the current limits.
     pub more_refused: u64,
     /// How many fewer requests would be rejected with the changed limits than with the current limits.
     pub served_after_all: u64,
@@ -101,13 +103,13 @@ pub struct PreviewComparison {
     pub today: PreviewOutcome,
     /// The outcome of the replay with the changed limits.
     pub changed: PreviewOutcome,
-    /// The uncertainty of the values in `changed`.
+    /// The uncertainty of the simulated outcome in `changed`, as the lowest and highest expected values.
     pub range: PreviewRange,
     /// Whether the replay with the current limits (`today`) matches the recorded outcome (`happened`). The rejections
     /// must agree within 2% of the requests, and the median queue time within 10%.
     pub is_confirmed: bool,
-    /// Whether the uncertainty of the prediction (`range`) is small: within 2% of the requests for rejections, and 10%
-    /// for the median queue time.
+    /// Whether the prediction is precise. This means that, according to `range`, the number of rejections is uncertain
+    /// by at most 2% of the requests, and the median queue time by at most 10%.
     pub is_close: bool,
 }
 
@@ -131,7 +133,8 @@ pub struct PreviewOutcome {
     pub cost_nano_usd: u64,
 }
 
-/// The lowest and highest expected values under the changed limits.
+/// The uncertainty of a preview: the lowest and highest expected number of rejections and median queue time under the
+/// changed limits.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PreviewRange {

@@ -49,7 +49,8 @@ pub struct SetGuardrailRequest {
     /// since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// The scope of `mode` and `allow`: `cluster` (the default), `team:NAME`, `key:NAME` or `model:NAME`.
+    /// The scope in which this request sets the guardrail's `mode` and `allow` list: `cluster` (the default),
+    /// `team:NAME`, `key:NAME` or `model:NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub r#for: Option<String>,
     /// What to do with content that cannot be scanned, such as images: `pass` (allow) or `refuse` (reject). This
@@ -138,8 +139,8 @@ pub struct GuardrailServiceUpdate {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 100))]
     pub score_percent_min: Option<u64>,
-    /// The maximum number of characters of not yet scanned text that the `tokligence-names` service scans per request.
-    /// The default is 150,000.
+    /// The maximum number of new characters that the `tokligence-names` service scans per request. Text that it has
+    /// already scanned does not count. The default is 150,000.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 10_000_000))]
     pub new_characters_max: Option<u64>,

@@ -24,7 +24,8 @@ pub const TEST: Endpoint<NoQuery, TestGuardrailsRequest, GuardrailTest> = Endpoi
 pub struct TestGuardrailsRequest {
     /// The text to scan.
     pub text: String,
-    /// The scope whose modes and exceptions apply: `key:NAME`, `team:NAME` or `model:NAME`.
+    /// The API key, team or model whose guardrail modes and allowlists the test uses, as `key:NAME`, `team:NAME` or
+    /// `model:NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub r#as: Option<String>,
     /// The new or changed guardrails that apply only to this test.

@@ -56,7 +56,8 @@ pub struct Guardrail {
     pub near: Vec<String>,
     /// The texts that never count as a match.
     pub allow: Vec<String>,
-    /// The additional texts that never count as a match for individual models, teams and keys.
+    /// The guardrail's additional allowlists for individual models, teams and API keys. Text on an allowlist never
+    /// counts as a match in that scope.
     pub allow_for: Vec<GuardrailAllowlist>,
     /// The maximum length of a match in bytes, or `null` for an external guardrail.
     pub longest: Option<u64>,
@@ -90,18 +91,19 @@ pub struct GuardrailScope {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GuardrailMode {
-    /// The scope.
+    /// The model, team or API key that the mode applies to, or the whole cluster.
     #[serde(flatten)]
     pub scope: GuardrailScope,
     /// The mode: `disabled`, `monitor`, `redact` or `enforce`.
     pub mode: String,
 }
 
-/// The additional texts that a guardrail never counts as a match for one model, team or key.
+/// A guardrail's additional allowlist for one model, team or API key. Text on the list never counts as a match in that
+/// scope.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GuardrailAllowlist {
-    /// The scope.
+    /// The model, team or API key that the allowlist applies to.
     #[serde(flatten)]
     pub scope: GuardrailScope,
     /// The texts that never count as a match.
@@ -126,8 +128,8 @@ pub struct GuardrailService {
     pub entities: Vec<String>,
     /// The minimum confidence score of a match, as a percentage.
     pub score_percent_min: u8,
-    /// The maximum number of characters of not yet scanned text that are scanned per request, for a guardrail of the
-    /// type `names`.
+    /// The maximum number of new characters that a guardrail of the type `names` scans per request. Text that it has
+    /// already scanned does not count.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_characters_max: Option<u64>,
     /// What happens to a request that has more text to scan than `new_characters_max`: `pass` (allow) or `refuse`
@@ -160,9 +162,9 @@ pub struct NameDetectionModel {
 pub struct GuardrailNode {
     /// The ID of the node.
     pub id: u64,
-    /// Whether the node has loaded the current version.
+    /// Whether the node has loaded the current version of the guardrail configuration.
     pub has_rules: bool,
-    /// The reason that the node has not loaded the current version.
+    /// The reason why the node has not loaded the current version of the guardrail configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }

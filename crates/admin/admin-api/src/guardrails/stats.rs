@@ -19,7 +19,7 @@ pub struct GuardrailStatsQuery {
     /// The end of the period as a date or time, which defaults to the current time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
-    /// The additional grouping: `key` or `team`.
+    /// An additional grouping for the match counts, which are always grouped by guardrail: `key` or `team`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
 }
@@ -34,7 +34,7 @@ pub struct GuardrailStats {
     pub until: String,
     /// The counts for each guardrail, and for each key or team if `by` is set.
     pub rules: Vec<GuardrailCounts>,
-    /// The recent examples, which each node keeps in memory until it restarts.
+    /// Masked examples of recent guardrail matches. Each node keeps its examples in memory until it restarts.
     pub examples: Vec<GuardrailExample>,
     /// The IDs of the nodes whose examples are missing because they did not respond.
     pub silent_nodes: Vec<u64>,
@@ -50,7 +50,7 @@ pub struct GuardrailCounts {
     /// belong to no key or team.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub of: Patch<String>,
-    /// The matches that were only counted.
+    /// The matches in `monitor` mode, which were counted but not redacted or blocked.
     pub monitor: GuardrailModeCount,
     /// The matches that were redacted.
     pub redact: GuardrailModeCount,
@@ -78,7 +78,7 @@ pub struct GuardrailExample {
     pub key: Option<String>,
     /// The name of the team.
     pub team: Option<String>,
-    /// The masked text.
+    /// An example of matched text, masked to hide the sensitive value.
     pub text: String,
     /// The time at which the text was last matched.
     pub at: String,

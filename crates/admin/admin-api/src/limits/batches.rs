@@ -22,7 +22,7 @@ pub const CANCEL: Endpoint<NoQuery, NoBody, BatchSummary> =
 /// The pagination parameters for listing batches.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListBatchesQuery {
-    /// The `next` value of the previous page.
+    /// The pagination cursor. Pass the `next` value of the previous page to get the following page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
@@ -78,7 +78,8 @@ pub struct BatchRequestCounts {
     pub failed: u64,
 }
 
-/// The fields that the gateway adds to the providers' batch objects.
+/// The gateway-specific details of a batch, such as its cost and completion forecast, which providers' batch objects do
+/// not have.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BatchDetails {
@@ -110,7 +111,7 @@ pub struct BatchForecast {
     pub latest: String,
     /// Whether the batch is likely to complete before it expires.
     pub is_in_time: bool,
-    /// The number of past weeks on which the forecast is based.
+    /// The number of weeks of past traffic on which the forecast is based.
     pub past_weeks: u64,
 }
 

@@ -46,10 +46,12 @@ pub struct UpdateModelLimitsRequest {
     /// The limits to change.
     #[serde(flatten)]
     pub limits: ModelLimitValues,
-    /// The version that the limits must still have for the change to apply. The `If-Match` header overrides it.
+    /// The expected current `version` of the model's limits. The update is rejected if they have changed since. The
+    /// `If-Match` header overrides this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// Whether schedules must leave these limits unchanged until you set them again.
+    /// Whether the limits in this update take precedence over scheduled limits. If so, schedules do not override them
+    /// until you set them again.
     #[serde(default, skip_serializing_if = "is_false")]
     pub keep: bool,
 }
@@ -126,8 +128,8 @@ pub struct ModelLimits {
     /// The remaining backoff time after the provider rejected a request, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub provider_rests_ms: Option<u64>,
-    /// What set the current value of each limit that a schedule affects, e.g. `time rule night` for the schedule
-    /// `night`. The keys are limit names, such as `tokens`, `requests` and `concurrent`.
+    /// The origin of the current value of each limit that a schedule affects, keyed by limit name (e.g. `tokens`,
+    /// `requests` or `concurrent`). For example, `time rule night` means that the schedule `night` set the value.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub set_by: BTreeMap<String, String>,
     /// The source of each limit: `file` (the configuration file), `model` (the model's settings), `override` (a later

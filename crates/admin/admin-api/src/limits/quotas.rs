@@ -48,10 +48,11 @@ pub const INCREASE: Endpoint<NoQuery, IncreaseQuotaRequest, ScopeQuotas> =
 /// The filters for the list of quotas.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListQuotasQuery {
-    /// The `next` value of the previous page.
+    /// The pagination cursor. Pass the `next` value of the previous page to get the following page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// The minimum percentage of any quota that a key, user or team must have used to be listed.
+    /// A utilization filter, as a percentage. Only keys, users and teams that have used at least this much of one of
+    /// their quotas are listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 100))]
     pub near: Option<u8>,
@@ -66,10 +67,12 @@ pub struct SetQuotasRequest {
     /// The models whose combined usage these quotas limit. Each name can contain one `*`. The default is all models.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub models: Vec<String>,
-    /// The version that the key, user or team must still have for the change to apply. The `If-Match` header overrides it.
+    /// The expected current `version` of the key, user or team. The update is rejected if it has changed since. The
+    /// `If-Match` header overrides this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// Whether schedules must leave these quotas unchanged until you set them again.
+    /// Whether the quotas in this update take precedence over scheduled limits. If so, schedules do not override them
+    /// until you set them again.
     #[serde(default, skip_serializing_if = "is_false")]
     pub keep: bool,
 }
@@ -97,7 +100,8 @@ pub struct IncreaseQuotaRequest {
     /// required unless `amount` is 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
-    /// Whether to add the amount to an existing increase, which then expires at the later of the two times.
+    /// Whether to add `amount` to the quota's existing temporary increase instead of replacing it. The combined
+    /// increase expires at the later of the two expiry times.
     #[serde(default, skip_serializing_if = "is_false")]
     pub on_top: bool,
 }

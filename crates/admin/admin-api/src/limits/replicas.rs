@@ -68,7 +68,7 @@ pub struct ModelReplicas {
     pub ready: u64,
     /// The desired number of replicas, for use by an autoscaler.
     pub wanted: u64,
-    /// The number of requests that were queued when the desired number of replicas (`wanted`) was last calculated.
+    /// The number of queued requests for the model, as of the last calculation of the desired replica count (`wanted`).
     pub waiting: u64,
     /// The reason why the list of replicas may be outdated, or `null` if the last discovery succeeded.
     pub problem: Option<String>,

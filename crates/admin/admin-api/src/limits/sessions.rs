@@ -39,7 +39,7 @@ pub struct ListSessionsQuery {
     /// The name or ID of the API key whose sessions are listed. The default is all keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// The `next` value of the previous page.
+    /// The pagination cursor. Pass the `next` value of the previous page to get the following page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
@@ -78,8 +78,8 @@ impl Page for SessionList {
     const ITEMS: &str = "sessions";
 }
 
-/// An agent session, which is a single run of an AI agent. If the session is no longer tracked, its `state` is `free`
-/// and it has only `id` and `state`.
+/// An agent session, which is a single run of an AI agent, with its limits and usage. A session that the gateway no
+/// longer tracks has only the fields `id` and `state`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AgentSession {

@@ -75,7 +75,8 @@ pub struct ApplyConfigRequest {
     /// Whether to report the changes without applying them.
     #[serde(default, skip_serializing_if = "is_false")]
     pub dry_run: bool,
-    /// The expected current version. The request fails with status 412 if the models or aliases have changed since.
+    /// The expected current version of the models and aliases. The request fails with status 412 if they have changed
+    /// since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

@@ -45,8 +45,8 @@ pub const DELETE: Endpoint<NoQuery, NoBody, ModelDeletion> = Endpoint::new(
 /// A change to a model or to one of its targets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SetModelRequest {
-    /// Set this to `true` to only create a new model, or to `false` or `null` to only update an existing model. Omit
-    /// the field to allow both.
+    /// Whether the model must be new. With `true`, the request can only create a model. With `false` or `null`, it can
+    /// only update an existing model. Omit the field to allow both.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub new: Patch<bool>,
     /// Whether to override a model of the same name in the configuration file.
@@ -62,8 +62,9 @@ pub struct SetModelRequest {
     /// `max_tokens_per_min` and `max_concurrent`. A `null` value resets a setting.
     #[serde(default, skip_serializing_if = "JsonObject::is_empty")]
     pub set: JsonObject,
-    /// The target to create or update, identified by its required `name`. Common keys are `base_url`, `dialect`,
-    /// `api_key`, `upstream_model`, `weight` (its share of the requests) and the same limits as in `set`.
+    /// The settings of a target (provider endpoint) to create or update. `name` is required and identifies the target.
+    /// Common keys are `base_url`, `dialect`, `api_key`, `upstream_model`, `weight` (its share of the requests) and
+    /// limits such as `max_rpm`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target: Option<JsonObject>,
     /// The name of a target to delete.
@@ -163,20 +164,21 @@ pub struct ModelCapacity {
     /// The source of each limit: `file`, `model` (the model's settings), `override` or `time_rule` (a schedule).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sources: Option<BTreeMap<String, String>>,
-    /// What set the current value of each limit that a schedule affects, keyed by limit name.
+    /// The origin of the current value of each limit that a schedule affects, keyed by limit name. For example, `time
+    /// rule night` means that the schedule `night` set the value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set_by: Option<BTreeMap<String, String>>,
 }
 
-/// The status of the current models and aliases on one node.
+/// Whether one node has applied the current version of the models and aliases.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ModelSyncStatus {
     /// The ID of the node.
     pub id: u64,
-    /// Whether the node has applied the current version.
+    /// Whether the node has applied the current version of the models and aliases.
     pub has_them: bool,
-    /// The reason why the node has not applied the current version.
+    /// The reason why the node has not applied the current version of the models and aliases.
     pub why: Option<String>,
 }
 

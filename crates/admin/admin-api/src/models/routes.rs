@@ -20,7 +20,7 @@ pub struct RouteExplanation {
     /// The model or wildcard pattern that matches the requested name, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,
-    /// The first available target, if any.
+    /// The first target (provider endpoint) that is currently available to serve the request, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// The routing decisions in order, one sentence each.

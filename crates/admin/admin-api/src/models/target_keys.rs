@@ -44,7 +44,8 @@ pub const UNSET: Endpoint<TargetKeyOptions, NoBody, TargetKeyOutcome> = Endpoint
 /// The options for changing a provider API key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TargetKeyOptions {
-    /// Whether to change only this target. By default, all targets with the same provider and API key are changed.
+    /// Whether to change the provider API key of only the target in the request path. By default, all targets with the
+    /// same provider and API key are changed.
     #[serde(default, skip_serializing_if = "is_false")]
     pub only: bool,
     /// Whether to skip testing the key with the provider.
@@ -119,7 +120,7 @@ pub struct TargetKey {
 pub struct TargetKeyNode {
     /// The ID of the node.
     pub id: u64,
-    /// Whether the node calls the target with this key.
+    /// Whether the node is using the new provider API key for its requests to the target.
     pub has_it: bool,
     /// The reason why the node does not use the key.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -63,8 +63,8 @@ pub struct PriceCorrection {
     pub from: String,
     /// Whether all past requests have been recalculated.
     pub done: bool,
-    /// The correction's progress, as the start time of the last request that has been recalculated. It is `null` if the
-    /// correction is done.
+    /// How far the recalculation has progressed, given as the start time of the most recently recalculated request. It
+    /// is `null` once the correction is done.
     pub has_come_to: Option<String>,
     /// The effect on each month.
     pub months: Vec<MonthCorrection>,
@@ -76,7 +76,8 @@ pub struct PriceCorrection {
 pub struct MonthCorrection {
     /// The month of the requests, e.g. `2026-11`.
     pub month: String,
-    /// The month in which the difference is recorded, which is later than `month` if that month is closed.
+    /// The month whose usage report includes the cost difference. It is later than `month` if that month has been
+    /// closed to further changes.
     pub booked_in: String,
     /// The number of recalculated requests.
     pub calls: u64,

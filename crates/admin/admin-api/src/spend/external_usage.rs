@@ -31,7 +31,7 @@ pub const IMPORT_USAGE: Endpoint<NoQuery, ImportUsageRequest, UsageImport> = End
 /// The spend at another gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordExternalSpendRequest {
-    /// The spend against each budget.
+    /// The amounts spent at the other gateway, with one row for each budget.
     #[serde(default)]
     pub rows: Vec<Row<ExternalSpend>>,
 }
@@ -43,8 +43,8 @@ pub struct ExternalSpend {
     pub scope: String,
     /// The name of the budget, e.g. `budget_nano_usd`.
     pub quota: String,
-    /// A label that identifies the budget period at the other gateway. Sending a different label than before starts a
-    /// new running total.
+    /// A label that identifies the budget period at the other gateway. If the label differs from the previous one,
+    /// `nano_usd` is treated as a new period's total instead of an update.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub period: Option<String>,
     /// The total spend in the period so far, in nano-USD.
@@ -57,7 +57,7 @@ pub struct ExternalSpend {
 pub struct ExternalSpendResult {
     /// The number of rows that changed a budget's spend.
     pub counted: u64,
-    /// The keys, users and teams that were skipped because they do not have the specified budget.
+    /// The keys, users and teams whose rows were skipped because they do not have the budget specified in `quota`.
     pub without_quota: Vec<String>,
 }
 

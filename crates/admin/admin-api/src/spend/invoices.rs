@@ -46,8 +46,8 @@ pub struct InvoiceLine {
     /// The number of billed tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tokens: Option<u64>,
-    /// The number of separate amounts that were rounded to cents and then added up in this line. Each amount increases
-    /// the comparison's tolerance by half a cent.
+    /// The number of amounts that the provider rounded to cents and that are summed in this line. To allow for rounding
+    /// errors, the comparison tolerates half a cent of difference for each.
     #[serde(default)]
     pub rounded: u64,
 }

@@ -78,6 +78,6 @@ pub struct PriceChange {
     pub change: String,
     /// The price before the import, or `null` if there was none.
     pub before: Option<ModelPrice>,
-    /// The price in the catalog, or `null` if it is unchanged.
+    /// The model's price in the imported catalog, or `null` if it equals the current price.
     pub catalogue: Option<ModelPrice>,
 }

@@ -156,7 +156,8 @@ pub struct PriceList {
     pub prices: Vec<ModelPrice>,
     /// The models that have no price.
     pub without_price: Vec<String>,
-    /// The models that need a price, with the details that identify them in a price catalog.
+    /// The models that need a price, each with the upstream model names and hosts by which to look it up in a price
+    /// catalog.
     pub served: Vec<PriceLookup>,
     /// The setting for built-in list prices.
     pub builtin: BuiltinPriceSetting,
@@ -182,8 +183,8 @@ pub struct PriceLookupUpstream {
     pub host: String,
     /// The API format: `openai`, `anthropic` or `gemini`.
     pub dialect: String,
-    /// The name under which to set this target's price, as `MODEL@TARGET`. It is present only if the price can differ
-    /// from the model's other targets.
+    /// The name to use when you set a price for only this target, as `MODEL@TARGET`. It is present only if the model's
+    /// targets can have different prices.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priced_as: Option<String>,
     /// The names under which a price catalog might list the model for its cloud provider and region, best match first.

@@ -30,7 +30,7 @@ pub struct ListUsageQuery {
     /// The period to list.
     #[serde(flatten)]
     pub period: Period,
-    /// The `next` value of the previous page.
+    /// The pagination cursor. Pass the `next` value of the previous page to get the following page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// The maximum number of records per page. The default is 100.

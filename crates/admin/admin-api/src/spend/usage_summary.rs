@@ -29,7 +29,7 @@ pub struct UsageSummaryQuery {
     /// The format: `json` (the default), `csv`, `xlsx`, or `focus` for a CSV file in the FinOps FOCUS 1.2 format.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
-    /// The filters.
+    /// The filters that select which usage the report includes.
     #[serde(flatten)]
     pub filter: UsageFilter,
 }
@@ -55,7 +55,7 @@ pub struct UsageFilter {
     /// The tag to filter by.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tag: Option<String>,
-    /// The maximum number of groups to return, from the start of the report.
+    /// The maximum number of groups to return. Only the first groups in the report's order are included.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 300_000))]
     pub top: Option<u64>,
@@ -65,15 +65,15 @@ pub struct UsageFilter {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct UsageSummary {
-    /// The comma-separated groupings.
+    /// The fields by which the report is grouped, separated by commas, e.g. `team,day`.
     pub by: String,
     /// The totals of each group.
     pub sums: Vec<UsageGroup>,
 }
 
-/// The usage totals of one group in a usage report. If the report has one grouping, `of` and `name` identify the group.
-/// With several groupings, a field for each grouping, such as `team` or `day`, identifies it, and is an empty string
-/// for requests without such a value.
+/// The usage totals of one group (row) in a usage report. If the report is grouped by one field, `of` and `name`
+/// identify the group. If it is grouped by several, fields such as `team` and `day` identify the group, and are empty
+/// strings for requests without that value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct UsageGroup {

@@ -15,7 +15,7 @@ pub const VERIFY: Endpoint<NoQuery, NoBody, UsageVerification> = Endpoint::new(
 )
 .description("Temporary differences are normal while requests are running or their records are being stored.");
 
-/// The comparison of usage records with budget and quota counters.
+/// The result of checking the stored usage records against the cluster's budget and quota counters.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct UsageVerification {

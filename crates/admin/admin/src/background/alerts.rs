@@ -29,7 +29,8 @@ use tokio::sync::broadcast::error::RecvError;
 
 /// The maximum number of queued alerts. When the quota alert queue is full, its oldest alert is dropped.
 const QUEUED_MAX: usize = 1_000;
-/// The time for which a follower keeps an alert in case it becomes the leader.
+/// The time for which a Raft follower keeps a quota alert, in microseconds. Only the leader sends alerts, so the
+/// follower needs it only if it becomes the leader.
 const RETENTION_US: u64 = 120_000_000;
 /// The time for which delivery of an alert is retried.
 const RETRY_PERIOD_US: u64 = 24 * 3_600 * 1_000_000;
@@ -130,7 +131,8 @@ fn push(waiting: &mut VecDeque<Alert>, alert: Alert, is_leader: bool) {
     waiting.push_back(alert);
 }
 
-/// Sends the oldest alert, and returns the delay before the next attempt.
+/// Sends the oldest queued alert to the webhook, and removes it from `waiting` if it was delivered. Returns the delay
+/// before the next send: zero after a success, or an exponential backoff after a failure.
 async fn send(
     waiting: &mut VecDeque<Alert>,
     identity: &Identity,

@@ -22,7 +22,7 @@ use store::db::Database;
 use store::db::sql::sql;
 use store::identity::Identity;
 
-/// The interval between database checks.
+/// The interval at which a node checks the database for signs that its cluster was replaced or duplicated.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The polling interval while the database is not ready.
@@ -38,12 +38,12 @@ const MISSED_HEARTBEATS_MAX: u32 = 5;
 /// database.
 const STARTUP_CHECKS: u32 = 5;
 
-/// The number of consecutive database checks during which a cluster on SQLite writes heartbeats after it detects a new
-/// cluster. At other times, it writes none, to avoid needless writes.
+/// On SQLite, the number of database checks for which a cluster keeps writing heartbeats after it sees activity from
+/// another cluster. This lets the other cluster detect it, while avoiding needless writes at other times.
 const HEARTBEAT_CHECKS: u32 = 30;
 
-/// The heartbeat state of each cluster that this cluster replaces, by cluster ID. Each value is the last heartbeat
-/// count, and the number of consecutive checks in which that count has not changed.
+/// The heartbeats seen from old clusters that this cluster is replacing, e.g. after a restore, by cluster ID. Each
+/// value is `(last heartbeat count, consecutive checks without a new heartbeat)`.
 type HeartbeatCounts = BTreeMap<[u8; 16], (u64, u32)>;
 
 /// The error for a new cluster whose database is already used by another running cluster.
@@ -129,8 +129,8 @@ impl OtherClusters {
         self.0.iter().find(|(_, (_, increases, _))| *increases >= 2).map(|(id, _)| id.as_str())
     }
 
-    /// Returns whether another cluster appeared or wrote a heartbeat within the last `HEARTBEAT_CHECKS` checks. Such a
-    /// cluster may be watching for this cluster's heartbeats.
+    /// Returns whether another cluster appeared in the database or wrote a heartbeat within the last `HEARTBEAT_CHECKS`
+    /// checks. If so, this cluster must write heartbeats so that the other cluster can detect it.
     fn has_new_cluster(&self) -> bool {
         self.0.values().any(|(_, _, idle_checks)| *idle_checks < HEARTBEAT_CHECKS)
     }
@@ -184,9 +184,9 @@ async fn check_repeatedly(
     }
 }
 
-/// Checks whether this cluster was replaced, or was restored from a cluster that is still running, and returns the
-/// reason if this node must therefore exit. On the leader, also marks the clusters that this cluster replaces as
-/// replaced.
+/// Returns the reason why this node must exit, if its cluster has been replaced by another or was restored from a
+/// backup of a cluster that is still running. On the leader, also records in the database that any stopped predecessor
+/// cluster has been replaced.
 async fn check_replacement(
     database: &Database,
     group: &Participant,
@@ -234,7 +234,8 @@ async fn check_replacement(
 #[derive(Debug, Default)]
 struct OwnHeartbeats {
     last_count: Option<u64>,
-    /// The number of consecutive checks in which the count grew by more than one.
+    /// The number of consecutive checks in which the cluster's heartbeat count grew by more than one, which indicates a
+    /// second writer.
     duplicate_streak: u32,
 }
 

@@ -71,7 +71,8 @@ impl Telemetry {
         }
     }
 
-    /// Returns the newest gateway version that the receiver reported.
+    /// Returns the latest released gateway version according to the telemetry server, or `None` if this node has not
+    /// received one.
     pub fn newest_version(&self) -> Option<String> {
         self.newest_version.lock().clone()
     }
@@ -175,7 +176,8 @@ impl Telemetry {
     }
 }
 
-/// Validates the untrusted version string from the receiver. Only digits and periods are accepted.
+/// Returns the version string from the telemetry server's response if it has 1 to 20 characters, all digits or periods.
+/// The value is checked because the server is not trusted.
 fn parse_version(version: &Value) -> Option<String> {
     let text = version.as_str()?;
     let is_version =

@@ -17,7 +17,7 @@ const ROWS_MAX: usize = 20;
 /// The period for which rejections are reported: the last five minutes.
 const RECENT_WINDOW_US: u64 = 300_000_000;
 
-/// Returns this node's activity.
+/// Returns the API keys with the most running, queued and recently rejected requests on this node.
 pub(crate) async fn collect_local(app: &App) -> Activity {
     let mut running = app.running_calls.busiest();
     let mut waiting = app.admission.waiting_keys();

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The maximum number of models that one message lists.
+/// The maximum number of model names to list in one message about differing configuration files.
 const LISTED_MAX: usize = 5;
 
 /// A hash of the settings of each model and alias in a configuration file, by name. For provider API keys, only the

@@ -14,8 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::format;
 
-/// The `kind` of the issue that is reported when nodes use different databases. `TENANTS_MISSING` is the kind for a
-/// database that lacks the cluster's keys, users and teams.
+/// The `kind` of the `doctor` issue that is reported when the nodes use different databases.
 pub(crate) const DATABASES_DIFFER: &str = "databases_differ";
 pub(crate) const TENANTS_MISSING: &str = "people_missing";
 
@@ -27,8 +26,8 @@ const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The upper bound for the limits version of a key, user or team that comes from the database, because no limits are
-/// changed this often. Higher versions are timestamps, which marketplace limits use.
+/// The threshold that distinguishes the two kinds of limits version number. Keys, users and teams in the database count
+/// their changes and stay below it, whereas marketplace limits use a Unix timestamp, which is above it.
 const VERSION_MAX: u64 = 1_000_000_000;
 
 /// The maximum number of keys, users and teams that the check looks up in the database. A sample is enough to show
@@ -95,7 +94,8 @@ async fn run(app: &App, quotas: &QuotaLedger, reporter: &Reporter) {
     }
 }
 
-/// Returns a message if the ledger tracks keys, users or teams and the database contains none of them.
+/// Detects a wrong or empty database. Returns a list with one warning message if the database contains none of a sample
+/// of the keys, users and teams that the cluster has usage for, and an empty list otherwise.
 async fn check_missing_tenants(app: &App, quotas: &QuotaLedger) -> Result<Vec<String>, String> {
     let known = quotas.list(None, SAMPLE_MAX);
     // Marketplace limits have no owner in the database. Their versions are seconds since 1970.

@@ -61,8 +61,8 @@ impl Capacity {
         Ok(self.past_view(index, &past))
     }
 
-    /// Returns the index of the last entry that had been applied at `wall_us`, based on this node's estimate of entry
-    /// times.
+    /// Returns the index of the last Raft log entry that had been applied at the wall-clock time `wall_us`, in
+    /// microseconds since the Unix epoch. The times of entries are this node's estimates.
     ///
     /// # Errors
     /// Returns [`AdminError::Invalid`] if the log does not go back that far.

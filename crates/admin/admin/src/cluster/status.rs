@@ -17,9 +17,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use store::format::rfc3339;
 
-/// The maximum number of attempts to fence a dead node. An attempt can fail while the leader's clock lags behind this
-/// node's clock, so that the leader does not yet see the lease as expired. `FENCE_RETRY_DELAY` is the delay between
-/// attempts.
+/// The maximum number of attempts to fence a dead node, which releases its reserved capacity. Retries are needed if the
+/// leader's clock lags behind this node's, because the leader then does not yet consider the dead node's lease expired.
 const FENCE_ATTEMPTS_MAX: usize = 20;
 const FENCE_RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -41,7 +40,8 @@ pub(crate) enum ClusterChange {
     Transfer(Option<u64>),
     /// Raises the cluster's feature level to the level that all nodes support.
     Finalize,
-    /// Starts or stops draining a node. A draining node releases its leased capacity and keeps no new capacity.
+    /// Starts or stops draining a node before maintenance. A draining node returns the rate limit and concurrency
+    /// capacity that it has leased from the cluster, and keeps no new leases.
     Drain {
         /// The ID of the node.
         id: u64,

@@ -49,8 +49,9 @@ pub(crate) async fn reachable_nodes(leader: &Leader) -> Vec<u64> {
     members.filter(|(_, status)| status.is_some()).map(|(member, _)| member.id).collect()
 }
 
-/// Merges the findings that several nodes reported, most severe first. `running` contains the IDs of the reporting
-/// nodes. They are evidently running, so a finding that one of them is down is changed to say that it is cut off.
+/// Merges the `doctor` findings from several nodes and sorts them, most severe first. `running` contains the IDs of the
+/// nodes that reported. A finding that one of these nodes is down is replaced by a finding that it is running but
+/// unreachable.
 pub(super) fn merge_reports(findings: Vec<Finding>, running: &BTreeSet<u64>) -> Vec<Finding> {
     let running_node = |finding: &Finding| finding.about.parse().ok().filter(|id| running.contains(id));
     let cut_off: BTreeSet<u64> =
@@ -137,7 +138,8 @@ fn node_cut_off(id: u64) -> KeyedFinding {
     new_finding("node_cut_off", &id.to_string(), false, [summary, impact, next])
 }
 
-/// Reports nodes that the observer cannot reach, although nothing shows that they are down.
+/// Builds the finding that node `observer` cannot reach the nodes in `missed`. It is used when they may still be
+/// running, because other nodes can reach them or `observer` has no majority.
 fn peers_unreachable(observer: u64, missed: &[u64], has_majority: bool, has_expired_certificate: bool) -> KeyedFinding {
     let missed = node_list(missed);
     let [summary, impact, next] = if has_majority {

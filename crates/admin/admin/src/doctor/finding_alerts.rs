@@ -49,7 +49,8 @@ struct TrackedFinding {
 struct FindingTracker(BTreeMap<(String, String), TrackedFinding>);
 
 impl FindingTracker {
-    /// Records the current findings and returns the alerts to send. The flag is `true` for a resolved finding.
+    /// Records the current findings, and returns the alerts to send as `(is_resolved, finding)` pairs. An alert is due
+    /// when a finding has persisted long enough, or when a finding that was alerted has gone away.
     fn update(&mut self, found: Vec<Finding>, now: Duration) -> Vec<(bool, Finding)> {
         for finding in found {
             // The message contains numbers that change, so the subject identifies the finding.

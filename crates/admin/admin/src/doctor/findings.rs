@@ -17,13 +17,14 @@ use std::collections::btree_map::Entry;
 use std::time::Duration;
 use store::format::{self, shell_quote};
 
-/// The period within which a rejection counts as current.
+/// The look-back period for findings about rejected requests, in microseconds. Older rejections are ignored.
 const RECENT_WINDOW_US: u64 = 60_000_000;
 /// The number of rejections within `RECENT_WINDOW_US` at which a key's client is considered to be in a retry loop.
 const RETRY_LOOP_THRESHOLD: u64 = 20;
 /// The time for which a past incident on a node is reported.
 const INCIDENT_RETENTION: Duration = Duration::from_secs(600);
-/// The usage, in thousandths of a limit, at which the limit is considered the cause of queuing.
+/// The utilization of a limit, in thousandths, at or above which `doctor` reports that limit as the reason why a
+/// model's requests are queued.
 const SATURATED_PERMILLE: u64 = 500;
 /// The queue time after which a model's queue is reported as an issue even though none of the model's limits is close
 /// to being reached. Shorter waits are normal, e.g. during a leader change.
@@ -66,7 +67,7 @@ pub(crate) fn describe_scope(scope: Scope, name: Option<&String>) -> String {
 }
 
 /// Merges this node's findings with those of other nodes, keeping one finding per kind and subject. The local finding
-/// wins, unless only another node's finding contains the cause because that node called the failing provider.
+/// is preferred, unless it lacks the cause (`is_hearsay`) and another node's finding has it.
 pub(crate) fn merge(local: Vec<KeyedFinding>, others: Vec<KeyedFinding>) -> Vec<Finding> {
     let key = |(about, finding): &KeyedFinding| {
         let about = if about.is_empty() { &finding.what } else { about };
@@ -221,8 +222,8 @@ fn check_duplicates(app: &App) -> Vec<KeyedFinding> {
 /// The finding kind for a monthly report that was not delivered.
 pub(crate) const REPORT_UNSENT: &str = "report_unsent";
 
-/// Returns a finding for each of this node's notices. Notices are conditions that need an operator's attention although
-/// no component has failed, such as differing configuration files.
+/// Returns a `doctor` finding for each notice that this node's background jobs have posted. A notice is a condition
+/// that needs an operator's attention although nothing has failed, such as differing configuration files.
 fn check_notices(app: &App) -> Vec<KeyedFinding> {
     let finding = |(kind, summary): (&'static str, String)| {
         let pace_advice = burn_rate::advice(&summary);
@@ -353,7 +354,8 @@ fn check_requests(app: &App) -> Vec<KeyedFinding> {
     all
 }
 
-/// Reports a model that is at capacity, with the limit that was reached and the heaviest user.
+/// Builds the finding for a model whose requests are queued, naming the limit that was reached and the API key with the
+/// most running requests. Returns `None` if the wait is short and no limit is close to being reached.
 fn check_queue(app: &App, queue: &Queue) -> Option<KeyedFinding> {
     let Queue { pool: model, requests: waiting, longest } = queue;
     let pool = app.limit_status.pools().into_iter().find(|pool| *pool.pool == **model).unwrap_or_default();
@@ -409,7 +411,7 @@ fn check_queue(app: &App, queue: &Queue) -> Option<KeyedFinding> {
     Some((about, Finding { of, ..finding }))
 }
 
-/// Returns the kind of limit that an error code stands for.
+/// Returns a phrase for messages that describes the kind of limit behind an error code, e.g. "a rate limit".
 fn limit_kind(code: &str) -> &'static str {
     match code {
         "insufficient_quota" | "session_budget_spent" => "a quota or budget",
@@ -429,7 +431,8 @@ fn limit_next_step(code: &str) -> &'static str {
     }
 }
 
-/// Reports a tenant that has reached a limit, or a client in a retry loop.
+/// Builds a finding from `count` recent rejections like `rejected`: either a key, user or team has reached a limit, or
+/// a client keeps retrying an invalid request. Returns `None` if neither applies.
 fn check_rejections(count: u64, rejected: &RejectedRequest) -> Option<KeyedFinding> {
     let RejectedRequest { reason, status, key, limit_owner: limit_of, client, .. } = rejected;
     if let Some(scope) = limit_of {

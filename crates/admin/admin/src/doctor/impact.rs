@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// The maximum number of models that a finding lists for each alternative.
+/// The maximum number of model names to list in each clause of an impact message. Further models are only counted.
 const LISTED_MAX: usize = 5;
 
 /// How a model's requests are served after one of its targets has failed. The variants are ordered from worst to best.
@@ -73,7 +73,8 @@ impl<'a> Availability<'a> {
         self.open_circuits.contains(target)
     }
 
-    /// Returns the impact on `pools` of losing the target named `failed`. Targets that are unavailable already count as lost.
+    /// Returns how the models in `pools` are affected if the target named `failed` is unusable, in addition to any
+    /// targets that are already unavailable.
     pub(crate) fn impact(&self, pools: &[&Pool], failed: Option<&str>) -> Impact {
         let mut impact = Impact::default();
         for pool in pools {
@@ -110,7 +111,8 @@ impl<'a> Availability<'a> {
     }
 }
 
-/// Returns the failure of the last cloud token renewal, unless the target uses an API key instead.
+/// Returns the error from the last attempt to renew the target's cloud access token. Returns `None` if the renewal
+/// succeeded or the target authenticates with an API key.
 pub(crate) fn token_failure(target: &Target) -> Option<RenewalFailure> {
     let has_key = matches!(&target.address, TargetLocation::Http { credentials, .. } if credentials.active().credential.is_some());
     target.identity()?.failure().filter(|_| !has_key)

@@ -8,10 +8,10 @@ use jobs::JobStatus;
 use std::time::Duration;
 use store::format::rfc3339;
 
-/// The time for which a panic is reported.
+/// The time for which `doctor` keeps reporting a background job's panic.
 const PANIC_REPORTED_FOR: Duration = Duration::from_secs(600);
 
-/// The duration after which a run is reported as stalled.
+/// The duration after which `doctor` reports an unfinished run of a background job as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(1_800);
 
 /// Returns the findings about this node's jobs.

@@ -59,8 +59,8 @@ impl Provider<'_> {
         Some(self.latency_finding(times, pools[0], &impact(&self.pools)))
     }
 
-    /// Runs the check `symptom` on each of the provider's targets. Returns the first symptom found and the models of
-    /// all targets that have one, or `None` if no target has one.
+    /// Calls `symptom` on each of the provider's targets to test it for a problem. Returns the first problem found,
+    /// together with the models of all affected targets, or `None` if no target is affected.
     fn affected_models<T>(&self, symptom: impl Fn(&Target) -> Option<T>) -> Option<(T, Vec<&Pool>)> {
         let mut all = self.targets.iter().zip(&self.pools).filter_map(|(target, pool)| Some((symptom(target)?, *pool)));
         let (first, pool) = all.next()?;

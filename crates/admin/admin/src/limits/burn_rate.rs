@@ -64,8 +64,8 @@ pub(crate) fn start(app: &Arc<App>, quotas: QuotaLedger) {
     );
 }
 
-/// The text that precedes the team's name in a budget warning. `TEAM_SUFFIX` follows the name, and `advice` uses both
-/// to extract the name again.
+/// The text that precedes the team's name in a budget warning. Together with `TEAM_SUFFIX`, it is used to extract the
+/// name from the warning again.
 const TEAM_PREFIX: &str = "At the current rate, team \"";
 const TEAM_SUFFIX: &str = "\" will exhaust its ";
 

@@ -28,8 +28,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The reason that a node reports for not being ready while it is being drained. Unlike a lost majority, this cannot be
-/// fixed by starting other nodes.
+/// The reason that the readiness check reports while the node is being drained.
 pub(crate) const DRAINED_REASON: &str = "this node is being drained";
 pub(crate) const REMOVED_REASON: &str = "this node was removed from the cluster";
 pub(crate) const LEFT_REASON: &str = "this node has stopped participating in the cluster";
@@ -45,7 +44,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum number of attempts at a change when the same pool is being changed concurrently.
 const ATTEMPTS_MAX: usize = 10;
 
-/// This node's view of the limits, their usage and the cluster.
+/// This node's access to the cluster's model limits, their current usage and the cluster's membership. The admin API,
+/// the metrics and the rate limit response headers use it.
 pub struct Capacity {
     shared: Arc<SharedAdmission>,
     pub(crate) leader: Leader,
@@ -54,7 +54,7 @@ pub struct Capacity {
     /// The pools that the configuration declares, by name.
     pub(crate) seeds: SeedTable,
     pub(crate) share_percent: u8,
-    /// The combined usage of all nodes.
+    /// The tracker of each model's usage of its limits, summed over all nodes.
     pub(crate) cluster_usage: Arc<ClusterUsage>,
 }
 
@@ -122,8 +122,8 @@ impl Capacity {
         }
     }
 
-    /// Builds the admin API view of a pool's limits and usage. `leased` is the capacity that nodes have leased from the
-    /// pool, and its unspent part is shown as available.
+    /// Builds the admin API view of a model's limits and current usage. `leased` is the capacity that nodes have taken
+    /// from the model's limits in advance, and its unspent part is shown as still available.
     fn pool_view(&self, pool: &LedgerPool, leased: HeldCapacity) -> ModelLimits {
         let context = self.seeds.get(&pool.name).and_then(|seed| seed.context);
         let declared = |limits: &PoolLimits, mode| {
@@ -166,18 +166,20 @@ impl Capacity {
         Some(self.pool_view(&self.pool(name)?, HeldCapacity::default()))
     }
 
-    /// Waits briefly for changes that were made through other nodes. Without a majority, this node's copy is used as it is.
+    /// Waits up to `CATCH_UP_TIMEOUT` for this node's copy of the cluster state to catch up with the leader. A failure
+    /// is ignored, so that reads still work without a Raft majority.
     pub(crate) async fn try_catch_up(&self) {
         let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, self.leader.catch_up()).await;
     }
 
-    /// Returns all pools, as up to date as the cluster is at the time of the call.
+    /// Returns the limits and usage of all models, after waiting for this node to catch up with the Raft leader.
     pub(crate) async fn list_pools(&self) -> Result<Vec<ModelLimits>, AdminError> {
         self.catch_up().await?;
         Ok(self.list_local_pools().await)
     }
 
-    /// Returns all pools in this node's copy of the ledger. The limits may be outdated.
+    /// Returns the limits and usage of all models from this node's copy of the cluster state, without waiting for the
+    /// Raft leader. The limits may be outdated.
     pub(crate) async fn list_local_pools(&self) -> Vec<ModelLimits> {
         self.cluster_usage.refresh().await;
         let leases = self.cluster_usage.total_leases();

@@ -21,7 +21,8 @@ const PEER_TIMEOUT: Duration = Duration::from_millis(250);
 /// The time for which the other nodes' responses are reused.
 const CACHE_TTL: Duration = Duration::from_millis(200);
 
-/// The number of pools that are read in one batch. No log entry is applied during the read.
+/// The number of pools to read from the ledger at a time. Reads are batched because each read blocks applying Raft log
+/// entries.
 const READ_BATCH_SIZE: usize = 256;
 
 type LeasesByPool = BTreeMap<PoolId, HeldCapacity>;
@@ -80,8 +81,9 @@ impl ClusterUsage {
         *last_query = Some(clock::boot());
     }
 
-    /// Estimates from the ledger what capacity an unresponsive node has leased from each pool. All of its concurrency
-    /// permits are assumed to be in use, and its leased rate limit capacity is assumed to be spent.
+    /// Estimates from the ledger how much of each pool's capacity the unresponsive node `node` has leased. It
+    /// conservatively assumes that the node is using all of its concurrency permits and has spent all of its rate limit
+    /// capacity.
     fn estimate_leases(&self, node: u64) -> LeasesByPool {
         let mut leases = LeasesByPool::new();
         let mut last = None;

@@ -6,7 +6,8 @@ use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The pools that the configuration declares, by name. Clones share the same table.
+/// The initial limits and maximum request duration that the configuration declares for each pool (a model or target),
+/// by name. Clones share the same table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SeedTable(Arc<RwLock<SeedState>>);
 
@@ -16,12 +17,13 @@ struct SeedState {
     /// The names of all models that were ever added through the admin API. They are used to recognize pools that are
     /// left over from deleted models.
     once_added: BTreeSet<String>,
-    /// The pools that are declared by models added through the admin API, by name. All other pools are declared by the
-    /// configuration file.
+    /// The pools whose limits are declared by a model that was added through the admin API rather than by the
+    /// configuration file, keyed by pool name.
     cluster_entries: BTreeMap<String, ClusterEntry>,
 }
 
-/// How a model that was added through the admin API declares a pool's limits.
+/// The limit declaration of a pool whose model was added through the admin API: the limits that its settings specify,
+/// and any declaration in the configuration file that it overrides.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterEntry {
     /// The configuration keys of the limits that the model's settings specify, e.g. `max_rpm`.

@@ -103,8 +103,8 @@ fn declared_settings(config: &Config) -> BTreeMap<String, Settings> {
     all
 }
 
-/// Returns whether the limit with the configuration key `key` takes effect. With the simple capacity model, only the
-/// request rate, its burst and the degraded mode do.
+/// Returns whether the limit with the configuration key `key` is enforced. All limits are enforced with the
+/// multi-dimensional `scheduling.capacity_model`, and otherwise only the request rate, its burst and the degraded mode.
 fn applies(config: &Config, key: &str) -> bool {
     config.scheduling.capacity_model == CapacityModel::MultiDimensional
         || matches!(key, "max_rps" | "max_rpm" | "burst_requests" | DEGRADED_MODE)
@@ -117,8 +117,8 @@ fn to_change(settings: &Settings) -> PoolChange {
     serde_json::from_value(Value::Object(fields.collect())).expect("every key of a limit is a field of a pool change")
 }
 
-/// Converts limits to their canonical configuration keys and values, omitting bursts that equal the default. Equal
-/// limits therefore give equal settings.
+/// Converts limits to a map of configuration keys and values, omitting bursts that equal the default. The form is
+/// canonical, so two maps can be compared to detect a change.
 fn to_settings(limits: &PoolLimits, mode: DegradedMode) -> Settings {
     let mut change = PoolChange::from_limits(limits, Some(mode));
     let defaults = PoolChange { burst_tokens: None, burst_requests: None, ..change }.apply_to(PoolLimits::default());
@@ -142,8 +142,8 @@ fn apply_patch(settings: &Settings, patch: &Settings) -> Settings {
     )
 }
 
-/// Returns the patch to write to the ledger when a pool's declared limits change from `before` to `after`. It contains
-/// each limit that differs, and each limit whose key was explicitly specified according to `is_named`. `current`
+/// Computes the limit changes to write to the ledger when a pool's configured limits change from `before` to `after`. A
+/// limit is included if it changed, or if `is_named` reports that the edit explicitly specifies its key. `current`
 /// contains the pool's limits in the ledger.
 fn patch(before: &Settings, after: &Settings, is_named: impl Fn(&str) -> bool, current: &Settings) -> Settings {
     let is_touched = |key: &str| is_named(key) || before.get(key) != after.get(key);

@@ -42,7 +42,8 @@ pub(crate) struct PoolChange {
     /// The limit on output tokens per minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub output_tokens_per_min: Option<u64>,
-    /// Whether schedules must leave these values unchanged until they are set again.
+    /// Whether these limits take precedence over scheduled limits, so that schedules do not override them until they
+    /// are set again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep: Option<bool>,
 }
@@ -142,8 +143,8 @@ impl PoolChange {
     }
 }
 
-/// Returns the token bucket for a `requested` per-minute limit. Its burst is the whole minute's amount, because that is
-/// how providers count. `None` keeps the current bucket `now`, and 0 removes the limit.
+/// Applies a `requested` per-minute limit to the current token bucket `now`: `None` keeps the bucket, 0 removes it, and
+/// any other value replaces it. The new burst equals a whole minute's allowance, to match how providers count.
 fn per_minute_bucket(now: Option<BucketLimit>, requested: Option<u64>) -> Option<BucketLimit> {
     match requested {
         None => now,
@@ -152,7 +153,8 @@ fn per_minute_bucket(now: Option<BucketLimit>, requested: Option<u64>) -> Option
     }
 }
 
-/// Returns the requested rate, or `None` if no rate is given. `Some(None)` means unlimited.
+/// Combines a requested per-second and per-minute limit into one rate. Returns `None` if neither is given, and
+/// `Some(None)` for a limit of 0, which means unlimited.
 #[expect(clippy::option_option, reason = "unsaid, unlimited and limited are three things")]
 fn rate(per_sec: Option<u64>, per_min: Option<u64>) -> Option<Option<Rate>> {
     match (per_sec, per_min) {

@@ -95,7 +95,8 @@ impl QuotaLedger {
         }
     }
 
-    /// Returns the usage of a tenant's quotas, as far as the ledger tracks any.
+    /// Returns the usage of each quota of the key, user or team `scope`. The list is empty if the ledger tracks no
+    /// usage for it.
     pub(crate) fn usage(&self, scope: Scope) -> Vec<QuotaUse> {
         let now = self.leader.stamp();
         let view = self.leader.with_state(|state| state.tenant_view(scope, now));
@@ -118,7 +119,7 @@ impl QuotaLedger {
         }
     }
 
-    /// Returns the current quota windows.
+    /// Returns the sequence numbers of the current quota periods, such as the current hour, day and month.
     pub(crate) fn windows(&self) -> Windows {
         self.leader.with_state(|state| state.windows())
     }

@@ -23,9 +23,9 @@ const RETENTION_DAYS: u64 = 366;
 #[derive(Clone, Debug)]
 pub struct KeyLedger {
     leader: Leader,
-    /// The credentials whose revocation this node has committed to the cluster but may not have applied to its own
-    /// ledger copy yet. They are kept so that the node rejects them immediately, even if it was just removed from the
-    /// cluster and will never apply the revocation.
+    /// The credentials that this node has revoked through the Raft leader but whose revocation it may not have applied
+    /// locally yet. The list lets the node reject them immediately, even if it was removed from the cluster and never
+    /// receives that log entry.
     unapplied_revocations: Arc<Mutex<Vec<Credential>>>,
 }
 

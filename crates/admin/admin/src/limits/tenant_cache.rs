@@ -14,8 +14,8 @@ pub(crate) struct Tenant {
     pub(crate) scope: Scope,
     pub(crate) limits: Limits,
     pub(crate) version: u64,
-    /// The tenant's quotas for specific sets of models. Each entry has the stored definition with its model patterns,
-    /// and the same quotas as `Limits`.
+    /// The quotas of this key, user or team that apply only to specific models. Each pair contains the stored
+    /// definition with its model patterns, and its quotas converted to `Limits`.
     pub(crate) groups: Vec<(ModelQuotas, Limits)>,
     pub(crate) profile: Option<String>,
     /// The priority, if the tenant is an API key.
@@ -70,8 +70,9 @@ impl TenantCache {
 }
 
 impl Tenant {
-    /// Returns the tenant's limits that apply to a request for the model with these `names`. The tenant's general
-    /// limits come first, paired with `None`. Each matching model-specific quota follows, paired with its definition.
+    /// Returns the limits of this key, user or team that apply to a request for a model, where `names` lists the
+    /// model's names. The first entry has the general limits and `None`. Each further entry has a matching
+    /// model-specific quota and its definition.
     pub(crate) fn limits_for(&self, names: &[&str]) -> Vec<(TenantLimits, Option<&ModelQuotas>)> {
         let own_limits = self.limits.tenant(self.scope, self.version);
         let groups = self.groups.iter().filter(|(group, _)| names.iter().any(|name| group.patterns().allows(name)));

@@ -68,8 +68,8 @@ pub(crate) fn base_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> Poo
     limits
 }
 
-/// Returns a pool's limits `now` with the effect of schedules undone: each scheduled value is replaced by the value
-/// that applies without a schedule. Unlike `base_limits`, this keeps manual overrides.
+/// Returns a pool's current limits `now`, with each value that a schedule set replaced by the value that would apply
+/// without the schedule. Unlike `base_limits`, this keeps values that an operator set manually during a schedule.
 pub(crate) fn unscheduled_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
     let subject = TimedSubject::Pool(pool.into());
     let mut limits = now;
@@ -80,7 +80,8 @@ pub(crate) fn unscheduled_limits(rules: &TimeRules, pool: &str, now: PoolLimits)
     limits
 }
 
-/// Describes the origin of each pool limit that a schedule affects.
+/// Returns what set the current value of each pool limit that a schedule affects, by limit name. For example, the value
+/// is `time rule night` for a schedule, or `command, kept` for a manual override.
 pub(crate) fn limit_origins(rules: &TimeRules, pool: &str, now: PoolLimits) -> BTreeMap<String, String> {
     let subject = TimedSubject::Pool(pool.into());
     let from = |(name, kind): (&str, TimedKind)| {

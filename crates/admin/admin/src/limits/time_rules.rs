@@ -32,8 +32,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The maximum number of attempts at a change when the schedules are being changed concurrently.
 const ATTEMPTS_MAX: usize = 10;
 
-/// The maximum time that a schedule change waits for the ledger to show which schedules are active. This takes one
-/// decision by the leader, which is under 400 ms at the largest supported network latency (150 ms).
+/// The maximum time to wait, after a schedule is changed, for the cluster to update which schedules are active. The
+/// update needs one Raft proposal, which takes under 400 ms at the largest supported network latency (150 ms).
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This node's handle to the schedules. Clones share the same state.
@@ -153,7 +153,8 @@ impl TimeRules {
         Duration::from_micros(next.saturating_sub(clock::wall_us())).min(POLL_INTERVAL)
     }
 
-    /// Adds the configured schedules to the ledger. Schedules that cannot be added yet remain in `missing`.
+    /// Adds the schedules from the configuration file that are named in `missing` to the ledger, unless it already has
+    /// them. Those that cannot be added yet stay in `missing`, and `logged` prevents repeated warnings about them.
     async fn seed(&self, missing: &mut Vec<String>, logged: &mut BTreeSet<String>) {
         if !self.0.leader.with_state(|state| state.has_release(2)) || !self.0.leader.catch_up().await {
             return;

@@ -58,7 +58,7 @@ pub(super) fn to_identity(issuer: &str, config: &Issuer, claims: &Value) -> Resu
     })
 }
 
-/// Returns whether the issuer's `domains` list the domain of this address.
+/// Returns whether the domain of `email` is listed in the issuer's `domains` setting.
 pub(super) fn has_domain(config: &Issuer, email: &str) -> bool {
     let domain = email.rsplit_once('@').map(|(_, domain)| domain);
     domain.is_some_and(|domain| config.domains.iter().any(|known| known.eq_ignore_ascii_case(domain)))
@@ -74,7 +74,7 @@ fn check_required(config: &Issuer, claims: &Value) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Returns whether the issuer verified this address, or `None` if the claims do not say.
+/// Returns whether the issuer has verified that `email` belongs to the user, or `None` if the claims do not specify it.
 ///
 /// `email_verified` (OpenID Connect Core 1.0, 5.1) and Entra ID's `xms_edov` describe only the standard `email` claim.
 fn email_verification(config: &Issuer, claims: &Value, email: &str) -> Option<bool> {
@@ -87,7 +87,8 @@ fn email_verification(config: &Issuer, claims: &Value, email: &str) -> Option<bo
     claims["email"].as_str().is_some_and(|standard| standard.trim().eq_ignore_ascii_case(email)).then_some(true)
 }
 
-/// Looks up a group in a mapping. Keycloak sends the group `core` as the path `/core`.
+/// Returns the team or role name that `names` maps an identity provider's group to. The group is also looked up without
+/// a leading slash, because Keycloak sends the group `core` as the path `/core`.
 fn map_group<'a>(names: &'a std::collections::BTreeMap<String, String>, group: &str) -> Option<&'a String> {
     names.get(group).or_else(|| names.get(group.strip_prefix('/')?))
 }

@@ -20,9 +20,11 @@ use store::identity::LookupError;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 1 << 20;
 
-/// The minimum interval between fetches that are triggered by an unknown key or follow a failure.
+/// The minimum time between two fetches of an issuer's signing keys, in microseconds. It throttles the fetches that are
+/// triggered by a token with an unknown key ID, and retries after a failed fetch.
 const REFETCH_INTERVAL_US: u64 = 5_000_000;
-/// The age after which a token triggers a background refresh. A withdrawn key stays trusted until a refresh succeeds.
+/// How long an issuer's cached signing keys are considered fresh, in microseconds. After that, verifying a token
+/// triggers a background refresh. A key that the issuer has withdrawn stays trusted until a refresh succeeds.
 const CACHE_TTL_US: u64 = 600_000_000;
 
 /// The address of the Kubernetes API from inside a pod. Source: kubernetes.io, "Accessing the Kubernetes API from a
@@ -31,7 +33,7 @@ const KUBERNETES_URL: &str = "https://kubernetes.default.svc";
 const KUBERNETES_CA_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt";
 const KUBERNETES_TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
-/// The cached documents of one issuer. Clones share the same cache.
+/// The cached OpenID Connect discovery document and signing keys of one issuer. Clones share the same cache.
 #[derive(Clone)]
 pub(super) struct DiscoveryCache(Arc<DiscoveryInner>);
 

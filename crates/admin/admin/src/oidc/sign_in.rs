@@ -44,8 +44,8 @@ pub enum SignInError {
 }
 
 impl Issuers {
-    /// Returns the gateway's address as seen by browsers. The address is empty if it is derived from the request, and
-    /// `None` if sign-in is not configured.
+    /// Returns the gateway's public URL, which browsers use during sign-in. Returns an empty string if the URL must be
+    /// derived from the request, and `None` if sign-in is not configured.
     pub fn address(&self) -> Option<&str> {
         let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
         issuers.map(|issuer| issuer.config.address.trim_end_matches('/')).max()
@@ -156,7 +156,8 @@ impl Issuer {
     }
 }
 
-/// Adds the claims that only the `userinfo` endpoint returns.
+/// Adds the claims from the `userinfo` endpoint's response to the ID token's `claims`, without overwriting existing
+/// claims. Does nothing if the response is for a different subject (`sub`).
 fn merge_userinfo(claims: &mut Value, userinfo: Value) {
     let (Value::Object(claims), Value::Object(mut userinfo)) = (claims, userinfo) else { return };
     if userinfo.get("sub") != claims.get("sub") {

@@ -19,7 +19,7 @@ pub(super) fn is_google(config: &Issuer) -> bool {
     config.issuer == GOOGLE
 }
 
-/// Returns whether this is a personal Google account with a company's address.
+/// Returns whether the token belongs to a personal Google account that was registered with a company email address.
 ///
 /// Google verified that address once, but the company does not manage the account. Source: developers.google.com,
 /// "Verify the Google ID token on your server side".
@@ -39,7 +39,7 @@ pub(super) fn okta_user_id(claims: &Value) -> Option<&str> {
 }
 
 /// Returns whether a group from the token may be used directly as a team name when the issuer's `teams` setting has no
-/// mapping for it.
+/// mapping for it. Fails for a GitHub Actions token if the configuration does not restrict the GitHub organization.
 ///
 /// All repositories on github.com share one issuer, and each workflow chooses its audience, so the configuration must
 /// name the organization.

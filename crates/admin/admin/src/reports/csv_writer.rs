@@ -16,7 +16,7 @@ pub(crate) enum Cell<'a> {
     Text(&'a str),
     /// Text that the gateway generates and that needs no escaping, such as an ID or a time.
     Plain(&'a str),
-    /// A number or a Boolean. A leading minus sign is not escaped.
+    /// A number or a Boolean, which is written as is. A leading minus sign is not escaped as a spreadsheet formula.
     Scalar(&'a dyn Display),
 }
 

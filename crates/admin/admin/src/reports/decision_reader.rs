@@ -20,8 +20,8 @@ pub(crate) struct DecisionReader {
 }
 
 impl DecisionReader {
-    /// Finds the slots of requests that arrived in a wall-clock time range. The range is widened to whole ten-second
-    /// slots.
+    /// Creates a reader for the decisions about requests that arrived in `time`, in Unix microseconds. Decisions are
+    /// stored in ten-second slots, so the range is widened to whole slots.
     pub(crate) async fn open(identity: &Identity, time: Range<u64>) -> Result<Self, AdminError> {
         let numbers = time.start / SLOT_US..time.end.div_ceil(SLOT_US);
         let sizes =
@@ -29,12 +29,13 @@ impl DecisionReader {
         Ok(Self { identity: identity.clone(), sizes: sizes.await?.into() })
     }
 
-    /// Returns the start time of the first unread slot.
+    /// Returns the start time of the first unread ten-second slot of decisions, in Unix microseconds, or `None` if all
+    /// slots have been read.
     pub(crate) fn start_us(&self) -> Option<u64> {
         self.sizes.front().map(|first| first.number * SLOT_US)
     }
 
-    /// Returns the number of unread entries.
+    /// Returns the number of decision records that have not been read yet.
     pub(crate) fn entries(&self) -> u64 {
         self.sizes.iter().map(|size| size.entries).sum()
     }
@@ -54,7 +55,8 @@ impl DecisionReader {
         self.sizes.len() < count
     }
 
-    /// Returns the next batch of slots, or `None` at the end.
+    /// Reads the next batch of decision records, grouped into ten-second slots. Returns `None` when the whole time
+    /// range has been read.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<Slot>>, AdminError> {
         let Some(first) = self.sizes.pop_front() else { return Ok(None) };
         let mut last = first.number;

@@ -23,7 +23,8 @@ const RECENT_WINDOW_US: u64 = 3_600_000_000;
 /// How far before and after a given time to search for a request, in microseconds. The narrow range is tried first and
 /// allows for users giving an imprecise time. The wide range is used if it finds nothing.
 const SEARCH_WINDOWS_US: [u64; 2] = [90_000_000, 900_000_000];
-/// The maximum number of entries that are read for one request's history, so that it is ready within a second.
+/// The maximum number of decision records to read when explaining one request, so that the explanation is ready within
+/// a second.
 const READ_MAX: u64 = 300_000;
 
 /// The recorded decisions about one request.
@@ -34,8 +35,8 @@ pub(crate) struct RequestHistory {
     /// The number of identical rejections in the same ten-second slot, including this request's rejection, or 0 if the
     /// request was not rejected.
     pub(crate) identical_rejections: u64,
-    /// Whether the request was one of so many identical rejections that they were only counted, so that its own ID was
-    /// not recorded. The history then describes the first of those requests.
+    /// Whether the request's own ID was not recorded, because it was part of a flood of identical rejections for which
+    /// only a count is stored. If true, the history describes the first request of the flood.
     pub(crate) is_in_flood: bool,
 }
 
@@ -86,9 +87,9 @@ impl RequestHistory {
         }
     }
 
-    /// Returns the history for a request whose ID was not recorded because it was one of many identical rejections that
-    /// were only counted. The count must come from the same gateway process and cover the request's arrival time.
-    /// Returns `None` unless exactly one kind of rejection matches.
+    /// Returns the history of a request that was part of a flood of identical rejections, for which only the first
+    /// request and a count are recorded. The flood must come from the same gateway process as `id` and cover the
+    /// request's arrival time. Returns `None` unless exactly one kind of rejection matches.
     fn from_flood(slot: &Slot, id: [u8; 16]) -> Option<Self> {
         let mut floods = slot.entries.iter().filter(|entry| {
             let AttemptEnd::Rejected(rejection) = entry.details.end else { return false };

@@ -25,8 +25,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 /// so that the range starts under its original load.
 const WARM_UP_US: u64 = 120_000_000;
 
-/// The maximum number of recorded entries that a replay simulates exactly. A larger replay advances in time steps of
-/// `STEP_US`, because simulating every message between node and leader takes 30 µs per request.
+/// The maximum number of decision records that a replay simulates exactly. Exact simulation includes every message
+/// between node and leader and takes 30 µs per request, so a larger replay is approximated in time steps of `STEP_US`.
 const EXACT_ENTRIES_MAX: u64 = 1_000_000;
 const STEP_US: u64 = 100_000;
 
@@ -43,7 +43,8 @@ pub(crate) struct Replays {
     permits: Arc<Semaphore>,
 }
 
-/// The result of a replay.
+/// The result of replaying recorded requests: what actually happened, and what would have happened under each simulated
+/// set of limits.
 pub(crate) struct Outcome {
     /// The time range that was replayed. It starts no earlier than the first record.
     pub(crate) time: Range<u64>,
@@ -56,7 +57,7 @@ pub(crate) struct Outcome {
     pub(crate) replayed: Vec<ReplayResult>,
 }
 
-/// A running replay under one set of limits.
+/// A handle to a thread that replays recorded requests under the limits of one scenario.
 struct ReplayWorker<'a> {
     scenario: &'a Scenario,
     /// The keys, users and teams whose quota usage from before the replayed range has already been sent to this worker.

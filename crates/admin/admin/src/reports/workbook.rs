@@ -8,7 +8,7 @@ use store::format::rfc3339;
 /// The maximum number of rows in a sheet, including the header.
 const ROWS_MAX: u32 = 1_048_576;
 
-/// The columns that contain names, which are text even if they consist of digits.
+/// The report columns that contain names. Their cells are written as text, even if a name consists only of digits.
 const TEXT_COLUMNS: [&str; 9] = ["key", "user", "team", "model", "provider", "tag", "session", "name", "pool"];
 const COST_COLUMN: &str = "cost_nano_usd";
 

@@ -125,7 +125,8 @@ async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<LimitAd
     lists.map(|list| list.into_iter().map(row).collect())
 }
 
-/// Lists the keys that waited longest, each with the keys whose requests were served in the meantime.
+/// Builds the queue section of the advice report. Lists the API keys that waited longest, each with the keys whose
+/// requests were served while it waited.
 fn contention_rows(bindings: &LimitEffects, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<QueueAdvice> {
     let mut ahead: BTreeMap<Scope, Vec<(u64, Scope)>> = BTreeMap::new();
     bindings
@@ -178,7 +179,8 @@ struct CandidateChange {
     /// A description of the change, worded as the start of a sentence.
     description: String,
     scenario: Scenario,
-    /// The model whose requests the change is meant to help. If `None`, the change is for `key`.
+    /// The model whose requests the change is meant to help, or `None` if the change is meant to help the API key in
+    /// the `key` field.
     pool: Option<Arc<str>>,
     key: Option<[u8; 16]>,
     command: Option<String>,

@@ -49,7 +49,7 @@ fn user_routes() -> Vec<Route> {
     ]
 }
 
-/// Returns the admin routes and the routes for users.
+/// Returns all management routes: the admin API routes, and the self-service and sign-in routes for users.
 pub(super) fn operator_routes() -> Vec<Route> {
     route_table::routes().into_iter().chain(user_routes()).collect()
 }
@@ -59,7 +59,8 @@ fn admin_route_roles() -> Vec<Role> {
     Role::ALL.into_iter().filter(|role| *role != Role::GatewayUser).collect()
 }
 
-/// Returns the router of all operator routes. Each handler is reachable only through its access rule.
+/// Builds the router for the admin API and the self-service and sign-in routes. Every handler is wrapped in middleware
+/// that enforces the route's access rule.
 pub fn router(admin: Admin) -> Router {
     let rule = |access: Access| from_fn_with_state((admin.clone(), access), guard);
     let add = |router: Router<Admin>, route: Route| {
@@ -100,7 +101,7 @@ pub enum Requirement {
     Roles(Vec<Role>),
 }
 
-/// A row of the route table.
+/// The method and path of one HTTP route, with the credential that the route requires.
 #[derive(Clone, Debug)]
 pub struct RouteRule {
     /// The HTTP method, in lowercase.
@@ -111,7 +112,7 @@ pub struct RouteRule {
     pub requirement: Requirement,
 }
 
-/// The base paths under which the model routes are also served.
+/// The URL prefixes under which the inference routes, such as `/chat/completions`, are served.
 const MODEL_BASES: [&str; 11] = [
     "",
     "/v1",
@@ -126,8 +127,8 @@ const MODEL_BASES: [&str; 11] = [
     "/anthropic/v1/v1",
 ];
 
-/// The method and path of model API routes. For these routes, `api/src/credential.rs` checks the API key, its scopes
-/// and its IP allow-lists.
+/// The method and path of the inference API's routes, without a base path such as `/v1`. For these routes,
+/// `api/src/credential.rs` checks the API key, its scopes and its IP allow-lists.
 const MODEL_ROUTES: [(&str, &str); 20] = [
     ("post", "/chat/completions"),
     ("post", "/embeddings"),

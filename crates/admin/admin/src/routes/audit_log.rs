@@ -21,7 +21,8 @@ pub(super) async fn list(State(admin): State<Admin>, input: Input<ListAuditQuery
     Ok(Reply::ok(&AuditLog { events: events.into_iter().map(entry).collect(), next }))
 }
 
-/// Parses an audit target of the form `key:ID`, which quota changes use.
+/// Parses the target of an audit entry that has the form `key:ID`, `user:ID` or `team:ID`, as written for quota
+/// changes. Returns `None` for any other target.
 fn scope_by_id(target: &str) -> Option<Scope> {
     let (kind, id) = target.split_once(':')?;
     let kinds = [("key", ScopeKind::Key), ("user", ScopeKind::User), ("team", ScopeKind::Team)];

@@ -38,7 +38,8 @@ fn rows(models: &[ServedModel]) -> Vec<ModelPrice> {
     models.iter().flat_map(model_rows).collect()
 }
 
-/// Returns the list prices that currently apply.
+/// Returns the built-in list prices of the models that have no custom price. Returns an empty list if built-in prices
+/// are disabled.
 pub(super) fn active_prices(admin: &Admin) -> Vec<ModelPrice> {
     if admin.prices.uses_list_prices() { rows(&covered_models(admin)) } else { Vec::new() }
 }

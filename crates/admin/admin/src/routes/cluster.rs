@@ -96,8 +96,8 @@ pub(super) async fn transfer(
     apply_change(&admin, ClusterChange::Transfer(id)).await
 }
 
-/// Drains a node: the node returns the rate limit capacity that it has leased from the leader, and keeps no new
-/// capacity in reserve.
+/// Drains a node. The node gives back the rate limit capacity that it has leased from the leader, and stops leasing
+/// capacity in advance of requests.
 pub(super) async fn drain(
     State(admin): State<Admin>,
     principal: AdminPrincipal,

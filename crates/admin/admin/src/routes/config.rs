@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::format::rfc3339;
 
-/// The maximum body size, which is enough for ten thousand models.
+/// The maximum size of a request body that applies a configuration, in bytes. It is enough for ten thousand models.
 const BODY_MAX: usize = 8 << 20;
 
 /// The name of the flag in a model's settings that makes them override the same model in the configuration files.

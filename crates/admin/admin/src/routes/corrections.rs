@@ -158,8 +158,8 @@ pub(super) async fn close_through(admin: &Admin, month: Month) -> Result<(), Adm
     Ok(admin.identity.while_up(close_month(admin.identity.database(), month)).await.map_err(StoreError::from)?)
 }
 
-/// Starts the leader-only background job that applies backdated price changes to recorded usage and to the budget
-/// counters.
+/// Starts the background job that applies backdated price changes to recorded usage and to the budget counters. The job
+/// runs only on the leader.
 pub(super) fn start(admin: &Admin) {
     let job = Job::new("price-corrections").leader_only().needs_database();
     admin
@@ -195,7 +195,8 @@ async fn reprice_usage(admin: &Admin) -> jobs::Outcome {
     }
 }
 
-/// Proposes budget corrections to the ledger. Returns `false` only if it is certain that none of them was applied.
+/// Submits the spend changes caused by a price correction to the cluster's budget counters through Raft. Returns
+/// `false` only if it is certain that no change was applied, so that the caller can safely retry.
 async fn propose_corrections(admin: &Admin, budget_changes: &[(BudgetWindow, i64)]) -> bool {
     let mut budgets = Budgets::new(&admin.identity);
     let mut ops = Vec::new();

@@ -49,7 +49,8 @@ fn code_cipher(admin: &Admin) -> Cipher {
     Cipher::derive("devices", &hex::encode(admin.key.0.0))
 }
 
-/// Derives the code that the user confirms from the program's device code.
+/// Derives the short code that a user confirms in the browser during a device login from the secret `device_code` that
+/// the program receives.
 fn user_code(device_code: &str) -> String {
     let hash = KeyHash::from_secret(device_code);
     hash.0[..CODE_CHARS]
@@ -113,7 +114,8 @@ pub(super) async fn token(
     }
 }
 
-/// Approves a device login for a signed-in user. The device login lasts as long as the user's sign-in.
+/// Approves a program's pending device login on behalf of the signed-in user. The program's access expires when the
+/// user's own sign-in expires.
 pub(super) async fn approve(
     State(admin): State<Admin>,
     principal: AdminPrincipal,

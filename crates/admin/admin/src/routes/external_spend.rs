@@ -73,7 +73,7 @@ pub(super) async fn record_spend(
     Ok(Reply::ok(&ExternalSpendResult { counted, without_quota }))
 }
 
-/// Replaces all imported daily usage from another gateway.
+/// Imports daily usage totals from another gateway, replacing all usage that was previously imported from that gateway.
 pub(super) async fn import_usage(
     State(admin): State<Admin>,
     mut input: BodyInput<ImportUsageRequest>,

@@ -29,7 +29,7 @@ const BODY_MAX: usize = 16 << 20;
 
 const ROOT_ONLY_MESSAGE: &str = "Only a root_admin can configure an external guardrail.";
 
-/// The reserved name that refers to all rules.
+/// The reserved guardrail name that selects all guardrail rules instead of a single rule.
 const ALL_RULES: &str = "all";
 
 pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<GuardrailList> {
@@ -37,7 +37,8 @@ pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<Guardr
     Ok(Reply::ok(&view::list(&admin, &state, |_| true).await))
 }
 
-/// Updates the given fields of a rule. For the name `all`, sets the mode of every rule.
+/// Creates or updates the guardrail rule named in the path, changing only the fields in the request. The name `all`
+/// sets the mode of every rule.
 pub(super) async fn set(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
@@ -72,7 +73,8 @@ pub(super) async fn set(
     commit_change(&admin, principal, change, "firewall.set", name, detail).await
 }
 
-/// Deletes a custom rule, or resets a built-in rule. The name `all` resets everything.
+/// Deletes a custom guardrail rule, or resets a built-in rule to its defaults. The name `all` resets all guardrail
+/// rules and settings.
 pub(super) async fn remove(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
@@ -92,7 +94,8 @@ pub(super) async fn remove(
     commit_change(&admin, principal, change, "firewall.remove", name, json!({})).await
 }
 
-/// Updates the settings that apply to all rules.
+/// Updates the global guardrail settings: the policy for content that cannot be scanned, the trusted tools, and which
+/// callers are coding agents.
 pub(super) async fn settings(
     State(admin): State<Admin>,
     principal: AdminPrincipal,

@@ -13,8 +13,8 @@ use std::collections::HashMap;
 use store::identity::{ReportSize, StoreError};
 use store::usage::{Period, ReportFilter, ReportRow, usage_charges};
 
-/// The header row of a FOCUS export. It has all mandatory and recommended columns, and the optional columns for which
-/// the gateway has data.
+/// The header row of a billing export in the FOCUS (FinOps) format. It has all mandatory and recommended columns, and
+/// the optional columns for which the gateway has data.
 ///
 /// Source: FinOps Open Cost and Usage Specification 1.2, "Columns"; units as in "Unit Format".
 const CSV_HEADER: &str = "BilledCost,BillingAccountId,BillingAccountName,BillingCurrency,BillingPeriodEnd,BillingPeriodStart,ChargeCategory,\

@@ -41,8 +41,8 @@ impl<Q: RequestType, B: RequestType> Input<Q, B> {
         parse(query_fields(&self.head.uri)?)
     }
 
-    /// Parses the query parameters and ignores unknown ones. Only for endpoints that already ignored unknown parameters
-    /// in an earlier release and must stay compatible.
+    /// Parses the query parameters, ignoring unknown parameters instead of rejecting them. Use this only for endpoints
+    /// that ignored unknown parameters in an earlier release and must stay compatible.
     pub(super) fn lenient_query(&self) -> Result<Q, AdminError> {
         let schema = request_schema::<Q>();
         let mut fields = query_fields(&self.head.uri)?;
@@ -69,7 +69,8 @@ impl<Q: RequestType, B: RequestType> Input<Q, B> {
         Ok(UnvalidatedBody { fields: body_fields(&bytes)?, body_type: PhantomData })
     }
 
-    /// Reads and parses a body that can exceed the usual size limit.
+    /// Reads and parses a request body of up to `bytes_max` bytes, for endpoints that need more than the default size
+    /// limit.
     pub(super) async fn large_body(&mut self, bytes_max: usize) -> Result<B, AdminError> {
         parse(body_fields(&fields::read_up_to(std::mem::take(&mut self.body), bytes_max).await?)?)
     }
@@ -93,7 +94,7 @@ pub(super) struct Reply<R> {
     body_type: PhantomData<fn() -> R>,
 }
 
-/// The result of a handler.
+/// The return type of an admin API handler: a successful response with a body of type `R`, or an error.
 pub(super) type Outcome<R> = Result<Reply<R>, AdminError>;
 
 impl<R: Serialize> Reply<R> {
@@ -120,7 +121,9 @@ impl<R> IntoResponse for Reply<R> {
     }
 }
 
-/// An async function that takes the extractors `Extractors` and an `Input<Q, B>`, and returns an `Outcome<R>`.
+/// A marker trait that checks at compile time that a handler matches its endpoint's query type `Q`, body type `B` and
+/// response type `R`. It is implemented for async functions that take axum `Extractors` followed by an `Input<Q, B>`,
+/// and return an `Outcome<R>`.
 #[diagnostic::on_unimplemented(
     message = "the handler does not match the endpoint's types",
     note = "its last argument must be `Input<{Q}, {B}>`, and it must return `Outcome<{R}>`"

@@ -101,7 +101,7 @@ fn targets_on_host(admin: &Admin, host: &str) -> Vec<String> {
     targets.filter(|target| is_on_host(&target.base_url)).map(|target| target.name.clone()).collect()
 }
 
-/// Returns the name under which the target `provider` currently requests `model` from its provider. Returns `model`
+/// Returns the provider's name for `model`, as currently configured on the target named `provider`. Returns `model`
 /// unchanged if the model is no longer served.
 fn upstream_name(admin: &Admin, model: &str, provider: &str) -> String {
     let Some(found) = admin.app.pools.find(model) else { return model.to_owned() };

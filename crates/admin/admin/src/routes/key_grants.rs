@@ -22,8 +22,8 @@ pub(super) fn for_new_key(admin: &Admin, principal: &AdminPrincipal, inherits_pr
     delegation.restricted_to(principal.role, default_priority)
 }
 
-/// Recomputes the key's `Delegation` (the restrictions that depend on who granted its rights) for an update by
-/// `principal`. If the delegation differs from the current one, it is added to `change`.
+/// Recomputes the restrictions that an API key has because of who granted its rights (its `Delegation`), for an update
+/// made by `principal`. If the restrictions change, the new ones are stored in `change`.
 pub(super) fn for_change(
     admin: &Admin,
     principal: &AdminPrincipal,

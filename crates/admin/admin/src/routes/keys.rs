@@ -27,7 +27,7 @@ use store::identity::{
 };
 use store::usage::last_used;
 
-/// The default time for which the old secret stays valid after a rotation.
+/// The default time for which an API key's old secret stays valid after a rotation, in seconds.
 const OVERLAP_S: u64 = 24 * 3_600;
 
 pub(super) async fn create(

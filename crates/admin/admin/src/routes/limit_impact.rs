@@ -39,8 +39,8 @@ const KEYS_MAX: usize = 500;
 #[derive(Default)]
 struct LimitImpact {
     keys: BTreeMap<[u8; 16], KeyTotals>,
-    /// The refundable usage, by quota owner and quota type. Each value is the owner's limits and the amount that the
-    /// selected requests were charged in the quota's current window.
+    /// The usage that can be refunded, keyed by quota owner and quota type. Each value is a pair of the owner's limits
+    /// and the amount to refund, which is what the selected requests were charged in the quota's current period.
     charged: BTreeMap<(Scope, QuotaKind), (TenantLimits, u64)>,
     /// The number of upstream requests that are excluded because an earlier refund already covered them.
     already_refunded: u64,
@@ -127,8 +127,8 @@ async fn apply_refund(
     Ok(())
 }
 
-/// Converts the limit, key and time range in `selection` to a refund record that has not been applied yet. Returns that
-/// record and the earlier refunds that overlap its time range.
+/// Validates the limit, API key and time range in `selection`. Returns a record that describes the refund for that
+/// selection, without applying it, and the records of earlier refunds whose time ranges overlap.
 async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<Repair>), AdminError> {
     let ImpactSelection { limit, key, time } = selection;
     let time = relative_time::read_range(admin, &time, None)?;
@@ -168,8 +168,8 @@ async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<
     Ok((refund, earlier.into_iter().filter(|one| one.from_us < to_us && one.to_us > from_us).collect()))
 }
 
-/// Returns whether the limits of `subject` (a model pool, key, user or team) apply to the recorded requests that `head`
-/// describes.
+/// Returns whether the limits of `subject` (a model, key, user or team) apply to a recorded request. `head` contains
+/// the request's caller and model.
 fn is_subject_to(subject: &str, head: &Head) -> bool {
     match subject.strip_prefix("pool:") {
         Some(label) => head.params.pool.as_deref() == Some(label),
@@ -177,8 +177,8 @@ fn is_subject_to(subject: &str, head: &Head) -> bool {
     }
 }
 
-/// Returns whether the recorded requests that `head` describes were delayed or rejected by a limit of `subject` (a
-/// model pool, key, user or team).
+/// Returns whether a recorded request was delayed or rejected by a limit of `subject` (a model, key, user or team).
+/// `head` contains the request's caller and the limit that it hit, if any.
 fn has_hit_limit(subject: &str, head: &Head) -> bool {
     head.limit.as_ref().is_some_and(|limit| match (&limit.owner, limit.scope()) {
         (ReachedLimitOwner::Pool(_), _) => subject.starts_with("pool:"),
@@ -259,8 +259,9 @@ impl LimitImpact {
         Ok(())
     }
 
-    /// Adds the charges of `calls`, which all started in the minute `at_us`, to the refundable amount of each quota
-    /// that counted them. Quotas that have reset since then are skipped.
+    /// Adds the charges of the upstream requests in `calls` to the refundable amount of each quota that they counted
+    /// against. All of the requests started in the minute that begins at `at_us`. Quotas that have reset since then are
+    /// skipped.
     async fn count(
         &mut self,
         admin: &Admin,

@@ -132,7 +132,7 @@ pub(super) async fn sign_up(
     }
 }
 
-/// Rotates the account's API key. The previous key is rejected from then on.
+/// Rotates the API key of the gateway's marketplace account. The previous key stops working.
 pub(super) async fn rotate_key(
     State(admin): State<Admin>,
     principal: AdminPrincipal,

@@ -5,8 +5,8 @@ use crate::error::AdminError;
 use ledger::model::Priority;
 use store::identity::{KeyChange, LimitsChange, MemberKeys, ModelPatterns, Owner, Tier};
 
-/// Applies the team's defaults to settings that the request omits. The team's models are not copied, because a key
-/// without a model list follows the team's current list.
+/// Applies the team's default priority and limit profile to a new API key if the request does not set them. The team's
+/// models are not copied, because a key without a model list automatically uses the team's current list.
 pub(super) fn apply_defaults(change: &mut KeyChange, members: &MemberKeys) {
     let MemberKeys { profile, priority, .. } = members;
     if change.tier.is_none() {

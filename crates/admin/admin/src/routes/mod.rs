@@ -110,7 +110,7 @@ pub struct Admin {
     quotas: QuotaLedger,
     sessions: SessionLedger,
     replays: Replays,
-    /// The token prices.
+    /// The price book, which provides the price of each model.
     prices: Arc<PriceBook>,
     unpriced_search: unpriced::LastSearch,
     settings: SharedSettings,
@@ -217,7 +217,8 @@ impl Admin {
         Ok(Some(list))
     }
 
-    /// Returns a warning if a name or pattern matches no served model.
+    /// Returns a "model not found" warning with a spelling suggestion if the name or pattern `name` matches no served
+    /// model or alias. Returns `None` if it matches one.
     pub(super) fn unknown_model(&self, name: &str) -> Option<String> {
         let served = &self.app.pools.served_config().served;
         let known = || served.pools().map(|(label, _)| label).chain(served.aliases.keys().map(String::as_str));

@@ -26,7 +26,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use store::identity::ExternalChange;
 
-/// The maximum body size, which is enough for a model with all its targets.
+/// The maximum size of a request body that creates or updates a model, in bytes. It is enough for a model with all its
+/// targets.
 const BODY_MAX: usize = 1 << 20;
 
 pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ModelList> {

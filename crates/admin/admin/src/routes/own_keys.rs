@@ -29,7 +29,7 @@ async fn personal_keys(admin: &Admin, principal: &AdminPrincipal) -> Result<Vec<
     Ok(keys.into_iter().filter(|key| !key.is_sign_in()).collect())
 }
 
-/// Returns the team that the caller's new personal keys belong to, which is the team of the caller's current
+/// Returns the team that will own any personal API key that the caller creates: the team of the caller's current
 /// credential. Returns `None` if the user is not a member of that team.
 async fn current_team(admin: &Admin, principal: &AdminPrincipal) -> Result<Option<Owner>, AdminError> {
     let credential = principal.own_key()?;
@@ -89,8 +89,8 @@ pub(super) async fn create(
     Ok(Reply::with_status(StatusCode::CREATED, &keys::with_secret(keys::view(&key), secret.expose())))
 }
 
-/// Rewrites an "unknown field" error to say that only a team lead or an admin can set the field. Such a field is
-/// usually a valid key setting that members are not allowed to choose.
+/// Rewrites the "unknown field" error of a request to create a personal key, so that it states that only a team lead or
+/// an admin can set the field. The field is usually a valid key setting that ordinary members cannot choose.
 fn explain_other_field(error: AdminError) -> AdminError {
     match error {
         AdminError::Invalid { field, problem } if problem == "is not a known field" => {

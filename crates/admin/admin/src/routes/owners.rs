@@ -41,7 +41,8 @@ async fn find_visible(
     Ok(owner)
 }
 
-/// Returns the user or team that an earlier attempt of an idempotent request has created.
+/// Handles a retried create request. Returns the user or team that was already created with the same idempotency key,
+/// or `None` if the request is new.
 async fn find_created(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -112,8 +113,8 @@ fn authorize_role_grant(admin: &Admin, principal: &AdminPrincipal, role: Role) -
 
 /// One page of users or teams.
 struct OwnerPage {
-    /// The users or teams on this page. If the query sets `used`, each is paired with its quota that is closest to
-    /// being exhausted.
+    /// The users or teams on this page, each with the status of its most heavily used quota. The status is only filled
+    /// in if the request has the `used` query parameter.
     owners: Vec<(Owner, Option<QuotaStatus>)>,
     next: Option<String>,
 }
@@ -187,7 +188,8 @@ pub(super) async fn team_id(admin: &Admin, named: &str) -> Result<[u8; 16], Admi
     find_owner(admin, ScopeKind::Team, named).await.map(|team| team.scope.id)
 }
 
-/// Returns the team that a key belongs to: its own team, or else its user's team.
+/// Returns the team that an API key belongs to: `team` if it is set, and otherwise the team of `user`. Returns `None`
+/// if there is no such team.
 pub(super) async fn effective_team(
     admin: &Admin,
     team: Option<[u8; 16]>,

@@ -8,9 +8,9 @@ use store::identity::{Key, Owner, OwnerChange, Role, UserTies};
 
 const ADMINS_AFFECTED: &str = "This change could lock out an admin. Only a root_admin can suspend an admin's team or change an admin's allowed IPs.";
 
-/// Checks that the caller is allowed to modify the user or team `owner`. If a team lead modifies a user, returns the
-/// `UserTies` that were loaded for the check, so that further checks can reuse them. Otherwise returns the default
-/// value.
+/// Checks that the caller is allowed to modify the user or team `owner`. If a team lead is modifying a user, returns
+/// the user's team memberships and related facts (`UserTies`) for reuse in further checks. Otherwise, returns an empty
+/// `UserTies`.
 pub(super) async fn change_owner(
     admin: &Admin,
     principal: &AdminPrincipal,

@@ -61,7 +61,8 @@ pub(super) async fn remove(
     Ok(Reply::ok(&ModelLimitsDeletion { model: pool, removed: true }))
 }
 
-/// Validates the limits in a request.
+/// Validates the model limits in a request and converts them to a `PoolChange`. Fails if the request sets no limit. If
+/// `keep` is true, schedules will not override the new values.
 pub(super) fn parse_change(limits: ModelLimitValues, keep: bool) -> Result<PoolChange, AdminError> {
     let change = PoolChange::parse(limits)?;
     if change == PoolChange::default() {

@@ -21,10 +21,10 @@ use replay::{EstimateBias, Stream};
 use std::collections::{BTreeMap, BTreeSet};
 use store::format::rfc3339;
 
-/// The default number of days to replay.
+/// The default number of days of recorded requests that a preview or an advice report replays.
 pub(super) const DEFAULT_DAYS: u64 = 7;
 const CHANGES_MAX: usize = 100;
-/// The maximum number of keys that are listed individually.
+/// The maximum number of API keys that get their own row in a preview.
 const KEYS_MAX: usize = 500;
 
 pub(super) async fn preview(
@@ -131,8 +131,8 @@ pub(super) async fn key_names(admin: &Admin, ids: impl Iterator<Item = [u8; 16]>
     scopes.iter().map(|scope| names.get(scope).cloned().unwrap_or_else(|| hex::encode(scope.id))).collect()
 }
 
-/// Returns whether `scenario` may change a limit that applies directly to `stream`, which is one caller's requests to
-/// one model.
+/// Returns whether `scenario` may change a limit that applies directly to the requests in `stream`. A stream consists
+/// of one caller's requests to one model.
 fn affects_stream(scenario: &Scenario, stream: &Stream) -> bool {
     let is_of_pool =
         |label: &str| label.strip_prefix(&*stream.pool).is_some_and(|rest| rest.is_empty() || rest.starts_with('@'));
@@ -142,8 +142,8 @@ fn affects_stream(scenario: &Scenario, stream: &Stream) -> bool {
         || stream.caller.scopes().any(|scope| scenario.tenants.contains_key(&scope))
 }
 
-/// Returns a warning that names the keys whose baseline replay (under the current limits) does not match their recorded
-/// outcomes. The list is empty if all keys match.
+/// Returns a warning that names the API keys whose preview results may be unreliable, because a replay under the
+/// current limits does not match what actually happened. Returns an empty list if there are no such keys.
 pub(super) fn mismatch_notes(keys: &[(String, &ReplayComparison)]) -> Vec<String> {
     let unconfirmed: Vec<String> =
         keys.iter().filter(|(_, key)| !key.is_confirmed()).map(|(name, _)| name.clone()).collect();

@@ -14,7 +14,7 @@ use gateway_config::prices::Price;
 use std::collections::{BTreeMap, HashMap};
 use store::identity::Actor;
 
-/// The maximum body size, which is many times the size of a catalog of all known models.
+/// The maximum size of a price import request, in bytes. It is many times the size of a catalog of all known models.
 const BODY_MAX: usize = 64 << 20;
 
 /// A model's current price.
@@ -51,7 +51,8 @@ pub(super) struct ImportOptions {
     pub(super) replace: bool,
     /// Whether to report the changes without applying them.
     pub(super) dry_run: bool,
-    /// The largest change, in percent, that is applied. A price that would change by more is kept.
+    /// The largest price change, in percent, that the import applies. If a price would change by more, the current
+    /// price is kept. `None` means no limit.
     pub(super) change_percent_max: Option<u64>,
 }
 

@@ -18,7 +18,7 @@ use store::identity::Actor;
 /// The change, in percent, above which a price update needs approval.
 const APPROVAL_PERCENT: u64 = 50;
 
-/// The finding kind for a price update that needs approval.
+/// The `kind` of the `gateway doctor` finding that reports a price update that is waiting for approval.
 const FINDING: &str = "price_held";
 
 /// The maximum size of the catalog. The current catalog is 2 MB.

@@ -29,7 +29,8 @@ pub(super) enum Action<'a> {
     Call(&'a Access),
     /// Perform an action that is reserved for a `root_admin`. The string is the error message for all other callers.
     RootOnly(&'a str),
-    /// Read or use an object that belongs to the team with the given ID, or to no team if the ID is `None`.
+    /// Read or use a key, user or team. The value is the ID of the team that the object belongs to, or `None` if it has
+    /// no team.
     View(Option<[u8; 16]>),
     /// Create a key for a user.
     IssueKeyFor(&'a Owner),
@@ -39,7 +40,7 @@ pub(super) enum Action<'a> {
     ChangeEmail(&'a Owner, &'a UserTies),
     /// Remove a user.
     RemoveUser(&'a Owner),
-    /// Give a user this role.
+    /// Assign the given role to a user.
     GrantRole(Role),
     /// Grant an API key the scope for the given route group. The `Role` is the role of the key's user, if the key has a
     /// user.
@@ -50,15 +51,16 @@ pub(super) enum Action<'a> {
     ChangeSignInKey(&'a UserTies),
     /// Revoke an API key. The caller must also be authorized for [`Action::ChangeKey`].
     RevokeKey(&'a Key),
-    /// Rotate an API key, which reveals its new secret to the caller, or assign the key to another user. The `Priority`
-    /// is the gateway's default, which caps the key's priority if its team sets no member priority.
+    /// Rotate an API key or assign it to another user. Both give someone new access to the key's rights. The `Priority`
+    /// is the gateway's default priority, which is the highest allowed if the key's team does not set a priority for
+    /// its members.
     ReissueKey(&'a Key, Priority),
-    /// Set a limit with `keep`, so that it stays in effect even when an admin's schedule would change it.
+    /// Set a limit with the `keep` option, which prevents schedules from changing the limit.
     OverrideSchedule,
     /// Revoke one of the caller's own keys.
     RevokeOwnKey(&'a Key),
-    /// Rotate one of the caller's own API keys. The `Priority` is the gateway's default, which caps the key's priority
-    /// if its team sets no member priority.
+    /// Rotate one of the caller's own API keys. The `Priority` is the gateway's default priority, which is the highest
+    /// allowed if the key's team does not set a priority for its members.
     RotateOwnKey(&'a Key, Priority),
     /// Choose which of the user's teams is billed for the user's requests.
     ChooseTeam,
@@ -199,7 +201,8 @@ impl AdminPrincipal {
         require(!needs_root || self.role == Role::RootAdmin, "Only a root_admin can change an admin's API key.")
     }
 
-    /// Checks that the caller can manage one of its user's keys.
+    /// Checks that `key` belongs to the calling user and can be managed with the caller's current credential, which is
+    /// either an SSO session (a sign-in) or an API key.
     ///
     /// A sign-in can manage all of its user's keys. Any other key can manage only keys of the same team that have no
     /// access to the admin routes.
@@ -278,8 +281,8 @@ pub(super) fn is_owner_or_same(credential: &Key, key: &Key) -> bool {
     credential.is_interactive_sign_in() || credential.caller.key_id == key.caller.key_id
 }
 
-/// Returns whether `key` has no more rights than a key that `credential` could create, in terms of allowed IPs, models
-/// and the team's bounds.
+/// Returns whether `key` grants no more access than `credential` could give to a new key. Compares the allowed IP
+/// addresses and models, and checks that `key` stays within the models and priority that its team allows.
 fn is_within_rights(key: &Key, credential: &Key, default_priority: Priority) -> bool {
     let has_same_networks = credential.allowed_ips.is_empty() || credential.allowed_ips == key.allowed_ips;
     let models: Vec<&str> = key.caller.models.iter().collect();

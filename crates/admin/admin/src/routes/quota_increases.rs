@@ -102,7 +102,8 @@ fn sole_budget(scope: &str, limits: &Limits) -> Result<QuotaKind, AdminError> {
     }
 }
 
-/// Parses the expiry time of an increase. A day, given by name or date, means the start of that day.
+/// Parses the expiration time of a temporary quota increase, and returns it in Unix microseconds. A weekday name or a
+/// date means the start of that day.
 fn parse_expiry(text: &str, calendar: &Calendar, now: u64) -> Result<u64, AdminError> {
     const DAYS: [(&str, Weekday); 7] = [
         ("monday", Weekday::Monday),

@@ -104,7 +104,8 @@ pub(super) async fn show(
     respond_with_notes(&admin, &tenant, None).await
 }
 
-/// Responds with a tenant's quotas, and adds a note if its budgets cover models that have no price.
+/// Builds the response that shows the quotas of a key, user or team. Adds a warning to `notes` if a budget covers
+/// models that have no price.
 async fn respond_with_notes(admin: &Admin, tenant: &Tenant, mut notes: Option<Vec<String>>) -> Outcome<ScopeQuotas> {
     let quotas = scope_quotas(admin, tenant).await;
     if let Some(note) = unpriced::note_for_owner(admin, tenant.scope).await {
@@ -191,7 +192,8 @@ pub(super) async fn adjust(
     Ok(Reply::ok(&scope_quotas(&admin, &tenant).await))
 }
 
-/// Adjusts a quota at most once per idempotency key. Returns `false` if the adjustment was already made.
+/// Adds `delta` to a quota's usage in the cluster's counters (the ledger), at most once per idempotency key. Returns
+/// `false` if the adjustment was already made.
 ///
 /// The key is claimed before the ledger changes and confirmed afterward. A retry in between is rejected, because it is
 /// unknown whether the first request succeeded.
@@ -300,8 +302,8 @@ pub(super) fn fullest_quota(admin: &Admin, owner: &TenantLimits, groups: &[Model
     own_quotas.iter().map(quota_status).chain(model_quota_statuses(admin, owner, groups)).max_by_key(utilization)
 }
 
-/// Returns the usage of each quota in `tenant`, or zero usage for a quota that the replicated counters do not track
-/// yet. The limits are taken from `tenant`, because the replicated state may not reflect a recent change.
+/// Returns the current usage of each quota in `tenant`. A quota that the cluster's counters do not track yet has zero
+/// usage. The limits are taken from `tenant`, because the counters may not reflect a recent limit change yet.
 fn quota_usage(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
     let known = admin.quotas.usage(tenant.scope);
     let uses = tenant.quotas.iter().map(|(kind, limit)| {

@@ -71,8 +71,8 @@ fn parse_future(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after
     calendar.wall_us(at)
 }
 
-/// Reads a time range, given as the last `last_s` seconds or as `from` and `to`. The default is the last `days` days.
-/// If `days` is `None`, the range is required.
+/// Parses a time range and returns it in Unix microseconds. The range is given either as the last `last_s` seconds or
+/// as `from` and `to`. If neither is given, it defaults to the last `days` days, or fails if `days` is `None`.
 pub(super) fn read_range(
     admin: &Admin,
     range: &admin_api::TimeRange,

@@ -102,8 +102,8 @@ async fn team(admin: &Admin, pool: &str, name: &str) -> Result<Scope, AdminError
     }
 }
 
-/// Calls `read` on the replica set of `pool`, if it has one. Returns the result and the cluster's current time, as a
-/// number of quarter hours since the Unix epoch.
+/// Calls `read` with the replicas of the model `pool`. Returns its result, which is `None` if the model has no replica
+/// set, and the cluster's current time in quarter hours since the Unix epoch.
 fn read<T>(admin: &Admin, pool: &str, read: impl FnOnce(&ReplicaSet) -> T) -> (Option<T>, u64) {
     admin.capacity.leader().with_state(|state| (state.replica_set(pool).map(read), state.windows().quarter))
 }

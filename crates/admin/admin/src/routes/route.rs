@@ -63,7 +63,7 @@ pub(super) struct Route {
     pub(super) handler: MethodRouter<Admin>,
 }
 
-/// The way in which a route's changes are audited.
+/// Specifies whether and where the audit log entry for a route's changes is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AuditRule {
     /// The handler writes the audit entry itself, usually in the same transaction as the change.
@@ -124,7 +124,8 @@ fn method_filter(method: &str) -> MethodFilter {
     }
 }
 
-/// Returns a route outside the admin API. Its handler audits its own changes.
+/// Creates a route outside the admin API, such as a sign-in or self-service route, with the access rule `access`. The
+/// handler must write its own audit entries.
 pub(super) fn user_route(
     access: Access,
     method: &'static str,

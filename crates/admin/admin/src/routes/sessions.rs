@@ -72,7 +72,8 @@ pub(super) async fn extend(
     respond(&admin, scope).await
 }
 
-/// Rejects an extension that would have no effect on the session.
+/// Rejects a request to add tokens or budget to an agent session if it would have no effect. This is the case if the
+/// session has no such limit, or if the session is exhausted and the request adds nothing.
 fn check_extension(session: &SessionView, tokens: Option<u64>, cost: Option<u64>) -> Result<(), AdminError> {
     for (field, kind, more) in
         [("tokens", QuotaWindow::Total.tokens(), tokens), ("budget_nano_usd", QuotaWindow::Total.budget(), cost)]

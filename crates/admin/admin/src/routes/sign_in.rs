@@ -50,7 +50,8 @@ pub(super) async fn complete(State(admin): State<Admin>, mut input: BodyInput<Si
     Ok(Reply::with_status(StatusCode::CREATED, &session))
 }
 
-/// Revokes the presented sign-in on all nodes, with the device logins that it approved. From the console, also revokes the session's cookie.
+/// Signs the caller out by revoking the request's SSO session on all nodes, along with the device logins that the
+/// session approved. For a request from the console, also revokes the session cookie.
 ///
 /// The secret itself is the only authorization, so a suspended user can sign out too. An API key is never revoked here.
 pub(super) async fn sign_out(State(admin): State<Admin>, input: Input) -> Outcome<SignOutResult> {

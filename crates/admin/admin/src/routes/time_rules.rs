@@ -49,8 +49,9 @@ pub(super) fn check_keep(principal: &AdminPrincipal, keep: bool) -> Result<(), A
     if keep { principal.authorize(Action::OverrideSchedule) } else { Ok(()) }
 }
 
-/// Stops active schedules from overwriting limits that were set manually. This lasts until the next schedule
-/// transition, or indefinitely with `keep`.
+/// Prevents active schedules from overwriting the `limits` that were just set manually on `scope`, and also its
+/// priority if `priority` is true. The protection lasts until a schedule next starts or ends, or indefinitely if `keep`
+/// is true. Does nothing unless the caller is an admin.
 pub(super) async fn pin_limits(
     admin: &Admin,
     scope: Scope,

@@ -19,8 +19,8 @@ const LISTED_MAX: usize = 10;
 #[derive(Clone, PartialEq, Eq)]
 struct UnpricedModels(BTreeMap<String, BTreeSet<String>>);
 
-/// The API keys that have a budget but can use models without a price (truncated to the first few), and the names of
-/// those models.
+/// A pair of the first few API keys that have a budget but can use unpriced models, and the names of those models. The
+/// keys' budgets do not limit requests to such models.
 type Exposure = (Vec<Arc<Caller>>, Vec<String>);
 
 /// Caches the last search for API keys that have a budget but can use models without a price. The search scans all
@@ -33,8 +33,8 @@ pub(super) struct LastSearch(Arc<Mutex<Option<(SearchInput, Exposure)>>>);
 type SearchInput = (UnpricedModels, Option<u64>, u64);
 
 impl UnpricedModels {
-    /// Collects the served models that have no price. `behind_patterns` adds unpriced model names that clients have
-    /// requested through a wildcard pattern.
+    /// Collects the served models that have no price. `behind_patterns` lists additional unpriced model names, which
+    /// clients have requested from a model that is defined by a wildcard pattern.
     fn new(admin: &Admin, behind_patterns: Vec<String>) -> Self {
         let all = admin.prices.unpriced_models().into_iter().chain(behind_patterns);
         let mut models: BTreeMap<_, _> = all.map(|model| (model.clone(), BTreeSet::from([model]))).collect();

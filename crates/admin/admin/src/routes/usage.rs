@@ -206,7 +206,7 @@ pub(super) fn parse_format(name: Option<&str>) -> Result<Option<Format>, AdminEr
     }
 }
 
-/// Streams all usage records.
+/// Streams all usage records that match `query` as a CSV or JSON response.
 ///
 /// The first page is read before the response starts, so that a rejection is returned as an error response. If the
 /// database fails later, the response is interrupted, so an incomplete export never looks complete.

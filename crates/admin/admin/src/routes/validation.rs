@@ -143,7 +143,8 @@ pub(super) fn type_name(schema: &Value) -> &str {
     }
 }
 
-/// Returns the inner schema of an optional value that is described with `anyOf`.
+/// Unwraps an optional JSON schema of the form `anyOf: [T, null]` and returns the schema of `T`. Any other schema is
+/// returned unchanged.
 pub(super) fn without_null(schema: &Value) -> &Value {
     match schema["anyOf"].as_array().map(Vec::as_slice) {
         Some([inner, null]) if null["type"] == "null" => inner,

@@ -47,13 +47,14 @@ const BYTES_PER_MS: usize = 1_000;
 /// The maximum time that another node can take to send a document.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long startup waits to fetch the latest settings document from other nodes. Connecting and fetching take four
-/// round trips, or 600 ms at the highest supported latency. After the timeout, the fetch continues in the background.
+/// How long startup waits to fetch the latest settings document from other nodes. After the timeout, startup proceeds
+/// and the fetch continues in the background. A fetch normally takes at most 600 ms, which is four round trips at the
+/// highest supported latency.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a settings change waits for all reachable nodes to apply it. The nodes already have the document, so this
-/// takes about two round trips, or 300 ms at the highest supported latency. The API response lists any node that is
-/// late.
+/// How long a settings change waits for all reachable nodes to apply it before the admin API responds. The response
+/// lists any node that is late. The nodes have already received the document, so applying it takes about two round
+/// trips, or 300 ms at the highest supported latency.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -65,32 +66,33 @@ pub(crate) struct DocumentRef {
     pub number: u64,
     /// The SHA-256 hash of the document.
     pub hash: Hash,
-    /// Whether a node that lacks the document must stop using the previous version.
+    /// Whether nodes must have this version of the document. If true, a node that has not received it yet must not
+    /// continue with the previous version.
     pub is_required: bool,
 }
 
-/// A type of replicated settings document, such as added models or guardrail rules. The implementing value applies
-/// those documents to this node.
+/// Defines one type of replicated settings document, such as added models or guardrail rules. An implementation
+/// specifies how documents of its type are named and versioned, and applies them on this node.
 pub(crate) trait Kind: Send + Sync + 'static {
     /// The name of the file in the data directory.
     const FILE: &'static str;
     /// The name of the job that keeps this node's copy up to date.
     const JOB: &'static str;
-    /// The prefix that identifies this type of document in messages between nodes, e.g. `models/`. Provider API keys,
-    /// which share these messages, use JSON names without a prefix.
+    /// The prefix that marks a message between nodes as being about this type of document, e.g. `models/`. Messages
+    /// about provider API keys use the same channel, and their names are JSON without a prefix.
     const PREFIX: &'static str;
     /// A short name for the documents' contents, used in log and error messages, e.g. "model settings".
     const DESCRIPTION: &'static str;
-    /// The end of the log message about an unreadable settings file. It describes how the node behaves until it
-    /// receives the document from another node.
+    /// A phrase that describes how the node behaves while it has no readable copy of the document, e.g. "it serves only
+    /// the models in its configuration file". It is appended to the log message about an unreadable settings file.
     const FALLBACK_NOTE: &'static str;
     /// The CLI command that shows the settings in effect.
     const SHOW_COMMAND: &'static str;
 
     /// Returns the version number and hash of the current document, as recorded in the replicated `state`.
     fn current_ref(state: &State) -> DocumentRef;
-    /// Selects this document type's version number from `versions`. The sync job watches that number to detect a new
-    /// document.
+    /// Returns the current version number of this type of document from the replicated state's `versions`. The sync job
+    /// watches the number to detect a new document.
     fn version(versions: &Versions) -> u64;
     /// Returns the Raft operation that makes `named` the cluster's current document. `by` is the actor who made the
     /// change.
@@ -101,8 +103,8 @@ pub(crate) trait Kind: Send + Sync + 'static {
     fn active_version(&self) -> Option<u64>;
     /// Applies a document body and returns whether that succeeded.
     fn apply(&self, body: &str) -> bool;
-    /// Records whether this node is missing a required version of the document, in which case it must stop using its
-    /// previous version.
+    /// Records whether this node is missing a document version that all nodes are required to have. While `is_behind`
+    /// is true, the node must not rely on its outdated version.
     fn set_behind(&self, is_behind: bool);
 }
 
@@ -110,21 +112,24 @@ pub(crate) trait Kind: Send + Sync + 'static {
 pub(crate) struct NextDocument {
     /// The text of the document.
     pub body: String,
-    /// Whether a node that lacks the document must stop using the previous version, as in [`DocumentRef`].
+    /// Whether nodes must have this version of the document. If true, a node that has not received it yet must not
+    /// continue with the previous version.
     pub is_required: bool,
 }
 
 /// The existing settings document that is passed to an edit, with the version number that the edited document will get.
 pub(crate) struct CurrentDocument {
-    /// The version number of the next document.
+    /// The version number that the edited document will get.
     pub number: u64,
     /// The text of the current document. `None` if no document has ever been created, or if `is_lost` is true.
     pub body: Option<String>,
-    /// Whether the cluster has committed a document that no reachable node has a copy of.
+    /// Whether the current document is unavailable: the cluster has committed a version, but no reachable node has a
+    /// copy of it.
     pub is_lost: bool,
 }
 
-/// The replicated documents of one type. Clones share the same state.
+/// Stores one type of settings document, such as the guardrail rules, and keeps it in sync across all nodes. Clones
+/// share the same state.
 pub(crate) struct Documents<K>(Arc<DocumentsInner<K>>);
 
 impl<K> Clone for Documents<K> {
@@ -285,8 +290,8 @@ impl<K: Kind> Documents<K> {
         others.map(query_peer).collect()
     }
 
-    /// Returns each node's list of stored documents, including this node's, sorted by node ID. `hash` identifies the
-    /// current document, whose contents are not transferred.
+    /// Queries every node, including this one, for the list of settings documents that it has stored. Returns the
+    /// responses sorted by node ID. `hash` identifies the current document, so that the nodes do not send its contents.
     async fn nodes(&self, hash: Hash) -> Vec<PeerResponse> {
         let own_id = self.0.leader.group().identity().node_id;
         let known = self
@@ -331,9 +336,9 @@ impl<K: Kind> Documents<K> {
         self.0.leader.catch_up().await && self.sync_once().await == SyncStatus::Applied
     }
 
-    /// Calls `edit` on the current document and replicates the result to all nodes. Returns `false` if `edit` produces
-    /// no new document. Fails without editing if `precheck` rejects the cluster state, or if `version` is given and is
-    /// outdated.
+    /// Edits the current settings document with `edit` and replicates the new document to all nodes. Returns whether
+    /// `edit` produced a new document. Fails without editing if `precheck` returns an error, or if `version` is given
+    /// and is not the current version.
     pub(crate) async fn change(
         &self,
         version: Option<u64>,

@@ -37,7 +37,8 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(200);
 /// a conflict.
 pub(crate) type Edit = Arc<dyn Fn(&mut AddedModels, &ServedConfig) -> Result<(), AdminError> + Send + Sync>;
 
-/// An edit to the models added at runtime, together with the limit settings that the request sets explicitly.
+/// A function that edits the models added at runtime, together with the names of the limit settings that the admin's
+/// request sets explicitly.
 pub(crate) struct ModelEdit {
     pub(crate) edit: Edit,
     pub(crate) specified_keys: SpecifiedKeys,
@@ -82,7 +83,8 @@ pub fn added_models(data_dir: &Path) -> AddedModels {
     found.unwrap_or_default().added
 }
 
-/// The component that applies the model document on this node.
+/// Applies the replicated list of models that were added at runtime to this node's routing, limits, prices and provider
+/// API keys.
 pub(crate) struct Models {
     app: Arc<App>,
     seeds: SeedTable,
@@ -175,7 +177,7 @@ impl ModelDocuments {
         Self { documents, last_catch_up: Arc::default(), limits, file_limits }
     }
 
-    /// Returns the handle that reads and writes limits in the ledger.
+    /// Returns the handle that reads and writes model limits in the replicated cluster state.
     pub(crate) fn limits(&self) -> &LimitWriter {
         &self.limits
     }
@@ -238,8 +240,9 @@ impl ModelDocuments {
         body.and_then(|body| read(&body)).unwrap_or_default().history.all().to_vec()
     }
 
-    /// Changes the added models on all nodes and returns the new version. A change that loses to a concurrent change is
-    /// retried, unless `version` is given.
+    /// Applies `edit` to the models added at runtime, replicates the result to all nodes, and returns the new version
+    /// number. If a concurrent change conflicts, the edit is retried, unless the caller has specified an expected
+    /// `version`.
     pub(crate) async fn change(&self, edit: ModelEdit, version: Option<u64>, by: &str) -> Result<u64, AdminError> {
         let ModelEdit { edit, specified_keys: named } = edit;
         let mut attempts = 0;
@@ -313,8 +316,8 @@ impl ModelDocuments {
         plan.await.map_err(|_| AdminError::Internal)
     }
 
-    /// Registers a pool in the replicated cluster state for each model in `served` that has none yet. This must happen
-    /// before the model serves requests.
+    /// Creates the cluster's limit counters (a pool) for each model in `served` that has none yet. A model cannot serve
+    /// requests until its pool exists.
     async fn create_pools(&self, served: &Config) {
         let leader = self.documents.leader();
         let stamp = leader.stamp();

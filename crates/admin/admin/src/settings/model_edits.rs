@@ -10,8 +10,8 @@ use gateway_config::{AddedAlias, AddedModel, AddedModels, Pool, Secret};
 use serde_json::{Map, Value};
 use std::sync::Arc;
 
-/// The settings that describe a model's upstream connection. A model with one upstream has them at the top level, and
-/// they move into a `targets` entry when the model gets several targets.
+/// The names of the model settings that describe a connection to a provider. A model with a single target has these
+/// settings at the top level. When a second target is added, they are moved into an entry of `targets`.
 const UPSTREAM_KEYS: [&str; 16] = [
     "auth",
     "region",
@@ -128,7 +128,8 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
     }))
 }
 
-/// Returns the edit that removes an added model. Any definition of the same name in the files applies again.
+/// Returns an edit that deletes a model that was added at runtime. If the model overrode a model in the configuration
+/// file, the file's definition takes effect again.
 pub(crate) fn remove(name: String) -> Edit {
     Arc::new(move |added, configured| match added.models.remove(&name) {
         Some(_) => Ok(()),
@@ -172,8 +173,8 @@ pub(crate) fn remove_alias(name: String) -> Edit {
     })
 }
 
-/// Returns the edit that replaces all added models. An omitted API key is kept from the existing entry of the same
-/// name.
+/// Returns an edit that replaces all models and aliases that were added at runtime with `all`. If a model or target
+/// omits its provider API key, it keeps its current key as long as its base URL is unchanged.
 pub(crate) fn replace(all: AddedModels) -> Result<Edit, AdminError> {
     for model in all.models.values() {
         let targets = model.fields.get("targets").and_then(Value::as_array).into_iter().flatten();
@@ -213,7 +214,8 @@ fn restore_urls(
     restore_model(name, &mut model.fields, &earlier)
 }
 
-/// Keeps the previous API key if `table` omits it and the base URL is unchanged, because exports omit API keys.
+/// Copies the provider API key from the old settings `before` to the new settings `table`, if `table` has no key and
+/// the base URL is unchanged. This lets an exported configuration, which omits API keys, be applied again.
 fn keep_key(table: &mut Map<String, Value>, before: &Map<String, Value>) {
     if let (None, Some(key)) = (table.get("api_key"), before.get("api_key"))
         && table.get("base_url") == before.get("base_url")

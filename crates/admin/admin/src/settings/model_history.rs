@@ -21,9 +21,11 @@ pub(crate) struct Change {
     pub at_us: u64,
     /// The actor who made the change.
     pub by: String,
-    /// The changed models and aliases as they were before the change. Those that the change created are absent.
+    /// The previous definitions of the models and aliases that the change affected. Newly created models and aliases
+    /// are not included.
     pub before: AddedModels,
-    /// The changed models and aliases as they are after the change. Those that the change deleted are absent.
+    /// The new definitions of the models and aliases that the change affected. Deleted models and aliases are not
+    /// included.
     pub after: AddedModels,
 }
 

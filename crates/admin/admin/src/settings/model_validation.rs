@@ -25,8 +25,8 @@ pub(crate) fn check(file: &Config, before: &AddedModels, after: &AddedModels) ->
     Err(AdminError::invalid(&problem.key, describe(&problem, in_use.map(String::as_str))))
 }
 
-/// Formats a validation problem as an error message that names the affected model or alias instead of its configuration
-/// key. The affected model or alias is not necessarily the one that the admin changed.
+/// Formats a validation problem as an error message for the admin. Instead of a configuration key, the message names
+/// the model or alias that has the problem, which may differ from the one that the admin edited.
 ///
 /// `in_use` is the model that the change deletes, if the problem is a reference to it.
 fn describe(Problem { key, message }: &Problem, in_use: Option<&str>) -> String {

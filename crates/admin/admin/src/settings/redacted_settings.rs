@@ -16,8 +16,9 @@ pub(crate) fn redact_table(table: Table) -> Table {
     }
 }
 
-/// Returns the value to store for the setting `name`. If `given` contains redacted secrets, returns the value in
-/// `stored` whose redacted form equals `given`. Otherwise returns `given` unchanged.
+/// Restores the secrets in a submitted value (`given`) of the setting `name`. If `given` contains redaction
+/// placeholders, returns the value from `stored` that matches it apart from the secrets. Otherwise, returns `given`
+/// unchanged.
 ///
 /// # Errors
 /// Returns a description of the missing secrets if `given` is redacted and matches no stored value.

@@ -23,12 +23,12 @@ pub(crate) type Edit = Box<dyn FnOnce(&BaseRules) -> Result<RuleSet, AdminError>
 pub(crate) struct BaseRules {
     /// The current rules, or `None` if no reachable node has them.
     pub current: Option<RuleSet>,
-    /// The rules before the last change, if they were kept.
+    /// The guardrail rules as they were before the last change, or `None` if no earlier version is stored.
     pub previous: Option<RuleSet>,
 }
 
-/// The maximum size of a guardrail document that also contains the previous rules, in bytes. A larger document omits
-/// them, so its change cannot be undone.
+/// The maximum size, in bytes, of a guardrail document that includes a copy of the previous rules for undo. If a
+/// document would be larger, the copy is omitted and the change cannot be undone.
 const UNDO_BYTES_MAX: usize = 4 << 20;
 
 /// A change to the guardrail rules.

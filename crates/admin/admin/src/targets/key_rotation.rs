@@ -32,12 +32,14 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// time is added to this timeout.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long startup waits to fetch provider API keys from the other nodes. Connecting and fetching take four round
-/// trips, or 600 ms at the highest supported latency. After the timeout, the fetch continues in the background.
+/// How long startup waits to fetch provider API keys from the other nodes. After the timeout, startup proceeds and the
+/// fetch continues in the background. A fetch normally takes at most 600 ms, which is four round trips at the highest
+/// supported latency.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a key change waits for the leader to close a target's circuit breaker, which takes under 400 ms at the
-/// highest supported latency (150 ms). After a timeout, the circuit breaker stays open until a probe request succeeds.
+/// How long to wait for the leader to close a target's circuit breaker after the target's API key is replaced. Closing
+/// takes under 400 ms at the highest supported latency (150 ms). After a timeout, the circuit breaker stays open until
+/// a probe request succeeds.
 const CIRCUIT_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name of the key file in the data directory.
@@ -68,7 +70,8 @@ impl TargetKeys {
         self.0.init_targets(&mut store, pool_targets(pools));
     }
 
-    /// Starts the job that synchronizes the keys with the other nodes until this node shuts down.
+    /// Starts the background job that synchronizes provider API keys with the other nodes. Waits up to
+    /// `STARTUP_TIMEOUT` for the first synchronization.
     pub(crate) async fn start_sync(&self) {
         let (compared, first) = oneshot::channel();
         // An unreachable node has its own finding.
@@ -233,8 +236,9 @@ impl TargetKeys {
         }
     }
 
-    /// Returns the admin API representation of each runtime key change that is still in effect, by target. `others`
-    /// lists the key versions on each other node, from which the sync status is derived.
+    /// Returns the admin API representation of each provider API key that was set at runtime and is still in use, by
+    /// target. `others` lists the key versions that each other node has, and is used to report whether the node is in
+    /// sync.
     async fn views(&self, others: Vec<(u64, Result<Vec<KnownSetting>, String>)>) -> BTreeMap<TargetName, TargetKey> {
         let own_id = self.0.group.identity().node_id;
         let entries = self.with_store(|_, store| (store.entries().clone(), inventory(store))).await;

@@ -89,8 +89,8 @@ impl KeySetter {
         Ok(named)
     }
 
-    /// Applies the stored API keys to targets that are about to serve. If the key in the configuration has changed
-    /// since a key was stored, the configuration takes precedence.
+    /// Applies the provider API keys that were set at runtime to `targets` before they start serving. If a target's key
+    /// in the configuration file has been edited since its runtime key was set, the configured key is used instead.
     pub(crate) fn init_targets(&self, store: &mut Store, targets: Vec<HttpTarget>) {
         let mut overruled = Vec::new();
         for HttpTarget { name: of, target } in targets.clone() {
@@ -111,8 +111,8 @@ impl KeySetter {
         self.apply_to(store, targets);
     }
 
-    /// Returns the reserved pseudo-target name under which the marketplace account is stored, so that it is replicated
-    /// like a provider API key.
+    /// Returns the reserved target name under which the marketplace account is stored. Storing the account as if it
+    /// were a target's API key lets it use the same replication.
     pub(crate) fn account() -> TargetName {
         TargetName { pool: String::new(), target: "marketplace".to_owned() }
     }

@@ -47,8 +47,8 @@ impl fmt::Debug for Change {
     }
 }
 
-/// A change to a target's provider API key as this node stores it, with its version and its relation to the key in this
-/// node's configuration.
+/// A provider API key change as stored on this node. In addition to the change and its version, it tracks whether a
+/// later edit of the configuration file has superseded the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) version: Version,
@@ -67,8 +67,9 @@ pub(crate) struct Entry {
 pub(crate) struct KeyFingerprint(String);
 
 impl KeyFingerprint {
-    /// Computes a salted fingerprint of `key`. Returns `None` if the OS provides no randomness, in which case later
-    /// edits of the configured key cannot be detected and a runtime key stays in effect until it is replaced.
+    /// Computes a salted hash of `key`, which is used to detect later edits of the configured key. Returns `None` if
+    /// the OS provides no randomness. Edits then go undetected, so a key that was set at runtime stays in effect until
+    /// it is replaced.
     pub(crate) fn from_key(key: Option<&Credential>) -> Option<Self> {
         let salt = getrandom::u64().ok()?;
         Some(Self(Self::text(salt, key)))

@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// The idle timeout for a download.
+/// How long a download of batch results can go without receiving data before it fails.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The model's response or the error for one row of the input table. A truncated or filtered response has both.

@@ -238,8 +238,9 @@ impl RunArgs {
     }
 }
 
-/// Returns the earlier batches for the prompt table with the given `digest`, oldest first: the last batch that
-/// contained all rows, and the later batches that retried the remaining rows.
+/// Returns the batches that an earlier run of this command created for the prompt file with the hash `digest`, oldest
+/// first. The list starts with the most recent batch that submitted all rows, followed by any batches that retried
+/// unfinished rows.
 async fn previous_batches(context: &Context, digest: &str) -> Result<Vec<Value>, Failure> {
     let mut found: Vec<Value> =
         fetch_own_batches(context).await?.into_iter().filter(|batch| batch["metadata"]["table"] == digest).collect();

@@ -12,12 +12,13 @@ use tokio::time::Instant;
 
 const PRIORITY: HeaderName = HeaderName::from_static("x-tokligence-priority");
 const OUTPUT_TOKENS_HEADER: HeaderName = HeaderName::from_static("x-bench-output-tokens");
-/// The number of trailing stream bytes to keep: enough for the usage chunk, an error event and `[DONE]`.
+/// The number of bytes that the load test keeps from the end of a streamed response. It is enough for the usage chunk,
+/// an error event and the `[DONE]` marker.
 const TAIL_BYTES: usize = 4 * 1024;
 /// The number of concurrent requests per HTTP/2 connection.
 const STREAMS_PER_CONNECTION: usize = 100;
 
-/// A request sender that is cheap to clone.
+/// Sends the HTTP requests of a load test and measures their responses. It is cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     /// The HTTP clients, used in round-robin order. Each HTTP/2 client has one connection.
@@ -38,10 +39,11 @@ pub(crate) enum Outcome {
     Rejected {
         /// The value of `error.code`, or else `error.type`, or else an empty string.
         code: String,
-        /// Whether the request is larger than a limit can ever allow, so that waiting would not help.
+        /// Whether the request was rejected for exceeding a size or token limit on its own, so that retrying it later
+        /// cannot succeed.
         too_large: bool,
     },
-    /// No response arrived, or the response was cut off. The string describes the cause.
+    /// The request got no response, or the response was interrupted. The string describes the cause.
     Incomplete(String),
 }
 

@@ -105,7 +105,7 @@ fn progress(args: &BenchArgs, plan: &Plan) -> ProgressBar {
     bar.with_style(style)
 }
 
-/// Writes one CSV row per request, in completion order.
+/// Writes the measurements of each request in `samples` as one row of a CSV file at `path`.
 fn write_csv(path: &Path, samples: &[Sample]) -> anyhow::Result<()> {
     let file = || format!("Cannot write {}", path.display());
     let mut csv = csv::Writer::from_path(path).with_context(file)?;

@@ -15,7 +15,7 @@ const DEFAULT_MAX_TOKENS: u64 = 16;
 /// The complete plan of a load test.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// The pacing of request starts.
+    /// When requests start: at a fixed concurrency, or on a schedule.
     pub(crate) pacing: Pacing,
     /// The time limit of the run (`--duration`). No new requests start after it has elapsed.
     pub(crate) duration: Option<Duration>,
@@ -28,7 +28,7 @@ pub(crate) struct Plan {
     priorities: Vec<u8>,
 }
 
-/// The pacing of request starts.
+/// Determines when a load test starts its requests: at a fixed concurrency (closed loop), or on a schedule (open loop).
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Pacing {
     /// A fixed number of requests is always in flight.
@@ -57,7 +57,8 @@ enum Prompts {
 pub(crate) struct Job {
     /// The zero-based position of the request in the plan.
     pub(crate) index: u64,
-    /// The scheduled start time, relative to the start of the run. Zero in a closed loop.
+    /// The time at which the request is scheduled to start, relative to the start of the run. It is zero in a
+    /// fixed-concurrency (closed loop) test, which has no schedule.
     pub(crate) due: Duration,
     /// The priority to request.
     pub(crate) priority: Option<u8>,
@@ -65,7 +66,8 @@ pub(crate) struct Job {
     pub(crate) body: Bytes,
     /// Whether the body requests a streaming response.
     pub(crate) stream: bool,
-    /// The number of output tokens recorded in the trace.
+    /// The number of output tokens that the replayed trace recorded for this request, or `None` if the request is not
+    /// from a trace.
     pub(crate) trace_output_tokens: Option<u64>,
 }
 

@@ -48,7 +48,8 @@ struct RestoreResult {
     database: Rows,
 }
 
-/// The result of restoring users, keys and prices to the database.
+/// The result of restoring users, API keys and prices from a backup to the database: the row counts, or the reason why
+/// nothing was restored.
 #[derive(Debug, Serialize)]
 pub(super) struct Rows {
     /// The number of restored rows by table. Empty if nothing was restored.
@@ -134,7 +135,8 @@ pub(super) async fn restore_node_data(
     Ok(new_cluster)
 }
 
-/// Restores users, keys and prices into a database that has none.
+/// Restores the users, API keys and prices in `backup` to the database at `address`. If the database already contains
+/// such data, it is left unchanged and the result states the reason.
 pub(super) async fn restore_database(backup: &Backup, address: &str) -> Result<Rows, Failure> {
     let Some(rows) = backup.files.get(BACKUP_ROWS_FILE) else {
         return Ok(Rows {

@@ -9,8 +9,9 @@ use admin_api::cluster::members::{self, ClusterNode, ClusterStatus, ClusterStatu
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The maximum number of retries, `RETRY_DELAY` apart, to get state digests that all nodes computed at the same Raft
-/// log index. Only such digests can be compared.
+/// The maximum number of times that `gateway cluster verify` fetches the nodes' state digests again, at intervals of
+/// `RETRY_DELAY`. Digests can only be compared if all nodes computed them at the same Raft log index, which may take
+/// several tries.
 const ATTEMPTS_MAX: usize = 50;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 

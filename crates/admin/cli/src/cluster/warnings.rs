@@ -6,7 +6,8 @@ use admin_api::cluster::members::ClusterNode;
 /// as the webhook at `quotas.alert_url`, commonly reject timestamps that are five minutes off.
 const CLOCK_SKEW_MS_MAX: u64 = 300_000;
 
-/// Returns whether a node's clock offset is large enough to affect other systems.
+/// Returns whether a node's clock is off by more than `CLOCK_SKEW_MS_MAX` (five minutes), which is enough for other
+/// systems to reject its timestamps.
 pub(super) fn has_large_clock_skew(node: &ClusterNode) -> bool {
     node.clock_ahead_ms.is_some_and(|ahead| ahead.unsigned_abs() > CLOCK_SKEW_MS_MAX)
 }

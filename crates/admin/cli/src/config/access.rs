@@ -34,8 +34,8 @@ const SETTINGS: &[(&str, Type, &[ConfigSection])] = &[
     ("tag", Type::Text, &[ConfigSection::Teams]),
 ];
 
-/// Returns the access settings of the file section `part`, each as its name and the empty value that clears it, such as
-/// `[]`.
+/// Returns the access settings (such as `allowed_ips`) that can appear in the section `part` of an exported
+/// configuration. Each item is the setting's name and the empty value that clears it, such as `[]`.
 fn settings(part: ConfigSection) -> impl Iterator<Item = (&'static str, Value)> {
     SETTINGS.iter().filter(move |(.., parts)| parts.contains(&part)).map(|(name, kind, _)| {
         let empty = match kind {
@@ -55,16 +55,17 @@ pub(super) fn from_row(part: ConfigSection, row: &impl Serialize) -> Table {
     set.map(|(name, _)| (name.to_owned(), row[name].clone())).collect()
 }
 
-/// Adds an explicit empty value to `table` for each access setting that it lacks. Omitted access settings are not
-/// compared, so without this, a later `config diff` would miss a setting that was added in the cluster.
+/// Adds an explicit empty value, such as `regions = []`, to an exported entry for each access setting that is not set.
+/// `gateway config diff` ignores access settings that the file omits, so it would otherwise not notice when one is
+/// later set in the cluster.
 pub(super) fn add_empty_values(part: ConfigSection, table: &mut Table) {
     for (name, empty) in settings(part) {
         table.entry(name).or_insert(empty);
     }
 }
 
-/// Returns `wanted`, an entry from the file, with its access settings resolved: an omitted setting keeps its value from
-/// `current`, and a setting with an empty value is removed.
+/// Returns the settings that an entry will have after the file's entry `wanted` is applied. An access setting that
+/// `wanted` omits keeps its value from `current`, and an access setting with an empty value is removed.
 pub(super) fn resolve(part: ConfigSection, wanted: &Table, current: Option<&Table>) -> Table {
     let mut resolved = wanted.clone();
     for (name, empty) in settings(part) {

@@ -71,8 +71,9 @@ async fn fetch_profiles(client: &Client) -> Result<Entries, Failure> {
     Ok(tables.filter(|(_, table)| !table.is_empty()).collect())
 }
 
-/// The profiles and temporary quota increases that contribute to the limits of keys, users and teams. An export
-/// subtracts them, so that each entry shows only its own settings.
+/// The limit profiles and temporary quota increases that contribute to the effective limits of keys, users and teams.
+/// An export removes their contribution, so that each entry shows only the settings made on the key, user or team
+/// itself.
 struct InheritedLimits {
     profiles: Entries,
     increases: Vec<QuotaIncrease>,

@@ -24,7 +24,7 @@ pub(super) const NOT_INCLUDED: [&str; 8] = [
 /// `MODEL@TARGET` as a JSON string.
 const OMITTED_KEY: &str = "# Omitted provider API key: ";
 
-/// A limit of a model or a target, formatted for display.
+/// One limit that is in effect on a model or target, with its value and where it was set, as display text.
 #[derive(Debug, Serialize)]
 pub(super) struct ActiveLimit {
     model: String,
@@ -60,8 +60,8 @@ pub(super) fn limits_in_effect(models: &[ModelLimits]) -> Vec<ActiveLimit> {
     limits.collect()
 }
 
-/// Returns the models and targets that still need a provider API key after an exported `file` has been applied: the
-/// export omitted their key, and the cluster's `config` has none for them.
+/// Returns the models and targets that still need a provider API key after an exported `file` has been applied. These
+/// are the ones whose key was omitted from the export and for which the cluster's `config` has no key.
 pub(super) fn missing_keys(file: &str, config: &ConfigExport) -> Vec<String> {
     let omitted = file.lines().filter_map(|line| serde_json::from_str::<String>(line.strip_prefix(OMITTED_KEY)?).ok());
     // A key that refers to `[secrets]` is visible in the table.

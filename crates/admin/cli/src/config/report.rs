@@ -6,7 +6,7 @@ use admin_api::models::config::{ConfigChange, ConfigHistory, ConfigOutcome};
 use serde::Serialize;
 use serde_json::Value;
 
-/// The result of applying a file or of a rollback.
+/// The changes that `gateway config apply`, `diff` or `rollback` made or would make, for display to the user.
 #[derive(Debug, Serialize)]
 pub(super) struct ChangeReport {
     version: u64,

@@ -12,8 +12,8 @@ use admin_api::{Endpoint, JsonObject, NoQuery, Request};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// Builds a request for `endpoint` whose body is `entry`, an entry from the user's settings file, unchanged. The server
-/// validates the entry.
+/// Builds a request for `endpoint` that sends an `entry` from the user's settings file as its body. The entry is sent
+/// unchanged, and the server validates it.
 fn with_entry<B: Serialize + Default, R>(endpoint: &Endpoint<NoQuery, B, R>, entry: JsonObject) -> Request<R> {
     let mut request = endpoint.with_body(&B::default());
     request.body = Some(entry);
@@ -62,8 +62,8 @@ impl Change {
         Ok(())
     }
 
-    /// Builds the request body that updates a profile, team, user or key to its new entry. Settings that the new entry
-    /// drops are explicitly cleared, unless the entry's profile supplies them.
+    /// Builds the request body that updates a profile, team, user or key to match its entry in the settings file. A
+    /// setting that is no longer in the entry is explicitly cleared, unless the entry's limit profile provides it.
     async fn limits_entry(&self, client: &Client) -> Result<JsonObject, Failure> {
         let mut entry = self.after.clone().unwrap_or_default();
         let profile = match entry.get("profile").and_then(Value::as_str) {

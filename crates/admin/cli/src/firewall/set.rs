@@ -11,7 +11,7 @@ use admin_api::{Patch, Response};
 use clap::Args;
 use std::path::PathBuf;
 
-/// The name that stands for all rules.
+/// The reserved guardrail name that selects all guardrail rules instead of a single rule.
 pub(super) const ALL_RULES: &str = "all";
 
 /// The maximum number of attempts for a change that conflicts with concurrent changes.
@@ -190,8 +190,8 @@ async fn set(context: &Context, rule: &str, mut body: SetGuardrailRequest) -> Re
     context.client.call(changes::SET.with_body(&body).at(rule)).await
 }
 
-/// Returns whether the guardrail rule `name` is the same in `before` and `now`, so that a change that lost to a
-/// concurrent update can safely be retried. Always true for `all`.
+/// Returns whether the guardrail rule `name` is the same in the rule lists `before` and `now`. If so, a change that
+/// failed with a version conflict can safely be retried. Always returns true for the name `all`.
 fn is_unchanged(name: &str, before: &GuardrailList, now: &GuardrailList) -> bool {
     let [before, now] = [before, now].map(|list| list.rules.iter().find(|rule| rule.name == name));
     name == ALL_RULES || before == now

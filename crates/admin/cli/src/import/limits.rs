@@ -92,7 +92,8 @@ pub(super) fn get(limits: &LimitsUpdate, name: &str) -> Option<u64> {
     limits.entries().into_iter().find(|(entry, ..)| *entry == name).and_then(|(_, value, _)| value)
 }
 
-/// Combines the numeric limits of two updates. `preferred` takes precedence.
+/// Merges two sets of numeric limits. Each limit is taken from `preferred` if it is set there, and from `other`
+/// otherwise.
 pub(super) fn merge(preferred: &LimitsUpdate, other: &LimitsUpdate) -> LimitsUpdate {
     LimitsUpdate::from_fn(|name| get(preferred, name).or_else(|| get(other, name)))
 }

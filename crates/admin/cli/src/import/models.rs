@@ -189,7 +189,9 @@ impl Models {
         }
     }
 
-    /// Imports a model alias, such as one that belongs to a team or key. Returns whether the alias was added.
+    /// Adds `alias` as a gateway-wide alias for `model`, and records the outcome in `report` under `subject`, the
+    /// LiteLLM team, key or proxy that defined the alias. Returns `false` if the name is already in use or the model
+    /// was not imported.
     pub(super) fn alias(&mut self, subject: &str, alias: &str, model: &str, report: &mut ImportReport) -> bool {
         let is_taken = self.tables.contains_key(alias) || self.aliases.get(alias).is_some_and(|known| known != model);
         if is_taken || !self.tables.contains_key(model) {
@@ -356,7 +358,8 @@ fn target(
     Some(target)
 }
 
-/// Imports a deployment's limits and timeouts.
+/// Copies the rate limits, weight, default output token limit and timeout from a LiteLLM deployment's `params` into the
+/// gateway settings `target`. Parameters without a gateway equivalent are reported as skipped.
 fn import_limits(
     params: &Map<String, Value>,
     target: &mut Map<String, Value>,

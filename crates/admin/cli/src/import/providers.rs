@@ -237,7 +237,8 @@ impl Provider {
         if USE_GLOBAL_SETTINGS.contains(&self.name) { source.section("litellm_settings") } else { Map::new() }
     }
 
-    /// Returns the base URL for a deployment that specifies none, and an explanation of its origin.
+    /// Returns `(base_url, note)` for a deployment that has no `api_base`. The URL comes from LiteLLM's global
+    /// settings, an environment variable or the provider's public URL. The note tells the user which source was used.
     fn inherited_url(&self, source: &Source) -> Result<(String, String), SkipReason> {
         let taken_from = |origin: &str, url: &str| {
             let url = self.base_url(source, url)?;

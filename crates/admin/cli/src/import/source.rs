@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// The tables that the import reads from LiteLLM's database, mainly those related to access control. LiteLLM has about
-/// eighty others.
+/// The names of the LiteLLM database tables that the import reads, which mainly contain API keys, users, teams and
+/// budgets. LiteLLM's other tables (about eighty) are ignored.
 const TABLES: [&str; 14] = [
     "LiteLLM_VerificationToken",
     "LiteLLM_DeprecatedVerificationToken",
@@ -123,12 +123,14 @@ impl Source {
         self.salt.as_ref()?.decrypt(encrypted)
     }
 
-    /// Returns whether a decryption key is available.
+    /// Returns whether the key for decrypting the secrets in LiteLLM's database is available. LiteLLM calls it the salt
+    /// key.
     pub(super) fn has_salt(&self) -> bool {
         self.salt.is_some()
     }
 
-    /// Returns a string value, resolving any reference to an environment variable.
+    /// Returns `value` as a string. A value of the form `os.environ/NAME` is replaced with the value of that
+    /// environment variable.
     ///
     /// # Errors
     ///

@@ -24,7 +24,8 @@ pub(super) struct Tenants {
     pub(super) keys: Vec<SyncKey>,
     /// The limit profiles to create, by name. Each one comes from a named LiteLLM budget that API keys share.
     pub(super) profiles: BTreeMap<String, LimitsUpdate>,
-    /// The amount that LiteLLM has already recorded as spent from each imported budget.
+    /// The spend that LiteLLM has already counted against each imported budget, so that the budgets do not restart at
+    /// zero.
     pub(super) spend: Vec<ExternalSpend>,
 }
 
@@ -346,8 +347,8 @@ impl Tenants {
         }
     }
 
-    /// Adds the amount spent from the budget of a LiteLLM team, user or key `row` to `self.spend`. `scope` identifies
-    /// the budget's owner in the gateway, e.g. `team:search`.
+    /// Records in `self.spend` how much a LiteLLM team, user or key (`row`) has already spent, if its budget was
+    /// imported into `budgets`. `scope` names the budget's owner in the gateway, e.g. `team:search`.
     fn spend(&mut self, row: &Value, scope: &str, budgets: &LimitsUpdate) {
         let quota = BudgetPeriod::parse(row["budget_duration"].as_str()).0.budget_name();
         let spent = row["spend"].as_f64().filter(|spent| *spent > 0.0 && !row["max_budget"].is_null());
@@ -396,7 +397,8 @@ fn assign_team(
     }
 }
 
-/// Reports how to restore a user's admin role, which is not imported.
+/// Adds a note to `report` if the LiteLLM user in `row` has an admin role. Roles are not imported, so the note explains
+/// how to assign the equivalent gateway role manually.
 fn report_role(row: &Value, name: &str, subject: &str, report: &mut ImportReport) {
     if row["user_role"] == "proxy_admin_viewer" {
         report.add_skipped(

@@ -9,7 +9,8 @@ use admin_api::models::definitions::{ModelCapacity, ModelDetails, ModelList, Tar
 use base::format::{count, duration};
 use serde_json::Value;
 
-/// Formats all models and aliases, followed by any problems.
+/// Formats the output of `gateway model list`: tables of models and aliases, followed by warnings about nodes with
+/// outdated settings and models that cannot be served.
 pub(super) fn render_list(list: &ModelList) -> String {
     let rows = list.models.iter().map(|entry| {
         let model = &entry.summary;
@@ -57,8 +58,8 @@ fn origin_label(origin: &str) -> String {
     .to_owned()
 }
 
-/// Converts the `capacity` of a model or target to `ModelLimits`, so that it can be displayed by the code for `gateway
-/// model limits`.
+/// Converts the `capacity` of a model or target to a `ModelLimits` named `name`, so that the formatting functions of
+/// `gateway model limits` can be reused.
 fn named_limits(name: String, capacity: &ModelCapacity) -> ModelLimits {
     let ModelCapacity { limits, sources, set_by } = capacity.clone();
     ModelLimits {

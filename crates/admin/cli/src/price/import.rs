@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-/// The options of a price import.
+/// The `--all`, `--replace` and `--dry-run` flags of `gateway model price import`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PriceImportOptions {
     pub(super) all: bool,
@@ -24,8 +24,8 @@ pub(super) struct PriceImportOptions {
     pub(super) dry_run: bool,
 }
 
-/// The fields of the gateway's price list that determine which catalog prices to import: the models that the gateway
-/// serves, and the models that have no price.
+/// The part of the gateway's price list response that a price import uses to choose catalog entries: the models that
+/// the gateway serves, and the models that have no price.
 #[derive(Debug, Deserialize)]
 struct ServedModelsReport {
     served: Vec<ServedModel>,
@@ -94,7 +94,8 @@ fn change_cells(row: &PriceChange) -> [String; 6] {
     [row.model.clone(), row.change.clone(), input, output, cached, extra]
 }
 
-/// Formats the result of an import.
+/// Formats the result of a price import as a table of price changes, followed by the number of new, changed, kept and
+/// unchanged prices.
 fn summary(result: &PriceImport) -> String {
     let count = |change: &str| result.changes.iter().filter(|row| row.change == change).count();
     let rows = result.changes.iter().filter(|row| row.change != "unchanged").map(change_cells);
@@ -148,8 +149,8 @@ fn truncate_list(names: &[&str]) -> String {
     if names.len() > LISTED_MAX { format!("{listed} and {} more", names.len() - LISTED_MAX) } else { listed }
 }
 
-/// Formats a table cell as `before -> after`. If `is_kept`, the gateway kept its own price, and the cell shows `before
-/// (catalog: after)` instead.
+/// Formats a table cell that shows a price change as `before -> after`. `is_kept` means that the existing price was not
+/// overwritten by the catalog price, and the cell then reads `before (catalog: after)`.
 fn change(before: &str, after: &str, is_kept: bool) -> String {
     match before {
         _ if before == after => after.to_owned(),

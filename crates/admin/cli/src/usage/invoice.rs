@@ -21,8 +21,9 @@ pub(crate) enum Vendor {
     Google,
 }
 
-/// The names that providers' exports use for the date column, in order of preference. The cost and item lists below
-/// also use the first column found, whereas all token columns are summed.
+/// The header names that providers use for the date column in their billing exports, in order of preference. The first
+/// name that is present in the file is used. `COST_COLUMNS` and `ITEM_COLUMNS` follow the same rule, but all
+/// `TOKEN_COLUMNS` are summed.
 const DAY_COLUMNS: [&str; 4] = ["start_time", "usage_date_utc", "date", "usage_date"];
 const COST_COLUMNS: [&str; 5] = ["amount_value", "cost_usd", "unrounded_subtotal_($)", "subtotal_($)", "cost_($)"];
 const ITEM_COLUMNS: [&str; 4] = ["line_item", "model", "model_version", "sku_description"];
@@ -149,15 +150,15 @@ fn number(cell: &str, decimal: Option<char>) -> Result<f64, String> {
         .ok_or_else(|| format!("\"{cell}\" is not a valid number"))
 }
 
-/// Parses a token count. Counts are whole numbers, so a comma or period followed by three digits is treated as a
-/// thousands separator.
+/// Parses a token count from an invoice cell. A comma or period followed by three digits is treated as a thousands
+/// separator, because token counts are whole numbers.
 fn count(cell: &str, decimal: Option<char>) -> Result<u64, String> {
     if sheet::has_thousands(cell) { number(&cell.replace([',', '.'], ""), None) } else { number(cell, decimal) }
         .map(|tokens| tokens as u64)
 }
 
-/// Returns the `strptime` format of the dates in `days` that contain slashes, e.g. `%d/%m/%Y`. Returns an error if more
-/// than one format fits all of them.
+/// Infers the `strptime` format, e.g. `%d/%m/%Y`, of the slash-separated dates in `days`. Returns an error if the order
+/// of day and month is ambiguous.
 fn infer_date_format<'a>(days: impl Iterator<Item = &'a str>) -> Result<&'static str, String> {
     let days: Vec<&str> = days.filter(|day| day.contains('/')).collect();
     let mut forms = ["%m/%d/%Y", "%d/%m/%Y", "%Y/%m/%d"]

@@ -61,8 +61,8 @@ const SUSPECT_FIELDS: [SuspectField; 6] = [
     ("\"input_schema\"", |value| value.get(1..).is_some_and(|rest| rest.trim_ascii_start().starts_with(b"}"))),
 ];
 
-/// The quoted role names to scan a request for. If the last match is `"assistant"`, the request may be a prefill, whose
-/// trailing whitespace Claude rejects.
+/// The quoted role names that a byte scan looks for to find the role of a request's last message. A final assistant
+/// message (a prefill) needs checking, because Claude rejects it if it ends in whitespace.
 const ROLES: [&str; 2] = ["\"assistant\"", "\"user\""];
 
 /// Returns whether a quick byte scan of the request `body` finds anything that Claude might reject. Most requests have
@@ -91,8 +91,8 @@ fn is_invalid_id(value: &[u8]) -> bool {
     !id.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) || id.len() > CALL_ID_MAX
 }
 
-/// Returns whether `value` may start with a JSON string that is empty or contains only whitespace. Looks past the
-/// leading whitespace, because many non-blank strings start with some, e.g. the numbered lines of a file.
+/// Returns whether the raw JSON at the start of `value` could be an empty or whitespace-only string, which Claude
+/// rejects. Leading whitespace alone does not count, because it is common in real text such as numbered file listings.
 fn may_be_blank(value: &[u8]) -> bool {
     let Some(text) = value.strip_prefix(b"\"") else { return false };
     let mut rest = text;
@@ -103,7 +103,8 @@ fn may_be_blank(value: &[u8]) -> bool {
     matches!(rest, [b'"', ..]) || rest.len() < text.len() && matches!(rest, [b'\\' | 0x80.., ..])
 }
 
-/// Writes a repaired turn, or omits the turn if no content remains. Returns whether the turn changed.
+/// Appends the conversation message `turn` to `array`, after removing or fixing any content that Claude would reject. A
+/// message with no content left is omitted. Returns whether the message was changed or omitted.
 fn repair_turn(array: &mut Array<'_>, turn: &JsonNode<'_>, is_last: bool) -> bool {
     let Some(Members(members)) = Members::parse(turn.raw) else {
         array.raw(turn.raw);
@@ -150,7 +151,8 @@ enum PartContainer {
     Turn {
         is_unfinished: bool,
     },
-    /// A tool result, which cannot contain another tool result.
+    /// The parts are the content of a tool result. Tool results cannot be nested, so any tool result among them is not
+    /// repaired.
     ToolResult,
 }
 
@@ -225,7 +227,8 @@ fn repair_result(members: &[(Cow<'_, str>, &str)], id: Option<String>) -> Repair
     RepairOutcome::Replaced(object_text(|o| replace_all(o, members, values)))
 }
 
-/// Returns an image source with its media type corrected, or `None` if there is nothing to correct.
+/// Takes the raw JSON `source` object of an image block, and returns a copy whose `media_type` matches the actual image
+/// data. Returns `None` if no correction is needed.
 fn repair_source(raw: &str) -> Option<String> {
     let Members(members) = Members::parse(raw)?;
     let text = |wanted: &str| {

@@ -15,8 +15,8 @@ pub(crate) struct Reader {
     /// Whether the provider ran code in a container.
     has_container: bool,
     sequencer: BlockSequencer,
-    /// The `(block index, JSON input)` that each open tool call had in its start event. This input is emitted when the
-    /// block ends, unless deltas supply the input instead.
+    /// The JSON arguments that arrived in the `content_block_start` event of each open tool call, as `(block index,
+    /// arguments)`. They are emitted when the block ends, unless later deltas stream the arguments instead.
     initial_inputs: Vec<(u64, String)>,
 }
 

@@ -98,8 +98,9 @@ impl Counts {
         };
     }
 
-    /// Converts the counts to a [`Usage`], or returns `None` if no input tokens have been reported yet. `has_container`
-    /// indicates that the provider ran code.
+    /// Converts Anthropic's token counts to the gateway's [`Usage`]. Returns `None` if no input tokens have been
+    /// reported yet. `has_container` is whether Anthropic ran code in a container for this response, which can cost
+    /// extra.
     pub(super) fn usage(&self, has_container: bool) -> Option<Usage> {
         let usage = self.with_iterations(self.tokens()?);
         let mut extras = BillingExtras::default();

@@ -184,7 +184,8 @@ fn write_message(messages: &mut Array<'_>, (role, mut parts): (Role, Vec<&Part>)
     })
 }
 
-/// Moves tool results to the front, as Anthropic requires. Each cache breakpoint stays with its result.
+/// Moves the tool results in a user message before its other parts, as Anthropic requires. A cache breakpoint that
+/// follows a tool result moves with it.
 fn move_results_first(parts: &mut Vec<&Part>) {
     let mut is_result = false;
     let (results, others): (Vec<&Part>, Vec<&Part>) = parts.drain(..).partition(|part| {

@@ -19,7 +19,8 @@ pub enum Event {
     Open(Block),
     /// A chunk of the open block: either text or part of a tool call's JSON arguments.
     Delta(String),
-    /// The signature that must accompany the open reasoning block or tool call when it is sent back to the provider.
+    /// The provider's opaque signature for the current reasoning block or tool call. The client must include it when it
+    /// sends that block back in a later request.
     Signature(String),
     /// The reason that the response ended.
     Stop(StopReason),
@@ -106,7 +107,7 @@ pub struct ModelResponse {
     pub usage: Option<Usage>,
 }
 
-/// A block together with its content.
+/// One complete content block of a model response, such as text, reasoning or a tool call, with its accumulated text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockContent {
     /// The type of the block.
@@ -126,7 +127,8 @@ impl ModelResponse {
         response
     }
 
-    /// Applies an event to the response.
+    /// Adds the next stream event to the response that is being assembled, e.g. by starting a content block or
+    /// appending text to the last block.
     pub fn apply(&mut self, event: Event) {
         match event {
             Event::Start { id, model } => {

@@ -127,7 +127,8 @@ impl ImageOptions {
         }
     }
 
-    /// Returns these options, overridden by every known value in `reported`.
+    /// Returns the requested image size and quality, with each replaced by the value that the provider reported, if
+    /// that value is known.
     #[must_use]
     pub fn with_reported(self, reported: Self) -> Self {
         Self {
@@ -148,9 +149,9 @@ impl Usage {
         }
     }
 
-    /// Calls `visit` with each billable item of this usage, excluding [`Self::sub_calls`], which have their own items.
-    /// Sub-counts such as cached or audio tokens are capped at their totals, so the token items always add up to
-    /// `prompt` and `completion`.
+    /// Splits this usage into billable line items and calls `visit` with each. [`Self::sub_calls`] are not included and
+    /// must be itemized separately. Counts such as cached or audio tokens are capped, so that the token items always
+    /// add up to `prompt` and `completion`.
     pub fn for_each_item(&self, mut visit: impl FnMut(Item)) {
         let mut add = |unit, quantity: u64| {
             if quantity > 0 {

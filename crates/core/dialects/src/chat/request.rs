@@ -26,8 +26,8 @@ pub(crate) struct Request {
     pub(crate) user: Option<String>,
     /// The approximate size of the request in any format, in bytes.
     pub(crate) bytes: usize,
-    /// The names of the request fields that are dropped in translation, because only the provider of the client's API
-    /// format supports them and the client can work without them.
+    /// The names of the request fields that were dropped during translation. Such fields are specific to the client's
+    /// API format, and the request works without them.
     pub(crate) omitted: Vec<Cow<'static, str>>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) enum Role {
     Assistant,
 }
 
-/// A part of a turn.
+/// One piece of content in a conversation message, such as text, an attachment, a tool call or a tool result.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Part {
     Text(Text),
@@ -76,7 +76,8 @@ pub(crate) struct ToolUse {
     pub(crate) name: String,
     /// The arguments, as a raw JSON object.
     pub(crate) input: String,
-    /// The signature that Gemini expects to receive back with the call.
+    /// Gemini's opaque thought signature for this tool call, which must be sent back to Gemini with the call in later
+    /// requests.
     pub(crate) signature: Option<String>,
 }
 

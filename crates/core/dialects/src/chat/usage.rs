@@ -9,8 +9,8 @@ const TOKENS_MAX: u64 = 10_000_000;
 /// The most calls to one provider-run tool that a response can plausibly report.
 const HOSTED_CALLS_MAX: u32 = 10_000;
 
-/// The maximum number of entries in `Usage::sub_calls`. The tokens of any further model calls are merged into an
-/// existing entry.
+/// The maximum number of separate entries in `Usage::sub_calls`, the list of additional model calls that a provider
+/// made for one response. The tokens of further calls are added to an existing entry.
 const SUB_CALLS_MAX: usize = 8;
 
 /// The longest model name that is accepted from a provider's response, in bytes.
@@ -41,7 +41,8 @@ pub struct Usage {
     pub units: Units,
     /// The size and quality of generated images.
     pub image_options: ImageOptions,
-    /// For a hit in the gateway's response cache, the percentage of the price that is charged.
+    /// The percentage of the normal price to charge if the response was served from the gateway's response cache.
+    /// `None` for other responses.
     pub cache_hit_price_percent: Option<u8>,
     /// The number of calls to each provider-run tool, such as web search.
     pub hosted: HostedCalls,
@@ -147,10 +148,11 @@ pub struct HostedCalls {
     pub code_runs: u32,
     /// The number of Google Maps searches.
     pub maps_searches: u32,
-    /// The number of calls to the image generation tool. Their tokens are billed through a [`SubCall`].
+    /// The number of calls to the provider's image generation tool. The tokens that these calls use are billed
+    /// separately, as entries in `Usage::sub_calls`.
     pub images: u32,
-    /// The number of calls to the advisor tool, which consults another model. Their tokens are billed through a
-    /// [`SubCall`].
+    /// The number of calls to the provider's advisor tool, with which the model consults another model. The tokens that
+    /// these calls use are billed separately, as entries in `Usage::sub_calls`.
     pub advisor_calls: u32,
 }
 
@@ -256,8 +258,8 @@ impl Usage {
         *known = std::mem::take(known).plus_tokens(&call.usage);
     }
 
-    /// Returns the worst-case usage of a request: `used_max` tokens in total, with all tokens beyond the input counted
-    /// as output.
+    /// Returns the highest usage that a request could have. `prompt_counted` is the gateway's count of its input
+    /// tokens, and `used_max` is the maximum of input plus output tokens. All tokens beyond the input count as output.
     pub fn worst_case(prompt_counted: u64, used_max: u64) -> Self {
         let prompt = prompt_counted.min(used_max);
         Self { prompt, completion: used_max - prompt, ..Self::default() }
@@ -289,7 +291,8 @@ impl Usage {
     }
 }
 
-/// The billing details of a response other than tokens, collected until the token counts arrive.
+/// The details that affect a response's cost apart from token counts: the service tier, the region and provider-run
+/// tool calls. They are collected while the response is parsed, and then merged into its [`Usage`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BillingExtras {
     pub(crate) hosted: HostedCalls,

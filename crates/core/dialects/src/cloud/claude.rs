@@ -9,8 +9,8 @@ use crate::Error;
 use crate::fields::Members;
 use crate::json_writer::{array_text, quoted};
 
-/// The standard `anthropic-version` value. Vertex AI and Bedrock's `InvokeModel` API expect their own version strings
-/// in its place.
+/// The default value of the `anthropic-version` header. Vertex AI and Bedrock's `InvokeModel` API require it to be
+/// replaced with their own version strings.
 const FIRST_VERSION: &str = "2023-06-01";
 
 /// The JSON paths at which a Messages request can contain content blocks: directly in a message, or nested in a tool

@@ -30,7 +30,8 @@ pub(super) fn edit_objects(raw: &str, path: &[&str], edit: &mut dyn FnMut(&mut O
     new.iter().any(Option::is_some).then(|| to_json(&pairs.collect()))
 }
 
-/// Calls `visitor` on each object at `path`.
+/// Calls `visitor` on each object that is found by following the field names in `path` through the JSON text `raw`.
+/// Arrays along the path are searched element by element.
 pub(super) fn visit(raw: &str, path: &[&str], visitor: &mut dyn FnMut(&Object<'_>)) {
     edit_objects(raw, path, &mut |object| {
         visitor(object);

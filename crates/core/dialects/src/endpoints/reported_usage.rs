@@ -85,8 +85,8 @@ fn tokens(usage: &Value) -> Option<Usage> {
     })
 }
 
-/// Updates `seen` with the usage in one stream event, and with whether the event ends the response. The event is always
-/// forwarded.
+/// Reads one stream event from an endpoint other than chat and embeddings, and records its usage and any
+/// end-of-response marker in `seen`. Always returns `EventAction::Forward`.
 ///
 /// OpenAI ends a stream with a `*.done` event, or sends a `*.completed` event for each image. vLLM ends a stream in the
 /// same way as a chat stream.

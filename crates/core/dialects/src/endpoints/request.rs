@@ -82,8 +82,8 @@ pub fn build_upstream_body(
     UpstreamBody { body: splice::splice(outline, body, changes).0, ..UpstreamBody::default() }
 }
 
-/// Converts the JSON object that represents a form inside the gateway back to `(name, value)` form fields. The
-/// placeholders that stand for uploaded files are skipped.
+/// Converts a request body back to `(name, value)` form fields. Inside the gateway, a multipart form is represented as
+/// a JSON object with placeholders for its uploaded files. The placeholders are skipped.
 pub fn form_fields(body: &[u8]) -> Vec<(String, String)> {
     let members = serde_json::from_slice::<Members<'_>>(body).map(|Members(members)| members).unwrap_or_default();
     let fields = members.into_iter().filter(|(_, raw)| !raw.starts_with('{'));

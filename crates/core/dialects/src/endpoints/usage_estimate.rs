@@ -27,8 +27,8 @@ pub struct Attachments {
     pub tokens: u64,
 }
 
-/// Gives access to a request's fields for estimating its worst-case usage. If a field appears more than once, the
-/// accessors generally choose the value that leads to the higher estimate.
+/// A read-only view of a request's JSON fields, used to estimate its worst-case usage. If a field is duplicated, the
+/// accessors generally return the value that gives the higher estimate.
 pub(super) struct RequestView<'a> {
     kind: &'static EndpointKind,
     members: Members<'a>,
@@ -66,7 +66,8 @@ impl RequestView<'_> {
         self.raw_values(name).filter_map(|raw| serde_json::from_str::<String>(raw).ok()).max_by_key(String::len)
     }
 
-    /// Returns the value of an image option. Conflicting duplicates count as `auto`, because providers differ in which one they use.
+    /// Returns the value of the image request field `name`, which is `size` or `quality`. If the field appears several
+    /// times with different values, returns `auto`, because providers differ in which value they use.
     fn image_option(&self, name: &str) -> Option<String> {
         let mut values =
             self.raw_values(name).filter(|raw| *raw != "null").map(|raw| json::string(raw).unwrap_or_default());
@@ -153,7 +154,8 @@ impl UsageEstimate {
         Self { kind, worst_case: worst, known_amount: sure, text_tokens: prompt }
     }
 
-    /// Returns the number of text input tokens, which the request uses regardless of its outcome.
+    /// Returns the number of text input tokens in the request. Unlike the rest of the estimate, this number does not
+    /// depend on the response.
     pub fn text_tokens(&self) -> u64 {
         self.text_tokens
     }

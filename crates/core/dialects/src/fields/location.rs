@@ -6,7 +6,8 @@ use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 
-/// The state shared by all locations in one request.
+/// The state shared while one request is parsed: the list of fields dropped in translation, and an index of its nested
+/// JSON values.
 #[derive(Debug, Default)]
 pub(super) struct ParseContext {
     /// The paths of the request fields that are omitted from the translated request.
@@ -32,8 +33,8 @@ pub(super) struct ValueLocation<'a> {
 }
 
 impl<'a> ValueLocation<'a> {
-    /// Creates the location of a value that has no parent, with a new parse context. `ends` is the index of where the
-    /// values nested in it end.
+    /// Creates the location of a top-level JSON value, which error messages show as `path`. `ends` records where each
+    /// nested value ends, so that the parser can skip over values without scanning them again.
     pub(super) fn root(path: String, ends: ValueIndex) -> Self {
         let whole = Rc::new(ParseContext { value_index: ends, ..ParseContext::default() });
         Self { parent: None, segment: PathSegment::Member(path.into()), depth: 0, context: whole }

@@ -13,8 +13,8 @@ pub(crate) struct Writer {
     /// The open tool call, which is buffered because Gemini sends each call as a single part.
     call: Option<BlockContent>,
     is_thinking: bool,
-    /// The reasoning text for which the provider sent no signature. It is buffered and then encoded in the next tool
-    /// call's `thoughtSignature`, so that the client sends it back in its next request.
+    /// Buffered reasoning text that the provider did not sign. It is encoded into the `thoughtSignature` of the next
+    /// tool call, because Gemini clients send that field back, which preserves the reasoning for their next request.
     reasoning: String,
     stop: Option<StopReason>,
     usage: Option<Usage>,

@@ -16,8 +16,8 @@ pub(crate) struct Reader {
     searches: Searches,
     /// The model that generates the response.
     model: Option<String>,
-    /// A string that is included in the IDs generated for tool calls that Gemini returns without an ID, to make the IDs
-    /// unique to this response.
+    /// A value unique to this response. It is included in the IDs that the gateway generates for tool calls that Gemini
+    /// returned without an ID.
     seed: String,
 }
 

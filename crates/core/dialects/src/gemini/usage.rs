@@ -85,8 +85,8 @@ impl Searches {
         self.has_maps |= grounding_chunks.into_iter().flatten().any(|chunk| chunk.maps.is_some());
     }
 
-    /// Returns the billable search counts for `model`. Up to Gemini 2.5, all searches in a request are billed as one
-    /// (ai.google.dev, pricing).
+    /// Returns the numbers of web, file and Maps searches to bill for the response. For Gemini 2.5 and earlier models,
+    /// all searches of one type in a request are billed as a single search (ai.google.dev, pricing).
     pub(super) fn extras(&self, model: Option<&str>) -> BillingExtras {
         let is_one = model.is_some_and(|model| ["gemini-1", "gemini-2"].iter().any(|old| model.contains(old)));
         let count = |queries: &BTreeSet<String>| {
@@ -102,7 +102,8 @@ impl Searches {
 }
 
 impl Counts {
-    /// Converts only the reported counts to a [`Usage`], without search charges.
+    /// Converts Gemini's `usageMetadata` token counts to a [`Usage`] that includes no charges for searches. Returns
+    /// `None` if the input token count is missing.
     pub(crate) fn usage(self) -> Option<Usage> {
         self.usage_with(BillingExtras::default())
     }

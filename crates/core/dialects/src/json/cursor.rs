@@ -101,7 +101,8 @@ impl<'a> Cursor<'a> {
         self.text.get(self.offset - length..self.offset)
     }
 
-    /// Works like [`Self::value`], but lets the caller skip elements of an array.
+    /// Consumes a JSON value and returns its raw text, like [`Self::value`], but lets the caller skip elements if the
+    /// value is an array.
     ///
     /// For each comma between the array's direct elements, `comma` receives the offsets of the array and of the comma.
     /// It returns the offset of the comma to resume from, and must guarantee that the skipped text is valid.
@@ -288,15 +289,15 @@ fn has_control(bytes: &[u8]) -> bool {
 
 const LOW_BITS: u64 = u64::MAX / 0xff;
 
-/// Returns a mask whose lowest set bit is the high bit of the first quote, backslash or control character among the
-/// eight bytes of `word`. The bits for later bytes may be false positives.
+/// Finds the first quote, backslash or control character among the eight bytes of `word`. Returns a mask whose lowest
+/// set bit is the high bit of that byte, or 0 if there is no such byte. Bits for later bytes may be false positives.
 fn special_mask(word: u64) -> u64 {
     let is = |byte: u8| less_than_mask(word ^ (LOW_BITS * u64::from(byte)), 1);
     (less_than_mask(word, b' ') | is(b'"') | is(b'\\')) & (LOW_BITS << 7)
 }
 
-/// Returns a mask in which the high bit of a byte is set for the first byte of `word` that is less than `than`. `than`
-/// must be at most 128.
+/// Finds the first of the eight bytes of `word` that is less than `than`, and returns a mask in which the high bit of
+/// that byte is set. `than` must be at most 128.
 ///
 /// The marks on later bytes and all other bits are unreliable. Source: S. E. Anderson, "Bit Twiddling Hacks", on
 /// finding a byte less than n.

@@ -6,8 +6,8 @@ use super::{Input, Item, Shape};
 /// `messages[].content` and `tools[].functionDeclarations`.
 const LISTS_DEPTH: usize = 4;
 
-/// The maximum number of digits in a number that is counted as a token ID. Longer numbers count as ordinary JSON
-/// values, because the firewall scans them, which makes them just as costly.
+/// The maximum number of digits in a number that is counted as a token ID. A longer number counts as an ordinary JSON
+/// value, because the firewall (guardrails) scans long numbers, so they cost as much to process as other values.
 const TOKEN_ID_DIGITS: usize = 6;
 
 /// An upper bound on the length in bytes of any field name that the scanner recognizes, even if every letter is written

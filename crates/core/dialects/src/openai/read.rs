@@ -7,7 +7,8 @@ use crate::chat::{
 use crate::error::Error;
 use crate::fields::{Fields, JsonNode};
 
-/// The fields that concern only OpenAI's own service and do not affect the model's output.
+/// The Chat Completions request fields that concern only OpenAI's own service and do not affect the model's output.
+/// They are ignored when a request is translated.
 const SERVICE_FIELDS: [&str; 9] = [
     "metadata",
     "prompt_cache_key",
@@ -211,7 +212,8 @@ fn parse_tool(tool: &JsonNode<'_>) -> Result<Tool, Error> {
     Ok(tool)
 }
 
-/// Parses the function definition fields that Chat Completions and Responses share.
+/// Parses a function tool's `name`, `description`, `parameters` and `strict` fields, which are the same in the Chat
+/// Completions and Responses APIs.
 pub(crate) fn parse_function_tool(function: &mut Fields<'_>) -> Result<Tool, Error> {
     Ok(Tool {
         name: function.require_text("name")?,
@@ -267,7 +269,8 @@ fn parse_format(mut fields: Fields<'_>) -> Result<Format, Error> {
     Ok(format)
 }
 
-/// Parses the JSON Schema format fields that Chat Completions and Responses share.
+/// Parses the `name`, `schema` and `strict` fields of a JSON Schema output format, which are the same in the Chat
+/// Completions and Responses APIs.
 pub(crate) fn parse_schema_format(fields: &mut Fields<'_>) -> Result<Format, Error> {
     fields.ignore(&["description"]);
     let schema = fields.take("schema").ok_or_else(|| fields.missing_error("schema"))?.to_owned();

@@ -43,7 +43,8 @@ impl Field for ChoiceField {
     }
 }
 
-/// The raw fields of a stream event other than the model's output.
+/// The fields of a Chat Completions stream event that are needed besides the generated text: the raw JSON of `usage`
+/// and `service_tier`, and whether `choices` is empty.
 #[derive(Debug, Default)]
 pub(super) struct EventFields<'a> {
     pub(super) has_no_choice: bool,
@@ -65,7 +66,8 @@ impl<'a> EventFields<'a> {
     }
 }
 
-/// Records a non-streaming response in `summary`. Returns whether the body is a JSON object.
+/// Extracts the token usage and billing details of a non-streaming Chat Completions response into `summary`. If the
+/// response reports no usage, counts its output tokens instead. Returns `false` if the body is not a JSON object.
 pub fn read(body: &[u8], summary: &mut ResponseSummary) -> bool {
     let members = from_utf8(body).ok().and_then(|text| json::members::<ResponseField>(text).ok());
     let Some(members) = members else { return false };
@@ -110,7 +112,8 @@ pub fn read_event(data: &[u8], injected: bool, summary: &mut ResponseSummary) ->
     }
 }
 
-/// Parses an event field by field, so that one malformed field does not hide the others.
+/// Parses a stream event one field at a time and updates `summary`, so that a malformed field does not prevent the
+/// others from being read. This is the fallback when the faster single-pass parser fails.
 pub(super) fn parse_by_field<'a>(text: &'a str, summary: &mut ResponseSummary) -> Option<EventFields<'a>> {
     let mut fields = EventFields::default();
     for member in json::members::<ResponseField>(text).ok()? {
@@ -142,7 +145,8 @@ fn read_choices(raw: &str, summary: &mut ResponseSummary) {
     }
 }
 
-/// Returns the byte range of `"usage": VALUE` and its separating comma, given the range of the value.
+/// Returns the byte range to delete from the event `data` to remove its `usage` field, including the separating comma.
+/// `value` is the byte range of the field's value.
 fn removal_range(data: &[u8], value: Range<usize>) -> Option<Range<usize>> {
     let before = data[..value.start].trim_ascii_end().strip_suffix(b":")?;
     let before = before.trim_ascii_end().strip_suffix(b"\"usage\"")?.trim_ascii_end();

@@ -7,8 +7,8 @@ use crate::json_writer::{Array, Object, array_text, object_text};
 use simdutf8::basic::from_utf8;
 use std::collections::BTreeMap;
 
-/// Prepends the items of a conversation to a request's `input` and removes `previous_response_id`, which makes the
-/// request self-contained. All other fields are unchanged.
+/// Makes a Responses request self-contained by prepending the earlier conversation items `before` to its `input` and
+/// removing `previous_response_id`. Returns the new body, in which all other fields are unchanged.
 ///
 /// # Errors
 /// Returns an error if the body or its `input` is malformed.
@@ -68,7 +68,8 @@ pub fn response_id(id: &str) -> Option<String> {
     Some(format!("resp_{seed}"))
 }
 
-/// Replaces the item references in a request with the items in `known`.
+/// Replaces each `item_reference` in a Responses request with the stored item that it refers to, and returns the new
+/// body. `known` maps item IDs to the items' JSON.
 ///
 /// # Errors
 /// Returns an error if the body or its `input` is malformed, or if the referenced items make the request exceed

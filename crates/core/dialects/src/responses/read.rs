@@ -17,8 +17,8 @@ pub(super) const REDACTED_PREFIX: &str = "redacted:";
 /// The separator between a namespace and the name of a function in it.
 pub(super) const NAMESPACE_SEPARATOR: &str = "__";
 
-/// The name of the single string argument of the function tool that a custom (free-form text) tool is converted to
-/// during translation.
+/// The name of the only argument of a function tool that replaces a custom tool. Custom tools take free-form text, so
+/// translation converts each to a function with one string argument.
 pub(super) const CUSTOM_TOOL_ARG: &str = "input";
 
 /// The `type` values of the input items that record the activity of tools that OpenAI runs itself, such as web search.
@@ -33,12 +33,12 @@ const HOSTED_ITEMS: [&str; 7] = [
     "mcp_list_tools",
 ];
 
-/// The JSON Schema of the function tool that a custom (free-form text) tool is converted to during translation. It has
-/// a single string argument.
+/// The JSON Schema of a function tool that replaces a custom tool. Custom tools take free-form text, so translation
+/// converts each to a function with one string argument.
 const CUSTOM_TOOL_SCHEMA: &str = r#"{"type":"object","properties":{"input":{"type":"string"}},"required":["input"]}"#;
 
-/// The fields that concern only OpenAI's own service or the gateway's response store and do not affect the model's
-/// output.
+/// The Responses request fields that are ignored during translation. They concern only OpenAI's own service or the
+/// gateway's response store, and do not affect the model's output.
 const SERVICE_FIELDS: [&str; 12] = [
     "client_metadata",
     "image",

@@ -14,7 +14,8 @@ pub(crate) struct Writer {
     meta: ResponseMeta,
     /// The number of events written so far.
     sequence: u64,
-    /// The completed items, which the final event repeats.
+    /// The JSON of each completed output item. The items are kept because the final stream event contains the entire
+    /// response.
     items: Vec<String>,
     /// The total size of `items`, in bytes.
     items_bytes: usize,
@@ -145,7 +146,8 @@ impl Writer {
         self.open = Some(block_content);
     }
 
-    /// Closes the open item.
+    /// Finishes the output item that is being streamed, if any, by writing its `.done` events. `progress` is the item's
+    /// final status.
     fn close_item(&mut self, progress: ItemStatus, out: &mut Vec<u8>) {
         let Some(block_content) = self.open.take() else { return };
         if self.meta.is_custom(&block_content.block) {
@@ -342,7 +344,8 @@ const ECHOED_FIELDS: [(&str, &str); 13] = [
     ("user", "null"),
 ];
 
-/// Returns the request fields that the response echoes, as names and JSON values.
+/// Returns the name and JSON value of each request field that a Responses API response must repeat, using defaults for
+/// fields that `body` omits. `previous` and `is_kept` supply the values of `previous_response_id` and `store`.
 pub fn echoed_fields(body: &[u8], previous: Option<&str>, is_kept: bool) -> Vec<(&'static str, String)> {
     let Members(members) = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
     let field_value =

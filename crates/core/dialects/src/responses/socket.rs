@@ -64,8 +64,8 @@ impl CreateEvent {
         Ok(Self { stream_id, model, previous_response_id: previous, store, generates, body })
     }
 
-    /// Prepends `items`, a JSON array of the earlier conversation items held by this WebSocket connection, to the
-    /// request's input. `kept` is the ID of the stored response that precedes those items, if any, and becomes
+    /// Prepends the conversation history cached by the WebSocket connection to the request's input. `items` is that
+    /// history as a JSON array. If even earlier history is in a stored response, `kept` is its ID and becomes
     /// `previous_response_id`.
     ///
     /// # Errors
@@ -95,11 +95,11 @@ pub fn conversation(request: &[u8], output: &[String]) -> Option<String> {
 pub enum EventEffect {
     /// An output item is complete. The payload is the item's JSON.
     Item(String),
-    /// The response is complete. Contains the response ID and any output items that the event repeats.
+    /// The response has ended. Contains the response ID and the JSON of any output items listed in the final event.
     End(String, Vec<String>),
     /// The stream reported an `error` event that has no `status` field with an HTTP status code.
     Error,
-    /// The event does not affect the state.
+    /// The event does not affect the connection's conversation history.
     Other,
 }
 

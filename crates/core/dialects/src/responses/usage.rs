@@ -151,7 +151,8 @@ struct Environment {
 pub(super) struct HostedTools {
     extras: BillingExtras,
     containers: Vec<String>,
-    /// The token usage of the text models that generated SVG images, stored as sub-calls.
+    /// The token usage of the text models that the image generation tool called to write SVG images. Each such call is
+    /// an entry in `sub_calls`.
     svg_usage: Usage,
 }
 

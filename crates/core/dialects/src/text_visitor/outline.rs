@@ -34,8 +34,8 @@ pub(super) enum Value {
     Number,
 }
 
-/// A JSON object or array, with what its fields reveal about the texts inside it, such as their `type` or tool name. An
-/// array inherits this context from its enclosing object.
+/// One JSON object or array in a scanned body. It stores the context that applies to the texts inside it, such as the
+/// object's `type` field or the name of the tool being called. An array inherits its context from the enclosing object.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frame {
     parent: usize,

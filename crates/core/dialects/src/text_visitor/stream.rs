@@ -7,7 +7,8 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::ops::Range;
 
-/// The identity of one streamed text, based on its position in the response.
+/// Identifies one of the texts that a response streams in chunks, such as a message or a tool call's arguments, by its
+/// position in the response and its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TextId {
     /// The index of the choice or output item.
@@ -36,11 +37,12 @@ pub enum TextKind {
 /// The text chunks in one stream event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TextChunks {
-    /// The byte range of each chunk, including its quotes, and the text that it belongs to.
+    /// The text chunks in the event. Each entry has the chunk's byte range, including its quotes, and the ID of the
+    /// streamed text that the chunk continues.
     pub chunks: Vec<(Range<usize>, TextId)>,
     /// The tool calls that start in this event, as the choice index, the part index and the tool name.
     pub tools: Vec<(u64, u64, String)>,
-    /// The texts that end with this event.
+    /// The streamed texts that are complete after this event and will receive no more chunks.
     pub ended: EndedTexts,
     /// The content block boundary in this event, as `(block index, is_start)`. `is_start` is `true` if the event opens
     /// the block and `false` if it closes it. Only set for Anthropic streams.
@@ -50,13 +52,13 @@ pub struct TextChunks {
 /// Specifies which streamed texts are complete after a stream event, meaning that they will receive no more chunks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EndedTexts {
-    /// Every streamed text that has no chunk in this event is complete. As an exception, an event without any chunks
-    /// completes no texts.
+    /// If the event contains at least one chunk, every streamed text that has no chunk in the event is complete. If the
+    /// event contains no chunks, no text is complete.
     #[default]
     Others,
-    /// All texts of the given choice end.
+    /// All streamed texts of the choice with the given index are complete.
     Choice(u64),
-    /// All texts end.
+    /// All streamed texts of the response are complete.
     All,
 }
 
@@ -303,8 +305,9 @@ fn find_gemini_chunks(event: &str, found: &mut TextChunks) {
     }
 }
 
-/// Builds a stream event that delivers `text` as a further chunk of the streamed text `text_id`, e.g. to release text
-/// that was held back. `last`, the previous event with a chunk of that text, serves as the template.
+/// Builds an extra stream event that appends `text` to the streamed text `text_id`, e.g. to release text that was held
+/// back. The event is modeled on `last`, which must be the latest event that contained a chunk of the same streamed
+/// text.
 pub fn remainder_event(wire: Wire, last: &str, text_id: TextId, text: &str) -> String {
     let TextId { choice, part, kind: what } = text_id;
     match wire {
@@ -383,7 +386,8 @@ fn copy_event_except(last: &str, excluded: &str, write: impl FnOnce(&mut crate::
     })
 }
 
-/// Returns the events that end a blocked stream in the format `wire`, as pairs of event name and data.
+/// Builds the final events for a stream that a guardrail has blocked, in the API format `wire`. Each is returned as a
+/// pair of SSE event name and data.
 ///
 /// `last` is the last event sent to the client, and `open` is the index of the open block. `choices` lists the
 /// unfinished choices. `response` is the initial response object, and `written` is the number of output tokens so far.
@@ -500,7 +504,8 @@ pub fn initial_response(wire: Wire, event: &str) -> Option<String> {
     (created.r#type == "response.created").then(|| created.response.get().to_owned())
 }
 
-/// Removes the log probabilities from an event, because they repeat its text. Returns `None` if the event has none.
+/// Removes the log probabilities from a stream event, because they contain a second copy of the generated text. Returns
+/// the edited event, or `None` if the event has no log probabilities.
 pub fn strip_logprobs(wire: Wire, event: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Choices<'a> {

@@ -5,12 +5,13 @@ pub(super) fn digits(text: &str) -> impl DoubleEndedIterator<Item = u32> + Clone
     text.bytes().filter(u8::is_ascii_digit).map(|digit| u32::from(digit - b'0'))
 }
 
-/// Parses `count` digits of `text` as a number, after skipping `from` digits.
+/// Skips the first `from` digits in `text` and returns the next `count` digits as a number. Characters other than
+/// digits are ignored.
 pub(super) fn parse_digits(text: &str, from: usize, count: usize) -> u64 {
     digits(text).skip(from).take(count).fold(0, |number, digit| 10 * number + u64::from(digit))
 }
 
-/// Returns the weighted sum of the digits.
+/// Multiplies each digit in `text` by the weight at the same position in `weights`, and returns the sum.
 pub(super) fn weighted_sum(text: &str, weights: &[u32]) -> u32 {
     digits(text).zip(weights).map(|(digit, weight)| digit * weight).sum()
 }

@@ -40,8 +40,9 @@ pub(crate) const END_USER_FIELDS: [&str; 3] = ["user", "user_id", "safety_identi
 /// 6761 and ICANN's name for internal networks) or an image file such as `icon@2x.png`.
 const NON_EMAIL_SUFFIXES: &[&str] =
     &["local", "localhost", "localdomain", "internal", "lan", "png", "jpg", "jpeg", "gif", "svg", "webp"];
-/// The local parts (before the `@`) of email addresses that do not identify a person: default system accounts and
-/// no-reply senders. Endings such as `not-reply` are listed too, because a match can start after a hyphen.
+/// The local parts (before the `@`) of email addresses that do not identify a person, such as `root` and `noreply`.
+/// Fragments such as `not-reply` are listed too, because the email pattern can start matching after the hyphen in
+/// `do-not-reply`.
 const SYSTEM_ACCOUNTS: &[&str] = &[
     "git",
     "root",

@@ -33,8 +33,8 @@ pub(super) const DE_TAX_ID: BuiltInRule = BuiltInRule {
     context_words: &[],
 };
 
-/// The rule for Spanish national IDs, whose letter encodes the number modulo 23. Source:
-/// ordenacionjuego.es/gl/calculo-digito-control.
+/// The detection rule for Spanish national IDs (DNI and NIE). The final letter is a checksum, derived from the number
+/// modulo 23. Source: ordenacionjuego.es/gl/calculo-digito-control.
 pub(super) const ES_DNI: BuiltInRule = BuiltInRule {
     name: "es_dni",
     title: "Spanish national ID (DNI, NIE)",
@@ -159,8 +159,8 @@ pub(super) const UK_NHS: BuiltInRule = BuiltInRule {
     context_words: &["nhs", "nhsnumber", "nhsno", "national health service"],
 };
 
-/// The rule for UK National Insurance numbers. Source: gov.uk/hmrc-internal-manuals/national-insurance-manual/nim39110,
-/// which uses the prefix QQ as its example.
+/// The detection rule for UK National Insurance numbers. It also matches the prefix QQ, which is used in official
+/// examples. Source: gov.uk/hmrc-internal-manuals/national-insurance-manual/nim39110.
 pub(super) const UK_NINO: BuiltInRule = BuiltInRule {
     name: "uk_nino",
     title: "UK National Insurance number",

@@ -32,15 +32,17 @@ pub struct BuiltInRule {
     pub pattern: &'static str,
     /// The maximum length of a match, in bytes.
     pub max_match_len: usize,
-    /// The function that validates a candidate, e.g. against its checksum.
+    /// The function that decides whether a match of `pattern` is a real value, e.g. by verifying its checksum. It
+    /// returns `true` to keep the match.
     pub check: fn(&str) -> bool,
-    /// The context words, one of which must appear shortly before a candidate. If the list is empty, no context is
-    /// required.
+    /// Labels such as `phone` or `ssn`, one of which must appear shortly before a match of `pattern` for the match to
+    /// count. If the list is empty, no label is required.
     pub context_words: &'static [&'static str],
 }
 
 impl BuiltInRule {
-    /// Returns whether the rule detects numbers, which can be written with many variants of spaces, dashes and digits.
+    /// Returns whether the rule detects ID, payment or phone numbers. Such numbers can be written with many Unicode
+    /// variants of spaces, dashes and digits.
     pub(crate) fn is_number(&self) -> bool {
         self.class == DataClass::Identity || self.name.starts_with("phone")
     }
@@ -51,10 +53,11 @@ impl BuiltInRule {
 pub enum DataClass {
     /// Data that identifies a person, or their contact details.
     Personal,
-    /// A payment card number, bank account number or national ID. After redaction, the original value is put back into
-    /// a tool call only if the tool is trusted.
+    /// A payment card number, bank account number or national ID. If such a value was redacted and the model uses its
+    /// placeholder in a tool call, the real value is restored only for trusted tools.
     Identity,
-    /// A key or password. After redaction, the original value is put back into a tool call only if the tool is trusted.
+    /// A key or password. If such a value was redacted and the model uses its placeholder in a tool call, the real
+    /// value is restored only for trusted tools.
     Secret,
     /// An attempt to make a model act against its operator's instructions.
     Attack,

@@ -3,8 +3,8 @@
 use super::checksum::{digits, is_repeated_digit, parse_digits};
 use super::{BuiltInRule, DataClass};
 
-/// The rule for formats that only phone numbers use: with a country code, in North American format, or with the
-/// national trunk prefix 0.
+/// The detection rule for phone numbers whose format is unambiguous, so that no label is needed before them. It matches
+/// numbers with a country code, in North American format, or with the national trunk prefix 0.
 pub(super) const PHONE: BuiltInRule = BuiltInRule {
     name: "phone",
     title: "phone number",

@@ -14,7 +14,8 @@ struct Sample {
     labels: Vec<LabeledSpan>,
 }
 
-/// A labeled span in a sample. Offsets are in characters.
+/// A range of a sample text that contains a sensitive value, either labeled by hand or found by a rule. Offsets are in
+/// characters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct LabeledSpan {
     rule: String,

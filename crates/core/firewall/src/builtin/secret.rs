@@ -54,8 +54,8 @@ pub(super) const API_KEY: BuiltInRule = BuiltInRule {
     context_words: &[],
 };
 
-/// The rule for keys without a distinctive prefix, such as Cohere, Mistral and Azure keys. A candidate matches only if
-/// it is labeled as a key.
+/// The detection rule for API keys without a distinctive prefix, such as Cohere, Mistral and Azure keys. A string
+/// matches only if a label such as `api_key` precedes it.
 pub(super) const API_KEY_NAMED: BuiltInRule = BuiltInRule {
     name: "api_key_named",
     title: "API key without a known prefix, after a label such as `API_KEY`",

@@ -44,8 +44,8 @@ pub(super) const AU_TFN: BuiltInRule = BuiltInRule {
     context_words: &["tfn", "tfns", "tax file", "tax_file", "taxfilenumber"],
 };
 
-/// The rule for Brazilian tax IDs, which have two check digits. One in a hundred random 11-digit numbers passes.
-/// Source: profcardy.com/cardicas/cpf.php.
+/// The detection rule for Brazilian tax IDs (CPF), which have two check digits. One in a hundred random 11-digit
+/// numbers passes the checksum. Source: profcardy.com/cardicas/cpf.php.
 pub(super) const BR_CPF: BuiltInRule = BuiltInRule {
     name: "br_cpf",
     title: "Brazilian tax ID (CPF)",

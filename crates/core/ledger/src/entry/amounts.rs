@@ -23,7 +23,8 @@ pub struct Amounts {
 }
 
 impl Amounts {
-    /// Creates an `Amounts` from the units of each rate limit and a number of permits.
+    /// Creates an `Amounts` from an array of `[tokens, requests, input tokens, output tokens]` and a number of
+    /// concurrency permits.
     pub fn new([tokens, requests, input_tokens, output_tokens]: ByRate<u64>, permits: u64) -> Self {
         Self { tokens, requests, permits, input_tokens, output_tokens }
     }
@@ -71,22 +72,24 @@ impl Serialize for Amounts {
 /// A node's usage counters for one rate limit, totaled since its current lease (epoch) started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct RateReport {
-    /// The units that the node has spent.
+    /// The number of tokens or requests, depending on the rate limit, that the node has spent.
     pub spent: u64,
-    /// The units that the node has returned unspent.
+    /// The number of tokens or requests, depending on the rate limit, that the node was granted and has returned
+    /// unspent.
     pub returned: u64,
     /// The tokens that requests used beyond what was reserved for them, totaled since the node's process started.
     /// Always 0 for the request rate limit.
     pub overrun: u64,
 }
 
-/// The total capacity that was reserved but not used, for all reservations made in one 100 ms slot of ledger time. It
-/// is credited back to the pool's rate limits.
+/// Rate limit capacity that requests reserved but did not use, which is credited back to the pool. One `Refund` totals
+/// all reservations made in the same 100 ms time slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Refund {
     /// The number of the 100 ms slot of ledger time in which the reservations were made.
     pub slot: u64,
-    /// The unused units of each rate limit.
+    /// The number of unused tokens or requests for each rate limit, in the order tokens, requests, input tokens, output
+    /// tokens.
     pub units: ByRate<u64>,
 }
 

@@ -51,7 +51,7 @@ pub struct QueuedRequest {
 /// locally.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRequest {
-    /// The pool to lease units from.
+    /// The pool whose capacity the node requests.
     pub pool: PoolId,
     /// The tokens, requests and concurrency permits that the node needs in addition to the ones that it already holds.
     pub amounts: Amounts,
@@ -64,15 +64,16 @@ pub struct CallerSliceRequest {
     /// The sequence number that the node assigned to the requested reservation. If the request is resent, it keeps this
     /// number.
     pub seq: u64,
-    /// The amounts that the node wants to reserve. The leader can grant less, unless only tokens from a token quota are
-    /// requested.
+    /// The amounts that the node wants to reserve. The leader may grant less, except that a request for token quota
+    /// alone is granted in full or not at all.
     pub amounts: CallerAmounts,
     /// The limits of the API key, user and team that the capacity is reserved from.
     pub tenants: Tenants,
 }
 
 /// The leader's instruction for all nodes to return the unused capacity that they reserved in advance from certain
-/// tenants' limits. It is issued before one of those limits rejects a request.
+/// tenants' limits. The leader issues it before rejecting a request under one of those limits, because the returned
+/// capacity may be enough to admit the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SliceRecall {
     /// The sequence number of this recall. Each new recall has a higher number, so that nodes handle it only once.
@@ -139,7 +140,8 @@ pub struct PoolReply {
     pub pool: PoolId,
     /// The total capacity of this pool that has been granted to the node since its current lease (epoch) started.
     pub granted: Amounts,
-    /// Whether requests are queued for the pool. If so, the node must return unspent units and stop admitting locally.
+    /// Whether requests are waiting for this pool in the leader's queue. If so, the node must return its unused
+    /// capacity and stop admitting the pool's requests locally.
     pub contended: bool,
     /// The pool's cluster-wide queued demand and available capacity.
     pub backlog: Backlog,
@@ -148,12 +150,13 @@ pub struct PoolReply {
 /// The queued demand and available capacity of a pool, used to estimate `Retry-After`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// For each rate limit, the total tokens or requests that queued requests need, indexed by their priority after
-    /// aging. Past usage in excess of the limit (debt) is counted under the highest priority.
+    /// The total tokens or requests that the queued requests need, by rate limit and then by priority. Requests are
+    /// counted under their current priority, which rises as they wait. Earlier usage in excess of the limit is counted
+    /// under the highest priority.
     pub waiting: ByRate<Vec<u64>>,
     /// The tokens or requests that are currently available in each rate limit's bucket.
     pub levels: ByRate<u64>,
-    /// The remaining duration of the provider's backoff.
+    /// How much longer requests to the provider are paused because it asked the gateway to back off.
     ///
     /// Units: microseconds.
     pub backoff_us: u64,

@@ -48,8 +48,8 @@ pub enum Outcome {
     Pool(PoolId),
     /// The node's process was registered. The payload is the incarnation that identifies this run of the process.
     Up(Incarnation),
-    /// The operation was ignored because it refers to an outdated lease. The payload is the epoch of the node's current
-    /// lease, or `None` if that run of the node's process has ended too.
+    /// The operation was ignored because it refers to a lease that has ended. Contains the epoch (sequence number) of
+    /// the node's current lease, or `None` if the node process that held the lease has ended too.
     Stale(Option<Epoch>),
     /// The reservation succeeded. The payload describes the capacity that was reserved.
     Reserved(Hold),
@@ -79,11 +79,12 @@ pub enum Retry {
     NextMonth,
     /// A retry can succeed when the weekly quota resets.
     NextWeek,
-    /// A retry can succeed when this quarter hour starts, counted from the Unix epoch.
+    /// A retry can succeed at the start of the given quarter hour. The value is the number of 15-minute intervals since
+    /// the Unix epoch.
     Quarter(u64),
     /// A retry can succeed when another of the tenant's requests completes.
     OnRelease,
-    /// The request can never succeed under this limit, which allows at most this amount.
+    /// The request is too large to ever fit within the limit. The value is the largest amount that the limit allows.
     Never(u64),
     /// The request can never succeed. Either its session was stopped, or a lifetime quota will not have enough left
     /// even after the running requests complete.
@@ -122,15 +123,16 @@ pub struct Hold {
     /// The amount left in the caller's budget that has the least remaining, in nano-USD, or `None` if the caller has no
     /// budget.
     pub budget_left: Option<u64>,
-    /// The session's remaining budget in nano-USD, followed by its remaining tokens.
+    /// What remains of the agent session's limits, as `[budget in nano-USD, tokens]`. An element is `None` if no such
+    /// limit applies.
     pub session_left: [Option<u64>; 2],
     /// The 100 ms slot of ledger time in which the reservation was made. Any unused capacity is later reported as a
     /// refund for this slot.
     pub slot: u64,
     /// The quotas that the reservation counts toward.
     pub counted_quotas: CountedQuotas,
-    /// The amounts that were granted, if this reservation is a slice: capacity reserved in advance from all of a
-    /// caller's limits to cover many requests.
+    /// The granted amounts if this reservation is a slice, and `None` if it is for a single request. A slice is
+    /// capacity that a node reserves in advance from a caller's limits to cover many requests.
     pub slice: Option<CallerAmounts>,
     /// The replica that the request was placed on, if any. The node must report the end of a placed request.
     pub replica: Option<ReplicaId>,

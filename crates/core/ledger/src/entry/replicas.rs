@@ -52,7 +52,7 @@ pub struct ReplicaSettings {
     pub kv_percent: u8,
     /// The rate at which a replica processes uncached input tokens.
     pub prompt_tokens_per_sec: u64,
-    /// The goal for the longest time that a request waits in the queue for a replica, in microseconds.
+    /// The target maximum time that a request waits in the queue for a replica, in microseconds.
     pub wait_aim_us: u64,
 }
 

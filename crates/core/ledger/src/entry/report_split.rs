@@ -3,8 +3,8 @@
 use super::Report;
 
 impl Report {
-    /// Splits the report into two reports that must be applied in order. Returns `None` if the report is too small to
-    /// split.
+    /// Splits this usage report into two smaller reports, so that each fits in a log entry. They must be applied in
+    /// order. Returns `None` if the report is too small to split.
     ///
     /// The split preserves the order in which a complete report is applied, so a reservation's units are added to the
     /// node's counters before the counters report them as spent. Only the second report contains `low`, because the

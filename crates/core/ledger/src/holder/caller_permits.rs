@@ -8,8 +8,8 @@ use crate::entry::{ReservationEnd, SliceReduction};
 use crate::model::CallerAmounts;
 use std::collections::BTreeMap;
 
-/// The batches of concurrency permits (slices) that this node has reserved from callers' limits, keyed by the sequence
-/// number of each reservation.
+/// The batches of concurrency permits that this node has reserved in advance from callers' limits. Each batch, called a
+/// slice, is keyed by its reservation's sequence number.
 #[derive(Debug, Default)]
 pub(super) struct PermitSlices(BTreeMap<u64, PermitSlice>);
 
@@ -20,8 +20,8 @@ struct PermitSlice {
 }
 
 impl PermitSlices {
-    /// Returns up to `max_permits` permits of reservation `seq` to the ledger. The result is the number released. If no
-    /// permits are left, the reservation is removed and appended to `ended`.
+    /// Releases up to `max_permits` concurrency permits of the reservation `seq` back to the ledger, and returns how
+    /// many were released. A reservation with no permits left is removed and appended to `ended`.
     fn release(&mut self, seq: u64, max_permits: u64, ended: &mut Vec<ReservationEnd>) -> u64 {
         let Some(slice) = self.0.get_mut(&seq) else { return 0 };
         let released = slice.permits.min(max_permits);
@@ -34,8 +34,9 @@ impl PermitSlices {
         released
     }
 
-    /// Returns the remaining permit count of each reservation that has released permits which the leader has not
-    /// acknowledged yet. `number` is the outgoing message that will carry these reports.
+    /// Builds the reports that tell the leader how many permits each reservation still holds. Only reservations that
+    /// have released permits since the leader's last acknowledgment are included. `number` is the sequence number of
+    /// the message that will carry the reports.
     pub(super) fn reductions(&mut self, number: u64) -> impl Iterator<Item = SliceReduction> + '_ {
         let reported = self
             .0
@@ -74,8 +75,8 @@ pub(super) struct CallerPermits {
     held: u64,
     /// The number of permits from the reservations in `usable` that running requests are using.
     in_use: u64,
-    /// The sequence numbers of the permit reservations that admit no new requests. They contain only permits in use,
-    /// and return one permit to the ledger whenever a request completes.
+    /// The sequence numbers of the permit reservations that are being wound down. They admit no new requests, and each
+    /// completed request returns one of their permits to the ledger.
     retired: Vec<u64>,
     /// The sequence number of the permit reservation that has been requested from the leader and not granted yet, if
     /// any.
@@ -111,7 +112,8 @@ impl CallerPermits {
         self.in_use += 1;
     }
 
-    /// Releases the permit of a completed request. Returns whether the permit goes back to the ledger.
+    /// Releases the concurrency permit of a completed request. Returns `true` if the permit was returned to the ledger,
+    /// and `false` if the node keeps it for the caller's next request.
     pub(super) fn end(&mut self, slices: &mut PermitSlices, ended: &mut Vec<ReservationEnd>) -> bool {
         let Some(&seq) = self.retired.last() else {
             self.in_use = self.in_use.saturating_sub(1);

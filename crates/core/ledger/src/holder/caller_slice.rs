@@ -10,7 +10,7 @@ use crate::time::BootTime;
 /// old slice keeps admitting requests until the new one arrives, so a slow round trip to the leader causes no gap.
 const LIFETIME_US: u64 = 1_000_000;
 
-/// The types of limits that a caller has.
+/// Flags for which types of limits apply to a caller, such as a token quota, a budget or a concurrency limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LimitedKinds {
     token_quota: bool,
@@ -51,14 +51,14 @@ pub(super) struct Slice {
     /// The tokens that requests used beyond what this slice had reserved for them. They are reported and charged
     /// separately.
     overrun: u64,
-    /// The number of requests that were sent or might still be sent.
+    /// The number of requests admitted from this slice, minus those that ended without being sent upstream.
     requests: u64,
     running: u64,
     /// What remains of the caller's quotas and budgets according to the ledger, not counting the capacity reserved in
     /// this slice.
     pub(super) quota_outside_slice: RemainingQuota,
-    /// `None` while the slice admits requests. Afterward, the `(committed usage, overrun tokens)` that were last
-    /// reported to the ledger, which are used to detect changes that need reporting.
+    /// `None` while the slice admits requests. Once it has stopped, contains the `(committed usage, overrun tokens)`
+    /// that were last reported to the ledger. A new report is sent when the current values differ.
     retired: Option<(CallerAmounts, u64)>,
     ack_state: AckState,
 }
@@ -163,8 +163,9 @@ impl Slice {
         }
     }
 
-    /// Returns the reduced size of a slice that no longer admits requests, so that the ledger can release the rest.
-    /// Returns `None` if the slice is still active or outgoing message `number` has nothing to report for it.
+    /// Builds the report that shrinks this slice to what its requests have used or reserved, so that the ledger can
+    /// release the rest. `seq` identifies the slice's reservation, and `number` the outgoing message. Returns `None` if
+    /// the slice still admits requests or there is no change to report.
     pub(super) fn reduction(&mut self, seq: u64, number: u64) -> Option<SliceReduction> {
         let amounts = self.committed_usage();
         let overrun = self.overrun;

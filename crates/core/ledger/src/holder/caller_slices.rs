@@ -14,24 +14,25 @@ use crate::model::{CallerAmounts, Spend, TenantLimits, Tenants, Windows};
 use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of closely spaced requests after which a node reserves capacity in advance (a slice) for a caller. The
-/// slice is renewed only if the caller sends this many requests again during its lifetime.
+/// The number of closely spaced requests that make a caller busy enough for the node to reserve part of its limits in
+/// advance (a slice). The slice is renewed only if the caller sends this many requests again while it is in use.
 const HOT_REQUESTS: u64 = 2;
 
-/// The maximum time in microseconds between two requests for a caller to count as busy, so that reserving and renewing
-/// capacity for it in advance is worthwhile. The time is measured on one node, so network latency does not affect it.
+/// The maximum gap in microseconds between two requests of a busy caller. A node reserves capacity in advance only for
+/// busy callers. The gap is measured on one node, so network latency does not affect it.
 const HOT_GAP_US: u64 = 500_000;
 
 /// A node reserves at most 1/`QUOTA_DIVISOR` of a caller's remaining quota in advance. When the quota is nearly
 /// exhausted, that is too little to be useful, so the leader decides every request.
 const QUOTA_DIVISOR: u64 = 16;
 
-/// The minimum number of the caller's requests that capacity reserved in advance (a slice) must cover to be worth
-/// requesting. For a slice of only a token quota, the requests are assumed to have the largest recent size.
+/// The minimum number of requests that a slice must cover for the node to request it from the leader. A slice is
+/// capacity reserved in advance from a caller's limits. If it contains only token quota, each request is assumed to be
+/// as large as the caller's largest recent one.
 const REQUESTS_MIN: u64 = 4;
 
-/// The maximum slice size passed to `Demand` for callers, which imposes no limit. Only the caller's remaining capacity
-/// limits how much a node reserves for it.
+/// An `Amounts` with every field at its maximum, passed to `Demand` to mean "no size cap". How much a node reserves in
+/// advance for a caller is limited only by the caller's remaining capacity.
 const UNBOUNDED: Amounts = Amounts {
     tokens: u64::MAX,
     requests: u64::MAX,
@@ -40,7 +41,8 @@ const UNBOUNDED: Amounts = Amounts {
     output_tokens: u64::MAX,
 };
 
-/// The maximum number of slices that one message can request, which bounds the size of log entries.
+/// The maximum number of slices (advance reservations from callers' limits) that a node can request in one message to
+/// the leader. This bounds the size of log entries.
 const SLICES_MAX: usize = 20;
 
 /// The callers that recently sent requests to this node, and the capacity (slices) that the node has reserved in
@@ -49,11 +51,11 @@ const SLICES_MAX: usize = 20;
 pub(super) struct CallerSlices {
     /// The active callers, keyed by their limits. A caller whose limits change is treated as a new caller.
     callers: BTreeMap<Tenants, Caller>,
-    /// The arrival time of the request of each caller that has recently sent only one. Storing just the time keeps
-    /// infrequent callers cheap to track.
+    /// The callers that have sent only one recent request, each with the time that the request arrived. Storing only
+    /// the time keeps infrequent callers cheap to track.
     single_arrivals: BTreeMap<Tenants, BootTime>,
-    /// The slices that the leader has granted, keyed by the sequence number of their reservation. A slice is kept until
-    /// it admits no more requests and all of its requests have completed.
+    /// The slices (advance reservations from callers' limits) that the leader has granted, keyed by reservation
+    /// sequence number. A slice is kept until it admits no more requests and all of its requests have completed.
     held: BTreeMap<u64, Slice>,
     /// The keys of the slices in `held` that no longer admit requests. Only these slices can have anything to report,
     /// so building a message to the leader skips the others.
@@ -64,7 +66,8 @@ pub(super) struct CallerSlices {
     /// The number of the newest `SliceRecall` (the leader's instruction to return unused capacity) that this node has
     /// processed.
     last_recall: u64,
-    /// Whether slices can cover all types of limits instead of only token quotas.
+    /// Whether the node may reserve capacity in advance from all types of caller limits. If `false`, it may do so only
+    /// from token quotas.
     all_kinds_enabled: bool,
 }
 
@@ -72,8 +75,9 @@ pub(super) struct CallerSlices {
 struct Caller {
     limited: LimitedKinds,
     demand: Demand,
-    /// The number of requests that the caller has sent since its current slice was granted, or during the current
-    /// renewal interval if it has no slice.
+    /// The number of requests that the caller has sent since the node last reserved capacity for it in advance. While
+    /// no capacity is reserved, the count restarts at every lease renewal interval. It shows whether the caller is
+    /// busy.
     requests: u64,
     /// The arrival time of the last request.
     last_arrival: BootTime,
@@ -85,17 +89,19 @@ struct Caller {
     /// The sequence number of the slice (capacity reserved in advance) from which the caller's requests are currently
     /// admitted.
     current: Option<u64>,
-    /// The sequence number of the slice that has been requested from the leader to replace `current`, if any.
+    /// The sequence number of the slice (capacity reserved in advance) that has been requested from the leader to
+    /// replace `current`, if any.
     next: Option<u64>,
     permits: CallerPermits,
 }
 
-/// A requested slice that the leader has not granted yet.
+/// A pending request to the leader to reserve part of a caller's limits in advance (a slice).
 #[derive(Debug)]
 struct RequestedSlice {
     tenants: Tenants,
     amounts: CallerAmounts,
-    /// The number of the first message that requested the slice.
+    /// The sequence number of the first message to the leader that carried this request. `None` if it has not been sent
+    /// yet.
     first_sent_in: Option<u64>,
 }
 
@@ -104,13 +110,15 @@ impl Caller {
         Self { limited: LimitedKinds::from_tenants(tenants), ..Self::default() }
     }
 
-    /// Returns the caller's expected usage over a slice's duration: the usual number of requests at their average size.
+    /// Returns the usage to expect from the caller while one advance reservation (slice) lasts. It is the expected
+    /// number of requests multiplied by the caller's average request size.
     fn expected_usage(&self) -> CallerAmounts {
         self.usage_mix.scale_to_requests(self.demand.target_size().requests)
     }
 
-    /// Resets the caller's request count and halves `usage_mix`, so that older requests weigh less. Called when a new
-    /// slice is granted, and once per renewal interval while the caller has no slice.
+    /// Starts a new period for measuring the caller's load. Resets its request count and halves `usage_mix`, so that
+    /// older requests weigh less. Called when the leader grants capacity in advance for the caller, and at every lease
+    /// renewal interval while the node holds none.
     fn start_interval(&mut self) {
         self.requests = 0;
         self.usage_mix = self.usage_mix.scale_to_requests((self.usage_mix.requests / 2).max(1));
@@ -136,15 +144,17 @@ impl Caller {
         (amounts.requests >= REQUESTS_MIN).then_some(amounts)
     }
 
-    /// Queues a request to the leader for the caller's next slice, unless one is already pending or a slice is not
-    /// worthwhile. Returns whether a request was queued.
+    /// Queues a request to the leader to reserve more of the caller's limits in advance. Does nothing if such a request
+    /// is already pending, or if the caller sends too few requests or has too little quota left. Returns whether a
+    /// request was queued.
     fn request_next(&mut self, tenants: &Tenants, all_kinds_enabled: bool, requested: &mut SliceRequests<'_>) -> bool {
         let Some(amounts) = self.next_amounts(all_kinds_enabled).filter(|_| self.next.is_none()) else { return false };
         self.next = Some(requested.add(tenants, amounts));
         true
     }
 
-    /// Requests more permits if the caller holds too few. Returns whether permits were requested.
+    /// Queues a request to the leader for more of the caller's concurrency permits, if the node holds fewer than the
+    /// caller's load requires. Returns whether a request was queued.
     fn request_permits(&mut self, tenants: &Tenants, requested: &mut SliceRequests<'_>) -> bool {
         let permits = self.demand.target_size().permits.saturating_sub(self.permits.held());
         // Permits are useless without a slice of the other limits.
@@ -162,7 +172,8 @@ fn is_recent(before: BootTime, now: BootTime) -> bool {
     now.0 <= before.0 + HOT_GAP_US
 }
 
-/// A handle for adding slice requests and assigning their sequence numbers.
+/// Mutable access to the node's pending requests for slices (advance reservations from callers' limits), together with
+/// the counter that numbers new requests.
 struct SliceRequests<'a> {
     slices: &'a mut BTreeMap<u64, RequestedSlice>,
     next_seq: &'a mut u64,
@@ -191,9 +202,9 @@ impl CallerSlices {
         tenants.iter().all(may_hold)
     }
 
-    /// Tries to admit a request locally from the capacity reserved in advance for its caller (a slice). `is_green` is
-    /// whether the pool can admit the request locally too. Returns the slice's sequence number and the caller's
-    /// remaining quotas, or `None` if the leader must decide.
+    /// Tries to admit a request locally from the capacity reserved in advance for its caller (a slice). `is_green` must
+    /// be `true` only if the node also holds enough pool capacity for the request. Returns the slice's sequence number
+    /// and the caller's remaining quotas, or `None` if the leader must decide.
     pub(super) fn admit(
         &mut self,
         now: BootTime,
@@ -252,8 +263,8 @@ impl CallerSlices {
         Some((seq, left))
     }
 
-    /// Stores the caller's remaining quotas as the leader reported them in the grant `hold`. Returns those quotas plus
-    /// the unused capacity that this node has reserved for the caller.
+    /// Updates the node's record of a caller's remaining quotas from `hold`, a grant received from the leader. Returns
+    /// the remaining quotas, including the unused capacity that this node has reserved for the caller in advance.
     pub(super) fn update_remaining(&mut self, tenants: &Tenants, hold: &Hold, next_seq: &mut u64) -> RemainingQuota {
         let Hold { quota_left, budget_left, session_left, counted_quotas: counted, .. } = *hold;
         let left = RemainingQuota { tokens: quota_left, budget: budget_left, session: session_left, counted };
@@ -269,7 +280,9 @@ impl CallerSlices {
         slice.remaining_quota()
     }
 
-    /// Completes a request that was admitted from a slice. Returns `false` if reservation `seq` is not a slice.
+    /// Records the actual usage of a completed request in slice `seq`, the advance reservation from which the request
+    /// was admitted. `used` is `None` if the request was never sent. Returns `false`, and does nothing, if `seq` is not
+    /// one of this node's slices.
     pub(super) fn finish(&mut self, seq: u64, max_usage: Spend, used: Option<Spend>, urgent: &mut bool) -> bool {
         let Some(slice) = self.held.get_mut(&seq) else { return false };
         slice.finish(max_usage, used);
@@ -281,8 +294,9 @@ impl CallerSlices {
         true
     }
 
-    /// Performs the periodic upkeep of the callers' slices. Requests the next slice for busy callers ahead of time, and
-    /// releases old slices that were barely used.
+    /// Periodically adjusts the capacity that the node has reserved in advance from callers' limits (slices). Requests
+    /// a replacement slice for each busy caller before the current one runs out, and releases old slices that were
+    /// barely used.
     ///
     /// For a caller with a single request, only the arrival time is kept, so that many infrequent callers are cheap to
     /// track.
@@ -333,8 +347,8 @@ impl CallerSlices {
         unused.into_iter().for_each(|seq| self.retire(seq));
     }
 
-    /// Returns the pending requests for caller slices to include in outgoing message `number`. `is_overtaking` is set
-    /// if the message is sent while an earlier one is still awaiting its reply.
+    /// Returns the pending requests to reserve capacity from callers' limits, for inclusion in the message to the
+    /// leader with sequence number `number`. `is_overtaking` means that an earlier message is still awaiting its reply.
     ///
     /// An undecided request is repeated with the same sequence number, unless this message only overtakes the message
     /// that first carried the request.
@@ -348,13 +362,15 @@ impl CallerSlices {
         requests.collect()
     }
 
-    /// Returns whether there are more pending slice requests than fit in one message.
+    /// Returns whether the node has more pending requests for slices (advance reservations from callers' limits) than
+    /// fit in one message to the leader.
     pub(super) fn has_more_requests(&self) -> bool {
         self.requested.len() > SLICES_MAX
     }
 
-    /// Stores the slice that the leader granted for reservation `seq`. Returns `false` if `seq` is not a pending slice
-    /// request. If the grant belongs to an earlier lease (`is_current_lease` is `false`), the slice admits no requests.
+    /// Stores the caller capacity (slice) that the leader granted for the pending request `seq`, so that the node can
+    /// admit requests from it. A grant made under an earlier lease (`is_current_lease` is `false`) admits no requests.
+    /// Returns `false` if `seq` is not a pending request.
     pub(super) fn accept(
         &mut self,
         now: BootTime,
@@ -381,7 +397,8 @@ impl CallerSlices {
         true
     }
 
-    /// Drops the slice requests that were still not granted when the leader replied to message `number`.
+    /// Removes the requests for caller capacity (slices) that the leader has denied. A request counts as denied if it
+    /// was sent in message `number` or earlier and is still pending after the reply to that message.
     ///
     /// The leader denied these requests because too little capacity remains. The caller's current slice stays in use
     /// until it is exhausted or old, and then the leader decides each request.
@@ -423,9 +440,9 @@ impl CallerSlices {
         true
     }
 
-    /// Stops admitting requests from the callers' slices after the node's lease has expired, because the ledger has
-    /// counted their capacity as spent. Slices that contain only tokens from a token quota do not depend on the lease
-    /// and stay valid.
+    /// Handles the start of a new lease by no longer admitting requests from the caller capacity (slices) reserved
+    /// under the expired lease. The ledger has already counted that capacity as spent. Slices that contain only token
+    /// quota do not depend on the lease and stay valid.
     pub(super) fn start_epoch(&mut self) {
         let held = &self.held;
         let is_leased = |seq: &mut u64| held.get(seq).is_none_or(|slice| !slice.amounts.is_tokens_only());
@@ -441,14 +458,15 @@ impl CallerSlices {
         self.last_recall
     }
 
-    /// Returns the reduced sizes of the slices that have given up unused capacity or permits, for inclusion in outgoing
-    /// message `number`.
+    /// Builds the reports that tell the leader which slices (advance reservations from callers' limits) have shrunk,
+    /// and their new sizes. `number` is the sequence number of the message that will carry the reports.
     pub(super) fn reductions(&mut self, number: u64) -> Vec<SliceReduction> {
         let reductions = self.retired.iter().filter_map(|&seq| self.held.get_mut(&seq)?.reduction(seq, number));
         reductions.chain(self.permits.reductions(number)).collect()
     }
 
-    /// Removes and returns the slices that have ended since the last call.
+    /// Removes and returns the final usage reports of the slices (advance reservations from callers' limits) that have
+    /// ended since the last call.
     pub(super) fn take_ended(&mut self) -> Vec<ReservationEnd> {
         std::mem::take(&mut self.ended)
     }
@@ -460,12 +478,14 @@ impl CallerSlices {
         self.permits.acknowledge(number);
     }
 
-    /// Returns whether reservation `seq` is one of this node's slices, including a slice that has just ended.
+    /// Returns whether the reservation `seq` is a slice, meaning an advance reservation from a caller's limits, that
+    /// this node holds or that has ended but has not been reported yet.
     pub(super) fn contains(&self, seq: u64) -> bool {
         self.held.contains_key(&seq) || self.permits.contains(seq) || self.ended.iter().any(|end| end.seq == seq)
     }
 
-    /// Returns the number of the oldest reservation that has not ended.
+    /// Returns the lowest sequence number among the node's advance reservations for callers, counting those that are
+    /// requested, held, or ended but not yet reported.
     pub(super) fn oldest_seq(&self) -> Option<u64> {
         let first =
             [self.held.keys().next().copied(), self.requested.keys().next().copied(), self.permits.oldest_seq()];
@@ -484,8 +504,8 @@ impl CallerSlices {
         (free.spend.tokens, free.requests)
     }
 
-    /// Stops admitting requests from a caller's slices so that their unused capacity returns to the ledger, and cancels
-    /// the caller's pending slice requests.
+    /// Gives up the capacity that the node has reserved in advance for the caller `tenants`, so that the unused part
+    /// returns to the ledger. Also cancels the caller's pending requests for more capacity.
     fn release(&mut self, tenants: &Tenants) {
         let Some(caller) = self.callers.get_mut(tenants) else { return };
         // Assume that too little remains until the grant for an individual request shows otherwise.
@@ -497,7 +517,8 @@ impl CallerSlices {
         current.into_iter().for_each(|seq| self.retire(seq));
     }
 
-    /// Cancels a slice request, and ends the reservation in case it was already granted.
+    /// Cancels the pending request `seq` to reserve caller capacity in advance. The reservation is also reported as
+    /// ended, in case the leader has already granted it.
     fn cancel(&mut self, seq: u64) {
         self.requested.remove(&seq);
         self.ended.push(ReservationEnd { seq, used: None, requests: 0 });
@@ -511,8 +532,8 @@ impl CallerSlices {
         self.close(seq);
     }
 
-    /// Removes slice `seq` and queues its final usage for reporting, if it no longer admits requests and all of its
-    /// requests have completed.
+    /// Removes the advance reservation (slice) `seq` and queues its final usage for reporting. Does nothing while the
+    /// slice still admits requests or any of its requests is running.
     fn close(&mut self, seq: u64) {
         if let Some(end) = self.held.get(&seq).and_then(|slice| slice.final_usage(seq)) {
             self.held.remove(&seq);

@@ -6,9 +6,9 @@
 use crate::entry::Amounts;
 use crate::time::RENEW_US;
 
-/// How long the capacity that a node holds in advance (its slice) should last, in microseconds: one leader failover
-/// plus one lease renewal. It only determines the slice's size. If a failover takes longer, requests wait for the new
-/// leader.
+/// How long the capacity that a node reserves in advance should last at the current load, in microseconds. It covers
+/// one leader failover plus one lease renewal, and is used only to calculate how much to reserve. If a failover takes
+/// longer, requests wait for the new leader.
 const SLICE_US: u64 = 1_500_000;
 
 /// The number of recent lease renewal intervals whose usage is kept to estimate demand.
@@ -25,20 +25,21 @@ pub(super) struct Demand {
     current: Sample,
     /// The amount of capacity that the node should hold in advance according to the usage in recent intervals.
     size_for_load: Amounts,
-    /// The amount of capacity that the node should hold in advance because its slice recently ran low or could not
-    /// cover a request. It decays over time.
+    /// The amount of capacity that the node should hold in advance, judging by recent shortages, in which its capacity
+    /// ran low or could not cover a request. It decays over time.
     size_for_misses: Amounts,
     /// The amount of capacity that the node should hold in advance: the larger of `size_for_load` and
     /// `size_for_misses`.
     target_size: Amounts,
-    /// The tokens of the largest recent request, for each rate limit type.
+    /// The size of the largest recent request in total, input and output tokens. The request and permit counts are
+    /// always 0.
     largest: Amounts,
 }
 
-/// The usage in one interval.
+/// A node's usage of a pool or of a caller's limits during one lease renewal interval.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
-    /// The units that were used. For permits, this is the peak number in use.
+    /// The tokens and requests used during the interval, and the peak number of concurrency permits in use.
     used: Amounts,
     /// The tokens of the largest request.
     largest: Amounts,
@@ -63,8 +64,9 @@ impl Demand {
         self.current.largest = max_amounts(self.current.largest, Amounts { requests: 0, permits: 0, ..cost });
     }
 
-    /// Raises the target size after requests with a combined `cost` did not fit in the capacity that the node holds
-    /// (its slice). `lacked` is the shortfall for each limit, and `max_size` caps the new target.
+    /// Raises the amount of capacity that the node wants to hold in advance, after requests did not fit in what it
+    /// holds. `cost` is the combined size of those requests, `lacked` is the shortfall for each limit, and `max_size`
+    /// caps the new amount.
     ///
     /// The target for each limit that fell short grows to twice what the load requires. For a load that has just
     /// started, the usage so far counts as the requirement, so the slice catches up within a few messages.
@@ -101,7 +103,9 @@ impl Demand {
             && self.samples().all(is_unused)
     }
 
-    /// Ends the current interval and recalculates the target size of the slice.
+    /// Closes the usage sample of the current lease renewal interval, and recalculates how much capacity the node
+    /// should hold in advance. `elapsed_us` is the time since the last call, and `in_use` is the number of running
+    /// requests.
     pub(super) fn tick(&mut self, elapsed_us: u64, in_use: u64) {
         let intervals = intervals_in(elapsed_us);
         if intervals > SAMPLES {
@@ -155,8 +159,8 @@ fn intervals_in(elapsed_us: u64) -> usize {
     usize::try_from((elapsed_us + RENEW_US / 2) / RENEW_US).unwrap_or(usize::MAX).max(1)
 }
 
-/// Returns the number of samples that a `Demand` with `known` samples has after a tick of `elapsed_us`. This lets the
-/// sample count of idle pools be tracked without ticking each of them.
+/// Returns how many usage samples a `Demand` would have after `elapsed_us` more microseconds, if it has `known` samples
+/// now. This gives the history length for idle pools without calling `Demand::tick` on each of them.
 pub(super) fn intervals_after_tick(known: usize, elapsed_us: u64) -> usize {
     let intervals = intervals_in(elapsed_us);
     if intervals > SAMPLES { 1 } else { (known + intervals).min(SAMPLES) }

@@ -25,14 +25,15 @@ pub struct Estimate {
     pub dimension: Dimension,
 }
 
-/// A pool's backlog according to the leader's last reply.
+/// The queued demand and available capacity of a pool as last reported by the leader. The node uses it to estimate
+/// `Retry-After`.
 #[derive(Debug, Default)]
 pub(super) struct KnownBacklog {
     pub(super) backlog: Backlog,
     /// The time at which the reply arrived. The buckets have been refilling since then.
     pub(super) received_at: BootTime,
-    /// The number of this node's newest message that the leader had replied to when this backlog arrived. Requests sent
-    /// in messages up to this number are already included in the backlog.
+    /// The sequence number of this node's newest message that the leader had replied to when it reported this backlog.
+    /// The backlog already includes the requests sent in that message and in earlier ones.
     pub(super) last_acked_message: u64,
 }
 

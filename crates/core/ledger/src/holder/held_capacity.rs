@@ -5,12 +5,12 @@ use crate::model::{ByRate, PoolId};
 use crate::time::{BootTime, Stamp, discount_drift};
 use std::collections::BTreeMap;
 
-/// The capacity that one node holds of one pool.
+/// The part of one pool's capacity that a node is using or holds in advance. It is used to report utilization.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HeldCapacity {
     /// The number of requests in flight.
     pub in_use: u64,
-    /// The leased units of each rate limit that the node has not spent.
+    /// For each rate limit, the tokens or requests that were granted to the node in advance and that it has not spent.
     pub unspent: ByRate<u64>,
     /// The units of each rate limit that the node has used from its fixed share of the pool in `fair_share` mode.
     pub used_from_share: ByRate<u64>,

@@ -20,8 +20,9 @@ impl AckState {
         *self = Self { dirty: true, first_sent_in: 0 };
     }
 
-    /// Returns whether the value must be included in outgoing message `number`, and remembers that message if it is the
-    /// first to include the value.
+    /// Returns whether the tracked value has an unacknowledged change, and so must be included in the outgoing message
+    /// with sequence number `number`. Remembers the first message that includes the change, so that its acknowledgment
+    /// can be recognized.
     pub(super) fn report_in(&mut self, number: u64) -> bool {
         if self.dirty && self.first_sent_in == 0 {
             self.first_sent_in = number;
@@ -61,8 +62,8 @@ impl Slice {
     }
 }
 
-/// The reservations that were made during one 100 ms slot of ledger time: how many are still running, and how much
-/// unused capacity the completed ones refund.
+/// The refund bookkeeping for the reservations made in one 100 ms time slot. It tracks how many of them are still
+/// running, and how much unused capacity the completed ones give back.
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
     open: u64,
@@ -76,7 +77,8 @@ impl Slot {
     }
 }
 
-/// This node's state for one pool.
+/// This node's local state for one pool (the capacity of one model): the capacity granted to it, what is in use, its
+/// waiting requests, and the changes that it still has to report to the leader.
 #[derive(Debug)]
 pub(super) struct LocalPool {
     pub(super) terms: PoolTerms,
@@ -94,7 +96,8 @@ pub(super) struct LocalPool {
     pub(super) queue: LocalQueue,
     /// The average request duration in microseconds, or `None` until a request has completed.
     pub(super) mean_request_us: Option<u64>,
-    /// Whether the pool has anything to report or request.
+    /// Whether the pool is in the `LocalPools::pending` set, because the node may have usage to report to the leader or
+    /// capacity to request for it.
     pub(super) is_pending: bool,
     /// Whether this process has ever used the pool. If so, the ledger may have lease counters for it, which must be
     /// reset when a new lease starts.
@@ -127,7 +130,8 @@ impl LocalPool {
         }
     }
 
-    /// Returns the units that a request consumes from each configured limit.
+    /// Returns the tokens, requests and concurrency permits that a request of size `spend` takes from this pool. Only
+    /// the limits that the pool has are counted.
     pub(super) fn cost(&self, spend: Spend) -> Amounts {
         self.terms.cost(spend)
     }
@@ -156,8 +160,9 @@ impl LocalPool {
         self.spend_with_demand(cost, cost, slot);
     }
 
-    /// Deducts `cost` from the capacity that this node holds, but counts only `demanded` as demand when sizing future
-    /// requests for capacity.
+    /// Deducts `cost` from the pool capacity that this node holds. Only `demanded` is recorded in the usage history
+    /// that determines how much capacity the node asks the leader for. `slot` is the time slot under which any unused
+    /// part will be refunded.
     fn spend_with_demand(&mut self, cost: Amounts, demanded: Amounts, slot: u64) {
         if cost == Amounts::default() {
             return;
@@ -171,8 +176,9 @@ impl LocalPool {
         self.ack_state.touch();
     }
 
-    /// Records a request that the leader granted individually, by adding its `cost` to both the granted and the spent
-    /// counters. A batch request does not count as demand when sizing future requests for capacity.
+    /// Accounts for a request that the leader admitted individually, by adding its `cost` to both the granted and the
+    /// spent counters of this node. A batch request is left out of the usage history that determines how much capacity
+    /// the node asks the leader for.
     pub(super) fn absorb(&mut self, cost: Amounts, slot: u64, is_batch: bool) {
         self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.granted += units);
         self.permits.granted += cost.permits;
@@ -191,8 +197,8 @@ impl LocalPool {
         self.ack_state.touch();
     }
 
-    /// Registers one more source of refunds for the time slot `slot`, so that the slot is kept until the matching
-    /// [`Self::close_slot`] call.
+    /// Marks the 100 ms time slot `slot` as still able to produce refunds of unused capacity. Its refund record is kept
+    /// until a matching [`Self::close_slot`] call.
     pub(super) fn open_slot(&mut self, slot: u64) {
         self.slot(slot).open += 1;
     }
@@ -215,15 +221,15 @@ impl LocalPool {
         &mut self.slots[at]
     }
 
-    /// Returns the oldest time slot for which this node may still report a refund. `next_slot` is the earliest slot
-    /// that a request which is not admitted yet can be assigned.
+    /// Returns the oldest 100 ms time slot for which this node may still report a refund of unused capacity. The result
+    /// is at most `next_slot`, the earliest slot that a waiting or future request could be assigned to.
     fn oldest_slot(&self, next_slot: u64) -> u64 {
         let open = self.slots.iter().find(|entry| entry.open > 0);
         open.map_or(next_slot, |entry| entry.refund.slot.min(next_slot))
     }
 
     /// Frees the concurrency permit of a completed request. The node keeps the permit for reuse if `may_stay` is set
-    /// and no requests are queued for the pool, and otherwise returns it to the ledger. The result is whether the
+    /// and no requests are queued for the pool. Otherwise the permit goes back to the ledger. Returns whether the
     /// leader must be notified immediately.
     ///
     /// A permit from an earlier lease always goes to the ledger, which might have considered the request complete and
@@ -238,7 +244,7 @@ impl LocalPool {
         self.contended && self.release_permits(0)
     }
 
-    /// Returns all unused capacity to the ledger. The result is `true` if there was any.
+    /// Gives all of this node's unused capacity of the pool back to the ledger. Returns whether there was any.
     pub(super) fn release_all(&mut self) -> bool {
         self.release(Amounts::default())
     }
@@ -278,8 +284,8 @@ impl LocalPool {
         Amounts::new(bursts, limits.concurrent.unwrap_or(0))
     }
 
-    /// Raises the amount of capacity that the node wants to hold, based on the usage in the current interval, and
-    /// returns whether that amount grew. Called when the node's capacity is running low.
+    /// Raises the amount of pool capacity that the node wants to hold in advance to twice its usage in the current
+    /// renewal interval. Returns whether the amount grew. Called when the node's capacity is running low.
     pub(super) fn outgrows_slice(&mut self) -> bool {
         let max_size = self.max_amounts();
         self.demand.grow(max_size)
@@ -338,7 +344,8 @@ impl LocalPool {
         !self.demand.is_idle()
     }
 
-    /// Returns whether there is nothing left to report, request or clean up.
+    /// Returns whether the pool needs no attention in the next message to the leader: all usage is acknowledged, no
+    /// refund record is due for removal, and the node needs no more capacity.
     pub(super) fn is_idle(&self) -> bool {
         self.ack_state.is_acked()
             && !self.slots.front().is_some_and(Slot::is_done)
@@ -360,8 +367,9 @@ impl LocalPool {
             || !self.ack_state.is_acked()
     }
 
-    /// Returns the pool's usage report for outgoing message `number`, or `None` if there are no unacknowledged changes.
-    /// `next_slot` is the earliest refund slot that a request which is not admitted yet can be assigned.
+    /// Builds this pool's usage report for the message to the leader with sequence number `number`. Returns `None` if
+    /// there are no unacknowledged changes. `next_slot` is the earliest time slot that a waiting or future request
+    /// could be assigned to, so refunds may still follow for it.
     pub(super) fn report(&mut self, pool: PoolId, number: u64, next_slot: u64) -> Option<PoolReport> {
         if !self.ack_state.report_in(number) {
             return None;
@@ -382,7 +390,8 @@ impl LocalPool {
         })
     }
 
-    /// Records that the ledger has applied message `number`.
+    /// Marks the pool's usage that was reported in message `number` or earlier as acknowledged by the leader, so that
+    /// it is not sent again.
     ///
     /// A slot is dropped once it is fully reported and can receive no more refunds. Until then, the slot keeps its
     /// totals, because its reports are cumulative.

@@ -8,21 +8,21 @@ use crate::entry::{LeaseRequest, PoolReport};
 use crate::model::{PoolId, PoolTerms};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A node's state for all pools, with indexes of the pools that are pending, held or recently used. Pools in none of
-/// these indexes are idle and are skipped during periodic work.
+/// A node's local state for every pool. Three ID sets list the pools that have something to send to the leader, that
+/// hold capacity, or that were used recently. All other pools are idle and are skipped during periodic work.
 #[derive(Debug, Default)]
 pub(super) struct LocalPools {
     rows: BTreeMap<PoolId, LocalPool>,
-    /// The pools that have changed. A pool stays here until it has nothing left to report or request.
+    /// The pools that may have usage to report to the leader or capacity to request from it. A pool is added whenever
+    /// it is modified, and removed once it has nothing left to send.
     pending: BTreeSet<PoolId>,
-    /// The pools of which this node holds capacity, but for which it has nothing to report to or request from the
-    /// leader.
+    /// The pools in which this node holds capacity but has nothing to send to the leader.
     held: BTreeSet<PoolId>,
     /// The pools that were used recently but are in neither `pending` nor `held`. Their demand history is still
     /// updated.
     recently_used: BTreeSet<PoolId>,
-    /// The number of consecutive renewal intervals for which the node has kept its lease without a long gap. When an
-    /// idle pool is used again, its demand history starts with this many intervals of zero usage.
+    /// The number of recent lease renewal intervals that the node has observed without a long gap. When an idle pool is
+    /// used again, its usage history is filled with this many intervals of zero usage.
     lease_intervals: usize,
 }
 
@@ -45,8 +45,8 @@ impl LocalPools {
         Some(local_pool)
     }
 
-    /// Sets a pool's limits. If they changed, all unused capacity of the pool is returned to the ledger, and the result
-    /// is whether there was any.
+    /// Sets the limits of pool `id`, adding the pool if it is new. If the limits changed, the node gives all of the
+    /// pool's unused capacity back to the ledger. Returns whether any capacity was given back.
     pub(super) fn set_terms(&mut self, id: PoolId, terms: PoolTerms) -> bool {
         let known = self.rows.entry(id).or_insert_with(|| LocalPool::new(terms)).terms;
         if known == terms {
@@ -90,8 +90,9 @@ impl LocalPools {
         self.recently_used.retain(|&id| rests(id));
     }
 
-    /// Returns the pools' usage reports for outgoing message `number`. For each pool, `next_slot` returns the earliest
-    /// refund slot that a request which is not admitted yet can be assigned.
+    /// Builds the usage reports of all pools with unacknowledged changes, for the message to the leader with sequence
+    /// number `number`. `next_slot` returns, for a pool, the earliest time slot that a waiting or future request could
+    /// be assigned to.
     pub(super) fn report(&mut self, number: u64, next_slot: impl Fn(&LocalPool) -> u64) -> Vec<PoolReport> {
         let rows = &mut self.rows;
         let reports = self.pending.iter().filter_map(|&id| {
@@ -109,8 +110,8 @@ impl LocalPools {
         uncontended.filter_map(|(id, local_pool)| local_pool.lease_request(id)).collect()
     }
 
-    /// Records that the ledger has applied message `number`. Pools with nothing left to report or request stop being
-    /// pending.
+    /// Marks the usage that was reported in message `number` or earlier as acknowledged by the leader. Pools with
+    /// nothing left to send are removed from `pending`.
     pub(super) fn acknowledge(&mut self, number: u64, next_slot: impl Fn(&LocalPool) -> u64) {
         let rows = &mut self.rows;
         let held = &mut self.held;

@@ -99,15 +99,16 @@ impl LeaseHolder {
         })
     }
 
-    /// Moves the arrival time of the waiting request `id` back by `waited_us`. A request that is queued again because
-    /// it could not use its grant in time thereby keeps its place in the queue.
+    /// Moves the arrival time of the waiting request `id` back by `waited_us`. Use this when a request is queued again
+    /// because its grant expired before it was sent, so that it keeps its place in the queue.
     pub fn backdate(&mut self, id: WaitId, waited_us: u64) {
         if let Some(waiting) = self.waiting.get_mut(&id) {
             waiting.queued_at = BootTime(waiting.queued_at.0.saturating_sub(waited_us));
         }
     }
 
-    /// Returns the waiting requests that the leader might not have.
+    /// Returns the waiting requests to include in the next message, which are those that the leader might not have
+    /// received or might have dropped.
     ///
     /// Each request is resent periodically, because the leader might have dropped it or the decision might have been
     /// lost. An overtaking message repeats the unacknowledged requests, because the leader ignores the requests in a
@@ -279,8 +280,9 @@ impl LeaseHolder {
         }
     }
 
-    /// Handles a grant whose sequence number matches no waiting request. A requested caller slice is accepted, a
-    /// duplicate is ignored, and a grant for a request that has left the queue is returned to the ledger.
+    /// Handles a leader's grant whose sequence number `seq` matches no waiting request. If the node had requested it as
+    /// advance capacity for a caller, it is accepted. A duplicate grant is ignored, and a grant for a request that has
+    /// left the queue is given back to the ledger.
     fn apply_decision_without_wait(&mut self, now: BootTime, seq: u64, decision: &LeaderDecision) {
         let LeaderDecision::Granted { epoch, hold, .. } = decision else { return };
         let is_current_lease = *epoch == self.lease_id.epoch;
@@ -345,8 +347,9 @@ impl LeaseHolder {
     }
 }
 
-/// Returns the earliest time slot under which a request that is not admitted yet could later refund capacity. That is
-/// the arrival slot of the pool's oldest waiting request, or the current slot if no request is waiting.
+/// Returns the earliest 100 ms time slot that a waiting or future request for this pool could be assigned to, and
+/// therefore later report a refund for. This is the slot in which the oldest waiting request arrived, or the current
+/// slot if no request is waiting.
 fn next_slot(now: Stamp, waiting: &BTreeMap<WaitId, WaitingRequest>, local_pool: &LocalPool) -> u64 {
     let first = local_pool.queue.ids().next().and_then(|id| waiting.get(&id));
     first.map_or(now, |first| first.stamp).slot()

@@ -95,15 +95,16 @@ pub enum WaitOutcome {
     },
 }
 
-/// A node's lease, together with the slices, reservations and waiting requests that depend on it.
+/// A node's side of admission control. It holds the node's lease, admits requests locally from capacity that the leader
+/// granted in advance, and queues all other requests for the leader's decision.
 #[derive(Debug)]
 pub struct LeaseHolder {
     rules: Rules,
     lease_id: LeaseId,
     is_registered: bool,
     lease_until: BootTime,
-    /// The time until which the node keeps renewing its lease after admitting a request that used no pool capacity.
-    /// Such a request leaves no trace in the counters, but the next request will need the lease too.
+    /// The time until which the node keeps renewing its lease even if it holds no capacity. It is set when a request is
+    /// admitted without using pool capacity, because the next such request will need a valid lease too.
     keep_alive_until: BootTime,
     stamp: Stamp,
     /// The most recent time that was passed in.
@@ -144,8 +145,8 @@ struct WaitingRequest {
     request: Request,
     seq: u64,
     queued_at: BootTime,
-    /// The latest ledger time that the node knew when the request arrived. The request's reservation, and so any refund
-    /// of it, cannot be dated earlier.
+    /// The latest ledger time that the node knew when the request arrived. It is a lower bound on the time of the
+    /// request's reservation, and so on the time slot of any later refund.
     stamp: Stamp,
     /// The time at which the request was last sent to the leader, or `None` if the leader might not have it.
     last_sent_at: Option<BootTime>,
@@ -200,9 +201,9 @@ impl LeaseHolder {
         self.stamp = stamp;
     }
 
-    /// Sets the current quota windows (day, month and quarter hour) according to the wall clock and to the ledger.
-    /// While the ledger is behind, even an idle node sends messages, because the leader advances the windows only after
-    /// a majority of nodes has reported the new ones.
+    /// Updates the current quota windows (day, month and quarter hour) as seen by this node's wall clock and by the
+    /// ledger. While the ledger is behind the wall clock, the node sends messages even when idle, because the leader
+    /// advances the windows only after a majority of nodes has reported the new ones.
     pub fn set_windows(&mut self, wall_clock: Windows, ledger: Windows) {
         self.windows = wall_clock;
         self.ledger_windows = ledger;
@@ -221,7 +222,8 @@ impl LeaseHolder {
         self.urgent |= self.pools.set_terms(id, terms.into());
     }
 
-    /// Records that a pool's provider requested a backoff in the log entry at `index`.
+    /// Stops admitting requests locally for pool `id`, because its provider asked the gateway to back off. `index` is
+    /// the position of the log entry that recorded the backoff.
     ///
     /// The node returns its unused capacity, and sends new requests to the leader until the leader lifts the backoff.
     pub fn back_off_pool(&mut self, id: PoolId, index: u64) {
@@ -412,7 +414,8 @@ impl LeaseHolder {
         seq
     }
 
-    /// Completes a request. `used` is `None` if the request was never sent.
+    /// Does the accounting for a request that has ended: refunds unused capacity, records any excess usage, and frees
+    /// its concurrency permit. `used` is the actual usage, or `None` if the request was never sent.
     fn finish(&mut self, ticket: &Ticket, used: Option<Spend>) {
         if ticket.is_without_lease() {
             self.finish_from_share(ticket, used);
@@ -515,7 +518,7 @@ impl LeaseHolder {
 }
 
 impl WaitingRequest {
-    /// Returns the same request with a new sequence number that no leader has received yet.
+    /// Returns this waiting request with the new sequence number `seq`, marked as never sent to the leader.
     fn with_seq(self, seq: u64) -> Self {
         Self { seq, last_sent_at: None, first_sent_in: None, was_sent: false, ..self }
     }

@@ -9,17 +9,18 @@ use super::LeaseHolder;
 use crate::model::{ByRate, PoolId};
 use crate::time::{BootTime, Stamp, discount_drift};
 
-/// How long, in microseconds, a node keeps donating the refill that overflows its full share after it sees that the
-/// common part of the pool is short of capacity. The check reads the node's local copy of the ledger, so network
-/// latency does not affect it.
+/// How long a node keeps donating surplus capacity after it sees that a pool's common part, which all nodes use, is
+/// running short. The surplus is the refill that does not fit in the full buckets of the node's own fixed share. The
+/// unit is microseconds. The shortage is read from the node's local copy of the ledger, so network latency does not
+/// affect it.
 const DONATION_PERIOD_US: u64 = 2_000_000;
 
-/// Tracks the refill that overflows a node's fixed share of a pool when the share's buckets are full, so that it can be
-/// donated to the part of the pool that all nodes use.
+/// Tracks the surplus of a node's fixed share of a pool, which is the refill that no longer fits once the share's token
+/// buckets are full. The surplus can be donated to the part of the pool that all nodes use.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Overflow {
-    /// For each rate limit, the bucket's cumulative overflow at the last donation, and the time slot under which later
-    /// overflow will be refunded. `None` while that limit's overflow is not being donated.
+    /// The donation progress for each rate limit, as `(the bucket's total overflow at the last donation, the time slot
+    /// under which the next donation will be refunded)`. `None` while that limit's overflow is not being donated.
     donated: ByRate<Option<(u128, u64)>>,
     /// The slot of ledger time in which `donate_overflow` last ran for this pool.
     slot: u64,
@@ -29,8 +30,8 @@ pub(super) struct Overflow {
 }
 
 impl LeaseHolder {
-    /// Donates the refill that has overflowed the node's full share of pool `id` since the last call. It goes to the
-    /// common part of the pool, which all nodes can use.
+    /// Donates the surplus of this node's fixed share of pool `id` to the pool's common part, which all nodes can use.
+    /// The surplus is the refill that did not fit in the share's full token buckets since the last call.
     ///
     /// `is_short` is whether demand exceeds the common part's capacity, according to this node's copy of the ledger.
     pub fn donate_overflow(&mut self, now: BootTime, id: PoolId, is_short: bool) {

@@ -11,15 +11,16 @@ use crate::state::Bucket;
 use crate::time::{BootTime, SEND_TIMEOUT_US, Stamp, discount_drift};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of time slots for which the token bucket of a node's share remembers its minimum headroom (free space).
-/// The bucket uses this history to cap refunds.
+/// The length, in time slots, of the history that a token bucket of a node's fixed pool share keeps. For each slot the
+/// bucket records how close it came to being full, which caps later refunds.
 const SHARE_SLOTS: usize = 1_024;
 
 /// This node's fixed shares of the pools, which it can use without the leader, and the settings for serving requests
 /// while it is cut off from the cluster.
 #[derive(Debug, Default)]
 pub(super) struct OwnShares {
-    /// The time that requests wait without a lease before degraded modes take effect. `None` means forever.
+    /// How long the node must be without a lease and without a reply from the leader before each pool's `DegradedMode`
+    /// applies, in microseconds. `None` means never.
     degraded_after_us: Option<u64>,
     policy_config: Option<Config>,
     pub(super) pools: BTreeMap<PoolId, OwnShare>,
@@ -39,8 +40,8 @@ pub(super) struct OwnShare {
     limits: Option<PoolLimits>,
     pub(super) buckets: ByRate<Option<Bucket>>,
     pub(super) overflow: Overflow,
-    /// The concurrency limit of a share change that has not been saved to disk yet. It is enforced right away, so that
-    /// the running requests can drop to the new limit first.
+    /// The new concurrency limit from a change to the share that has not been saved to disk yet. It is enforced
+    /// immediately, so that the number of running requests drops to the new limit before the change is saved.
     pending_permit_limit: Option<u64>,
     /// The time from which the share's concurrency permits can be used. Until then, requests from the node's previous
     /// process might still be running.
@@ -49,7 +50,8 @@ pub(super) struct OwnShare {
 }
 
 impl OwnShares {
-    /// Returns whether the node's share could ever admit the request.
+    /// Returns whether this node's fixed share of the request's pool is able to serve `request` when the share is full.
+    /// Requests with caller limits or that need a replica are never served from a share.
     pub(super) fn can_ever_admit(&self, request: &Request) -> bool {
         let limits = self.pools.get(&request.pool).and_then(|share| share.limits);
         request.tenants.is_empty()
@@ -136,7 +138,8 @@ impl OwnShare {
 }
 
 impl LeaseHolder {
-    /// Records that the process started at `now`.
+    /// Initializes the lease holder when the process starts at `now`, with the settings for serving requests while the
+    /// leader is unreachable.
     ///
     /// Degraded modes take effect when the node has had neither a lease nor a reply for `degraded_after_us`.
     /// `policy_config` is the leader's configuration for ordering waiting requests.
@@ -151,7 +154,8 @@ impl LeaseHolder {
         self.own_shares.pools.entry(pool).or_default().mode = mode;
     }
 
-    /// Sets the node's share of a pool, after the share has been written to disk.
+    /// Sets the limits of this node's fixed share of `pool`, from which it can serve requests without the leader. Call
+    /// this after the share has been written to disk.
     ///
     /// A new share starts empty. Its permits can be used from `permits_from`, because requests from an earlier process
     /// might be in flight until then.
@@ -164,9 +168,9 @@ impl LeaseHolder {
         }
     }
 
-    /// Prepares to change the node's share of `pool` to `next`, by enforcing the new concurrency limit immediately.
-    /// Returns whether the running requests fit within that limit, which must be true before the change is saved to
-    /// disk.
+    /// Starts changing this node's fixed share of `pool` to the limits `next`, by enforcing the new concurrency limit
+    /// immediately. Returns whether the running requests already fit within that limit. The change must not be saved to
+    /// disk until they do.
     ///
     /// While requests from an earlier process might be in flight, their number is unknown, so the share cannot give up
     /// any permits.
@@ -180,7 +184,8 @@ impl LeaseHolder {
         })
     }
 
-    /// Sets the versions of the shares that are on this node's disk but not yet acknowledged in the ledger.
+    /// Sets the fixed pool shares that the node must report to the leader as saved, as pairs of pool ID and share
+    /// version. They are on this node's disk, but the ledger has not recorded that yet.
     pub fn set_persisted_shares(&mut self, versions: Vec<(PoolId, u64)>) {
         self.own_shares.persisted = versions;
     }
@@ -199,8 +204,8 @@ impl LeaseHolder {
             .is_some_and(|(since, after_us)| now.0 > since.0.saturating_add(after_us))
     }
 
-    /// Returns how many requests this node admitted without a lease, as `(from its fixed shares of pools, without any
-    /// limits because the pool failed open)`.
+    /// Returns two counts of the requests that this node admitted without a lease. The first is for requests served
+    /// from its fixed pool shares, and the second for requests served without limits in `fail_open` mode.
     pub fn served_without_lease(&self) -> (u64, u64) {
         (self.own_shares.served_from_shares, self.own_shares.served_without_limits)
     }
@@ -269,7 +274,9 @@ impl LeaseHolder {
         ordered.into_iter().map(|(.., id)| id).collect()
     }
 
-    /// Issues a ticket from the node's own share, or without limits if the pool has failed open.
+    /// Tries to admit `request` without the leader, using this node's fixed share of the pool. In `fail_open` mode, a
+    /// node that is cut off from the cluster admits the request without limits instead. Returns `None` if the request
+    /// cannot be admitted in either way.
     pub(super) fn admit_from_share(&mut self, now: BootTime, request: &Request) -> Option<Ticket> {
         // A session's budget is enforced in every mode.
         let has_session = request.tenants.iter().any(|limits| limits.scope.kind == ScopeKind::Session);

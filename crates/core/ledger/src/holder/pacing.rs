@@ -20,7 +20,8 @@ const MESSAGES_PER_ROUND_TRIP: u64 = 4;
 pub(super) struct SentMessage {
     pub(super) number: u64,
     pub(super) sent_at: BootTime,
-    /// Whether the leader can delay this message. If so, an urgent message does not wait for its reply.
+    /// Whether the leader may hold this message back to batch it with others. If so, the node can send an urgent
+    /// message without waiting for the reply to this one.
     pub(super) deferrable: bool,
 }
 
@@ -31,8 +32,9 @@ pub(super) struct Pacing {
     /// The minimum time between urgent messages in microseconds, or `None` if each message must wait for the reply to
     /// the previous one.
     spacing_us: Option<u64>,
-    /// The number of the unacknowledged message that asked the leader for more pool capacity, if any. Such requests ask
-    /// for an additional amount, so repeating them in the next message would get them granted twice.
+    /// The sequence number of the unacknowledged message in which the node asked the leader for more pool capacity, if
+    /// any. Messages that overtake it must not repeat the request, because it asks for an additional amount and would
+    /// be granted twice.
     pub(super) lease_requests_in: Option<u64>,
     /// The send time of the newest acknowledged message.
     pub(super) acknowledged_until: BootTime,
@@ -67,8 +69,9 @@ impl LeaseHolder {
         self.in_flight.is_some_and(|sent| !sent.deferrable && now.0 < sent.sent_at.0 + REPLY_TIMEOUT_US)
     }
 
-    /// Returns how long after `sent` an urgent message can be sent without waiting for the reply. Returns `None` if the
-    /// leader is nearby, or if it is unresponsive, so that `sent` times out and everything is sent again.
+    /// Returns how many microseconds after the unanswered message `sent` the node may send an urgent message. Returns
+    /// `None` if the node must wait for the reply or its timeout instead, which is the case when the leader is nearby
+    /// or unresponsive.
     fn overtakes_after_us(&self, sent: SentMessage) -> Option<u64> {
         let is_responsive = self.unanswered_since.is_none_or(|since| sent.sent_at.0 < since.0 + 2 * REPLY_TIMEOUT_US);
         self.pacing.spacing_us.filter(|_| is_responsive).map(|spacing_us| spacing_us.min(REPLY_TIMEOUT_US))

@@ -55,7 +55,9 @@ impl LeaseHolder {
         self.apply_reply(now, reply)
     }
 
-    /// Records the last applied log index, and processes the replies that were held for it.
+    /// Records that this node's copy of the ledger has applied the log up to `index`, and processes the leader replies
+    /// that were buffered while it lagged behind. Returns the outcomes of the waiting requests that those replies
+    /// decide.
     pub fn set_applied(&mut self, now: BootTime, index: u64) -> Vec<(WaitId, WaitOutcome)> {
         self.replica_lag.applied = Some(index);
         let held = std::mem::take(&mut self.replica_lag.held);

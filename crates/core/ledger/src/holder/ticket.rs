@@ -48,7 +48,7 @@ pub(super) enum TicketSource {
     Lease,
     /// The node's fixed share of the pool in `fair_share` mode, which it can use without the leader.
     Share,
-    /// No source, because limits are not being enforced.
+    /// The request took no capacity, because the node is cut off from the cluster and the pool is in `fail_open` mode.
     Unlimited,
 }
 
@@ -74,9 +74,9 @@ impl Ticket {
         self.epoch
     }
 
-    /// Returns the total number of the pool's tokens that the node had spent under its lease when it issued this
-    /// ticket, including this request's tokens. If the node is lost, the last such value in its journal shows how much
-    /// of its leased capacity was never spent.
+    /// Returns the running total of the pool's tokens that the node had spent under its lease when it issued this
+    /// ticket, including this request's tokens. The total is written to the usage journal, so that if the node is lost,
+    /// the ledger can tell how much of its capacity was never spent.
     pub fn tokens_spent(&self) -> u64 {
         self.tokens_spent
     }

@@ -16,8 +16,8 @@ pub struct CallerAmounts {
 }
 
 impl CallerAmounts {
-    /// Creates an amount with only `tokens` set, for reserving from a token quota. Below cluster feature level 3, this
-    /// is the only kind of amount that a node can reserve for a caller in advance.
+    /// Creates an amount that contains only `tokens`, for reserving from a token quota. Until the cluster's feature
+    /// level is 3, a node can reserve only such amounts for a caller in advance.
     pub fn tokens(tokens: u64) -> Self {
         Self { spend: Spend::tokens(tokens), ..Self::default() }
     }
@@ -27,7 +27,8 @@ impl CallerAmounts {
         Self { spend, requests: 1, permits: 1 }
     }
 
-    /// Returns the units that count toward each rate limit.
+    /// Returns the amounts that count toward the rate limits, in the order tokens, requests, input tokens, output
+    /// tokens.
     pub(crate) fn rates(self) -> ByRate<u64> {
         self.spend.rates(self.requests)
     }
@@ -70,7 +71,8 @@ impl CallerAmounts {
         Self { spend: self.spend.scale(1, parts), requests: self.requests / parts, permits: 0 }
     }
 
-    /// Scales the amount down so that the value selected by `unit` does not exceed `max`. Permits are unchanged.
+    /// Scales the tokens, cost and request count down proportionally until the quantity that `unit` extracts, such as
+    /// the cost, is at most `max`. The permits are unchanged.
     pub(crate) fn scale_to_fit(self, unit: impl Fn(Self) -> u64, max: u64) -> Self {
         let units = unit(self);
         if units <= max {

@@ -26,13 +26,14 @@ impl Scope {
         self.id.ends_with(MODELS_TAG)
     }
 
-    /// Returns the inclusive `[lowest, highest]` range that contains the ID of the key, user or team that this
-    /// per-model scope belongs to. The exact ID is unknown, because the scope keeps only its first bytes.
+    /// Returns the lowest and the highest ID that the owner of this per-model scope can have. The owner is a key, user
+    /// or team, and its exact ID is unknown because the scope stores only the first bytes of it.
     pub fn owner_ids(self) -> [[u8; 16]; 2] {
         [0, 0xff].map(|rest| std::array::from_fn(|at| if at < OWNER_BYTES { self.id[at] } else { rest }))
     }
 
-    /// Returns the scope of an end user who is identified in an API key's requests.
+    /// Returns the scope that tracks the limits of one end user, a person whom the client identifies in its requests.
+    /// `digest` is the hash that identifies the end user.
     pub fn end_user(digest: [u8; 10]) -> Self {
         let mut id = [0; 16];
         id[..10].copy_from_slice(&digest);
@@ -40,7 +41,8 @@ impl Scope {
         Self { kind: ScopeKind::User, id }
     }
 
-    /// Returns whether this scope is an end user who is identified in an API key's requests.
+    /// Returns whether this scope belongs to an end user, a person whom the client identifies in its requests, rather
+    /// than to a gateway user account.
     pub fn is_end_user(self) -> bool {
         self.id.ends_with(END_USER_TAG)
     }

@@ -14,9 +14,9 @@ impl TenantLimits {
         sort_key(self.version) > sort_key(version)
     }
 
-    /// Returns whether these limits equal `other` except for a larger request burst, ignoring the time zone. Two copies
-    /// of the same version can differ like this, because builds at cluster level 6 and later use a larger default
-    /// burst.
+    /// Returns whether these limits differ from `other` only by a larger burst size for the request rate, ignoring the
+    /// time zone. This can happen for the same version of the limits, because the default burst size is larger from
+    /// cluster feature level 6 on.
     pub(crate) fn has_larger_burst(&self, other: &Self) -> bool {
         let [burst, other_burst] = [self, other].map(|limits| limits.requests.map_or(0, |limit| limit.burst));
         burst > other_burst && Self { requests: other.requests, clock: other.clock, ..*self } == *other
@@ -36,8 +36,9 @@ impl TenantLimits {
         sort_key(self.version).0
     }
 
-    /// Returns a copy of these limits whose version combines the key store's version with `change`, the number of the
-    /// schedule change that produced them.
+    /// Returns a copy of these limits with a version that marks them as modified by a schedule. `change`, the sequence
+    /// number of the scheduled change, goes in the version's upper bits, and the key store's version stays in the lower
+    /// bits.
     pub(crate) fn with_schedule_version(self, change: u64) -> Self {
         Self { version: self.store_version() | change << STORE_BITS, ..self }
     }

@@ -118,12 +118,14 @@ impl QuotaKind {
         self.unit() == QuotaUnit::Money
     }
 
-    /// Returns the amount that one request counts toward the quota.
+    /// Returns how much of this quota one request with the usage `spend` consumes: its tokens, its cost in nano-USD, or
+    /// 1 for a request quota.
     pub fn units(self, spend: Spend) -> u64 {
         self.total_units(CallerAmounts::request(spend))
     }
 
-    /// Returns the amount that a group of requests counts toward the quota.
+    /// Returns how much of this quota the requests totaled in `amounts` consume: their tokens, their cost in nano-USD,
+    /// or their number.
     pub(crate) fn total_units(self, amounts: CallerAmounts) -> u64 {
         match self.unit() {
             QuotaUnit::Tokens => amounts.spend.quota_tokens(),

@@ -93,7 +93,7 @@ impl<'de> Deserialize<'de> for Quotas {
     }
 }
 
-/// Returns the number of quota types in the format version that is being read or written.
+/// Returns how many quota types exist in the storage format version that the current thread is reading or writing.
 fn kind_count() -> usize {
     if form::is_at_least(2) { KIND_COUNT } else { RELEASE_1_KINDS }
 }

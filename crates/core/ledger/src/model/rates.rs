@@ -29,9 +29,9 @@ impl RateKind {
 pub struct PoolTerms {
     /// The effective limits.
     pub limits: PoolLimits,
-    /// For each rate limit, whether it comes only from the provider and not from the gateway's configuration. The
-    /// gateway does not reject a request that exceeds such a limit's burst size. It charges the whole bucket and lets
-    /// the provider decide.
+    /// For each rate limit, whether it was reported by the provider rather than configured in the gateway. A request
+    /// that exceeds the burst size of a provider-reported limit is not rejected. It is charged the whole bucket and
+    /// sent, so that the provider decides.
     pub limited_by_provider: ByRate<bool>,
     /// Whether a request that is larger than the burst size is admitted once the bucket is full. Later refill repays
     /// the excess (rule t in the crate documentation).
@@ -45,7 +45,8 @@ impl From<PoolLimits> for PoolTerms {
 }
 
 impl PoolTerms {
-    /// Returns the units that a request consumes from each configured limit.
+    /// Returns the tokens, requests and concurrency permits that a request of size `spend` takes from the pool. The
+    /// amount is 0 for each limit that the pool does not have.
     pub fn cost(&self, spend: Spend) -> Amounts {
         let mut rates = spend.rates(1);
         for ((units, limit), by_provider) in rates.iter_mut().zip(self.limits.rates()).zip(self.limited_by_provider) {

@@ -27,7 +27,8 @@ impl Spend {
         Self { tokens, ..Self::default() }
     }
 
-    /// Returns the units that count toward each rate limit, given the number of requests.
+    /// Returns the amounts that count toward the rate limits, as `[tokens, requests, input tokens, output tokens]`.
+    /// `requests` is the number of requests that this usage belongs to.
     pub fn rates(self, requests: u64) -> ByRate<u64> {
         let Self { tokens, output_tokens, .. } = self;
         [tokens, requests, tokens.saturating_sub(output_tokens), output_tokens]
@@ -97,7 +98,8 @@ impl Serialize for Spend {
     }
 }
 
-/// A number that is serialized only in format version `SINCE` and later.
+/// A wrapper for a `u64` field that was added in storage format version `SINCE`. The value is omitted when an older
+/// format is written.
 #[derive(Serialize)]
 pub(crate) struct SinceFormat<const SINCE: u8>(#[serde(serialize_with = "form::write::<SINCE, _, _>")] pub(crate) u64);
 

@@ -102,15 +102,15 @@ pub enum TimeRuleChange {
         /// The names of the active schedules.
         rules: Vec<Arc<str>>,
     },
-    /// Records that an operator set some of a subject's values manually, so that they take precedence over the values
-    /// from schedules.
+    /// Records that an operator has manually overridden some settings of a pool, tenant or tier. The manual values take
+    /// precedence over the values that schedules set.
     Hold {
-        /// The subject whose values were set.
+        /// The pool, tenant or tier whose settings were overridden manually.
         of: TimedSubject,
-        /// The types of the values that were set.
+        /// The settings that were overridden manually, such as the token rate limit or the priority.
         kinds: Vec<TimedKind>,
-        /// Whether the manual values last until they are set again. Otherwise, they last until the scheduled value next
-        /// changes.
+        /// If `true`, the manual override lasts until an operator sets the values again. If `false`, it ends the next
+        /// time that a schedule changes the value.
         keep: bool,
         /// The tenant's current limits in the key store.
         limits: Option<TenantLimits>,
@@ -125,7 +125,8 @@ pub enum TimeRuleChange {
 }
 
 impl TimedKind {
-    /// Returns the tenant's value of this type, or `None` if the type is not a tenant limit.
+    /// Returns the current value of this setting in the tenant's `limits`. Returns `None` for routing weights and
+    /// priorities, which are not tenant limits.
     pub fn tenant_value(self, limits: &TenantLimits) -> Option<TimedValue> {
         match self {
             Self::Requests => Some(TimedValue::Requests(limits.requests)),
@@ -138,7 +139,8 @@ impl TimedKind {
         }
     }
 
-    /// Returns the pool's value of this type, or `None` if the ledger does not store this type for pools.
+    /// Returns the current value of this setting in the pool's `limits`. Returns `None` for quotas, routing weights and
+    /// priorities, which are not pool limits.
     pub fn pool_value(self, limits: &PoolLimits) -> Option<TimedValue> {
         match self {
             Self::Requests => Some(TimedValue::Requests(limits.requests)),

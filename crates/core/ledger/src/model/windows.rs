@@ -33,7 +33,8 @@ pub struct Windows {
 pub struct LocalClock {
     /// The number of quarter hours that the time zone is ahead of UTC, or a negative number if it is behind.
     pub ahead: i16,
-    /// The quarter hour at which this offset took effect. Of two offsets, the later takes precedence.
+    /// The time at which this UTC offset took effect, in quarter hours since the Unix epoch. When two offsets are known
+    /// for a tenant, the one that took effect later is used.
     pub since: u64,
 }
 
@@ -76,7 +77,8 @@ impl Windows {
 }
 
 impl LocalClock {
-    /// Returns the UTC quarter hour at which the window after `window` starts.
+    /// Returns when a quota of type `kind` next resets in this time zone, in quarter hours since the Unix epoch.
+    /// `window` is the number of the quota's current hour, day, week or month.
     pub fn next_window_start(self, kind: QuotaKind, window: u64) -> u64 {
         let local = match kind.window() {
             QuotaWindow::Hour => (window + 1) * QUARTERS_PER_HOUR,
@@ -87,7 +89,8 @@ impl LocalClock {
 }
 
 impl TenantLimits {
-    /// Returns the tenant's quota windows, given the cluster's windows.
+    /// Returns the current day, month and quarter hour in which this tenant's quota usage is counted. They are the
+    /// `cluster_windows`, shifted to the tenant's time zone if it has its own.
     pub fn windows(&self, cluster_windows: Windows) -> Windows {
         let has_hourly_quota = || self.quotas.iter().any(|(kind, _)| kind.window() == QuotaWindow::Hour);
         match self.clock {

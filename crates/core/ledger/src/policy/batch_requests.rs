@@ -24,8 +24,9 @@ pub(super) fn leased_units(pool: &Pool) -> ByRate<u64> {
     std::array::from_fn(|kind| pool.leases.values().map(|lease| lease.rates()[kind].outstanding()).sum())
 }
 
-/// Returns how many units each rate limit's bucket must contain before a batch request can be admitted: its cost plus
-/// half of the burst size, which is kept for other requests. `in_slices` is the capacity that nodes hold in advance.
+/// Returns how full each rate limit's token bucket must be before a batch request can be admitted. The level is the
+/// request's cost plus half of the burst size, which is kept free for other requests. `in_slices` is the capacity that
+/// nodes hold in advance.
 ///
 /// Slices count toward the half that must remain, but a quarter of the burst always stays in the bucket for nodes
 /// without a slice. A request that needs more than half of the burst waits for a full bucket.
@@ -40,9 +41,9 @@ pub(super) fn required_levels(terms: &PoolTerms, spend: Spend, in_slices: ByRate
     })
 }
 
-/// Returns whether nodes can keep the pool capacity that they hold in advance (their slices) while `request` is queued.
-/// That is the case only for a batch request that needs no replica, can get a concurrency permit, and costs at most a
-/// quarter of each burst.
+/// Returns whether the queued `request` can be served without making nodes give back the pool capacity that they hold
+/// in advance. This is true only for a batch request that needs no replica, can get a concurrency permit, and costs at
+/// most a quarter of each burst size.
 pub(super) fn can_keep_slices(pool: &Pool, request: &Request) -> bool {
     let cost = pool.cost(request.spend);
     let mut rates = pool.buckets().into_iter().zip(cost.rates());

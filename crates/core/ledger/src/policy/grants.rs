@@ -39,8 +39,8 @@ enum BackoffState {
     Inactive,
     /// The provider's backoff period has ended. One request may be sent as a probe, and all others wait for its result.
     ProbeOnly,
-    /// The provider's backoff period is still running, or the probe request after it has been granted, so no request
-    /// can be sent.
+    /// No request can be sent. Either the provider's backoff period is still running, or the one trial request that
+    /// follows it has already been granted.
     Active,
 }
 
@@ -180,8 +180,8 @@ impl<'a> Forecast<'a> {
 }
 
 impl Policy {
-    /// Returns whether pool `id` has a queued request that needs all available capacity, so that nodes must not hold
-    /// any of it in advance. A small batch request at the head of the queue does not count.
+    /// Returns whether requests are queued for pool `id`, so that nodes must not hold any of its capacity in advance.
+    /// Returns `false` if the next request is a batch request that is small enough to be served without that capacity.
     pub(super) fn has_waiters(&self, state: &State, id: PoolId) -> bool {
         let head = self.queues.get(id).and_then(|queue| queue.head(&self.config));
         head.is_some_and(|head| {

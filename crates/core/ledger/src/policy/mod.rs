@@ -35,8 +35,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// callers' capacity in advance. This bounds the size of an entry.
 const RESERVES_MAX: usize = 200;
 
-/// The longest time in microseconds that the leader waits between planning rounds while requests are queued, so that
-/// their priorities are raised by aging on time. It is a local timer, so network latency does not affect it.
+/// The maximum time in microseconds between two runs of the leader's scheduler while requests are queued. It ensures
+/// that long-waiting requests have their priority raised on time. It is a local timer, so network latency does not
+/// affect it.
 const AGING_INTERVAL_US: u64 = 50_000;
 
 /// The time in microseconds without a message from a node after which the leader stops granting the node's queued
@@ -99,7 +100,8 @@ pub struct Policy {
     term: u64,
     queues: Queues,
     peers: BTreeMap<NodeId, Peer>,
-    /// The messages for the next round, with their arrival times. Renewals are held here to be batched.
+    /// The node messages that the leader has received but not processed yet, each with its arrival time. Routine lease
+    /// renewals wait here so that several can share one log entry.
     pending_messages: Vec<(BootTime, NodeMessage)>,
     queued_demand: BTreeMap<Scope, CallerAmounts>,
     recalls: Recalls,
@@ -123,7 +125,8 @@ struct Peer {
     /// The number of the newest `SliceRecall` (an instruction to return unused capacity) that the node has reported as
     /// processed.
     last_recall: u64,
-    /// The node's recently rejected requests, which it can resend until it receives the rejection.
+    /// The leader's recent rejections of this node's requests, as the time and the decision, keyed by the request's
+    /// sequence number. They are kept because the node resends a request until it receives the decision.
     ///
     /// A resent request is rejected again even if capacity is now available, because a grant would reserve units for a
     /// request that is no longer waiting.
@@ -175,8 +178,9 @@ pub struct Plan {
     lends: Vec<(usize, LeaseId, u64)>,
     /// The requests that were running on a replica and that nodes report as completed in the messages of this plan.
     ended_placements: BTreeSet<RequestKey>,
-    /// The requests, as `(node, sequence number, scope)`, for which the other nodes have just confirmed that their use
-    /// of the scope's concurrency permits is fully reported. A concurrency rejection of these requests is now final.
+    /// The requests whose concurrency limit has just been rechecked, as `(node, sequence number, scope of the limit)`.
+    /// The other nodes have reported all of their completed requests for that scope, so if the limit rejects one of
+    /// these requests now, the rejection is final.
     permit_checked: BTreeSet<(NodeId, u64, Scope)>,
     planned_at: BootTime,
 }
@@ -320,8 +324,9 @@ impl Policy {
         })
     }
 
-    /// Returns the worst priority inversion observed so far, in microseconds: the longest time that a request had been
-    /// waiting at the leader when a lower-priority request for the same pool was granted.
+    /// Returns the longest priority inversion observed so far, in microseconds. An inversion is measured when a request
+    /// is granted while a higher-priority request for the same pool is still queued, and its length is how long that
+    /// request had been waiting.
     ///
     /// Priorities include aging. Under strict priorities, such an inversion happens only if the ledger had less
     /// capacity than forecast. With weighted shares, the value shows how long higher priorities had to wait for lower

@@ -17,8 +17,8 @@ use crate::state::State;
 use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum time in microseconds that the leader waits for nodes to confirm their running requests before it decides
-/// on a concurrency rejection anyway. The confirmation takes at most 2.5 round trips, so this allows for a round-trip
+/// The maximum time in microseconds that the leader postpones a concurrency limit rejection while it waits for other
+/// nodes to report their completed requests. The reports take at most 2.5 round trips, so this allows for a round-trip
 /// time of 400 ms.
 const CHECK_TIMEOUT_US: u64 = 1_000_000;
 
@@ -27,7 +27,8 @@ const CHECK_TIMEOUT_US: u64 = 1_000_000;
 #[derive(Debug, Default)]
 pub(super) struct PermitChecks {
     parked: BTreeMap<(NodeId, u64), (Scope, Waiter)>,
-    /// The number of parked requests, by the scope whose limit they reached.
+    /// The number of requests whose rejection is postponed, keyed by the scope (key, user or team) whose concurrency
+    /// limit they hit.
     counts: BTreeMap<Scope, u64>,
     /// The `(node, sequence number)` of each postponed request for which the leader has not yet asked the other nodes
     /// to report.
@@ -35,14 +36,16 @@ pub(super) struct PermitChecks {
     checks: Vec<Check>,
 }
 
-/// One wait for the nodes that hold a scope's concurrency permits to report their completed requests. It is shared by
-/// all requests that hit the scope's limit in the same planning round.
+/// A pending confirmation that a scope's concurrency limit really is exhausted. The leader waits for each node that
+/// holds the scope's permits to report its completed requests. All requests that hit the limit while the same log entry
+/// was processed share one check.
 #[derive(Debug)]
 struct Check {
     scope: Scope,
     requests: Vec<(NodeId, u64)>,
-    /// The recall number that the leader sends to the nodes for this check. A node that repeats it in its next message
-    /// has thereby reported all requests that completed earlier.
+    /// The number that the leader sends to the nodes to request their confirmation, in the `SliceRecall` of its
+    /// replies. A node echoes the number in its next message, which proves that the message reports all requests that
+    /// completed earlier.
     recall_number: u64,
     started: BootTime,
     /// The nodes that have not yet confirmed this check by sending back `recall_number`.
@@ -78,15 +81,16 @@ impl PermitChecks {
         seqs.into_iter().filter_map(|seq| self.remove(node, seq)).collect()
     }
 
-    /// Returns the nodes that have not yet confirmed a permit check, each with the newest recall number that it must
-    /// send back to confirm.
+    /// Returns the nodes that the leader is still waiting on to report their completed requests before it rejects a
+    /// request for concurrency. Each node is mapped to the recall number that it must echo as confirmation.
     pub(super) fn pending(&self) -> BTreeMap<NodeId, u64> {
         // Numbers increase with each check, so a node's last check wins.
         self.checks.iter().flat_map(|check| check.pending.iter().map(|&node| (node, check.recall_number))).collect()
     }
 
-    /// Returns the earliest time at which a permit check ends even if no more messages arrive: `now` if all nodes have
-    /// confirmed it, and otherwise its timeout. Returns `None` if no check is running.
+    /// Returns the earliest time at which a postponed concurrency rejection must be decided, even if no more messages
+    /// arrive. This is `now` if all nodes have already reported, and the timeout otherwise. Returns `None` if the
+    /// leader is not waiting for any reports.
     pub(super) fn next_deadline(&self, now: BootTime) -> Option<BootTime> {
         let due =
             |check: &Check| if check.pending.is_empty() { now } else { BootTime(check.started.0 + CHECK_TIMEOUT_US) };
@@ -95,9 +99,9 @@ impl PermitChecks {
 }
 
 impl Policy {
-    /// Returns the scope of a concurrency limit for which the new `request` must wait, because requests that are
-    /// already waiting for a permit check need all of its free permits. If the new request took one, a client could
-    /// hold two permits, one of them for a completed request that is not reported yet, and a waiting request would be
+    /// Checks whether the new `request` must wait behind earlier requests whose concurrency rejection is postponed, and
+    /// if so returns the scope of that concurrency limit. It must wait if the limit has too few free permits for all
+    /// waiting requests. Otherwise it could take a permit that an earlier request needs, and that request would be
     /// wrongly rejected.
     pub(super) fn scope_under_permit_check(&self, state: &State, request: &Request) -> Option<Scope> {
         let in_check = |limits: &&TenantLimits| self.permit_checks.counts.contains_key(&limits.scope);
@@ -114,9 +118,9 @@ impl Policy {
         !matches!(rejection, Some((Dimension::Concurrent, _)))
     }
 
-    /// Postpones the concurrency rejections in `rejected`, and starts asking the nodes that hold the permits to report
-    /// their completed requests. Returns the rejections that are final already, because no other node holds any of the
-    /// permits.
+    /// Postpones the concurrency limit rejections in `rejected` until the nodes that hold the limit's permits have
+    /// reported their completed requests, which may free permits. Returns the rejections that need no postponing,
+    /// because no other node holds any of the permits.
     pub(super) fn start_permit_checks(
         &mut self,
         now: BootTime,
@@ -149,8 +153,8 @@ impl Policy {
         local
     }
 
-    /// Stops waiting for the nodes' confirmations in each permit check whose concurrency limit has enough free permits
-    /// again. This is the usual case for a client that sends one request at a time.
+    /// Ends the wait for node reports early for each concurrency limit that has enough free permits again, so that its
+    /// postponed requests can be admitted. This is the usual case for a client that sends one request at a time.
     pub(super) fn shorten_permit_checks(&mut self, state: &State) {
         let mut checks = std::mem::take(&mut self.permit_checks.checks);
         for check in &mut checks {
@@ -166,8 +170,9 @@ impl Policy {
         self.permit_checks.checks = checks;
     }
 
-    /// Ends the permit checks that all nodes have confirmed or that have timed out, and puts their requests back into
-    /// the queues. If the concurrency limit rejects such a request again in this round, the rejection is final.
+    /// Puts the requests whose concurrency rejection was postponed back into their queues, once the other nodes have
+    /// reported their completed requests or the wait has timed out. If the limit rejects such a request again in
+    /// `plan`, the rejection is final.
     pub(super) fn finish_permit_checks(&mut self, now: BootTime, plan: &mut Plan) {
         for check in &mut self.permit_checks.checks {
             let is_late = now.0 >= check.started.0 + CHECK_TIMEOUT_US;

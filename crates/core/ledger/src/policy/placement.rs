@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// It is added to the uncached prompt tokens when choosing the cheapest replica.
 const RUNNING_TOKENS: u64 = 64;
 
-/// The maximum number of queued requests that can be skipped in one planning round because they prefer to wait for a
-/// busy replica that has their prompt cached.
+/// The maximum number of queued requests that the leader skips while planning one log entry. A request is skipped if it
+/// is better off waiting for a busy replica that has its prompt cached.
 const SKIPPED_MAX: usize = 128;
 
 /// Chooses replicas for one model's queued requests, using a prediction of each replica's free capacity. The prediction
@@ -46,15 +46,16 @@ struct TeamUsage {
 /// The placement decision for the next request.
 enum Choice {
     Place(ReplicaId),
-    /// The request waits for this replica, and other requests can be placed elsewhere in the meantime.
+    /// The request waits for the given busy replica, because that replica has its prompt cached. Other requests can be
+    /// placed on other replicas in the meantime.
     WaitFor(ReplicaId),
-    /// No replica has enough capacity. Capacity accumulates for this request, and all requests behind it wait.
+    /// No replica has room for the request. The request and all requests behind it wait until enough capacity is free.
     Full,
 }
 
 impl<'a> Placer<'a> {
-    /// Creates the forecast for a pool, treating the requests in `ended` as complete. Returns `None` if the pool has no
-    /// replica set.
+    /// Creates a `Placer` from the current load of the replicas of `pool`, treating the requests in `ended` as already
+    /// complete. Returns `None` if the pool has no replicas.
     pub(super) fn new(state: &'a State, pool: PoolId, ended: &BTreeSet<RequestKey>) -> Option<Self> {
         let set = state.replicas.sets.get(&pool)?;
         let candidate = |row: &'a ReplicaRow| Candidate { row, capacity: row.capacity(&set.terms), lead: row.lead };
@@ -120,8 +121,8 @@ impl<'a> Placer<'a> {
         served
     }
 
-    /// Returns the first queued request of the team that uses the smallest fraction of its guaranteed share of the
-    /// replicas. Returns `None` if no team that is below its guarantee has a queued request.
+    /// Returns the next queued request of the team that is furthest below its guaranteed share of the replicas'
+    /// capacity. Returns `None` if no team that is below its guarantee has a queued request.
     fn next_guaranteed<'q>(&self, queue: &'q Queue) -> Option<&'q Waiter> {
         if self.teams.is_empty() {
             return None;

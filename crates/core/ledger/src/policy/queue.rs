@@ -22,7 +22,8 @@ const WEIGHT_SCALE: u64 = 1_000;
 /// local timer on the leader, so network latency does not affect it.
 const AGING_INTERVAL_US: u64 = 50_000;
 
-/// The highest priority class that a request can reach by aging.
+/// The highest priority that a request can be promoted to for having waited long (aging). It is 1, because priority 0
+/// is reserved for requests that were submitted with it.
 const TOP_AGED_CLASS: usize = 1;
 
 /// A request in the queue.
@@ -39,7 +40,8 @@ pub(super) struct Waiter {
     pub(super) class: usize,
     /// The request's 1-based queue position on arrival, or `None` if it is not known yet.
     pub(super) position: Option<u32>,
-    /// The time since which the request has let others pass, while waiting for the replica that has its prompt cached.
+    /// When the leader first skipped this request so that it could wait for a busy replica that has its prompt cached.
+    /// `None` if it has never been skipped.
     pub(super) yielding_since: Option<BootTime>,
 }
 
@@ -64,8 +66,8 @@ pub(super) struct Queue {
     /// An index of the requests that need a replica, as `(team, priority class, queue position)`. It is used to find a
     /// team's most urgent request.
     by_team: BTreeSet<(Scope, usize, QueuePosition)>,
-    /// The virtual clock of start-time fair queuing among the priority classes. It is the start tag of the class that
-    /// was served last, and measures served weight instead of time.
+    /// The virtual time used to share capacity fairly among the priority classes (start-time fair queuing). It measures
+    /// the request weight served rather than real time, and equals the start tag of the class that was served last.
     virtual_now: u64,
     /// The time at which the requests were last checked for aging.
     last_aged_at: BootTime,
@@ -74,12 +76,12 @@ pub(super) struct Queue {
 #[derive(Debug, Default)]
 struct PriorityClass {
     tenants: BTreeMap<Option<Scope>, TenantQueue>,
-    /// The `(start tag, queue position)` of each tenant's first waiting request. The first entry is served next: the
-    /// lowest fair queuing tag wins, and ties go to the earliest arrival.
+    /// The order in which the tenants are served, with one `(tenant's fair queuing start tag, position of its first
+    /// request)` entry per tenant. The lowest tag is served next, and ties go to the request that arrived first.
     order: BTreeSet<(u64, QueuePosition)>,
-    /// The tenants that have no waiting requests but were recently served ahead of others, ordered by their fair
-    /// queuing start tag. Each is remembered until `virtual_now` reaches its tag, so that it cannot regain its turn by
-    /// leaving and returning.
+    /// The tenants that have no waiting requests but have recently received more than their fair share, as `(fair
+    /// queuing start tag, tenant)`. Each is remembered until `virtual_now` reaches its tag, so that a tenant cannot
+    /// jump ahead by leaving the queue and returning.
     idle_tenants: BTreeSet<(u64, Option<Scope>)>,
     length: usize,
     /// A bit set of the priorities, before aging, of all requests that have entered this class since it was last empty.
@@ -87,8 +89,8 @@ struct PriorityClass {
     original_priorities: u64,
     /// The units of each rate limit that the waiting requests need in total.
     queued_units: ByRate<u64>,
-    /// The virtual clock of start-time fair queuing among this class's tenants. It is the start tag of the request that
-    /// was served last, and measures served weight instead of time.
+    /// The virtual time used to share this priority class fairly among tenants (start-time fair queuing). It measures
+    /// the request weight served rather than real time, and equals the start tag of the request that was served last.
     virtual_now: u64,
     /// This class's position in the fair queuing order among priority classes. The class with the lowest tag is served
     /// next, and serving a request advances the tag by the request's weight divided by the class's share.
@@ -376,8 +378,8 @@ impl PriorityClass {
         self.prune_idle();
     }
 
-    /// Forgets the tenants without waiting requests whose start tag `virtual_now` has reached. Their past service no
-    /// longer affects the queue order.
+    /// Removes the idle tenants whose past service no longer affects the fair queuing order. That is the case once
+    /// `virtual_now` has reached a tenant's start tag.
     fn prune_idle(&mut self) {
         while let Some(&(_, tenant)) = self.idle_tenants.first().filter(|(start, _)| *start <= self.virtual_now) {
             self.idle_tenants.pop_first();

@@ -55,7 +55,8 @@ impl Queues {
         self.take_aside(node)
     }
 
-    /// Moves a node's requests out of their queues until `take_aside` retrieves them.
+    /// Takes the requests of an unresponsive node out of their queues, so that they get no grants. They are stored
+    /// separately until the node sends another message or is dropped.
     pub(super) fn set_aside(&mut self, node: NodeId) {
         let of_it: Vec<u64> =
             self.pool_by_request.range((node, 0)..=(node, u64::MAX)).map(|(&(_, seq), _)| seq).collect();
@@ -65,7 +66,7 @@ impl Queues {
         }
     }
 
-    /// Removes and returns the node's requests that were set aside.
+    /// Removes and returns the requests of `node` that were taken out of their queues while the node was unresponsive.
     pub(super) fn take_aside(&mut self, node: NodeId) -> Vec<Waiter> {
         self.set_aside.extract_if((node, 0)..=(node, u64::MAX), |_, _| true).map(|(_, waiter)| waiter).collect()
     }

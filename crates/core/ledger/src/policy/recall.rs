@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// not grant smaller slices, because they would not save enough messages.
 const REQUESTS_MIN: u64 = 4;
 
-/// The recalls in progress, in which the leader asks nodes to return the unused capacity that they reserved from a
-/// tenant's limits, and the requests whose rejection is postponed until a recall completes.
+/// Tracks the leader's recalls in progress. A recall asks the nodes to give back the unused capacity that they reserved
+/// from a tenant's limits. Requests that those limits would reject are kept here until the recall completes.
 #[derive(Debug, Default)]
 pub(super) struct Recalls {
     by_scope: BTreeMap<Scope, OpenRecall>,
@@ -29,13 +29,14 @@ pub(super) struct Recalls {
 struct OpenRecall {
     number: u64,
     since: Stamp,
-    /// The nodes that may still hold unused capacity of this scope, because they have not confirmed the recall. Once
-    /// the set is empty, rejections by the scope's limits are final until a node is granted capacity in advance again.
+    /// The nodes that have not confirmed this recall, and so may still hold unused capacity of the tenant's limits.
+    /// Once the set is empty, rejections by those limits are final, until a node is granted capacity in advance again.
     holders: BTreeSet<NodeId>,
 }
 
 impl Recalls {
-    /// Creates the recall state for a term. Recall numbers in later terms are always larger.
+    /// Creates an empty `Recalls` for a leader in the Raft term `term`. Its recall numbers start at a value derived
+    /// from the term, so they are larger than those of every earlier leader.
     pub(super) fn for_term(term: u64) -> Self {
         Self { last_number: term << 32, ..Self::default() }
     }
@@ -47,8 +48,8 @@ impl Recalls {
         self.last_number
     }
 
-    /// Returns whether a rejection by the limits of `scope` is final, which it is once no node can still hold unused
-    /// capacity of those limits. If nodes might, starts a recall of that capacity and returns `false`.
+    /// Returns whether the leader can reject a request for exceeding the limits of `scope`, which it can once no node
+    /// holds unused capacity of those limits. If a node might, starts recalling that capacity and returns `false`.
     pub(super) fn is_rejection_final(&mut self, state: &State, scope: Scope) -> bool {
         if scope.kind == ScopeKind::Session {
             return true;
@@ -60,8 +61,8 @@ impl Recalls {
         recall.holders.is_empty()
     }
 
-    /// Returns the `SliceRecall` to include in replies, which lists every scope whose unused capacity is being
-    /// recalled, and the nodes that have not confirmed their recalls yet.
+    /// Returns the state of the unfinished recalls of unused capacity. The first value is the `SliceRecall` to include
+    /// in replies, which lists all affected scopes. The second is the set of nodes that have not confirmed yet.
     pub(super) fn pending(&self) -> (SliceRecall, BTreeSet<NodeId>) {
         let open = self.by_scope.iter().filter(|(_, recall)| !recall.holders.is_empty());
         let number = open.clone().map(|(_, recall)| recall.number).max().unwrap_or(0);
@@ -91,7 +92,8 @@ impl Recalls {
         self.parked.extract_if(.., |&(owner, _), _| owner == node).map(|(_, (_, waiter))| waiter).collect()
     }
 
-    /// Drops the completed recalls, so that the next rejection starts a new recall.
+    /// Forgets the completed recalls of unused capacity, so that the next rejection by the same limits starts a new
+    /// recall. Recalls in progress are kept.
     pub(super) fn clear(&mut self) {
         self.by_scope.retain(|_, recall| !recall.holders.is_empty());
     }

@@ -23,8 +23,9 @@ type PendingReplies = BTreeMap<NodeId, PendingReply>;
 /// The requests that a concurrency limit rejected while one log entry was processed. Such a rejection is final only
 /// after the other nodes have reported their completed requests (see `permit_checks`).
 struct ConcurrencyRejections {
-    /// The requests, as `(node, sequence number, scope)`, for which the other nodes have just confirmed their use of
-    /// the scope's concurrency permits. Rejecting these requests is final.
+    /// The requests whose concurrency limit has already been rechecked, as `(node, sequence number, scope of the
+    /// limit)`. The other nodes have reported their completed requests for that scope, so rejecting these requests is
+    /// final.
     checked: BTreeSet<(NodeId, u64, Scope)>,
     unchecked: Vec<(Scope, Waiter)>,
 }
@@ -106,8 +107,8 @@ impl Policy {
         replies.collect()
     }
 
-    /// Creates a reply for every node with a message in this round. The reply acknowledges the node's newest message
-    /// that the ledger accepted.
+    /// Adds an entry to `replies` for every node that has a message in `contacts`. Each entry acknowledges the newest
+    /// message from that node that the ledger accepted.
     fn acknowledge(
         &self,
         state: &State,
@@ -301,7 +302,8 @@ impl Policy {
     }
 }
 
-/// Returns a grant for each reservation that the node has not started yet.
+/// Returns a `LeaderDecision::Granted`, with its sequence number, for each request that was granted to `node` but that
+/// the node has not reported as started. These grants are sent again in case a reply was lost.
 fn grants_not_started(state: &State, node: NodeId) -> impl Iterator<Item = (u64, LeaderDecision)> + '_ {
     let open = state.nodes.get(&node).into_iter().flat_map(|row| row.open.iter().map(move |open| (row.epoch, open)));
     let attached = open.filter(|(epoch, (_, reservation))| reservation.attached && reservation.epoch == *epoch);

@@ -47,7 +47,8 @@ fn spend_rest(rig: &mut Rig) {
     }
 }
 
-/// Creates three nodes, one of which holds a slice of the caller's rate limit. The rest of the bucket is full.
+/// Creates a three-node test cluster in which the `HOLDER` node has reserved part of the caller's token rate limit in
+/// advance (a slice). The rest of the caller's token bucket is full.
 fn with_slice(rules: Rules) -> Rig {
     let plenty = BucketLimit { rate: Rate::per_sec(100 * BURST), burst: 100 * BURST };
     let mut rig = Rig::new(3, rules, token_limits(plenty));

@@ -150,8 +150,8 @@ fn limited_request(kind: ScopeKind, id: u8, concurrent: u64) -> Request {
 }
 
 /// Returns the two pool configurations that the tests run with: one without limits and one with a concurrency limit.
-/// Both are needed because reservations in a pool without limits are treated like capacity held in advance when the
-/// leader recalls unused capacity.
+/// They behave differently, because in a pool without limits the leader treats every reservation as capacity held in
+/// advance, and recalls it before rejecting a request.
 fn pools() -> [PoolLimits; 2] {
     [PoolLimits::default(), PoolLimits { concurrent: Some(100), ..PoolLimits::default() }]
 }

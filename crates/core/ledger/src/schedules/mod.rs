@@ -23,8 +23,7 @@ const SECOND: u64 = 1_000_000;
 const BURST: u64 = 8_000;
 const LIMIT: BucketLimit = BucketLimit { rate: Rate { units: 4_000, per_us: SECOND }, burst: BURST };
 
-/// The index of the node that holds pool capacity in advance (a slice) in these scenarios. `SPENDER` is the index of
-/// the node that then spends the capacity that remains in the ledger.
+/// The index of the node that holds pool capacity in advance (a slice) in these test scenarios.
 const HOLDER: usize = 0;
 const SPENDER: usize = 1;
 

@@ -216,7 +216,8 @@ impl Rig {
         nodes.for_each(|node| node.holder.set_mode(POOL, mode));
     }
 
-    /// Has a node read its share from the ledger, and treats the share as immediately written to disk.
+    /// Makes `node` adopt the fixed share of the pool that the ledger has assigned to it. The write to disk is
+    /// simulated as instant.
     pub(crate) fn take_share(&mut self, node: usize) {
         let common = self.state.pools(Stamp(0))[0].common;
         let (limits, version) = self.state.share(POOL, NodeId(node as u64));
@@ -229,8 +230,8 @@ impl Rig {
         }
     }
 
-    /// Has every reachable node donate the refill that overflows its full share of the pool, so that the other nodes
-    /// can use it.
+    /// Makes every reachable node donate the surplus of its fixed pool share, which is the refill that no longer fits
+    /// in the share's full bucket, so that the other nodes can use it.
     pub(crate) fn donate_overflow(&mut self) {
         let leader = &self.nodes[self.leader];
         let shared = self.state.shared_pools(leader.clock.stamp(leader.boot_time(self.now_us)));
@@ -422,15 +423,16 @@ impl Rig {
         tickets.collect()
     }
 
-    /// Makes `node` hold half of `burst` tokens in advance (its slice). It sends one request for a quarter of `burst`,
-    /// which the node cannot cover locally, so that the node asks the leader for capacity.
+    /// Makes `node` hold `burst / 2` unspent tokens in advance. To do so, sends one request of `burst / 4` tokens,
+    /// which the node cannot admit locally and which causes it to ask the leader for capacity.
     pub(crate) fn take_slice(&mut self, node: usize, burst: u64) {
         assert_eq!(self.spend(node, 1, burst / 4), 1);
         let (_, unspent, _) = self.holder(node).pool_holdings(POOL);
         assert_eq!(unspent, burst / 2, "the slice");
     }
 
-    /// Returns the tokens that reached the upstream since `elapsed_us`.
+    /// Returns the total tokens of the requests that reached the upstream at or after `elapsed_us`, measured in
+    /// microseconds since the rig was created.
     pub(crate) fn arrived_since(&self, elapsed_us: u64) -> u64 {
         self.arrivals.iter().filter(|&&(at, _)| at >= START_US + elapsed_us).map(|&(_, charged)| charged).sum()
     }

@@ -10,7 +10,8 @@ const BUDGET: u64 = 500;
 /// The cost of each test request in nano-USD. It is used both as the reserved maximum and as the actual cost.
 const COST: u64 = 400;
 
-/// A cluster whose nodes share one session, and the total cost of the session's requests.
+/// The state of one session test scenario: the simulated cluster, the limits of the agent session that all nodes share,
+/// and the total cost of the requests sent so far.
 struct Run {
     rig: Rig,
     session: TenantLimits,

@@ -20,14 +20,14 @@ pub struct Bucket {
     pub(crate) debt: u64,
     pub(crate) outstanding: u64,
     pub(crate) at: Stamp,
-    /// The part of a unit that has been refilled so far, carried over so that no refill is lost to rounding. It is the
-    /// remainder of `rate.units * elapsed microseconds` divided by `rate.per_us`.
+    /// The fraction of a unit that has been refilled but not yet added to the level, expressed as a numerator over
+    /// `rate.per_us`. It is carried over so that no refill is lost to rounding.
     pub(crate) remainder: u64,
     pub(crate) books: BucketTotals,
     pub(crate) headroom: Headroom,
-    /// The bucket's logical clock, under which its free space (headroom) is recorded so that a refund can be capped by
-    /// the free space since its reservation. Pools use the current slot of ledger time, and tenants use the number of
-    /// reservations made so far.
+    /// The current value of the logical clock under which the bucket records its free space. A refund is capped at the
+    /// smallest free space since the clock value of its reservation. For a pool the clock is the current 100 ms slot of
+    /// ledger time, and for a tenant it is the number of reservations made so far.
     pub(crate) mark: u64,
 }
 
@@ -68,8 +68,9 @@ impl Bucket {
         Self { level: 0, books: BucketTotals::default(), ..Self::new(limit, now, slots) }
     }
 
-    /// Creates a full bucket whose logical clock starts at `mark`. It accepts no refunds for reservations made before
-    /// `mark`, because they did not take units from this bucket.
+    /// Creates a full bucket that accepts refunds only for reservations made from `mark` onward, where `mark` is the
+    /// initial value of its logical clock. Earlier reservations took no units from this bucket, so they must not add
+    /// any.
     pub(crate) fn new_since(mark: u64, limit: BucketLimit, now: Stamp, slots: usize) -> Self {
         let mut bucket = Self { mark, ..Self::new(limit, now, slots) };
         bucket.record_headroom();
@@ -106,8 +107,8 @@ impl Bucket {
         self.level + left.min(self.free_space(Rules::ALL))
     }
 
-    /// Returns the total refill that will have been discarded by `now` because the bucket was full, and the time at
-    /// which the last whole unit was refilled.
+    /// Returns two values as of `now`. The first is the total number of refilled units that the bucket has discarded
+    /// because it was full. The second is the time at which the last whole unit was refilled.
     pub(crate) fn overflow_at(&self, now: Stamp) -> (u128, Stamp) {
         let (minted, _) = self.minted_in(now.0.saturating_sub(self.at.0));
         let left = minted - minted.min(self.debt);
@@ -163,7 +164,7 @@ impl Bucket {
         self.covers(units) || is_large && self.outstanding == 0 && self.debt == 0 && self.level >= self.limit.burst
     }
 
-    /// Returns the maximum number of units that a node can be granted in advance from this bucket as one new slice.
+    /// Returns the largest number of units that the leader may grant from this bucket to one node in advance (a slice).
     ///
     /// A quarter of the burst size is never lent, and each slice gets at most a third of what the other slices leave of
     /// the rest. As a result, slices are large when there are few nodes and small when there are many, and each node

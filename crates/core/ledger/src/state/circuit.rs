@@ -56,8 +56,8 @@ pub(crate) struct Circuits {
 /// The results of upstream requests to a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CallResults {
-    /// Whether the target returned a response before the failures that `failures` counts, which ends any earlier run of
-    /// failures. A response that rejects the request also counts.
+    /// Whether the target responded to a request before the failures counted in `failures`. Any response, even a
+    /// rejection, resets the target's count of consecutive failures.
     pub(crate) responded: bool,
     /// The number of consecutive failures.
     pub(crate) failures: u32,

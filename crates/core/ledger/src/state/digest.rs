@@ -108,8 +108,8 @@ struct Hasher {
 }
 
 impl Hasher {
-    /// Mixes one word into the hash. Each step is invertible, so two rows that differ in one word never have the same
-    /// hash.
+    /// Mixes a 64-bit word into the hash state. The step is invertible, so two inputs that differ in only one word
+    /// never have the same hash.
     fn write_word(&mut self, word: u64) {
         let mixed = (self.sum ^ u128::from(word)).wrapping_mul(MULTIPLIER);
         self.sum = mixed ^ (mixed >> 64);
@@ -136,7 +136,8 @@ impl Hasher {
     }
 }
 
-/// The error for a value that has no canonical form.
+/// The error returned when the ledger digest is computed over a value that cannot be hashed deterministically, such as
+/// a float or a sequence of unknown length.
 #[derive(Debug, thiserror::Error)]
 #[error("no canonical form: {0}")]
 struct UnsupportedValue(String);
@@ -227,9 +228,9 @@ impl<'h> ser::Serializer for &'h mut Hasher {
     fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> HashResult {
         self.serialize_u32(index)
     }
-    /// Hashes the wrapped value. If it is a field that was added in a later storage format, the field's name is hashed
-    /// too. Such fields are omitted while they have their default value, so they could otherwise be confused with each
-    /// other.
+    /// Hashes the value inside a newtype. If the newtype marks a field that was added in a later storage format, the
+    /// field's name is hashed first. Such fields are omitted while they have their default value, so without the name,
+    /// two of them with the same value would hash alike.
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> HashResult {
         if name == LATER_FIELD_TAG {
             let field = self.field;

@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 /// The minima are stored oldest first, so their values increase from front to back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Headroom {
-    /// Pairs of `(slot, headroom)`, oldest first. For any time slot after the previous pair's slot and up to `slot`,
-    /// `headroom` is the bucket's smallest free space since that time.
+    /// The recorded minima as `(slot, headroom)` pairs, oldest first. To find the bucket's smallest free space since a
+    /// given time slot, take the `headroom` of the first pair whose `slot` is not earlier.
     minima: VecDeque<(u64, u64)>,
     most: usize,
 }
@@ -43,8 +43,9 @@ impl Headroom {
         self.minima.get(first).map_or(u64::MAX, |&(_, minimum)| minimum)
     }
 
-    /// Lowers every minimum recorded since `slot` by `units`, because a refund has filled that much of the bucket.
-    /// Older minima that are no longer smaller than the lowered ones are removed.
+    /// Reduces the free space recorded for time slot `slot` and all later slots by `units`, after that many units were
+    /// refunded to a reservation made in `slot`. Earlier entries that are no longer smaller than the reduced ones are
+    /// removed.
     pub(crate) fn lower(&mut self, slot: u64, units: u64) {
         let first = self.minima.partition_point(|&(last, _)| last < slot);
         for (_, minimum) in self.minima.range_mut(first..) {

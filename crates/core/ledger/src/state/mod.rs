@@ -76,14 +76,14 @@ pub struct State {
     pub(crate) next_pool: u32,
     pub(crate) nodes: Table<NodeId, NodeRow, 3>,
     pub(crate) tenants: Table<Scope, Tenant, 4>,
-    /// The tenants whose concurrency permits are still held by a dead node process. This index avoids scanning all
-    /// tenants for permits that are due for release.
+    /// The tenants that have concurrency permits still held by a dead node process. The permits are released after a
+    /// timeout, and this index finds them without scanning all tenants.
     pub(crate) with_lost: BTreeSet<Scope>,
     pub(crate) charged: Table<(NodeId, Incarnation, u64), Vec<ChargedQuota>, 5>,
     /// A counter that increases whenever a pool's limits change, so that nodes detect changes without comparing pools.
     pub(crate) pools_version: u64,
-    /// A counter that increases with each reservation against tenant limits. It serves as a logical clock, so that a
-    /// refund can look up how full a tenant's bucket has been since the reservation.
+    /// A logical clock that increases with each reservation against a tenant's limits. A refund is capped by how full
+    /// the tenant's token bucket has been since the reservation, and this clock identifies that period.
     pub(crate) reserved: u64,
     pub(crate) revoked: Revocations,
     /// A counter that increases whenever a tenant's limits are set, which signals nodes to check the limits again.
@@ -93,8 +93,8 @@ pub struct State {
     pub(crate) level: u32,
     pub(crate) circuits: Circuits,
     pub(crate) claims: IdempotencyClaims,
-    /// The stopped or exhausted sessions whose rows have been removed. Each value is the last day on which the
-    /// session's name is blocked from reuse.
+    /// The sessions that were stopped or ran out of quota and have since been removed. Each maps to the last day on
+    /// which its name cannot be reused.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) ended_sessions: Table<Scope, u64, 9>,
     /// The active guardrail rules.
@@ -123,13 +123,14 @@ impl State {
         Self { rules, ..Self::default() }
     }
 
-    /// Returns whether the cluster has enabled the features of `release`. Releases are numbered from 1.
+    /// Returns whether the cluster's finalized feature level enables the ledger features that were introduced in
+    /// release number `release`. Releases are numbered from 1.
     pub fn has_release(&self, release: u8) -> bool {
         form::for_level(self.level) >= release
     }
 
-    /// Returns the ledger's rules, with those that the cluster's feature level does not support yet turned off. Nodes
-    /// that run different builds then make the same decisions.
+    /// Returns the switches for the ledger's accounting rules, with any rule turned off that the cluster's feature
+    /// level does not support yet. This keeps nodes that run different builds from making different decisions.
     pub(crate) fn active_rules(&self) -> Rules {
         Rules {
             admits_above_burst: self.rules.admits_above_burst && self.has_release(3),
@@ -138,7 +139,7 @@ impl State {
         }
     }
 
-    /// Returns the same ledger with different rules.
+    /// Returns this ledger with its safety rule switches replaced by `rules`, so that a test can turn a rule off.
     #[cfg(feature = "sabotage")]
     #[must_use]
     pub fn with_rules(self, rules: Rules) -> Self {
@@ -286,8 +287,9 @@ impl State {
         Outcome::Up(incarnation)
     }
 
-    /// Settles the capacity that a dead node process held. Returns the leased tokens that were burned (charged in full
-    /// without knowing which requests used them), each with the incarnation that held them.
+    /// Settles the capacity that a dead node process held, assuming that it used all of it. Returns the leased tokens
+    /// that were "burned", meaning charged in full without knowing which requests used them. Each entry is paired with
+    /// the incarnation of the process that held the tokens.
     ///
     /// Rate units are burned, quotas are charged in full, and permits are released. `is_closed` indicates that the
     /// process's upstream connections are known to be closed, because the kernel closed them or an operator confirmed
@@ -328,8 +330,9 @@ impl State {
         old.into_losses()
     }
 
-    /// Charges a dead process's reservation to its caller's limits as if it had been fully used, and returns the quota
-    /// charges. If the request might still be running, its concurrency permits stay in use until `runs_until`.
+    /// Charges a dead process's reservation to the caller's limits as if it had been fully used, and returns the quota
+    /// charges so that they can be corrected later. `runs_until` is set if the request might still be running, and
+    /// keeps its concurrency permits in use until that time.
     fn charge_in_full(&mut self, reservation: &Reservation, runs_until: Option<Stamp>) -> Vec<ChargedQuota> {
         let mut charges = Vec::new();
         let permits = reservation.slice.map_or(1, |slice| slice.permits);
@@ -391,8 +394,9 @@ impl State {
         }
     }
 
-    /// Burns (forfeits) the rate limit units of reservations that the node has not reported as started, because the
-    /// node might have started the requests anyway. Returns the number of burned tokens for each pool.
+    /// Forfeits the rate limit units of the reservations that `node` has not reported as started. Called when the
+    /// node's lease ends, because the node might have started those requests without reporting it. Returns the number
+    /// of forfeited tokens for each pool.
     fn burn_unstarted(&mut self, node: NodeId, row: &mut NodeRow) -> BTreeMap<PoolId, u64> {
         let mut tokens: BTreeMap<PoolId, u64> = BTreeMap::new();
         let mut over = Vec::new();
@@ -476,8 +480,8 @@ impl State {
         self.close_windows()
     }
 
-    /// Forgets the quota charges for lost reservations once all of their quota windows have closed, because those
-    /// charges can no longer be corrected.
+    /// Removes the records of quota charges that can no longer be corrected, because all of their quota windows have
+    /// closed. These charges were made in full for the reservations of dead node processes.
     fn close_windows(&mut self) -> Outcome {
         let windows = self.windows;
         self.charged.retain(|_, charges| charges.iter().any(|charge| charge.quotas.is_open(windows)));
@@ -509,8 +513,8 @@ impl State {
         tenant.mark_exhausted(kind, &mut self.effects)
     }
 
-    /// Sets a tenant's limits, unless the ledger already has the same or a newer version. The row is kept for a while
-    /// even if it is idle, because nodes might still send an older copy of the limits.
+    /// Sets a tenant's limits, unless the ledger already has the same or a newer version. The tenant's record is then
+    /// kept for a while even if it is idle, so that a node's outdated copy of the limits cannot replace them.
     fn set_tenant(&mut self, limits: &TenantLimits) -> Outcome {
         if self.tenant_limits(limits.scope).is_some_and(|known| !limits.is_newer_than(known.version)) {
             return Outcome::Nothing;
@@ -521,8 +525,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Activates `rules` if their version number directly follows that of the active guardrail rules. Of two concurrent
-    /// changes, the second therefore has no effect, because it is based on outdated rules.
+    /// Replaces the active guardrail rules with `rules` if the new version number is exactly one higher. If two changes
+    /// are based on the same version, only the first takes effect.
     fn set_firewall(&mut self, rules: FirewallRules) -> Outcome {
         if self.firewall.number.checked_add(1) != Some(rules.number) {
             return Outcome::Nothing;
@@ -531,8 +535,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Activates `models` if its version number directly follows that of the active model list. Of two concurrent
-    /// changes, the second therefore has no effect.
+    /// Replaces the active model list with `models` if the new version number is exactly one higher. If two changes are
+    /// based on the same version, only the first takes effect.
     fn set_models(&mut self, models: ModelList) -> Outcome {
         if self.models.number.checked_add(1) != Some(models.number) {
             return Outcome::Nothing;

@@ -19,30 +19,33 @@ pub struct NodeRow {
     pub(crate) life: u64,
     pub(crate) epoch: Epoch,
     pub(crate) renewed: Stamp,
-    /// The low-water mark. Every reservation with a lower sequence number has ended.
+    /// The low-water mark for reservation sequence numbers. Every reservation of this node with a lower number has
+    /// ended.
     pub(crate) low: u64,
     /// The open reservations by sequence number. They are boxed so that tree operations move little data.
     pub(crate) open: BTreeMap<u64, Box<Reservation>>,
     /// The sequence numbers of ended reservations that are not yet below the low-water mark `low`. They are kept to
     /// detect delayed duplicate messages.
     pub(crate) closed: BTreeSet<u64>,
-    /// The leased tokens that were charged in full because one of the node's leases expired. The node's next report
-    /// clears this list, because a live node accounts for its own requests.
+    /// The tokens that the node still held when one of its leases expired, which the ledger charged as fully used. The
+    /// node's next report clears this list, because a live node records the actual usage of its requests itself.
     pub(crate) burned: Vec<BurnedUnits>,
-    /// The leased tokens that were charged in full when earlier processes of this node died, each with the process's
-    /// incarnation. The current process's first report clears the list.
+    /// The tokens that earlier processes of this node still held when they died, which the ledger charged as fully
+    /// used. Each entry identifies the dead process by its incarnation. The current process's first report clears the
+    /// list.
     pub(crate) losses: Vec<(Incarnation, BurnedUnits)>,
     /// Whether an operator has declared the node's process dead. Starting a new process clears this flag.
     pub(crate) fenced: bool,
     /// Whether an operator is draining the node. This flag carries over to a new process.
     pub(crate) draining: bool,
-    /// Whether the node's lease expired while it held concurrency permits from callers' limits, and the node has not
-    /// reported since. The node's next report clears this flag.
+    /// Whether the node is considered unresponsive: its lease expired while it held callers' concurrency permits, and
+    /// it has not reported since. The node's next report clears this flag.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) is_silent: bool,
 }
 
-/// The tokens of a pool that a node held when its lease ended.
+/// The tokens that a node had leased from one pool when its lease ended. The ledger charges them as used ("burns"
+/// them), because their actual usage is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BurnedUnits {
     pub(crate) pool: PoolId,
@@ -60,8 +63,8 @@ pub(crate) struct Reservation {
     pub(crate) pool: PoolId,
     pub(crate) epoch: Epoch,
     pub(crate) amounts: Amounts,
-    /// Whether this reservation still holds the units that it took from the pool. Once the node reports that the
-    /// request has started, the units move to the node's lease counters.
+    /// Whether the pool capacity for this request is still counted in this reservation. It becomes `false` when the
+    /// node reports that the request has started, and the capacity is then counted in the node's lease.
     pub(crate) attached: bool,
     pub(crate) tenants: Vec<TenantHold>,
     pub(crate) quota_left: Option<u64>,
@@ -69,18 +72,19 @@ pub(crate) struct Reservation {
     pub(crate) slot: u64,
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) session_left: [Option<u64>; 2],
-    /// The request count and concurrency permits of this reservation, if it is a slice: a part of a caller's limits
-    /// that a node uses to admit requests locally. `None` for a single request, or for a slice of only token quotas.
+    /// Set if this reservation is a slice, which is a part of a caller's limits lent to a node so that it can admit
+    /// requests locally. Contains the slice's request count and concurrency permits. `None` for a single request, and
+    /// for a slice that covers only token quotas.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) slice: Option<LentSlice>,
-    /// Whether the units reserved from the caller's rate limits still count as leased. They count as spent only once
-    /// the node has started the request or might have.
+    /// Whether the units reserved from the caller's rate limits are still leased to the node and not yet spent. They
+    /// become spent when the node has started the request, or might have started it.
     #[serde(serialize_with = "form::write::<3, _, _>", deserialize_with = "form::read::<3, _, _>")]
     pub(crate) rates_leased: bool,
 }
 
-/// The quota amount that was charged in full for a reservation of a dead process. It is kept until it is corrected to
-/// the actual usage or its quota windows close.
+/// A charge to a tenant's quotas for a reservation whose node process died. The full reserved amount was charged, so
+/// this record is kept to allow a correction to the actual usage until the quota windows close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ChargedQuota {
     pub(crate) scope: Scope,
@@ -107,8 +111,9 @@ impl NodeRow {
         }
     }
 
-    /// Consumes the row and returns the tokens that were charged in full for expired leases and not yet attributed to
-    /// requests. Each entry has the incarnation (this process or an earlier one) that held the tokens.
+    /// Consumes this record and returns the tokens that were charged as fully used when leases expired, and that have
+    /// not been attributed to requests yet. Each entry is paired with the incarnation of the node process that held the
+    /// tokens.
     pub(crate) fn into_losses(self) -> Vec<(Incarnation, BurnedUnits)> {
         let mut losses = self.losses;
         losses.extend(self.burned.into_iter().map(|burned| (self.incarnation, burned)));

@@ -63,8 +63,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Moves the pool units of the reservations in `absorbed` into the node's lease counters, because the node has
-    /// started those requests. `absorbed` contains sequence numbers.
+    /// Handles a node's report that it has started the requests whose sequence numbers are in `absorbed`. The pool
+    /// capacity reserved for each request moves from its reservation to the node's lease counters.
     fn absorb(&mut self, lease_id: LeaseId, row: &mut NodeRow, absorbed: &[u64]) {
         for &seq in absorbed {
             let Some(reservation) = row.open.get_mut(&seq).filter(|reservation| reservation.attached) else { continue };

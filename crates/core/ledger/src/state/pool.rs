@@ -12,10 +12,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The maximum number of entries in a pool bucket's history of minimum free space, which is used to cap refunds.
+/// The maximum length of the history that each token bucket of a pool keeps of its minimum free space. The history
+/// limits how much a later refund can put back into the bucket.
 const POOL_SLOTS: usize = 1_024;
 
-/// The upstream capacity of a model.
+/// The upstream capacity of one model: its rate and concurrency limits, and the parts of them that are leased to nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pool {
     pub(crate) name: Arc<str>,
@@ -67,7 +68,8 @@ pub(crate) struct PoolLease {
     pub(crate) apart: InputOutputCounters,
 }
 
-/// One node's counters for input tokens and output tokens, in that order.
+/// The counters for the input and output tokens that one node has leased from a pool. Each array or pair is ordered
+/// `[input, output]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct InputOutputCounters {
     balances: [Balance; 2],
@@ -90,8 +92,9 @@ impl Balance {
         self.granted.saturating_sub(self.spent).saturating_sub(self.returned)
     }
 
-    /// Raises the counters to the reported values. Returns the increase in spent units, the increase in returned units,
-    /// and whether the report was clamped because it exceeded the granted units.
+    /// Raises the cumulative `spent` and `returned` counters to the values that a node reported. Returns `(increase in
+    /// spent, increase in returned, was_clamped)`, where `was_clamped` means that the report exceeded the granted
+    /// units.
     pub(crate) fn raise(&mut self, spent: u64, returned: u64) -> (u64, u64, bool) {
         let more_spent = spent.saturating_sub(self.spent);
         let cut_spent = more_spent.min(self.outstanding());
@@ -104,14 +107,15 @@ impl Balance {
 }
 
 impl PoolLease {
-    /// Returns whether the node holds any capacity that the end of its lease would affect: unspent rate limit units,
-    /// which would be forfeited, or concurrency permits, which it would have to report again.
+    /// Returns whether the node holds unspent rate limit units or concurrency permits from this pool. If so, expiry of
+    /// its lease matters: the units would be forfeited, and the node would have to report the permits again.
     pub(crate) fn is_held(&self) -> bool {
         let permits = if self.permits_unsettled { 0 } else { self.permits.outstanding() };
         permits > 0 || self.rates().iter().any(|balance| balance.outstanding() > 0)
     }
 
-    /// Returns the balance of each rate limit.
+    /// Returns the node's granted, spent and returned counters for each rate limit: total tokens, requests, input
+    /// tokens and output tokens.
     pub(crate) fn rates(&self) -> ByRate<Balance> {
         [self.tokens, self.requests, self.apart.balances[0], self.apart.balances[1]]
     }
@@ -127,8 +131,8 @@ impl PoolLease {
         self.permits.granted += amounts.permits;
     }
 
-    /// Raises the counters of tokens used beyond reservations to the `reported` totals. Returns the increase for each
-    /// rate limit.
+    /// Updates the overrun counters, which count the tokens that requests used beyond their reservations, to the
+    /// cumulative totals in `reported`. Returns the increase for each rate limit.
     fn raise_overruns(&mut self, reported: ByRate<u64>) -> ByRate<u64> {
         let [input, output] = &mut self.apart.overruns;
         let mut more = [0; 4];
@@ -139,8 +143,8 @@ impl PoolLease {
         more
     }
 
-    /// Raises the counters of units refunded for time slot `slot` to the `reported` totals. Returns the increase for
-    /// each rate limit.
+    /// Updates the counters of units refunded from reservations made in time slot `slot` to the cumulative totals in
+    /// `reported`. Returns the newly refunded units for each rate limit.
     fn raise_refund(&mut self, slot: u64, reported: ByRate<u64>) -> ByRate<u64> {
         let raise = |refunds: &mut BTreeMap<u64, (u64, u64)>, reported: (u64, u64)| {
             let known = refunds.entry(slot).or_default();
@@ -218,8 +222,8 @@ impl Pool {
         self.sync_limits(now);
     }
 
-    /// Applies a change in the configured limits or the provider's limits by creating any missing buckets. If no node
-    /// owns a share of the pool, also updates the limits from which the ledger grants capacity.
+    /// Updates the pool after its configured limits or its provider's limits have changed. Creates a token bucket for
+    /// each newly limited rate. If no node owns a share of the pool, the new limits also apply to grants immediately.
     pub(crate) fn sync_limits(&mut self, now: Stamp) {
         let limits = self.effective_limits();
         for (bucket, limit) in self.bucket_fields_mut().into_iter().zip(limits.rates()) {
@@ -259,8 +263,8 @@ impl Pool {
         self.common.concurrent.map_or(u64::MAX, |limit| limit.saturating_sub(self.permits_out()))
     }
 
-    /// Returns whether any permits will be released by a timeout. This applies to lost processes and to nodes that have
-    /// not reported since their lease ended.
+    /// Returns whether the pool has concurrency permits that will be released by a timeout. These are the permits of
+    /// dead node processes, and of nodes that have not reported since their lease expired.
     pub(crate) fn has_expiring_permits(&self) -> bool {
         !self.lost.is_empty() || self.leases.values().any(|lease| lease.permits_unsettled)
     }
@@ -326,7 +330,8 @@ impl Pool {
         rates.for_each(|(bucket, units)| bucket.into_iter().for_each(|bucket| apply(bucket, units)));
     }
 
-    /// Returns the node's lease row and sets its epoch. Resets the row if the node has a new incarnation.
+    /// Returns the counters for what the node in `lease_id` has leased from this pool, after setting their epoch from
+    /// `lease_id`. The counters start from zero if the node is new or has restarted.
     pub(crate) fn lease_mut(&mut self, lease_id: LeaseId) -> &mut PoolLease {
         let lease = self.leases.entry(lease_id.node).or_default();
         if lease.incarnation != lease_id.incarnation {
@@ -379,8 +384,9 @@ impl Pool {
         }
     }
 
-    /// Ends a node's lease on this pool and starts epoch `next`. The node's unspent rate limit units are forfeited,
-    /// because it might have used them (rule d). Its concurrency permits stay in use until its next report.
+    /// Ends a node's lease on this pool and starts lease epoch `next`. The node's unspent rate limit units are
+    /// forfeited, because it might have used them (rule d in the crate documentation). Its concurrency permits stay in
+    /// use until its next report.
     pub(crate) fn expire(&mut self, node: NodeId, next: Epoch, rules: Rules) {
         let Some(lease) = self.leases.get_mut(&node) else { return };
         let out = Amounts::new(lease.rates().map(|balance| balance.outstanding()), 0);

@@ -19,14 +19,15 @@ pub(crate) struct Pools {
     /// The pools that might have changed since the last call to [`Self::update_index`].
     changed: Vec<PoolId>,
     index: Index,
-    /// The log index of the entry that last recalculated the nodes' pool shares, and the nodes that were leaving the
-    /// cluster at that time.
+    /// Identifies the last recalculation of the nodes' pool shares, as `(log index, nodes that were leaving the
+    /// cluster)`. Used to skip repeating the recalculation for the same log entry.
     advanced: Option<(u64, BTreeSet<NodeId>)>,
     /// The pools that have changed since their per-node shares were last recalculated.
     stale: BTreeSet<PoolId>,
 }
 
-/// An index of pools by their state.
+/// Sets of pool IDs grouped by condition, such as being leased to a node or in backoff, so that these pools can be
+/// found without scanning all pools.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Index {
     /// For each node, the pools from which it has leased rate limit units or concurrency permits. These are the pools
@@ -37,10 +38,11 @@ struct Index {
     /// The pools that have a degraded mode set, which defines how nodes admit requests while they cannot reach a Raft
     /// majority.
     shared: BTreeSet<PoolId>,
-    /// The pools in `shared` that have rate limit buckets, which refill over time. Each message from a node advances
-    /// these buckets to the current time.
+    /// The pools that have both a degraded mode (see `shared`) and a rate limit. Their token buckets refill over time,
+    /// so each message from a node advances them to the current time.
     shared_with_buckets: BTreeSet<PoolId>,
-    /// The pools whose provider is in backoff or has only just left it.
+    /// The pools whose provider has requested a backoff, including those that have sent only one probe request since
+    /// the backoff ended.
     in_backoff: BTreeSet<PoolId>,
 }
 
@@ -119,8 +121,9 @@ impl Pools {
         }
     }
 
-    /// Returns the pools whose per-node shares must still be recalculated for the log entry at `index`. If the set of
-    /// `leaving` nodes has changed, every pool that can have shares is returned.
+    /// Returns the pools whose per-node capacity shares need to be recalculated while applying the log entry at
+    /// `index`. `leaving` contains the nodes that are leaving the cluster. If that set has changed, every pool that can
+    /// have shares is returned.
     ///
     /// These are the pools that have changed and, once per entry, the pools that have buckets. Advancing the other
     /// pools would have no effect.
@@ -135,8 +138,8 @@ impl Pools {
         }
     }
 
-    /// Records that the per-node shares were recalculated for the log entry at `index`, with the given `leaving` nodes.
-    /// The same entry does not recalculate them again unless something else changes.
+    /// Records that the per-node capacity shares are up to date for the log entry at `index` and the set of nodes that
+    /// are `leaving` the cluster. They are not recalculated again for that entry unless a pool or that set changes.
     pub(crate) fn mark_advanced(&mut self, index: u64, leaving: BTreeSet<NodeId>) {
         self.update_index();
         self.stale.clear();
@@ -154,8 +157,8 @@ impl Pools {
         self.index.with_expiring_permits.iter().filter_map(|id| Some((*id, self.rows.get(id)?)))
     }
 
-    /// Returns the pools whose provider is in backoff or has only just left it. Nodes admit no requests locally for
-    /// these pools.
+    /// Returns the pools whose provider has requested a backoff, including those that have sent only one probe request
+    /// since the backoff ended. Nodes must ask the leader to admit each request for these pools.
     pub(crate) fn backoff_pools(&self) -> impl Iterator<Item = PoolId> {
         self.index.in_backoff.iter().copied()
     }

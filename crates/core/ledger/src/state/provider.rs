@@ -28,7 +28,7 @@ const BACKOFF_US_MAX: u64 = 60_000_000;
 pub(crate) struct Provider {
     /// The limits that the provider has reported so far.
     pub(crate) limits: PoolLimits,
-    /// The backoff that the provider requested, until normal traffic resumes.
+    /// The backoff that the provider requested after rejecting a request, or `None` once normal traffic has resumed.
     pub(crate) rest: Option<Backoff>,
 }
 
@@ -75,8 +75,8 @@ impl Pool {
         self.provider.effective_limits(self.limits)
     }
 
-    /// Returns the pool's limits together with the rules for applying them to a request, such as which rates are
-    /// limited by the provider instead of the configuration.
+    /// Returns what a node needs to check a request against this pool: the limits, which of the rate limits come from
+    /// the provider instead of the configuration, and whether a request can exceed the burst size.
     pub(crate) fn terms(&self, rules: Rules) -> PoolTerms {
         let configured = self.limits.rates();
         let reported = self.provider.limits.rates();
@@ -98,8 +98,9 @@ impl Pool {
         (now < opens).then_some(opens)
     }
 
-    /// Returns whether the provider is in backoff or has received only the first request since the backoff. Nodes admit
-    /// no requests locally in either case.
+    /// Returns whether the provider has requested a backoff and normal traffic has not resumed yet. This includes the
+    /// time after the backoff when only one probe request has been sent. Nodes admit no requests locally during this
+    /// time.
     pub(crate) fn is_backing_off(&self) -> bool {
         self.provider.rest.is_some()
     }
@@ -142,8 +143,8 @@ impl Pool {
 }
 
 impl State {
-    /// Returns, for each rate, the limit that a pool's provider reported and the units available in the ledger at
-    /// `now`.
+    /// Returns a pair for each rate limit of the pool `name`: the limit that the provider reported, and the units
+    /// available in the ledger's token bucket at `now`.
     pub fn provider_limits(&self, name: &str, now: Stamp) -> ByRate<(Option<BucketLimit>, Option<u64>)> {
         let Some(pool) = self.names.get(name).and_then(|id| self.pools.get(id)) else { return [(None, None); 4] };
         let limits = pool.provider.limits.rates();
@@ -151,8 +152,8 @@ impl State {
         std::array::from_fn(|kind| (limits[kind], buckets[kind].map(|bucket| bucket.level_at(now))))
     }
 
-    /// Applies a provider's report for all nodes. Creates the pool if necessary, because a target has no dedicated pool
-    /// until its provider first reports limits.
+    /// Records the rate limits and backoff that a provider reported, so that they apply to all nodes. Creates the pool
+    /// `name` if necessary, because a target has no dedicated pool until its provider first reports limits.
     pub(super) fn apply_provider_report(
         &mut self,
         name: &Arc<str>,

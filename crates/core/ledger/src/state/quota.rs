@@ -33,7 +33,7 @@ pub(crate) struct Window {
     pub(crate) adjusted: i64,
 }
 
-/// Records which of a tenant's quotas a reservation counts against, and in which time windows.
+/// The set of a tenant's quotas that one reservation counts against, and the time windows in which it counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HeldQuotas {
     /// A bit set with one bit for each `QuotaKind` that the reservation counts against.
@@ -125,7 +125,8 @@ impl Quota {
         window.used = window.used.saturating_add(used);
     }
 
-    /// Lowers the charge for a lost reservation in window `index` from `charged` to `used`.
+    /// Lowers the usage in quota window `index` by `charged - used`. This corrects a reservation that was charged in
+    /// full when its node process died, once the actual usage is known.
     pub(crate) fn correct(&mut self, index: u64, charged: u64, used: u64) {
         let Some(window) = self.window(index) else { return };
         window.used = window.used.saturating_sub(charged.saturating_sub(used));
@@ -138,8 +139,9 @@ impl Quota {
         self.now.used = used;
     }
 
-    /// Adds `delta` to the usage in window `index` because requests were repriced. Returns `false` if that window is
-    /// closed. Unlike a manual adjustment, repricing also changes the usage records.
+    /// Adds `delta` to the usage in quota window `index` after the cost of past requests was recalculated. Returns
+    /// `false` if that window is closed. The delta is not tracked as a manual adjustment, because the usage records
+    /// reflect it too.
     pub(crate) fn reprice(&mut self, index: u64, delta: i64) -> bool {
         // The previous window is open even if it had no usage and was therefore never stored.
         if index.checked_add(1) == Some(self.now.index) && self.last.index != index {
@@ -188,7 +190,8 @@ impl Quota {
         self.reached >= THRESHOLDS[2]
     }
 
-    /// Clears the reached thresholds because the quota might now allow more usage.
+    /// Forgets which notification thresholds (80%, 90% and 100%) the usage has reached, which also clears the exhausted
+    /// state. Called when the quota's limit might have been raised.
     pub(crate) fn reset_thresholds(&mut self) {
         self.reached = 0;
     }

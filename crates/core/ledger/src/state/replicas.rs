@@ -32,7 +32,7 @@ pub const REPLICAS_MAX: usize = 256;
 /// SMOOTHING_FACTOR`.
 const SMOOTHING_FACTOR: u64 = 32;
 
-/// The ID of a request, which consists of its node, incarnation and sequence number.
+/// The cluster-wide ID of a request, as `(node, process incarnation, sequence number)`.
 pub(crate) type RequestKey = (NodeId, Incarnation, u64);
 
 /// The replicas of all models, and the requests placed on them. Snapshots store this data after the rest of the ledger,
@@ -54,14 +54,14 @@ pub struct ReplicaSet {
     pub problem: Option<Arc<str>>,
     /// The desired number of replicas.
     pub wanted: u32,
-    /// The number of requests that were waiting when `wanted` was last calculated.
+    /// The number of queued requests when the desired number of replicas (`wanted`) was last calculated.
     pub waiting: u64,
     /// The parts of the model's capacity that are guaranteed to teams, either permanently or for a booked period.
     pub guarantees: Vec<Guarantee>,
     last_id: u32,
     last_placed: Option<Stamp>,
-    /// The concurrency limit (slot count) of the replica that last passed a health check. Autoscaling uses it as an
-    /// estimate while no replica is running requests.
+    /// The concurrency limit of the replica that most recently passed a health check. While no requests are running,
+    /// autoscaling uses this value to estimate the capacity of one replica.
     last_slots: u64,
     usual: RequestAverages,
 }
@@ -75,7 +75,8 @@ pub(crate) struct RequestAverages {
 }
 
 impl RequestAverages {
-    /// Adds a completed request. Requests are counted in thousandths, so that the count decays like the other sums.
+    /// Adds a completed request's duration and output tokens to the moving averages. Each request adds 1,000 to the
+    /// request count, so that the integer count keeps its precision as it decays.
     fn record(&mut self, took_us: u64, output_tokens: u64) {
         for (sum, more) in
             [(&mut self.requests, 1_000), (&mut self.took_us, took_us), (&mut self.output_tokens, output_tokens)]
@@ -89,7 +90,8 @@ impl RequestAverages {
         self.took_us.saturating_mul(1_000).checked_div(self.requests)
     }
 
-    /// Returns the estimated number of output tokens that a request has generated after `age_us`.
+    /// Returns the estimated number of output tokens that a request has generated after running for `age_us`
+    /// microseconds, based on the average generation speed.
     fn output_tokens_after(&self, age_us: u64) -> u64 {
         age_us.saturating_mul(self.output_tokens).checked_div(self.took_us).unwrap_or(0)
     }
@@ -172,7 +174,8 @@ impl State {
         Self { replicas, ..self }
     }
 
-    /// Returns the pool and replica on which a request from the given process is placed.
+    /// Returns the pool and the replica that a request was assigned to, if any. The request is identified by the node
+    /// process in `lease_id` and its sequence number `seq`.
     pub(crate) fn assigned_replica(&self, lease_id: LeaseId, seq: u64) -> Option<(PoolId, ReplicaId)> {
         self.replicas.placed.get(&(lease_id.node, lease_id.incarnation, seq)).copied()
     }
@@ -207,7 +210,8 @@ impl State {
         Outcome::Reserved(Hold { replica: known.or(Some(replica)), ..hold })
     }
 
-    /// Releases a request's capacity on its replica, if the request was placed.
+    /// Releases the replica capacity of a request that has ended, if the request was assigned to a replica. Also adds
+    /// its duration and output tokens to the model's averages.
     pub(super) fn end_placement(&mut self, lease_id: LeaseId, end: ReservationEnd) {
         let Some((set, placement)) = self.replicas.release((lease_id.node, lease_id.incarnation, end.seq)) else {
             return;

@@ -82,8 +82,9 @@ impl State {
         )
     }
 
-    /// Reserves `amounts` from each of the caller's tenants, but nothing from a pool. The limits must already have been
-    /// checked. If `is_lent` is set, the rate limit units count as leased to the node instead of spent.
+    /// Reserves `amounts` from each of the caller's tenants (such as its key, user and team), and returns a reservation
+    /// that includes no pool capacity. The limits must already have been checked. If `is_lent` is set, the rate limit
+    /// units count as leased to the node instead of spent.
     pub(super) fn reserve_caller_limits(
         &mut self,
         lease_id: LeaseId,
@@ -158,7 +159,8 @@ impl State {
         })
     }
 
-    /// Returns the tenant's row, updated to the current time. Creates the row if it does not exist.
+    /// Returns the record of the tenant that `limits` belongs to, with its token buckets and quota windows advanced to
+    /// the current time. Creates the record if it does not exist.
     pub(crate) fn tenant(&mut self, limits: &TenantLimits) -> &mut Tenant {
         // Limits are large and few tenants have schedules, so the limits are copied only for tenants that do.
         let ruled;

@@ -6,7 +6,7 @@ use crate::entry::Outcome;
 use crate::model::Credential;
 use serde::{Deserialize, Serialize};
 
-/// The revoked credentials, each with the last day to keep its revocation.
+/// The revoked credentials, each mapped to the last day on which its revocation must be kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Revocations {
     pub(crate) rows: Table<Credential, u64, 6>,

@@ -14,11 +14,12 @@ use std::sync::Arc;
 /// The number of days for which a session's usage is kept after its last request.
 const RETENTION_DAYS: u64 = 7;
 
-/// The number of additional days for which the name of a stopped or exhausted session stays blocked.
+/// The number of days for which the name of a stopped or exhausted session cannot be reused after the session's record
+/// has been removed.
 const NAME_BLOCKED_DAYS: u64 = 365;
 
-/// The factor by which a key's daily limit on subagent sessions exceeds its daily limit on top-level sessions.
-/// Subagents beyond the limit get no session, and their usage counts only toward their parent sessions.
+/// The number of subagent sessions that an API key can start per day, as a multiple of its daily limit on top-level
+/// sessions. Further subagents get no session, and their usage counts only toward their parent sessions.
 const SUB_AGENTS_PER_SESSION: u64 = 10;
 
 /// The maximum nesting depth of sessions. Deeper sessions count toward the deepest allowed session.
@@ -40,8 +41,8 @@ pub(crate) struct Session {
     /// The manual increases to the session's limits, as `[tokens, budget in nano-USD]`.
     added: [u64; 2],
     stopped: bool,
-    /// The number of sessions that the key started on one day, as `[top-level, subagent]`. Only the key's shared
-    /// session for that day keeps these counts.
+    /// The number of sessions that an API key started on one day, as `[top-level, subagent]`, for enforcing its daily
+    /// session limit. The counts are stored only in the key's shared session, which exists once per key and day.
     others: [u64; 2],
 }
 
@@ -58,13 +59,15 @@ impl Session {
         self.stopped
     }
 
-    /// Returns the session's effective lifetime limit for a quota.
+    /// Returns the session's effective limit for a token quota or budget. This is the lower of `limit` and the limit
+    /// that the client requested, plus any manual increases.
     pub(super) fn effective_limit(&self, kind: QuotaKind, limit: QuotaLimit) -> u64 {
         let index = usize::from(kind.is_budget());
         self.asked[index].map_or(limit.most, |requested| requested.min(limit.most)).saturating_add(self.added[index])
     }
 
-    /// Returns whether the session's retention period has passed since its last request (rule o).
+    /// Returns whether more than `RETENTION_DAYS` days have passed since the session's last request, so that its usage
+    /// no longer needs to be kept (rule o in the crate documentation).
     pub(super) fn is_expired(&self, windows: Windows, rules: Rules) -> bool {
         !rules.sessions_are_kept || windows.day > self.last_day + RETENTION_DAYS
     }
@@ -77,8 +80,8 @@ pub struct SessionView {
     pub scope: Scope,
     /// The ID of the session's API key.
     pub key: [u8; 16],
-    /// The name of the session. Empty for a key's daily shared session, which covers the requests that have no
-    /// dedicated session.
+    /// The name of the session. Empty for an API key's shared session, which collects one day's requests that belong to
+    /// no named session.
     pub name: Arc<str>,
     /// If this is a key's daily shared session, the day that it covers. A shared session counts the requests that have
     /// no dedicated session.
@@ -93,7 +96,8 @@ pub struct SessionView {
     pub stopped: bool,
     /// Whether a request was rejected outright because too little of the session's quota remained.
     pub exhausted: bool,
-    /// The session's base limits. The limits in `quotas` also reflect manual extensions and the client's request.
+    /// The session's base limits, before manual increases and the limit that the client requested are applied. See
+    /// `quotas` for the effective limits.
     pub limits: TenantLimits,
     /// The effective limit, usage and reserved amount of each quota.
     pub quotas: Vec<super::QuotaView>,
@@ -152,8 +156,8 @@ impl State {
         following.filter_map(|(&scope, tenant)| view(scope, tenant)).filter(was_used).take(max_sessions).collect()
     }
 
-    /// Starts a session unless it has already started. If the key has reached its daily session limit, no session is
-    /// created and the requests count toward another session.
+    /// Starts a session unless it has already started. If the API key has reached its daily session limit, no session
+    /// is created, and the requests count toward the parent session or the key's shared session for the day.
     pub(super) fn start_session(&mut self, limits: &TenantLimits, start: &SessionStart) -> Outcome {
         let scope = limits.scope;
         if scope.kind != ScopeKind::Session {
@@ -253,7 +257,8 @@ impl Scope {
     }
 }
 
-/// Returns the index in `Session::others` that counts this type of session, and the daily limit for that type.
+/// Returns `(counter index, daily limit)` for top-level or subagent sessions. The index selects the matching counter in
+/// `Session::others`, and `per_day` is the daily limit for top-level sessions.
 fn daily_limit(is_sub_agent: bool, per_day: u64) -> (usize, u64) {
     if is_sub_agent { (1, per_day.saturating_mul(SUB_AGENTS_PER_SESSION)) } else { (0, per_day) }
 }

@@ -92,7 +92,8 @@ fn normalize_rate(rate: Rate) -> u64 {
 }
 
 impl PoolShares {
-    /// Returns the share that a node should own under the current settings.
+    /// Returns the share of `limits` that `node` should own: the configured percentage, divided equally among the
+    /// owners. Returns `None` if the pool is not in `fair_share` mode or the node is not an owner.
     fn target(&self, node: NodeId, limits: PoolLimits) -> Option<PoolLimits> {
         if self.mode != Some(DegradedMode::FairShare) || !self.owners.contains(&node) {
             return None;
@@ -116,8 +117,9 @@ impl PoolShares {
 }
 
 impl Pool {
-    /// Takes the next safe step in dividing the pool's limits between per-node shares and the common remainder,
-    /// according to the current limits, mode and owners. Returns whether anything changed.
+    /// Moves the per-node shares of the pool's capacity toward the sizes that the current limits, mode and owners call
+    /// for. The change is made in steps, so that the shares plus the common remainder never exceed the limits. Returns
+    /// whether anything changed.
     ///
     /// Owners in `leaving` receive no share.
     fn reshare(&mut self, index: u64, leaving: &BTreeSet<NodeId>, rules: Rules) -> bool {
@@ -164,8 +166,8 @@ impl Pool {
         before != (self.common, self.sharing.clone())
     }
 
-    /// Returns whether any of the pool's rate limit buckets is down to a quarter of its burst size or less. The nodes'
-    /// own shares are not counted.
+    /// Returns whether the pool's common capacity is nearly used up, which means that a rate limit bucket has at most a
+    /// quarter of its burst size left. Capacity set aside for individual nodes is not counted.
     fn is_low(&self, now: Stamp) -> bool {
         let limited = self.buckets().into_iter().zip(self.common.rates());
         let mut limited = limited.filter_map(|(bucket, limit)| bucket.zip(limit));
@@ -183,7 +185,8 @@ impl Pool {
             && self.common.concurrent.is_none_or(|max| self.permits_out() <= max)
     }
 
-    /// Records that an owner has written share `version` to disk. Returns whether that version was the pending share.
+    /// Records that `node` has saved its pending capacity share to disk, which makes that share current. Returns
+    /// `false` and changes nothing if `version` is not the pending version.
     fn acknowledge(&mut self, node: NodeId, version: u64) -> bool {
         let share = self.sharing.shares.get_mut(&node);
         let Some(share) = share.filter(|share| share.next.is_some_and(|(index, _)| index == version)) else {
@@ -219,8 +222,8 @@ impl State {
         }
     }
 
-    /// Takes the next safe step in resizing the per-node shares of each pool to match the pool's current limits, mode
-    /// and owners.
+    /// Moves each pool's per-node capacity shares toward the sizes that its current limits, mode and owners call for.
+    /// The change is made in steps, so that the pool's limits are never exceeded in between.
     pub(crate) fn reshare(&mut self) {
         let leaving = self.nodes.iter().filter(|(_, row)| row.is_leaving()).map(|(&node, _)| node).collect();
         let index = self.at.index;
@@ -241,8 +244,8 @@ impl State {
         self.pools.mark_advanced(index, leaving);
     }
 
-    /// Returns the share of a pool that a node should use, and the share's version if the node has not acknowledged it
-    /// yet.
+    /// Returns `(share, pending version)`. The share is the part of a pool's limits that `node` can use without
+    /// coordination, if any. The version is set if the node has yet to acknowledge that share.
     pub fn share(&self, id: PoolId, node: NodeId) -> (Option<PoolLimits>, Option<u64>) {
         let share = self.pools.get(&id).and_then(|pool| pool.sharing.shares.get(&node)).copied().unwrap_or_default();
         match share.next {
@@ -258,7 +261,8 @@ impl State {
         shared.map(|(id, pool)| (id, pool.is_low(now))).collect()
     }
 
-    /// Returns the name, mode and share percentage of each `fair_share` pool whose owners differ from `owners`.
+    /// Returns the name, mode and share percentage of each `fair_share` pool whose capacity shares are assigned to a
+    /// set of nodes other than `owners`.
     pub fn owned_by_others(&self, owners: &[NodeId]) -> Vec<(std::sync::Arc<str>, DegradedMode, u8)> {
         let shared = self.pools.shared_pools().map(|(_, pool)| pool);
         let shared = shared.filter(|pool| pool.sharing.mode == Some(DegradedMode::FairShare));

@@ -19,8 +19,9 @@ use crate::rules::Rules;
 use crate::time::{LEASE_US, Stamp};
 use serde::{Deserialize, Serialize};
 
-/// A node can be lent at most `1 / QUOTA_DIVISOR` of a tenant's remaining quota for admitting requests locally. When a
-/// quota is nearly exhausted, the leader therefore decides on each request.
+/// Limits how much quota a node can borrow for admitting requests locally: at most `1 / QUOTA_DIVISOR` of what the
+/// tenant has left. Almost nothing can be borrowed from a nearly exhausted quota, so the leader then decides on each
+/// request.
 const QUOTA_DIVISOR: u64 = 8;
 
 /// The request count and concurrency permits in a slice, which is a part of a caller's limits lent to a node for
@@ -29,10 +30,11 @@ const QUOTA_DIVISOR: u64 = 8;
 pub(crate) struct LentSlice {
     pub(crate) requests: u64,
     pub(crate) permits: u64,
-    /// The tokens that the slice's requests used in excess of the slice, as reported by the node so far.
+    /// The tokens used beyond the borrowed amount by the requests that the node admitted locally, as reported by the
+    /// node so far.
     overrun: u64,
-    /// Whether the slice's rate limit units still count as leased. They count as spent once the node stops admitting
-    /// requests from the slice or its lease ends.
+    /// Whether the borrowed rate limit units are still leased to the node and not yet spent. They become spent once the
+    /// node stops admitting requests with them or its lease ends.
     pub(crate) is_leased: bool,
 }
 
@@ -69,7 +71,8 @@ impl State {
         self.open_reservation(lease_id, seq, Reservation { slice: (!is_tokens_only).then_some(slice), ..reservation })
     }
 
-    /// Releases the part of a slice that a node has returned. An outdated report changes nothing.
+    /// Reduces a slice (the part of a caller's limits that a node has borrowed) to the amounts that the node reports in
+    /// `lowered`, and releases the rest. An outdated report changes nothing.
     pub(super) fn reduce_slice(&mut self, row: &mut NodeRow, lowered: SliceReduction) {
         let Some(reservation) = row.open.get_mut(&lowered.seq) else { return };
         self.lower_rates(reservation, lowered);
@@ -81,8 +84,9 @@ impl State {
         }
     }
 
-    /// Settles a slice's rate limit units and concurrency permits against its final usage. Called when all requests
-    /// admitted from the slice have ended, or when the slice was never usable.
+    /// Settles the rate limit units and concurrency permits of a slice (the part of a caller's limits that a node has
+    /// borrowed) against its final usage. Called when all requests admitted from the slice have ended, or when the node
+    /// could never use the slice.
     pub(super) fn end_slice(&mut self, reservation: &mut Reservation, end: ReservationEnd) {
         let (Some(slice), Some(hold)) = (reservation.slice, reservation.tenants.first()) else { return };
         let used = end.used.unwrap_or_default().tokens;
@@ -92,8 +96,9 @@ impl State {
         self.lower_rates(reservation, SliceReduction { seq: end.seq, amounts, overrun: used - tokens });
     }
 
-    /// Charges all rate units in a node's slices as spent when its lease ends, because the node might have used them
-    /// (rule d). Unused units are refunded when the node reports them.
+    /// Charges all rate limit units that a node has borrowed from callers' limits as spent. Called when the node's
+    /// lease ends, because the node might have used them (rule d in the crate documentation). Unused units are refunded
+    /// when the node reports them.
     pub(super) fn charge_slices(&mut self, row: &mut NodeRow) {
         for (&seq, reservation) in &mut row.open {
             let Some(slice) = reservation.slice else { continue };
@@ -107,8 +112,8 @@ impl State {
         }
     }
 
-    /// Releases the concurrency permits that callers' limits have lent to unresponsive nodes, once so much time has
-    /// passed that none of those nodes' requests can still be running.
+    /// Releases the callers' concurrency permits that unresponsive nodes have borrowed. A node's permits are released
+    /// only after the maximum request duration has passed, when none of its requests can still be running.
     pub(super) fn free_unresponsive(&mut self) {
         let is_due = |row: &NodeRow| self.permit_release_time(row).is_some_and(|due| due <= self.stamp);
         let due: Vec<NodeId> = self.nodes.iter().filter(|(_, row)| is_due(row)).map(|(&node, _)| node).collect();

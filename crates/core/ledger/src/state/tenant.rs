@@ -15,8 +15,9 @@ use crate::rules::Rules;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of entries in a tenant bucket's history of minimum free space, which is used to cap refunds.
-/// Older entries are merged, which can reduce a late refund but never increases it.
+/// The maximum length of the history that each token bucket of a tenant keeps of its minimum free space. The history
+/// limits how much a later refund can put back into the bucket. Older entries are merged, which can reduce a late
+/// refund but never increases it.
 const TENANT_MINIMA: usize = 32;
 
 /// The limits and current usage of one tenant, such as an API key, a user, a team or a session.
@@ -55,8 +56,8 @@ pub(crate) struct TenantHold {
     pub(crate) tokens_held: bool,
     pub(crate) permit_held: bool,
     pub(crate) quotas: HeldQuotas,
-    /// The value of the ledger's reservation counter, a logical clock, when this capacity was taken. A refund is capped
-    /// at the bucket's minimum free space since that point.
+    /// The logical time (the ledger's reservation counter) at which this capacity was taken. A later refund is capped
+    /// at the least free space that the token bucket has had since then.
     pub(crate) mark: u64,
     /// Whether the tenant had separate token rate limits when the reservation was made, as `[input tokens, output
     /// tokens]`.
@@ -72,8 +73,8 @@ impl TenantHold {
 }
 
 impl Tenant {
-    /// Creates a tenant with no usage. `mark` is the current value of the ledger's reservation counter, the logical
-    /// clock for refunds.
+    /// Creates a tenant with no usage. `mark` is the current logical time (the ledger's reservation counter), at which
+    /// the token buckets start the history that caps refunds.
     pub(crate) fn new(limits: TenantLimits, windows: Windows, now: Stamp, mark: u64) -> Self {
         let bucket = |limit: BucketLimit| Bucket::new_since(mark, limit, now, TENANT_MINIMA);
         let [tokens, requests, input_tokens, output_tokens] = limits.rates().map(|limit| limit.map(bucket));
@@ -266,7 +267,7 @@ impl Tenant {
     }
 
     /// Marks the rate limit units reserved in `hold` as spent, because the request has started. `mark` is the current
-    /// value of the ledger's reservation counter, from which any later refund is calculated.
+    /// logical time (the ledger's reservation counter), which is stored in `hold` to calculate a later refund.
     pub(crate) fn start(&mut self, hold: &mut TenantHold, mark: u64) {
         let held = hold.rates_held();
         let units = hold.spend.rates(1);
@@ -315,7 +316,8 @@ impl Tenant {
         }
     }
 
-    /// Returns the lowest remaining amount among the hard quotas that are measured in `unit`.
+    /// Returns the smallest amount left in any of the tenant's enforced (not soft) quotas that are measured in `unit`,
+    /// or `None` if it has no such quota.
     pub(crate) fn quota_left(&self, unit: QuotaUnit) -> Option<u64> {
         let hard = self.limits.quotas.iter().filter(|(kind, limit)| !limit.soft && kind.unit() == unit);
         hard.map(|(kind, limit)| self.effective_limit(kind, limit).saturating_sub(self.committed_usage(kind))).min()
@@ -357,7 +359,8 @@ impl Tenant {
         Outcome::Done
     }
 
-    /// Adds `delta` to a quota's usage in `window`, because requests cost more or less than they were charged.
+    /// Adds `delta`, which can be negative, to a quota's usage in the time window with index `window`. Called after the
+    /// cost of past requests was recalculated.
     pub(crate) fn reprice(&mut self, kind: QuotaKind, window: u64, delta: i64, effects: &mut Vec<Effect>) -> Outcome {
         let Some(quota) = self.quotas.iter_mut().find(|quota| quota.kind == kind) else { return Outcome::Nothing };
         if !quota.reprice(window, delta) {
@@ -409,7 +412,8 @@ impl Tenant {
         is_quiet && self.session.as_deref().is_some_and(|session| session.is_expired(windows, rules))
     }
 
-    /// Returns whether the tenant's row can be removed, because at `now` it would be equivalent to a new row.
+    /// Returns whether the tenant's record can be removed, because it has no usage at `now` and could be recreated
+    /// without loss.
     ///
     /// A row whose limits were set explicitly is kept through the next day. By then, every node has read the limits
     /// from the key store.

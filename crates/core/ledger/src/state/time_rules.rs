@@ -31,10 +31,11 @@ pub struct TimeRules {
     /// The schedules, sorted by name. If several active schedules set the same value, the last schedule wins.
     rules: Vec<TimeRule>,
     in_force: BTreeSet<Arc<str>>,
-    /// For each node whose wall clock disagrees with the cluster's active schedules (`in_force`), the names of the
-    /// schedules that the node considers active.
+    /// The votes for changing the set of active schedules. Maps each node that disagrees with the cluster's current set
+    /// (`in_force`) to the names of the schedules that are active according to its own wall clock.
     shown: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
-    /// The base values that pools had before schedules overrode them.
+    /// The original value of each pool setting that a schedule currently overrides, kept so that it can be restored
+    /// when the schedule ends.
     own: BTreeMap<SettingKey, TimedValue>,
     /// The scheduled settings that an operator has overridden manually. The value is `true` if the override is
     /// permanent, and `false` if it ends the next time a schedule changes the setting.
@@ -42,7 +43,7 @@ pub struct TimeRules {
     tenants: BTreeMap<Scope, ScheduledTenant>,
 }
 
-/// The limits of a tenant that a schedule refers to.
+/// The base limits and effective limits of a tenant whose limits are changed by at least one schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ScheduledTenant {
     /// The base limits from the key store.
@@ -176,7 +177,8 @@ impl TimeRules {
         Outcome::Done
     }
 
-    /// Returns whether a schedule refers to the tenant. Other tenants use the limits that nodes send.
+    /// Returns whether any schedule changes the limits of the tenant `scope`. If not, the limits that nodes send with
+    /// requests apply unchanged.
     pub(super) fn has_tenant(&self, scope: Scope) -> bool {
         self.tenants.contains_key(&scope)
     }
@@ -190,8 +192,8 @@ impl TimeRules {
         self.peek_limits(limits)
     }
 
-    /// Returns a tenant's effective limits, given the `limits` that a node sent, without updating the stored base
-    /// limits.
+    /// Returns a tenant's limits with the active schedules applied, or the given `limits` if no schedule refers to the
+    /// tenant. Unlike `resolve_limits`, this does not store `limits` as the new base limits.
     pub(super) fn peek_limits(&self, limits: &TenantLimits) -> TenantLimits {
         let ruled = self.effective_limits(limits.scope);
         ruled.map_or(*limits, |ruled| TenantLimits { clock: ruled.latest_clock(limits), ..ruled })

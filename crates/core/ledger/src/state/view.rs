@@ -59,7 +59,8 @@ pub struct ProviderView {
     pub limits: PoolLimits,
     /// The end of the backoff, if the provider rejected a request.
     pub backoff_until: Option<Stamp>,
-    /// Whether the provider is in backoff, or has received only the first request since the backoff.
+    /// Whether the provider has requested a backoff and normal traffic has not resumed yet. This includes the time
+    /// after the backoff when only one probe request has been sent.
     pub is_backing_off: bool,
 }
 
@@ -120,7 +121,8 @@ pub struct TenantView {
     pub limits: TenantLimits,
     /// The tenant's quotas.
     pub quotas: Vec<QuotaView>,
-    /// The permits of in-flight requests, plus the permits that nodes hold for further requests.
+    /// The number of the tenant's concurrency permits that are taken, either by in-flight requests or by nodes that
+    /// keep them for future requests.
     pub permits: u64,
     /// The bucket for the request rate limit.
     pub requests: Option<BucketView>,
@@ -322,8 +324,8 @@ impl State {
         self.revoked.version
     }
 
-    /// Returns the limits that the ledger has stored for a tenant, if any. They override the caller's copy only if
-    /// their version is newer.
+    /// Returns the limits that the ledger has stored for a tenant, if any. They take precedence over limits read from
+    /// the key store only if their version is newer.
     pub fn tenant_limits(&self, scope: Scope) -> Option<TenantLimits> {
         self.time_rules.effective_limits(scope).or_else(|| self.tenants.get(&scope).map(|tenant| tenant.limits))
     }
@@ -426,8 +428,8 @@ impl State {
         pools.chain(tenants).chain(unresponsive).chain(slices)
     }
 
-    /// Returns whether the node holds any capacity that the end of its lease would affect: unspent rate limit units,
-    /// which would be forfeited, or concurrency permits, which it would have to report again.
+    /// Returns whether the node holds unspent rate limit units or concurrency permits. If so, expiry of its lease
+    /// matters: the units would be forfeited, and the node would have to report the permits again.
     pub(crate) fn holds_units(&self, node: NodeId, row: &NodeRow) -> bool {
         let is_lent = |slice: LentSlice| slice.is_leased || (slice.permits > 0 && !row.is_silent);
         let is_held = |open: &Reservation| open.attached || open.slice.is_some_and(is_lent);

@@ -3,8 +3,8 @@
 use crate::prices::{OPTIONAL_PRICES, Price, PriceUnit, Rate};
 use std::collections::BTreeMap;
 
-/// Pairs of `(requested model, serving model)`. The provider serves requests for the first model with the second model,
-/// and charges the second model's price.
+/// The models whose requests the provider redirects to another model, as `(requested model, serving model)`. The
+/// serving model's price applies.
 const REROUTED_MODELS: [(&str, &str); 2] =
     [("gemini/gemini-2.5-pro", "gemini/gemini-3.8-flash"), ("gemini/gemini-2.5-flash", "gemini/gemini-3.5-flash-lite")];
 

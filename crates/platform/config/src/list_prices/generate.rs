@@ -4,8 +4,8 @@ use super::{corrections, format};
 use crate::price_catalogue::{Catalogue, CatalogueError};
 use std::collections::BTreeMap;
 
-/// Pairs of a provider prefix in `prices.txt` and the start of a provider name in LiteLLM's catalog that maps to that
-/// prefix.
+/// Maps LiteLLM's provider names to the provider prefixes in `prices.txt`. Each pair is `(prefix in prices.txt, start
+/// of the LiteLLM provider name)`.
 const PROVIDERS: [(&str, &str); 14] = [
     ("openai", "openai"),
     ("openai", "text-completion-openai"),

@@ -19,8 +19,9 @@ const FIELDS: [(&str, PriceField); 8] = [
     ("output_cost_per_video_token", |price| &mut price.video_output_nano_usd_per_1k),
 ];
 
-/// Returns whether the catalog field `name` is a supported media token price. Service tier variants of these fields
-/// also count, because the gateway derives those prices from the text prices.
+/// Returns whether the catalog field `name` is an audio, image or video token price that the gateway supports. Service
+/// tier variants, e.g. with the suffix `_batches`, count as supported because the gateway derives them from the text
+/// prices.
 pub(super) fn is_read(name: &str) -> bool {
     FIELDS.iter().any(|(field, _)| name.starts_with(field))
 }

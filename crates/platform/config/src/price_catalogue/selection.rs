@@ -5,7 +5,8 @@ use crate::prices::Price;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A served model, identified by its name or pattern.
+/// A model that the gateway serves, with its name or name pattern and its upstreams. Used to find the model's price in
+/// the catalog.
 #[derive(Clone, Debug, Deserialize)]
 pub struct ServedModel {
     model: String,
@@ -22,7 +23,8 @@ struct Upstream {
     in_catalogue: Vec<String>,
 }
 
-/// The prices selected from a catalog, and the details to report to the user.
+/// The prices selected for import from a price catalog, with the missing models and unsupported price fields to report
+/// to the user.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     /// The selected prices by model.
@@ -71,8 +73,8 @@ impl Selection {
         Ok(selection)
     }
 
-    /// Selects the prices of all catalog models that match the pattern in `served`, except for the models in
-    /// `served_names`, which are configured separately. Returns whether any model matched.
+    /// Adds the price of each catalog model that matches the wildcard pattern of `served`. Models in `served_names` are
+    /// skipped, because they have their own configuration. Returns whether any price was found.
     fn add_matching(
         &mut self,
         catalogue: &Catalogue<'_>,
@@ -155,7 +157,8 @@ impl Upstream {
         own.chain([name.to_owned()]).collect()
     }
 
-    /// Returns the possible catalog prefixes for this upstream's models. The catalog uses its own names for providers.
+    /// Returns the provider prefixes under which LiteLLM's catalog might list this upstream's models, such as `groq`
+    /// for `api.groq.com`. The prefixes are guessed from the host name.
     fn prefixes(&self) -> Vec<String> {
         let known = [
             ("generativelanguage.googleapis.com", "gemini"),

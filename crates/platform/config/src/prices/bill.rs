@@ -6,8 +6,8 @@ use dialects::chat::{CacheState, Item, ItemUnit, Modality, Usage};
 use dialects::endpoints::EndpointKind;
 use ledger::model::Spend;
 
-/// The fixed-point scale for adding up costs without rounding. Token prices are per thousand tokens, and up to two
-/// percentages can apply to them, so the scale is 1,000 × 100 × 100.
+/// The number of fixed-point units in one nano-USD, used to add up costs without rounding. Token prices are per
+/// thousand tokens, and up to two percentages can apply to them, so the scale is 1,000 × 100 × 100.
 const PARTS_PER_NANO_USD: u128 = 1_000 * 100 * 100;
 
 /// Deliberately high fallback prices, which are charged for unpriced usage when a request counts against a budget.
@@ -48,7 +48,7 @@ pub struct BillingTerms {
     /// The provider's usual price of prompt cache writes in percent of the input price, as `[short-lived, long-lived]`.
     /// It is used if the model's price list has no cache write prices.
     pub cache_write_percent: [u64; 2],
-    /// The endpoint type, unless it is chat or embeddings.
+    /// The type of endpoint that the request used, such as image generation. `None` for chat and embeddings.
     pub kind: Option<&'static EndpointKind>,
     /// Whether usage without a price is charged at deliberately high fallback prices. If `false`, unpriced tokens cost
     /// the same as text tokens, and other unpriced usage is free.
@@ -64,7 +64,7 @@ impl Default for BillingTerms {
 /// The cost of one model's usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Charge {
-    /// The cost, rounded up.
+    /// The cost in nano-USD, rounded up.
     pub nano_usd: u64,
     /// Whether some of the usage had no known price, in which case the provider's actual bill can differ from
     /// `nano_usd`.
@@ -206,7 +206,8 @@ impl Tariff<'_> {
         }
     }
 
-    /// Returns the price of a thousand input tokens, in hundredths of a nano-USD.
+    /// Returns the price of a thousand input tokens of the given modality and cache state, in hundredths of a nano-USD.
+    /// The flag is `false` if the model has no such price and a fallback was used.
     fn input(&self, modality: Modality, cache: CacheState) -> PricedValue<u128> {
         let rate = &self.rate;
         let standard = self.price.standard();
@@ -243,7 +244,8 @@ impl Tariff<'_> {
         }
     }
 
-    /// Returns the price of a thousand output tokens, in hundredths of a nano-USD.
+    /// Returns the price of a thousand output tokens of the given modality, in hundredths of a nano-USD. The flag is
+    /// `false` if the model has no such price and a fallback was used.
     fn output(&self, modality: Modality) -> PricedValue<u128> {
         let text = hundredths(self.rate.output_nano_usd_per_1k);
         let standard = self.price.standard();
@@ -276,8 +278,9 @@ fn hundredths(nano_usd: u64) -> u128 {
     u128::from(nano_usd) * 100
 }
 
-/// Scales `price` by the ratio `now / usual`, so that a media price changes in proportion to the text price. `now` and
-/// the result are in hundredths of a nano-USD, and `price` and `usual` are in nano-USD.
+/// Scales the media token price `price` by the same factor as the text token price, e.g. for a service tier or caching.
+/// `now` is the text price for this request, and `usual` is the standard text price. `now` and the result are in
+/// hundredths of a nano-USD, and the other arguments are in nano-USD.
 fn scale_price(price: u64, now: u128, usual: u64) -> u128 {
     u128::from(price).saturating_mul(now).checked_div(usual.into()).unwrap_or(hundredths(price))
 }

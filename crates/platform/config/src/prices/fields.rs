@@ -16,7 +16,8 @@ pub enum PriceUnit {
     Percent,
 }
 
-/// One optional field of a [`Price`].
+/// A descriptor of one optional field of [`Price`], with the field's name, unit and accessors. It lets code iterate
+/// over all optional prices.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionalPrice {
     /// The field's name in JSON and TOML.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of image entries in one price.
 const IMAGE_PRICES_MAX: usize = 100;
 
-/// The price of one image of a size, a quality, or both.
+/// The price of one generated image with a specific size, a specific quality, or both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImagePrice {
@@ -25,9 +25,9 @@ impl ImagePrice {
         ImageOptions::parse(size, quality)
     }
 
-    /// Looks up the price of one image in nano-USD, using the most specific matching entry in `prices` and falling back
-    /// to `flat`. If the image's size and quality do not determine the price, returns the highest possible price, and
-    /// the flag is `false`.
+    /// Returns `(price in nano-USD, is_exact)` for one image, using the most specific matching entry in `prices` or
+    /// else the default price `flat`. If the image's size and quality do not determine the price, the highest possible
+    /// price is returned and `is_exact` is `false`.
     pub(super) fn find(prices: &[Self], flat: Option<u64>, image: ImageOptions) -> Option<(u64, bool)> {
         // These are the defaults of OpenAI's per-image models.
         let image = ImageOptions {

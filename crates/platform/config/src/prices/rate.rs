@@ -13,13 +13,16 @@ pub struct Rate {
     pub above_tokens: u64,
     /// The price of a thousand input tokens, in nano-USD. The other prices in this struct use the same unit.
     pub input_nano_usd_per_1k: u64,
-    /// The output price.
+    /// The price of a thousand output tokens, in nano-USD.
     pub output_nano_usd_per_1k: u64,
-    /// The price of cached input. 0 means the regular input price.
+    /// The price of a thousand input tokens read from the provider's prompt cache, in nano-USD. 0 means the regular
+    /// input price.
     pub cached_input_nano_usd_per_1k: u64,
-    /// The price of cache writes that last minutes. 0 means the provider's usual rate.
+    /// The price of a thousand tokens written to the provider's short-lived prompt cache, which lasts minutes, in
+    /// nano-USD. 0 means the provider's usual rate.
     pub cache_write_nano_usd_per_1k: u64,
-    /// The price of cache writes that last an hour or longer. 0 means the provider's usual rate.
+    /// The price of a thousand tokens written to the provider's prompt cache for an hour or longer, in nano-USD. 0
+    /// means the provider's usual rate.
     pub cache_write_1h_nano_usd_per_1k: u64,
 }
 
@@ -103,7 +106,8 @@ impl Rate {
         self.prices().iter().any(|price| *price > 0)
     }
 
-    /// Returns whether this rate applies to the same requests as `other`.
+    /// Returns whether this rate and `other` have the same service tier and prompt length threshold, and would
+    /// therefore apply to the same requests.
     pub(super) fn has_same_scope(&self, other: &Self) -> bool {
         (self.class, self.above_tokens) == (other.class, other.above_tokens)
     }
@@ -113,7 +117,8 @@ impl Rate {
         self.above_tokens == 0 || prompt > self.above_tokens
     }
 
-    /// Returns the price of cached input.
+    /// Returns the price of a thousand cached input tokens in nano-USD, which is the regular input price if no cached
+    /// price is set.
     pub(super) fn cached(&self) -> u64 {
         match self.cached_input_nano_usd_per_1k {
             0 => self.input_nano_usd_per_1k,

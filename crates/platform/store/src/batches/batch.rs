@@ -84,7 +84,8 @@ pub struct BatchParams {
     pub budget_nano_usd: Option<u64>,
     /// The maximum number of tokens that the client allows.
     pub tokens: Option<u64>,
-    /// The client's session under which the batch was created, if any. It is the parent of the batch's own session.
+    /// The client's agent session in which the batch was created, if any. The session that tracks the batch's own usage
+    /// becomes a child of this session.
     pub parent_session: Option<String>,
     /// The retention period of the results.
     pub results_kept_us: u64,
@@ -139,8 +140,8 @@ pub struct Forecast {
     pub weeks: u64,
 }
 
-/// The input and output cost of a batch's successful lines, in nano-USD, calculated with either the regular prices or
-/// the provider's batch prices.
+/// The cost of a batch's successful requests in nano-USD, split into input and output. `Totals` keeps one value at
+/// regular prices and one at the provider's batch prices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Costs {
@@ -188,7 +189,7 @@ impl Totals {
         self.answered + self.failed
     }
 
-    /// Adds `more` to these totals.
+    /// Adds each count and cost in `more` to the corresponding total.
     pub fn add(&mut self, more: &Self) {
         for (sum, more) in [
             (&mut self.answered, more.answered),
@@ -220,21 +221,23 @@ pub struct Progress {
     pub totals: Totals,
     /// The workers that are processing the batch, by worker ID.
     pub workers: BTreeMap<u64, Worker>,
-    /// Whether the batch's estimated total cost has been checked against its budgets, or no budget applies. Until then,
-    /// only the sample of lines that the estimate needs is run.
+    /// Whether the batch has passed the check of its estimated total cost against its budgets. Also `true` if no budget
+    /// applies. While this is `false`, only the sample of requests that the estimate needs is run.
     pub is_judged: bool,
     /// The reason why the batch is paused and starts no lines.
     pub paused: Option<String>,
     /// The predicted completion time.
     pub forecast: Option<Forecast>,
-    /// The name of the target whose provider batch API processes this batch's lines, if any.
+    /// The name of the upstream target to whose batch API the gateway forwards this batch's requests, or `None` if the
+    /// gateway runs them itself.
     pub service: Option<String>,
     /// If the gateway has stopped sending this batch's lines to the provider's batch API, the reason why.
     pub service_ended: Option<String>,
     /// Whether the gateway is taking back the unfinished lines from the provider's batch API, because the batch's
     /// completion window is about to end.
     pub is_recalled: bool,
-    /// The reason why the batch starts no more lines, and the time at which it stopped.
+    /// Set once the batch has been canceled, has expired or has failed, and therefore starts no more requests. Contains
+    /// the reason and the time, in microseconds since the Unix epoch.
     pub ending: Option<(EndReason, u64)>,
     /// The errors that made the batch fail.
     pub problems: Vec<Problem>,
@@ -259,8 +262,8 @@ impl Progress {
         is_open
     }
 
-    /// Returns the name of the target whose provider batch API is processing this batch. Returns `None` if no batch API
-    /// is used or the gateway has stopped sending lines to it.
+    /// Returns the name of the upstream target to whose batch API this batch's requests are currently forwarded.
+    /// Returns `None` if they were never forwarded or forwarding has stopped.
     pub fn service_in_use(&self) -> Option<&str> {
         self.service.as_deref().filter(|_| self.service_ended.is_none())
     }

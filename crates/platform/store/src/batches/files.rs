@@ -35,8 +35,8 @@ impl File {
 }
 
 impl BatchStore {
-    /// Registers a file before any content is written, so that the file is purged even if its writer dies. The file is
-    /// not visible yet.
+    /// Inserts a file's metadata before any content is written, so that the file is cleaned up even if its writer dies.
+    /// The file stays hidden from clients until `complete_file` is called.
     pub fn register_file(&self, file: &File) -> DbFuture<'_, u64> {
         let insert =
             dynamic_sql(format!("INSERT INTO batch_files ({COLUMNS}) VALUES ($1, $2, $3, '', '', NULL, $4, $5)"));

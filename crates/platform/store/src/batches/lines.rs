@@ -10,13 +10,13 @@ use gateway_config::encryption;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-/// The number of batch lines that one bulk `INSERT` statement writes. `RESULTS_PER_UPDATE` is the number of line
-/// results that one `UPDATE` statement writes.
+/// The number of batch lines that one bulk `INSERT` statement writes. The next constant, `RESULTS_PER_UPDATE`, is the
+/// equivalent for the `UPDATE` statement that stores results.
 const LINES_PER_INSERT: usize = 500;
 const RESULTS_PER_UPDATE: usize = 16;
 
-/// The number of line indexes in the `IN` list of one SQL statement. The statement that marks lines as sent uses the
-/// smaller `SENT_PER_UPDATE`, because it runs between the admission of lines and their upstream requests.
+/// The maximum number of batch lines that one SQL statement refers to in its `IN` list. Marking lines as sent uses the
+/// smaller `SENT_PER_UPDATE`, because that statement delays the upstream requests.
 const LINES_PER_QUERY: usize = 512;
 const SENT_PER_UPDATE: usize = 8;
 
@@ -35,7 +35,7 @@ pub struct NewLine {
     pub custom_id: String,
     /// The byte offset of the line in the file.
     pub offset: u64,
-    /// The length of the line.
+    /// The length of the line, in bytes.
     pub bytes: u64,
 }
 
@@ -46,7 +46,7 @@ pub struct Line {
     pub number: u64,
     /// The byte offset of the line in the file.
     pub offset: u64,
-    /// The length of the line.
+    /// The length of the line, in bytes.
     pub bytes: u64,
     /// The ID of the provider-side batch to which this line was submitted, or `None` if it was never submitted. An
     /// empty string means that the provider returned no response for the line.
@@ -58,7 +58,7 @@ pub struct Line {
 pub struct LineResult {
     /// The index of the line.
     pub number: u64,
-    /// The amounts that the line adds to the batch's totals.
+    /// The counts, tokens and costs of this one line, to be added to the batch's totals.
     pub totals: Totals,
     /// The line's content in the result file.
     pub text: Vec<u8>,
@@ -81,8 +81,8 @@ pub struct Report {
     /// A change to the paused state: `Some(Some(reason))` pauses the batch, `Some(None)` resumes it, and `None` changes
     /// nothing.
     pub paused: Option<Option<String>>,
-    /// The indexes of all lines that the worker knows it has claimed. Set only if the outcome of the worker's previous
-    /// report is unknown. Any other lines that the database has assigned to the worker are then released.
+    /// The indexes of all lines that the worker believes it has claimed. Set only if the worker does not know whether
+    /// its previous report was committed. The store then releases any other lines that are assigned to the worker.
     pub held_lines: Option<BTreeSet<u64>>,
     /// The number of lines to claim.
     pub claim_count: u64,
@@ -173,8 +173,8 @@ impl BatchStore {
         })
     }
 
-    /// Records whether `lines` have been sent upstream, according to `is_sent`. Returns the indexes of the lines that
-    /// `worker` still has claimed, which are the only lines that are updated.
+    /// Sets the "sent upstream" flag of the given batch lines to `is_sent`. Only lines that are still claimed by
+    /// `worker` are updated, and their indexes are returned.
     pub fn mark_sent<'a>(&'a self, id: Id, worker: u64, lines: &'a [u64], is_sent: bool) -> DbFuture<'a, Vec<u64>> {
         const UPDATE: &str = "UPDATE batch_lines SET is_sent = $1 \
                               WHERE batch_id = $2 AND line IN ($4, $5, $6, $7, $8, $9, $10, $11) AND worker = $3 AND state + 0 = 1 \
@@ -281,8 +281,8 @@ async fn record_heartbeat(tx: &mut DbTransaction, batch: &mut Batch, report: &Re
     Ok(())
 }
 
-/// Removes a dead worker from the batch and requeues its lines. A line that has now been lost in flight twice is marked
-/// as failed instead.
+/// Removes a dead worker from the batch and requeues the lines that it had claimed. If this is the second time that a
+/// worker died after sending a line upstream, that line is marked as failed instead.
 async fn requeue_lost_lines(tx: &mut DbTransaction, batch: &mut Batch, worker: u64) -> Result<(), sqlx::Error> {
     batch.progress.workers.remove(&worker);
     let mark_lost = sql("UPDATE batch_lines SET state = 4 \
@@ -413,7 +413,8 @@ fn query_for_lines(text: &'static str, lines: &[u64]) -> Query {
     sql_with_list(text, lines.iter().copied().cycle().take(LINES_PER_QUERY))
 }
 
-/// Returns the context to which the encrypted result of a line is bound.
+/// Returns the associated data for encrypting a batch line's result. It consists of the batch ID and line index, so
+/// that the result cannot be decrypted as that of another line.
 fn encryption_context(id: Id, line: u64) -> String {
     format!("{}/{line}", hex::encode(id))
 }

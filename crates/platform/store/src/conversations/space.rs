@@ -15,7 +15,8 @@ pub(super) const HOUR_US: u64 = 3_600_000_000;
 /// The ID of an API key.
 pub(super) type Owner = [u8; 16];
 
-/// The bytes added or removed, by key and hour.
+/// The change in the size of stored responses, in bytes, keyed by `(API key ID, hour in which the responses were
+/// created)`.
 type Changes = BTreeMap<(Owner, u64), i64>;
 
 /// This node's view of the space used by stored responses.
@@ -43,8 +44,8 @@ impl Space {
         bytes_to_free(sizes.bytes_by_key.get(&owner).copied().unwrap_or(0), sizes.total, size, max_bytes)
     }
 
-    /// Returns how many bytes must be evicted across all API keys before a response of `size` bytes is stored, so that
-    /// the part of `max_bytes` that is reserved for new keys stays free.
+    /// Returns how many bytes of stored responses must be evicted, across all API keys, to make room for a response of
+    /// `size` bytes. A part of the `max_bytes` limit is always kept free for keys that have stored nothing yet.
     pub(super) fn excess(&self, size: u64, max_bytes: u64) -> u64 {
         (self.sizes.lock().total + size).saturating_sub(max_bytes - reserve(max_bytes))
     }

@@ -13,7 +13,8 @@ pub(super) const KINDS: [ScopeKind; 3] = [ScopeKind::Key, ScopeKind::User, Scope
 pub struct BudgetWindow {
     /// The key, user or team that owns the budget.
     pub owner: Scope,
-    /// The scope of the budget: either the owner, or the owner's scope for a group of models.
+    /// The scope in which the ledger tracks the budget. It equals `owner`, unless the budget applies only to a group of
+    /// models.
     pub scope: Scope,
     /// The type of budget.
     pub kind: QuotaKind,
@@ -45,9 +46,9 @@ impl<'a> Budgets<'a> {
         Ok(groups.iter().map(|group| group.tenant(own)).chain([*own]).find(|limits| limits.scope == budget.scope))
     }
 
-    /// Returns the budget windows that the request `call` counted against and that can still be corrected at `now`,
-    /// meaning the current and the previous window. `names` are the names of the request's model, which are matched
-    /// against per-model budgets.
+    /// Returns the budget windows that the request `call` counted against, omitting those that can no longer be
+    /// corrected. Only the current and the previous window as of `now` can be corrected. `names` contains the names of
+    /// the request's model, for matching per-model budgets.
     pub(super) async fn open_windows(
         &mut self,
         call: &Call,

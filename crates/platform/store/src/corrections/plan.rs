@@ -7,7 +7,8 @@ use ledger::model::CountedQuotas;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// Every price that was ever stored, and the configured prices, which apply when no stored price does.
+/// The price history of all models: every stored price with the time at which it took effect, plus the prices from the
+/// configuration file as a fallback.
 #[derive(Clone, Debug, Default)]
 pub struct PriceHistory {
     stored: BTreeMap<String, BTreeMap<u64, Price>>,
@@ -78,8 +79,8 @@ pub(super) struct Cost {
 pub(super) struct RepricedCall<'a> {
     pub(super) call: &'a Call,
     pub(super) cost: Cost,
-    /// Set if the request's month is already closed, as `(request's month, current month)`. The cost difference is then
-    /// recorded in the current month.
+    /// Set if the request's month is already closed for accounting, so that the cost difference must be booked in the
+    /// current month. Contains `(request's month, current month)`.
     pub(super) carry_over: Option<(String, String)>,
 }
 
@@ -105,8 +106,8 @@ impl MonthChange {
     }
 }
 
-/// Returns the cost under the `new` price of a request that was charged at the `old` price, or `None` if nothing
-/// changes.
+/// Recalculates a past request's cost with the `new` price, given the `old` price at which it was charged. Returns
+/// `None` if the cost is unchanged or cannot be recalculated from the usage record.
 pub(super) fn cost(call: &Call, new: &Price, old: Option<&Price>) -> Option<Cost> {
     let [prompt, completion] = call.tokens;
     let old_cost = u64::try_from(call.cost_nano_usd).ok().filter(|old_cost| *old_cost <= COST_MAX)?;

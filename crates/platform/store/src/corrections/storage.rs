@@ -17,12 +17,13 @@ use std::collections::BTreeMap;
 /// The page size for price corrections: the number of requests that are repriced in one transaction, and the number of
 /// budget changes that are sent in one Raft log entry.
 const PAGE_SIZE: u64 = 256;
-/// The times after a price correction's creation at which it scans the last day's usage records again, in microseconds.
-/// These scans find requests that were still running, and records from nodes that were unavailable.
+/// The delays, in microseconds after a price correction is created, at which it rescans the last day's usage records.
+/// The rescans pick up records that arrived late, from requests that were still running or from nodes that were
+/// unavailable.
 const RESCAN_DELAYS_US: [u64; 3] = [10_000_000, 1_800_000_000, DAY_US];
 const DAY_US: u64 = 86_400_000_000;
 
-/// A backdated price and the progress of applying it.
+/// A price correction, which applies a backdated price to past requests, and its progress through the usage records.
 #[derive(Clone, Debug)]
 pub struct Correction {
     /// The time at which the correction was created, which is also its ID.
@@ -54,13 +55,13 @@ impl Correction {
         }
     }
 
-    /// Returns `[name, name without its @TARGET suffix]` for the corrected model. Both must be matched, because an `@`
-    /// can also be part of a Vertex AI model name.
+    /// Returns the two names to search for in usage records: the corrected model's name as given, and that name without
+    /// any `@TARGET` suffix. Both are needed, because an `@` can also be part of a Vertex AI model name.
     pub(super) fn names(&self) -> [&str; 2] {
         [&self.model, self.model.rsplit_once('@').map_or(&self.model, |(model, _)| model)]
     }
 
-    /// Returns the oldest correction that is due at the time `at`.
+    /// Returns the oldest price correction whose next scan of the usage records is due at the time `at`, if any.
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
@@ -118,8 +119,9 @@ pub(super) async fn models(database: &Database) -> Result<Vec<String>, sqlx::Err
         .collect()
 }
 
-/// Returns the next page of usage records that `correction` might reprice, up to the start time `until`. Records that
-/// this correction or a later one has already changed are skipped.
+/// Returns the next page of usage records that `correction` might reprice, starting after its cursor and limited to
+/// requests that started before `until`. `models` lists additional model names to match, such as aliases. Records that
+/// this or a later correction has already changed are skipped.
 pub(super) async fn page(
     database: &Database,
     correction: &Correction,
@@ -261,9 +263,9 @@ async fn mark_corrected(
     Ok(tx.run(update.bind(correction.id).bind_all(values)).await? == repriced.len() as u64)
 }
 
-/// Builds the usage record that carries a price correction for a closed month into the current month, and returns its
-/// ID and `INSERT` statement. Requests with the same owners, model, provider, tag and months share one such record. Its
-/// cost starts at 0.
+/// Builds a zero-cost usage record in the current month, to which the price corrections for requests in a closed month
+/// are then added. Returns the record's ID and its `INSERT` statement. Requests with the same owners, model, provider,
+/// tag and months share one such record.
 fn adjustment_record(correction: &Correction, call: &Call, months: &(String, String)) -> (String, Query) {
     let group_key = serde_json::json!([correction.id, call.owners, call.model, call.provider, call.tag, months]);
     let id = format!("{CORRECTION_PREFIX}{}", hex::encode(&KeyHash::from_secret(&group_key.to_string()).0[..16]));

@@ -18,7 +18,7 @@ pub(super) const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one ping on an open connection. It allows for 20 round trips at the highest supported network
 /// latency (100 ms).
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection that responded this recently is used without another ping, which saves a round trip.
+/// If a pooled connection has been idle for less than this time, it is reused without a ping, which saves a round trip.
 const RECENTLY_CHECKED: Duration = Duration::from_millis(500);
 
 /// Creates a pool that connects on demand.

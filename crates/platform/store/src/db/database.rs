@@ -23,8 +23,8 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time that startup waits for the first connection to PostgreSQL. Connecting takes under 1 s at the
 /// highest supported network latency (100 ms). After the timeout, the connection attempt continues in the background.
 const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The base time that startup waits for the schema to be checked or migrated. The time for `SCHEMA_CHECK_ROUND_TRIPS`
-/// or `MIGRATION_ROUND_TRIPS` round trips is added to it.
+/// The base time that startup waits for the database schema to be checked or migrated. An allowance for the measured
+/// network latency is added, based on `SCHEMA_CHECK_ROUND_TRIPS` or `MIGRATION_ROUND_TRIPS`.
 const SCHEMA_WAIT: Duration = Duration::from_secs(5);
 /// The approximate number of database round trips needed to verify an up-to-date schema, including opening two
 /// connections. It is used to calculate the startup timeout.
@@ -89,16 +89,16 @@ pub(crate) const KEY_QUERIES_MAX: usize = 3;
 pub(crate) enum Lane {
     /// Key lookups.
     Keys,
-    /// Short operations, such as changes, usage record inserts and conversations.
+    /// Short operations, such as admin changes, usage record inserts, and reads and writes of stored conversations.
     Work,
-    /// Large aggregations and long lists.
+    /// Slow queries for reports, such as large aggregations and long lists.
     Reports,
 }
 
 impl Lane {
     const ALL: [Self; 3] = [Self::Keys, Self::Work, Self::Reports];
 
-    /// Returns the maximum number of connections for the lane.
+    /// Returns the maximum size of the connection pool for this class of database work.
     pub(crate) const fn connections(self) -> u32 {
         match self {
             Self::Keys => KEY_QUERIES_MAX as u32 + 1,
@@ -128,14 +128,15 @@ pub struct Database {
 
 type MigrationTask = JoinHandle<Result<(), DatabaseError>>;
 
-/// The connection pools of all lanes, in the order of [`Lane::ALL`].
+/// The database's connection pools, one for each class of work (`Lane`), in the order of [`Lane::ALL`]. SQLite also
+/// stores its file path, and PostgreSQL its health check connection.
 #[derive(Clone, Debug)]
 enum Pools {
     Sqlite([SqlitePool; 3], PathBuf),
     Postgres([PgPool; 3], ProbeConnection),
 }
 
-/// The connection pool of one lane.
+/// A reference to one SQLite or PostgreSQL connection pool.
 enum Pool<'a> {
     Sqlite(&'a SqlitePool),
     Postgres(&'a PgPool),
@@ -162,8 +163,9 @@ impl Database {
         Self::open_for_node(url, schema, false, &jobs::Jobs::default()).await
     }
 
-    /// Opens a database like [`Database::open_with`]. If `has_cached_keys` is set, the node has cached keys and can
-    /// serve without the database, even if the database denies access.
+    /// Opens and migrates the database for a gateway node. `has_cached_keys` means that the node can authenticate
+    /// requests from its cached API keys. Startup then waits less for migrations, and continues even if the database
+    /// denies access.
     pub(crate) async fn open_for_node(
         url: &str,
         schema: Schema,
@@ -321,8 +323,8 @@ impl Database {
         })
     }
 
-    /// Returns whether the database is a server, which several clusters may share. A SQLite file is only shared within
-    /// one machine.
+    /// Returns `true` for PostgreSQL and `false` for SQLite. A PostgreSQL server can be shared by several clusters,
+    /// whereas a SQLite file is shared only within one machine.
     pub fn is_server(&self) -> bool {
         matches!(self.pools, Pools::Postgres(..))
     }
@@ -519,7 +521,7 @@ fn sqlite_path(url: &str) -> Result<&str, DatabaseError> {
     }
 }
 
-/// Returns only the scheme of a URL, which cannot contain a password.
+/// Returns a URL with everything after the scheme replaced by `..`, so that an error message cannot reveal a password.
 fn scheme_only(url: &str) -> String {
     url.split_once(':').map_or_else(|| "..".to_owned(), |(scheme, _)| format!("{scheme}:.."))
 }

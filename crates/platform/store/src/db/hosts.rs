@@ -25,13 +25,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct ServerEpoch(Arc<AtomicU64>);
 
 impl ServerEpoch {
-    /// Returns whether a connection of this age goes to the current server.
+    /// Returns whether a connection that was opened `age` ago can still be used, because no failover or lost connection
+    /// has occurred since then.
     pub(super) fn is_current(&self, age: Duration) -> bool {
         let age_us = u64::try_from(age.as_micros()).unwrap_or(u64::MAX);
         self.is_current_since(boot_us().saturating_sub(age_us))
     }
 
-    /// Returns whether a connection opened at this time goes to the current server.
+    /// Returns whether a connection that was opened at the boot-clock time `opened_us` can still be used, because no
+    /// failover or lost connection has occurred since then.
     pub(super) fn is_current_since(&self, opened_us: u64) -> bool {
         opened_us >= self.0.load(Ordering::Relaxed)
     }
@@ -42,7 +44,8 @@ impl ServerEpoch {
     }
 }
 
-/// The candidate servers, and the connection pools that must point to the writable server.
+/// The hosts of a multi-host PostgreSQL deployment, and the connection pools to redirect to whichever host is currently
+/// the writable primary.
 #[derive(Clone, Debug)]
 pub(super) struct Hosts {
     pub(super) candidates: Vec<PgConnectOptions>,

@@ -5,8 +5,8 @@ use super::sql::Query;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// The tables whose size grows with use and which therefore must never be fully scanned. The one- and two-letter
-/// entries are table aliases in the SQL view of API keys.
+/// The tables that grow with use, which queries must therefore never scan in full. The short entries such as `k` and
+/// `tl` are the aliases under which these tables appear in query plans for API keys.
 const GROWING_TABLES: [&str; 28] = [
     "api_keys",
     "audit_events",
@@ -39,11 +39,12 @@ const GROWING_TABLES: [&str; 28] = [
 ];
 
 thread_local! {
-    /// The queries that the test on this thread has run, with their counts.
+    /// The SQL queries that the test on this thread has run, keyed by their text, each with the number of times that it
+    /// ran.
     static RECORDED_QUERIES: RefCell<BTreeMap<String, (Query, usize)>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Records a query.
+/// Records that the current test ran `query`, so that its query plan can be checked later.
 pub(super) fn record_query(query: &Query) {
     RECORDED_QUERIES.with_borrow_mut(|queries| {
         queries.entry(query.text().to_owned()).or_insert_with(|| (query.clone(), 0)).1 += 1;

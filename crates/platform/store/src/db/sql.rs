@@ -69,7 +69,8 @@ pub enum Value {
 }
 
 impl Query {
-    /// Creates a statement like [`positional_sql`], from texts that were built from constants.
+    /// Creates a statement with separate texts for PostgreSQL (`numbered`, with `$N` placeholders) and SQLite
+    /// (`unnumbered`, with `?` placeholders). The texts must be built from constants. See [`positional_sql`].
     pub(super) fn positional(numbered: String, unnumbered: String) -> Self {
         Self { text: Cow::Owned(numbered), unnumbered: Some(Cow::Owned(unnumbered)), values: Vec::new() }
     }

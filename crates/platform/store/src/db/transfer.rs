@@ -66,12 +66,13 @@ const REJECTIONS: &str = "usage_rejections";
 
 /// The tables whose IDs the database generates.
 const AUTO_ID_TABLES: [&str; 3] = ["audit_events", "outbox", "usage_groups"];
-/// The gap to leave in the destination's ID sequences after a database move. Rows that are still being copied from the
-/// source then cannot collide with rows that nodes already write to the destination.
+/// The number of IDs to skip in the destination's auto-increment sequences when moving to a new database. The gap keeps
+/// rows that are still being copied from the source from colliding with rows that nodes already write to the
+/// destination.
 const RESERVED_IDS: u64 = 100_000;
 
-/// How many audit event IDs before the last applied event are checked again on each sync. An event gets its ID before
-/// it commits, so it can become visible after events with higher IDs.
+/// The overlap, in audit event IDs, with which each sync of a database move rereads the audit log. An event gets its ID
+/// before it commits, so it can become visible after events with higher IDs.
 const RESCAN_IDS: u64 = 1_000;
 /// How far before the previous sync to look for new rows in tables that are synchronized by creation time, in
 /// microseconds. The overlap catches rows that committed late.
@@ -129,7 +130,7 @@ pub struct CopySummary {
     pub cursor: SyncCursor,
 }
 
-/// The position up to which changes have been applied to the destination.
+/// The position in the source database up to which changes have been copied to the destination during a database move.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SyncCursor {
     /// The highest audit event ID that has been applied to the destination. Events can commit out of order, so `seen`
@@ -293,7 +294,8 @@ impl DatabaseTransfer {
         Ok(total)
     }
 
-    /// Copies the object that an audit event changed.
+    /// Copies the current state of the object that an audit event changed from the source database to the destination.
+    /// `kind` and `target` are the event's object type (e.g. `key`) and object ID.
     async fn sync_object(
         &self,
         from: &mut DbTransaction,
@@ -565,7 +567,8 @@ async fn copy_rows(
     Ok(())
 }
 
-/// Advances the destination's ID sequences past the copied IDs and past the IDs that may still arrive.
+/// Advances the destination's auto-increment sequences by `RESERVED_IDS` beyond the copied IDs, so that new rows cannot
+/// collide with rows that are copied from the source later.
 async fn advance_sequences(tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
     for table in AUTO_ID_TABLES {
         match tx {

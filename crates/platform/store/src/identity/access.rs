@@ -4,7 +4,8 @@ use super::{Actor, Identity, Key, KeyHash, Owner, StoreError};
 use ledger::model::ScopeKind;
 use std::collections::{BTreeSet, HashSet};
 
-/// A browser's console session. The console attaches it to the requests that it makes in the same process.
+/// The sign-in session of a browser that uses the web console. The console attaches it to its in-process calls to the
+/// gateway's API.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsoleSession {
     /// The hash that identifies the session. The cluster revokes this hash when the user signs out.
@@ -13,8 +14,8 @@ pub struct ConsoleSession {
     pub expires_at: u64,
 }
 
-/// The teams and admin-created keys that a user has. They determine whether a team lead's change to the user would
-/// affect other teams or an admin's keys.
+/// A user's team memberships, and whether the user has keys that an admin created. Used to check that a team lead's
+/// change to the user affects neither other teams nor an admin's keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserTies {
     /// The teams that the user belongs to or has an active key in.
@@ -36,7 +37,8 @@ pub struct SignInSecret {
 }
 
 impl Identity {
-    /// Returns the sign-in that has this secret, even if its user is suspended.
+    /// Looks up an interactive sign-in by the hash of its secret, and returns its user and expiration time. Also finds
+    /// the sign-ins of suspended users.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -60,7 +62,7 @@ impl Identity {
         self.read(self.store().team_has_admin(team)).await
     }
 
-    /// Returns whether this profile applies to an admin, an admin's key or an admin's team.
+    /// Returns whether the named limits profile is assigned to an admin, an admin's key or an admin's team.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -68,7 +70,7 @@ impl Identity {
         self.read(self.store().profile_has_admin(profile)).await
     }
 
-    /// Returns the IDs of a user's most recently revoked keys that had this profile.
+    /// Returns the IDs of a user's most recently revoked keys that used the limits profile `profile`.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -76,8 +78,8 @@ impl Identity {
         self.read(self.store().revoked_keys(user, profile)).await
     }
 
-    /// Returns the active API keys whose creator is unknown and that allow more models or a higher priority than their
-    /// team grants to its members.
+    /// Returns the active API keys that have no recorded creator and have more rights than their team gives its
+    /// members, meaning additional models or a higher priority.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -94,7 +96,8 @@ impl Identity {
         self.read(self.store().removed_origins(kind)).await
     }
 
-    /// Returns whether the database has users that an earlier release created.
+    /// Returns whether this installation was upgraded from an earlier gateway release, as indicated by users in the
+    /// database that such a release created.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -121,8 +124,9 @@ impl Identity {
         Ok(())
     }
 
-    /// Cancels the device logins that were approved from the user's sign-in that expires at `ends_at`. Returns the
-    /// hashes of the secrets that were already issued to those devices, so that they can be revoked.
+    /// Cancels the device logins that a user approved during one sign-in, which is identified by its expiration time
+    /// `ends_at`. Returns the hashes of the secrets that those devices have already received, so that they can be
+    /// revoked.
     ///
     /// # Errors
     /// See [`StoreError`].

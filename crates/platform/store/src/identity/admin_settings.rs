@@ -12,9 +12,9 @@ pub(super) const ALLOWED_IPS: &str = "allowed_ips";
 pub(super) const EXPIRY: &str = "expires_at";
 pub(super) const END_USERS: &str = "people_by";
 
-/// The restrictions that an admin has set on a key or a user, which a team lead cannot loosen, by field name. For a
-/// limit or an expiration time, the value is the maximum that a team lead can set. For other fields, the value is 1,
-/// which means locked.
+/// The restrictions that an admin has set on a key or a user, and that a team lead therefore cannot loosen. Maps the
+/// name of a limit or of the expiration time to the maximum value that a team lead can set. Any other field name maps
+/// to 1, which means that the field is locked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AdminSettings(BTreeMap<String, u64>);
 
@@ -31,8 +31,8 @@ pub(super) struct Restrictions {
 }
 
 impl AdminSettings {
-    /// Parses the JSON in the `admin_settings` column. Rows written by an earlier release have no such value (`None`),
-    /// and if they are suspended, the suspension is treated as set by an admin.
+    /// Parses the JSON in the `admin_settings` column. `text` is `None` for rows from earlier releases, which did not
+    /// record who set a restriction. For such a row, a suspension (`is_suspended`) is assumed to come from an admin.
     pub(super) fn decode(text: Option<&str>, is_suspended: bool) -> Result<Self, StoreError> {
         match text {
             Some(text) => {
@@ -72,8 +72,9 @@ impl AdminSettings {
         }
     }
 
-    /// Records the limits in `new` that an admin has just set, as selected by `is_set`. For per-model quotas, `prefix`
-    /// identifies the group of models. Otherwise, it is empty.
+    /// Records the values in `new` as the maximums that a team lead can set, for each limit that an admin's change
+    /// included according to `is_set`. `prefix` identifies the model group for per-model quotas, and is empty for
+    /// general limits.
     pub(super) fn record_limits(&mut self, prefix: &str, new: &Limits, is_set: impl Fn(&str) -> bool) {
         for row in &LIMITS {
             self.store(format!("{prefix}{}", row.name), row.get(new), is_set(row.name));
@@ -132,7 +133,8 @@ impl AdminSettings {
         if new.time_zone != old.time_zone && has_quota() { Err(set_by_admin("time_zone")) } else { Ok(()) }
     }
 
-    /// If an admin assigned the limits profile, treats each limit that `profile` currently sets as set by an admin too.
+    /// If an admin assigned a limits profile to the key or user, records the limits in `profile` as set by an admin
+    /// too, so that a team lead cannot raise them.
     pub(super) fn include_profile(&mut self, profile: &Limits) {
         if self.0.contains_key(PROFILE) {
             let limits = LIMITS.iter().filter(|row| row.get(profile) > 0);

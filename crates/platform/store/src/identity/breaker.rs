@@ -23,24 +23,26 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to keep waiting for a probe's response after its deadline has passed, before the connection counts as dead.
 /// A late response is still useful, because it shows that the round-trip time has grown.
 const LATE_PROBE_MAX: Duration = Duration::from_secs(1);
-/// The number of measured round-trip times that are added to a store's minimum response deadline. This margin covers
-/// jitter and, if a round trip takes 30 ms or more, a TCP retransmission.
+/// The latency allowance in the deadline after which an unresponsive store counts as down, as a multiple of the
+/// measured round-trip time. It covers jitter and, if a round trip takes 30 ms or more, a TCP retransmission.
 const DEADLINE_ROUND_TRIPS: u32 = 8;
 /// The number of measured round-trip times that are added to the timeout of a store operation. This is enough to open a
 /// new connection and run a transaction.
 const OPERATION_ROUND_TRIPS: u32 = 30;
-/// The interval at which a long-running operation requests a probe of the store.
+/// The interval at which a long-running database operation triggers a health probe, so that the operation fails quickly
+/// if the store goes down.
 const PROBE_REQUEST_INTERVAL: Duration = Duration::from_millis(50);
-/// The timeout for one query while the store is still responding to other queries, in which case this query's
-/// connection is probably dead. An allowance for network latency is added to it.
+/// The base timeout for a single query while the store as a whole is still responding. If it expires, the query's own
+/// connection is probably dead. An allowance for network latency is added.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The number of short sleeps into which the wait for a store's response is divided. Sleeps that this process
-/// oversleeps can then be discounted, so that a local stall is not blamed on the store.
+/// The number of short sleeps into which a store's response deadline is divided. A sleep that ends late is not counted,
+/// so that a stall of this process is not mistaken for an outage of the store.
 const STEPS: u32 = 5;
-/// The maximum total number of sleeps in one wait for a store's response, including the sleeps that are discounted
-/// because this process's timers fired late.
+/// The maximum number of sleeps while waiting for a store's response deadline, including sleeps that were not counted
+/// because they ended late. It bounds the wait when this process is overloaded.
 const LATE_STEPS_MAX: u32 = 5 * STEPS;
-/// The amount by which a timer can fire late and still count as on time.
+/// The tolerance for a late timer while waiting for a store's response. A sleep that takes longer than twice its length
+/// plus this time is attributed to a stall of this process.
 const GRACE: Duration = Duration::from_millis(5);
 
 const NO_RESPONSE: &str = "no response to a probe";
@@ -73,7 +75,8 @@ pub(super) struct Breaker {
     open: AtomicBool,
     /// The total number of responses from the store, to any query or probe.
     response_count: AtomicU64,
-    /// Whether the store has ever been found to be up or down.
+    /// Whether a probe or query has determined the store's state yet. The breaker starts open, so this flag is needed
+    /// to log the first failure.
     is_state_known: AtomicBool,
     /// Wakes the monitoring task so that it probes immediately.
     probe_requested: Notify,
@@ -246,8 +249,9 @@ impl Breaker {
         Ok(())
     }
 
-    /// Waits for an in-flight probe to become overdue, then opens the circuit breaker, and completes when the probe's
-    /// connection counts as dead. The probe becomes overdue sooner if a request is waiting for the store (`is_urgent`).
+    /// Completes when a health probe has gone unanswered for so long that its connection counts as dead. Opens the
+    /// circuit breaker earlier, as soon as the store's response deadline passes. If `is_urgent` is set, a request is
+    /// waiting for the store, and that deadline starts immediately.
     async fn ping_timeout(&self, is_urgent: bool) {
         if self.is_open() {
             return tokio::time::sleep(PROBE_TIMEOUT).await;
@@ -280,8 +284,8 @@ impl Breaker {
     }
 }
 
-/// Sleeps for `time` in `steps` equal parts. If this process stalls, only one part elapses during the stall, so the
-/// stall does not use up the whole timeout.
+/// Sleeps for `time`, divided into `steps` shorter sleeps. Used as a timeout that tolerates stalls of this process,
+/// because a stall of any length uses up only one step.
 pub(super) async fn sleep_in_steps(time: Duration, steps: u32) {
     for _ in 0..steps {
         tokio::time::sleep(time / steps).await;

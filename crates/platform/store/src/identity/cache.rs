@@ -84,8 +84,9 @@ impl Cache {
         None
     }
 
-    /// Returns a cached caller even if the entry is stale, and marks the entry as fresh for one more second. Used while
-    /// the key stores are down. Returns `None` if any key was invalidated since `epoch`.
+    /// Returns the cached caller for `key` even if its entry has expired, and extends the entry by one second. Used as
+    /// a fallback while the key stores are down. Returns `None` if the key is not cached, or if any cache invalidation
+    /// has occurred since `epoch`.
     pub(super) fn extend_stale(&self, key: &KeyHash, epoch: CacheEpoch) -> Option<Arc<Caller>> {
         let mut state = self.state.lock();
         if CacheEpoch(state.invalidations) != epoch {
@@ -96,7 +97,8 @@ impl Cache {
         Some(Arc::clone(&known.caller))
     }
 
-    /// Joins the in-flight query for a key, or registers a new query.
+    /// Returns a handle to the shared store query for `key`, registering a new query if none is in flight. Concurrent
+    /// lookups of one key thus cause only one query.
     pub(super) fn join(&self, key: KeyHash) -> SingleFlight<'_> {
         let cell = Arc::clone(self.state.lock().in_flight.entry(key).or_default());
         SingleFlight { cache: self, key, cell }

@@ -23,7 +23,7 @@ pub struct Caller {
     pub user: Option<[u8; 16]>,
     /// The team that the key belongs to.
     pub team: Option<[u8; 16]>,
-    /// The key's tier.
+    /// The key's service tier, which determines its default priority.
     pub tier: Tier,
     /// The priority of requests that do not specify one.
     pub priority: Priority,
@@ -31,7 +31,7 @@ pub struct Caller {
     pub ceiling: Priority,
     /// The limits that apply to the caller. Scopes without any limits are omitted.
     pub tenants: Tenants,
-    /// The limits for each of the caller's sessions, if any are set.
+    /// The limits for each of the caller's sessions (runs of an AI agent), if any are set.
     pub session: Option<SessionTerms>,
     /// The models that the caller can use.
     pub models: ModelPatterns,
@@ -51,7 +51,8 @@ pub struct Caller {
     /// The name of the degraded mode that was used to authenticate the caller during a key store outage, e.g.
     /// `identity_snapshot`. `None` in normal operation.
     pub degraded: Option<&'static str>,
-    /// The pass that the caller bought, if the caller is a marketplace buyer.
+    /// The marketplace pass that authorizes the request, if the caller is another gateway that buys capacity through
+    /// the marketplace.
     pub pass: Option<Arc<Pass>>,
     /// The caller's per-model quotas, region and IP restrictions, and user and team names, which only some callers
     /// have.
@@ -70,8 +71,8 @@ pub struct CallerDetails {
     pub(super) regions: Option<Arc<[String]>>,
     /// The allow-lists of the key, its team and their profiles. A request must pass all of them.
     pub(super) allowed_ips: Vec<AllowedIps>,
-    /// The stored key record from which the caller was built. It is kept only if a request can select a different end
-    /// user or team, because the caller must then be rebuilt.
+    /// The stored key record from which this caller was built. It is kept only for keys whose requests can select an
+    /// end user or a team, because a new `Caller` is then built from it for that user or team.
     pub(super) record: Option<Arc<Record>>,
 }
 
@@ -119,8 +120,8 @@ impl Caller {
         self.details.allowed_ips.iter().all(|list| list.allows(client))
     }
 
-    /// Returns the source of the end-user identity in the caller's requests, if the key has one. The source is a header
-    /// name, or `user` for the body field.
+    /// Returns where the gateway reads the end user's identity in this key's requests: the name of a header, or `user`
+    /// for the `user` field of the body. Returns `None` if the key does not identify end users.
     pub fn end_user_source(&self) -> Option<&str> {
         Some(&self.details.record.as_ref()?.end_users.as_ref()?.source)
     }

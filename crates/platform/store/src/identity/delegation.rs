@@ -8,8 +8,8 @@ use super::record::Record;
 use super::scopes::Role;
 use ledger::model::Priority;
 
-/// Records who created an API key and the resulting caps on its role, models and priority, so that the key cannot have
-/// more rights than its creator. The default value adds no caps, and applies to keys from earlier releases.
+/// The caps on an API key's role, models and priority that result from who created it, so that a key never has more
+/// rights than its creator. The default value adds no caps, and applies to keys from earlier releases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delegation {
     /// The role of the key's creator, if it is known.
@@ -20,8 +20,8 @@ pub struct Delegation {
     pub team_fixed: bool,
     /// Whether the key is restricted to the models that its team currently allows for members' keys.
     pub models_bounded: bool,
-    /// If set, the key's priority is capped at the priority that its team currently sets for members' keys. If the team
-    /// sets no such priority, this value is the cap.
+    /// The most urgent priority that the key can use if its team sets no priority for members' keys. If the team sets
+    /// one, that priority is the cap instead. `None` means that the key's priority is not capped at all.
     pub fallback_priority: Option<Priority>,
 }
 
@@ -37,8 +37,9 @@ pub(super) struct OwnerState {
 }
 
 impl Delegation {
-    /// Returns these caps tightened for a key whose secret is given to a user with `role`, so that the user gains no
-    /// rights through the key. `default_priority` is the priority cap in teams that set none for members.
+    /// Returns the caps for a key whose secret is handed to a user with `role`. They are tightened so that the key
+    /// gives the user no additional rights. `default_priority` becomes the priority cap if the key's team sets none for
+    /// its members.
     #[must_use]
     pub fn restricted_to(self, role: Role, default_priority: Priority) -> Self {
         match role {
@@ -66,9 +67,9 @@ impl Delegation {
         self.fallback_priority.map_or(Priority(0), |fallback| member_priority.unwrap_or(fallback))
     }
 
-    /// Caps the role, priority and models in a key's `record` according to the current state of its user and team.
-    /// Returns `false` if the key must be rejected because its user no longer belongs to the team that the key depends
-    /// on.
+    /// Reduces the role, priority and models in an API key's `record` to what its creator's rights and its current user
+    /// and team allow. Returns `false` if the key must be rejected, because it was created by a team lead or member and
+    /// its user is no longer in its team.
     pub(super) fn apply(self, record: &mut Record, owner: &OwnerState, is_sign_in: bool) -> bool {
         // The lead role applies only to the team that the user currently leads.
         let leads_elsewhere = record.role == Some(Role::TeamLead) && !owner.is_primary_team;

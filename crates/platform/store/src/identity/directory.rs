@@ -47,8 +47,9 @@ impl Identity {
         self.read(self.store().find_completed(idempotency)).await
     }
 
-    /// Claims an idempotent request whose effect is outside the database. Returns true if the request has already been
-    /// completed.
+    /// Records the idempotency key of a request whose effect is outside the database, before the request is executed.
+    /// Returns `true` if an earlier request with that key has already completed, so that the effect must not be
+    /// repeated.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
@@ -56,12 +57,13 @@ impl Identity {
         self.write(self.store().claim(idempotency)).await
     }
 
-    /// Marks a claimed request as completed.
+    /// Marks an idempotent request as completed after its idempotency key was claimed, so that retries do not repeat
+    /// its effect.
     pub async fn confirm(&self, idempotency: &IdempotentRequest) -> Result<(), StoreError> {
         self.write(self.store().confirm(idempotency)).await
     }
 
-    /// Releases the claim on a request that had no effect.
+    /// Releases the idempotency key of a claimed request that had no effect, so that the request can be retried.
     pub async fn unclaim(&self, idempotency: &IdempotentRequest) -> Result<(), StoreError> {
         self.write(self.store().unclaim(idempotency)).await
     }
@@ -133,8 +135,8 @@ impl Identity {
         })
     }
 
-    /// Returns a key and the hashes of its secrets from the database. Falls back to memory and the snapshot if the
-    /// database is unavailable.
+    /// Finds the key to revoke, and returns its caller and the hashes of its secrets. If the database is unavailable,
+    /// searches the in-memory cache and the key snapshot instead, so that keys can be revoked during an outage.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
@@ -189,9 +191,9 @@ impl Identity {
         self.write(self.store().create_owner(new, idempotency, actor)).await
     }
 
-    /// Creates the users in `new` atomically. Nothing is written if any user is rejected, or if `should_commit` is
-    /// `false` (a dry run). Returns the error for each rejected user, with the number that was passed in with that
-    /// user.
+    /// Creates the users in `new` atomically. Each user comes with a number that identifies it in errors. Returns that
+    /// number and the error for each rejected user. Nothing is written if any user is rejected, or if `should_commit`
+    /// is `false` (a dry run).
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
@@ -394,7 +396,8 @@ impl Identity {
         self.report(ReportSize::Page, move |database| async move { Store::new(database).audit(before).await }).await
     }
 
-    /// Returns the changes that have not yet been delivered to the ledger.
+    /// Returns the rows of the transactional outbox: changes to limits and revocations that are committed in the
+    /// database but have not been delivered to the ledger yet.
     pub async fn outbox(&self) -> Result<Vec<OutboxRow>, StoreError> {
         self.read(self.store().outbox()).await
     }

@@ -95,7 +95,8 @@ impl Identity {
         Ok(())
     }
 
-    /// Returns the owner of a per-model quota scope, or `None` if those quotas no longer exist.
+    /// Returns the key, user or team that a per-model quota belongs to, given the quota's ledger `scope`. Returns
+    /// `None` if the quota no longer exists.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
@@ -119,8 +120,8 @@ impl Identity {
         self.read(self.store().keys_by_hash(hashes)).await
     }
 
-    /// Returns the spend from outside this gateway that has already been counted against the quota of `scope`, as
-    /// `(period, amount in nano-USD)`.
+    /// Returns how much spend from outside this gateway, e.g. from a previous gateway, has already been counted against
+    /// the budget of `scope`, as `(period, amount in nano-USD)`.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.

@@ -22,7 +22,8 @@ const TOKEN_BYTES_MAX: usize = 16 << 10;
 /// The maximum number of cached verified tokens. Each entry takes 72 bytes.
 const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
 
-/// The time for which a token is cached if it arrived while the database was unavailable.
+/// How long a verified token is cached, in microseconds, if its claims could not be stored because the database was
+/// unavailable. The time is short so that storing them is retried soon.
 const OUTAGE_TTL_US: u64 = 5_000_000;
 
 /// An issuer's claims about a subject, mapped to this gateway's concepts.
@@ -33,8 +34,9 @@ pub struct FederatedIdentity {
     pub issuer: String,
     /// The subject's permanent identity at the issuer: `ISSUER SUBJECT`.
     pub id: String,
-    /// The subject's ID in the form `ISSUER SUB`, using the `sub` claim. Set only if `id` is read from a different
-    /// claim, so that users who were linked by `sub` under an earlier release or configuration can still be found.
+    /// The ID that the subject would have if it were identified by the `sub` claim, as `ISSUER SUB`. Set only if `id`
+    /// comes from a different claim. It is used to find users who were linked by `sub` under an earlier release or
+    /// configuration.
     pub former_id: Option<String>,
     /// The token's `iat` claim, in seconds since 1970.
     #[serde(skip)]
@@ -73,8 +75,8 @@ pub struct FederatedIdentity {
 }
 
 impl FederatedIdentity {
-    /// Returns the hash of the internal key that represents the subject. Clients cannot present this key, because real
-    /// keys have a different prefix.
+    /// Returns the hash of the internal API key under which the gateway stores this subject's settings and limits. No
+    /// client can authenticate with that key directly, because real keys have a different prefix.
     pub(super) fn hash(&self) -> KeyHash {
         KeyHash::from_secret(&format!("vouched {}", self.id))
     }
@@ -85,9 +87,9 @@ impl FederatedIdentity {
         self.former_id.as_ref().map(|id| KeyHash::from_secret(&format!("vouched {id}")))
     }
 
-    /// Compares the time at which the claims were issued with `last_change_s`, the time of the last stored change in
-    /// seconds since the Unix epoch. `Greater` means that the claims are newer, which is always the case for an
-    /// interactive sign-in. Claims without an issue time compare as equal.
+    /// Returns whether these claims are newer (`Greater`) or older (`Less`) than the last stored change, made at
+    /// `last_change_s` in seconds since the Unix epoch. Claims from an interactive sign-in are always newer, and claims
+    /// without an issue time compare as equal.
     pub(super) fn compare_time(&self, last_change_s: u64) -> Ordering {
         if self.is_interactive {
             return Ordering::Greater;
@@ -116,7 +118,7 @@ impl FederatedIdentity {
 /// The reason why a sign-in or token is rejected although the identity provider's claims are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignInRejection {
-    /// No user matches, and the issuer cannot create one.
+    /// The identity matches no gateway user, and the issuer's settings do not allow creating one automatically.
     Unknown,
     /// The subject's user was removed.
     Removed,
@@ -222,8 +224,9 @@ pub(super) fn is_token(presented: &str) -> bool {
 }
 
 impl TokenCache {
-    /// Returns the hash of the internal API key that represents an already verified `token`. Returns `None` if the
-    /// token is not cached or its entry has expired, and an error if no token verifier is set.
+    /// Looks up `token` in the cache of verified tokens, and returns the hash of the internal API key that represents
+    /// its subject. Returns `None` if the token must be verified first, and an error if token authentication is not
+    /// configured.
     pub(super) fn key_hash(&self, token: &str) -> Option<Result<KeyHash, LookupError>> {
         if self.verifier.get().is_none() {
             return Some(Err(LookupError::Unknown));
@@ -302,7 +305,8 @@ impl Identity {
         Ok((user, secret))
     }
 
-    /// Authorizes the program that presents this device code to call models as the user until `ends_at`.
+    /// Approves a device login, so that the program that presents the device `code` can call models on behalf of `user`
+    /// until `ends_at`.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.

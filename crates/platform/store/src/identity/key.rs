@@ -210,7 +210,7 @@ pub struct KeyChange {
     pub end_user_profile: Option<String>,
     /// The networks from which the key can be used.
     pub allowed_ips: Option<AllowedIps>,
-    /// The new record of who created the key and of the resulting caps on its role, models and priority.
+    /// The new caps on the key's role, models and priority, which are derived from the role of the key's creator.
     pub delegation: Option<Delegation>,
     /// The expected version of the key. The update is rejected as stale if the current version differs.
     pub version: Option<u64>,
@@ -266,8 +266,9 @@ impl KeyChange {
     }
 }
 
-/// Returns the new value of a `suspended_at` field. `suspend` is the requested change, if any, `now` is the field's
-/// current value, and `wall_us` is the current time. An existing suspension keeps its original time.
+/// Returns the new value of a `suspended_at` field after an update. `suspend` is the requested state, or `None` for no
+/// change. `now` is the field's existing value, and `wall_us` is the current time. A suspension that already exists
+/// keeps its original time.
 pub(super) fn suspension_time(suspend: Option<bool>, now: Option<u64>, wall_us: u64) -> Option<u64> {
     match suspend {
         None => now,
@@ -279,7 +280,7 @@ pub(super) fn suspension_time(suspend: Option<bool>, now: Option<u64>, wall_us: 
 /// A stored key, without its secret or hash.
 #[derive(Clone, Debug)]
 pub struct Key {
-    /// The caller that the key authenticates as.
+    /// The identity, permissions and limits that apply to requests made with this key.
     pub caller: Arc<Caller>,
     /// The key's limits as they were configured.
     pub limits: Limits,
@@ -297,7 +298,8 @@ pub struct Key {
     pub created_at: u64,
     /// The time at which the key was last updated.
     pub updated_at: u64,
-    /// The time at which the previous secret expires, during the overlap period of the last rotation.
+    /// The time at which the key's previous secret stops working, in wall-clock microseconds. Set after a rotation,
+    /// while both the old and the new secret are valid.
     pub previous_until: Option<u64>,
     /// Whether the key is rejected because its user or team was removed.
     pub disabled: bool,
@@ -320,7 +322,7 @@ pub struct Key {
     pub allowed_ips: AllowedIps,
     /// Who created the key, and the resulting caps on its role, models and priority.
     pub delegation: Delegation,
-    /// The restrictions that an admin set.
+    /// The restrictions that an admin set on the key, which a team lead cannot loosen.
     pub admin_settings: AdminSettings,
     /// The settings that the key's team applies to its members' keys, such as the allowed models and the priority.
     pub team_members: MemberKeys,
@@ -356,7 +358,8 @@ impl Key {
         self.source.as_ref().is_some_and(|source| source.origin == "sign-in")
     }
 
-    /// Returns whether the key represents sign-ins or an issuer's tokens. The secrets of such a key cannot be rotated.
+    /// Returns whether this is an internal key that represents a user's sign-ins or the tokens of an identity provider,
+    /// as opposed to a regular API key. The secrets of such a key cannot be rotated.
     pub fn is_sign_in(&self) -> bool {
         self.source
             .as_ref()
@@ -442,7 +445,9 @@ pub(super) fn check_name(name: &str) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Returns the characters of a name, with each joiner or non-joiner between non-ASCII characters replaced by a letter.
+/// Returns the characters of `name` for validation, with each zero-width joiner or non-joiner (U+200C, U+200D) between
+/// two non-ASCII characters replaced by a letter. These invisible characters are thus allowed only inside words of
+/// scripts that need them.
 ///
 /// Persian, Hindi and Sinhala names contain these characters, and they have a visible effect there. Source: RFC 5892,
 /// appendix A.1 and A.2.

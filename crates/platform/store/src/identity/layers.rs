@@ -23,7 +23,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The degraded-mode marker on responses whose key was found in the snapshot while the stores were down.
+/// The value that marks a response as served in degraded mode, because its API key was authenticated from the local key
+/// snapshot while the key stores were down.
 pub(super) const FROM_SNAPSHOT: &str = "identity_snapshot";
 
 /// The maximum number of attempts to look up a batch of keys in the database. A failed attempt is retried only while
@@ -45,7 +46,8 @@ pub trait LedgerView: Send + Sync {
     }
 }
 
-/// The key stores of one node.
+/// The places in which a node looks up an API key that is not in its memory cache: Redis, the database and the local
+/// snapshot, with their circuit breakers.
 pub(super) struct Layers {
     pub(super) redis: Option<(Redis, Breaker)>,
     /// Whether Redis rejected the last write.
@@ -72,7 +74,8 @@ pub(super) struct QueryBatchers {
     redis_writes: Arc<QueryBatcher<CachedRecord, ()>>,
 }
 
-/// A lookup result, and the record to write to Redis, if any.
+/// The result of looking up an API key in the key stores. If the key came from the database, `promote` contains its
+/// record, to be cached in Redis.
 pub(super) struct LayerResult {
     pub(super) lookup: Lookup,
     pub(super) promote: Option<Record>,
@@ -100,7 +103,8 @@ impl Layers {
         Arc::clone(&self.snapshot.read())
     }
 
-    /// Looks up a key in each layer in turn.
+    /// Looks up an API key in Redis and then in the database. If the database is unavailable, falls back to expired
+    /// cache entries and the local snapshot. Keys that the ledger has revoked are rejected first.
     pub(super) async fn lookup(self: &Arc<Self>, hash: &KeyHash, cache: &Cache, epoch: CacheEpoch) -> LayerResult {
         let confirmed = |lookup| LayerResult { lookup, promote: None, is_unconfirmed: false };
         if self.is_revoked(hash, &[]) {

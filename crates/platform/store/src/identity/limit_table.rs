@@ -164,7 +164,8 @@ pub const LIMITS: [LimitRow; 28] = [
     ),
 ];
 
-/// The number of values in a stored record: one per limit, plus the bit set of soft quotas.
+/// The length of the array in which a key's, user's or team's limits are stored: one value per limit, plus one bit set
+/// that marks the soft quotas.
 pub(super) const VALUE_COUNT: usize = LIMITS.len() + 1;
 
 /// The position of the soft quota bit set in a stored array of limit values. It is in the middle of the array, because
@@ -179,18 +180,18 @@ const fn quota(kind: QuotaKind, name: &'static str, [option, help, unit]: [&'sta
     LimitRow { name, column: name, field: Field::Quota(kind), option, help, unit }
 }
 
-/// Returns the rows that define quotas, in the order of [`QuotaKind::ALL`].
+/// Returns the definitions of the limits that are quotas, in the order of [`QuotaKind::ALL`].
 pub fn quota_rows() -> impl Iterator<Item = &'static LimitRow> {
     QuotaKind::ALL.into_iter().map(quota_row)
 }
 
-/// Returns the row that defines this quota.
+/// Returns the definition in `LIMITS` of the quota `kind`.
 pub(super) fn quota_row(kind: QuotaKind) -> &'static LimitRow {
     LIMITS.iter().find(|row| row.quota() == Some(kind)).expect("each quota is a limit")
 }
 
 impl LimitRow {
-    /// Returns the quota that this row defines, if any.
+    /// Returns the kind of quota if this limit is a quota, or `None` for other limits such as rate limits.
     pub fn quota(&self) -> Option<QuotaKind> {
         if let Field::Quota(kind) = self.field { Some(kind) } else { None }
     }
@@ -218,8 +219,8 @@ impl LimitRow {
         self.name.strip_suffix("_nano_usd").map(|name| format!("{name}_usd"))
     }
 
-    /// Returns the kind of setting through which a schedule can override this limit. Returns `None` for session limits,
-    /// which are fixed when a session starts.
+    /// Returns the category under which a schedule (a time-of-day rule) overrides this limit, e.g.
+    /// `TimedKind::Requests` for `rpm`. Returns `None` for session limits, which are fixed when a session starts.
     pub fn timed_kind(&self) -> Option<TimedKind> {
         match self.name {
             "rps" | "rpm" | "burst_requests" => Some(TimedKind::Requests),
@@ -246,7 +247,8 @@ pub(super) fn columns() -> [&'static str; VALUE_COUNT] {
     columns
 }
 
-/// Returns the row for the value at this index of a stored record, or `None` for the soft quota bit set.
+/// Returns the definition of the limit that is stored at `index` in the array of limit values. Returns `None` for
+/// `SOFT_INDEX`, which holds the bit set of soft quotas instead of a limit.
 pub(super) fn row_at(index: usize) -> Option<&'static LimitRow> {
     match index {
         SOFT_INDEX => None,

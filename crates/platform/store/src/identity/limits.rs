@@ -20,9 +20,9 @@ pub struct Limits {
     pub rps: u64,
     /// The maximum requests per minute.
     pub rpm: u64,
-    /// The burst capacity of the request rate limit. The default is the number of requests allowed in one second, and
-    /// at least one. For per-minute limits, the default is raised to allow the few concurrent requests of one page
-    /// load.
+    /// The burst capacity of the request rate limit. 0 selects the default, which is one second's worth of requests and
+    /// at least one. For per-minute limits, the default is raised to a few requests, because clients often send several
+    /// at once.
     pub burst_requests: u64,
     /// The maximum tokens per minute.
     pub tpm: u64,
@@ -68,8 +68,8 @@ pub struct LimitsChange {
     pub soft_quotas: Option<SoftQuotas>,
     /// The time zone in which quota days start.
     pub time_zone: Option<ZoneName>,
-    /// Whether the update also applies to limits that a profile sets. This is used for temporary quota increases, which
-    /// are recorded separately.
+    /// Whether the update can change limits that are otherwise controlled by a limits profile. Set for temporary quota
+    /// increases, which are recorded separately.
     pub(super) beyond_profile: bool,
 }
 
@@ -107,7 +107,8 @@ impl Limits {
         })
     }
 
-    /// Converts the limits to the ledger's form.
+    /// Converts the configured limits to the token buckets and quotas that the ledger enforces for the tenant `scope`.
+    /// `version` is the version of the record that the limits come from.
     pub fn tenant(&self, scope: Scope, version: u64) -> TenantLimits {
         let requests = match (self.rps, self.rpm) {
             (0, 0) => None,
@@ -191,8 +192,8 @@ impl LimitsChange {
         LIMITS.iter().zip(self.values).filter_map(|(row, value)| Some((row, value?)))
     }
 
-    /// Returns whether this update sets the limit called `name`. Always returns `false` if the update is a temporary
-    /// quota increase.
+    /// Returns whether this update explicitly sets the limit called `name`. A temporary quota increase does not count
+    /// as setting a limit, so it always returns `false`.
     pub(super) fn sets(&self, name: &str) -> bool {
         !self.beyond_profile && self.get(name).is_some()
     }
@@ -201,8 +202,8 @@ impl LimitsChange {
         LIMITS.iter().zip(self.values).find(|(row, _)| row.name == name)?.1
     }
 
-    /// Returns the kinds of schedulable settings that this update changes. Session limits are omitted, because
-    /// schedules cannot override them.
+    /// Returns the categories of limits that this update changes, in the form that schedules (time-of-day rules) use to
+    /// override them. Session limits are omitted, because schedules cannot override them.
     pub fn timed_kinds(&self) -> BTreeSet<TimedKind> {
         let specified = LIMITS.iter().zip(self.values).filter(|(_, value)| value.is_some());
         specified.filter_map(|(row, _)| row.timed_kind()).collect()

@@ -85,8 +85,9 @@ impl Probe for RedisProbe<'_> {
     }
 }
 
-/// The database's latest change number at the start of each of the last two snapshots, older first. A change can commit
-/// late and be missed by one snapshot, so a refresh is skipped only if both numbers are still current.
+/// The database's latest change number at the start of each of the last two API key snapshots, older first. A refresh
+/// is skipped only if both equal the current number. One match is not enough, because a change gets its number before
+/// it commits, so a snapshot can miss it.
 type SnapshotWatermarks = [Option<u64>; 2];
 
 /// Starts refreshing the snapshot. The interval has jitter, so that nodes do not all read the keys at the same time.

@@ -108,9 +108,9 @@ const LOOKUP_STEPS: u32 = 20;
 /// snapshot. After this time, the stores are queried again.
 const STALE_TTL_US: u64 = 1_000_000;
 
-/// The tier for an API key that is served without verification because the stores are down and the mode is `fail_open`.
-/// The other `FAIL_OPEN_*` constants limit such a key's tokens per request, its tokens per day, and the requests per
-/// second from its client's IP address.
+/// The service tier for an unverified API key, which is accepted in `fail_open` mode while the key stores are down. The
+/// `FAIL_OPEN_*` constants below limit such a key's tokens per request and per day, and the requests per second from
+/// its IP address.
 const FAIL_OPEN_TIER: Tier = Tier::External;
 const FAIL_OPEN_REQUEST_TOKENS: u64 = 100;
 const FAIL_OPEN_DAY_TOKENS: u64 = 1_000;
@@ -162,7 +162,8 @@ pub struct Options {
     pub jobs: Jobs,
 }
 
-/// The service that authenticates callers. Clones share all state.
+/// The service that authenticates API keys and tokens, and manages keys, users and teams in the database. Clones share
+/// all state.
 #[derive(Clone)]
 pub struct Identity {
     inner: Arc<Inner>,

@@ -19,7 +19,8 @@ const REGIONS_MAX: usize = 64;
 /// The default settings for the keys of a team's members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberKeys {
-    /// The profile that provides the limits of member keys. An empty string means no profile.
+    /// The name of the profile (a reusable set of limits) that team members' API keys take their limits from. An empty
+    /// string means no profile.
     pub profile: String,
     /// The models that member keys can use. An empty list allows all models.
     pub models: Vec<String>,
@@ -58,7 +59,8 @@ impl MemberKeysChange {
 /// A stored user or team.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// The scope that identifies the user or team in the ledger.
+    /// The kind (user or team) and ID of this owner. The ledger, which holds the cluster's limit counters, tracks the
+    /// owner's usage under this scope.
     pub scope: Scope,
     /// The name, which is unique among users or among teams.
     pub name: String,
@@ -70,7 +72,7 @@ pub struct Owner {
     pub team: Option<[u8; 16]>,
     /// The name of the team that the user belongs to.
     pub team_name: Option<String>,
-    /// The limits that apply to all of the owner's keys combined.
+    /// The rate limits, quotas and budgets that all API keys of this user or team share.
     pub limits: Limits,
     /// The version, which increases with every update.
     pub version: u64,
@@ -80,13 +82,14 @@ pub struct Owner {
     pub updated_at: u64,
     /// The time at which the owner was removed.
     pub removed_at: Option<u64>,
-    /// The reporting tag that applies if neither the request nor its key has a tag.
+    /// The default tag under which this user's or team's requests are grouped in usage reports. It is used if neither
+    /// the request nor its API key has a tag.
     pub tag: Option<String>,
-    /// The profile that provides the owner's limits.
+    /// The name of the profile (a reusable set of limits) that this user or team takes its limits from.
     pub profile: Option<String>,
     /// The time at which the owner was suspended. Its keys are rejected until it is resumed.
     pub suspended_at: Option<u64>,
-    /// The source from which the owner was imported.
+    /// The external system that this user or team was imported from, or `None` if it was not imported.
     pub source: Option<Source>,
     /// A team's default settings for its members' keys.
     pub members: MemberKeys,
@@ -103,7 +106,7 @@ pub struct Owner {
     pub profile_allowed_ips: AllowedIps,
     /// Whether the user is linked to an account at an SSO identity provider.
     pub is_linked: bool,
-    /// The role of whoever set the user's email address, if it is known.
+    /// The role of the actor who set this user's email address, or `None` if that role was not recorded.
     pub email_set_by: Option<Role>,
     /// The limits and other restrictions that an admin set on the user. Team leads cannot loosen them.
     pub admin_settings: AdminSettings,
@@ -126,7 +129,8 @@ pub struct NewOwner {
     pub limits: Limits,
     /// The reporting tag for the owner's requests. An empty string means no tag.
     pub tag: String,
-    /// The profile that provides the owner's limits. An empty string means no profile.
+    /// The name of the profile (a reusable set of limits) that the new user or team takes its limits from. An empty
+    /// string means no profile.
     pub profile: String,
     /// The time at which the owner was suspended. Its keys are rejected until it is resumed.
     pub suspended_at: Option<u64>,
@@ -149,13 +153,15 @@ pub struct OwnerChange {
     pub role: Option<Role>,
     /// A user's new team. `Some(None)` removes the team.
     pub team: Option<Option<[u8; 16]>>,
-    /// Whether the user keeps the additional team memberships that an identity provider assigned when `team` changes.
+    /// Whether to keep the user's additional team memberships, which an identity provider assigned, when this update
+    /// changes the primary `team`.
     pub keeps_teams: bool,
     /// The changes to the owner's limits.
     pub limits: LimitsChange,
     /// The reporting tag for the owner's requests. An empty string removes the tag.
     pub tag: Option<String>,
-    /// The profile that provides the owner's limits. An empty string removes the profile.
+    /// The name of the new profile (a reusable set of limits) for the user or team. An empty string removes the
+    /// profile.
     pub profile: Option<String>,
     /// `Some(true)` suspends the user or team, and `Some(false)` resumes it. Its API keys are rejected while it is
     /// suspended.
@@ -257,8 +263,8 @@ impl OwnerChange {
         }
     }
 
-    /// Returns whether this update sets the restriction called `name`, which is the suspension, the profile or one of
-    /// the limits.
+    /// Returns whether this update sets the restriction called `name`. `name` is `SUSPENDED`, `PROFILE` or the name of
+    /// a limit.
     pub(super) fn sets(&self, name: &str) -> bool {
         match name {
             SUSPENDED => self.suspended.is_some(),

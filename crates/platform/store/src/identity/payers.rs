@@ -95,8 +95,8 @@ impl From<Owner> for Payer {
 struct CachedPayer {
     payer: Option<Arc<Payer>>,
     fresh_until_boot_us: u64,
-    /// Whether the last database query for this entry failed or timed out. If so, the query is not repeated for a short
-    /// time, even if the ledger has a newer version of the user or team.
+    /// Whether the last database query for this entry failed or timed out. After a failure, the cached entry is used
+    /// for a short time without another query, even if the user or team is known to have changed.
     is_unconfirmed: bool,
 }
 
@@ -188,8 +188,9 @@ impl Identity {
         self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::NotMember)
     }
 
-    /// Returns the end user or team to bill from the cache. If the entry is missing, expired or older than the ledger's
-    /// version, runs the database `query` instead, and falls back to the cached entry if the query fails.
+    /// Looks up the end user or team that a request is billed to, using the cache first. Runs the database `query` if
+    /// the cache entry is missing, expired or older than the version in the ledger. If the query fails, returns the old
+    /// cache entry.
     async fn payer(
         &self,
         cache_key: [u8; 16],

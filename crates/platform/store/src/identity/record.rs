@@ -15,7 +15,7 @@ use gateway_config::AllowedIps;
 use ledger::model::{Priority, Scope, ScopeKind, TenantLimits, Tenants};
 use std::sync::Arc;
 
-/// The format version that a key record is encoded with, unless the record needs the fields of a later version.
+/// The default format version of an encoded API key record. Records that need additional fields use a later version.
 ///
 /// Version 3 has only daily, monthly and lifetime quotas, and version 2 has no session limits. A bit set marks the
 /// limits that are present, so the same code reads both versions.
@@ -48,8 +48,8 @@ pub(super) struct Record {
     pub(super) role: Option<Role>,
     pub(super) scopes: Scopes,
     pub(super) models: Vec<String>,
-    /// The time at which the secret that this record was looked up by expires. After a rotation, a key's old and new
-    /// secrets expire at different times.
+    /// The expiry time of the API key secret that was used to look up this record. The time is per secret because a
+    /// rotated key's old and new secrets expire at different times.
     pub(super) expires_at: Option<u64>,
     pub(super) model_quotas: Vec<ModelQuotas>,
     pub(super) end_users: Option<EndUserSettings>,
@@ -78,7 +78,7 @@ pub(super) struct OwnerLimits {
     pub(super) version: u64,
     pub(super) limits: Limits,
     pub(super) model_quotas: Vec<ModelQuotas>,
-    /// The models that a team allows for keys without their own model list.
+    /// For a team, the models that its API keys can use if a key has no model list of its own.
     pub(super) member_models: Vec<String>,
     /// The regions in which a team's requests must stay. An empty list allows all regions.
     pub(super) regions: Vec<String>,

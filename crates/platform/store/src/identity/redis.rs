@@ -37,10 +37,10 @@ const FAILED_LOOKUPS_MAX: usize = 64;
 /// A client for a Redis server or cluster.
 pub(super) struct Redis {
     servers: RedisServers,
-    /// The connection, which is `None` until a probe opens it.
+    /// The Redis connection, or `None` until a health probe opens it.
     connection: Mutex<Option<Connection>>,
-    /// The keys whose lookups received no response. Probes repeat these lookups, because a cluster can be unable to
-    /// serve some keys while its other servers respond.
+    /// The hashes of API keys whose Redis lookups received no response. Health probes retry these lookups, because a
+    /// Redis cluster can fail for some keys while its other servers still respond.
     failed_lookups: Lock<Vec<KeyHash>>,
 }
 
@@ -71,7 +71,8 @@ impl Redis {
         Ok(())
     }
 
-    /// Checks the open connection. In a cluster, every server must respond, and lookups that failed must succeed again.
+    /// Health-checks the open Redis connection by sending `PING` and retrying the key lookups that failed earlier. In a
+    /// cluster, every server must respond.
     pub(super) async fn ping(&self) -> RedisResult<()> {
         let mut connection = self.connection().await?;
         cmd("PING").query_async::<()>(&mut connection).await?;
@@ -168,7 +169,8 @@ impl fmt::Debug for Redis {
     }
 }
 
-/// A guard that records a lookup as unanswered if it is dropped, for any reason, before `end` is called.
+/// A guard that records a Redis key lookup as unanswered if it is dropped, for any reason, before the lookup has been
+/// marked as answered.
 struct LookupGuard<'a> {
     redis: &'a Redis,
     hash: Option<KeyHash>,

@@ -34,7 +34,8 @@ pub enum ReportSize {
     Aggregation,
     /// One page of rows.
     Page,
-    /// The report has already started and reads its next page of rows. It waits in the queue without a timeout.
+    /// A further page of a report that has already started. Unlike a new report, it waits in the queue without a
+    /// timeout.
     NextPage,
 }
 

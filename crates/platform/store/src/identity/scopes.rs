@@ -102,7 +102,8 @@ impl Scopes {
     }
 }
 
-/// A user's role on the admin routes. The variant order is stored in key records and does not imply a ranking.
+/// A user's role, which determines what the user can do in the admin API. Encoded key records store the variant's
+/// index, so the order must not change. The order does not imply a ranking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// The role has no access to the admin routes.
@@ -129,7 +130,7 @@ impl Role {
         matches!(self, Self::GatewayAdmin | Self::RootAdmin)
     }
 
-    /// Returns the most privileged role that grants nothing beyond what both `self` and `other` grant.
+    /// Returns the most privileged role whose permissions are included in both `self` and `other`.
     #[must_use]
     pub fn intersect(self, other: Self) -> Self {
         match (self, other) {

@@ -20,8 +20,8 @@ pub struct SessionTerms {
     pub concurrent: Option<u64>,
     /// The maximum number of new sessions per day.
     pub per_day: u64,
-    /// The part of the session budget that a request reserves if it uses provider-hosted tools or file IDs, in
-    /// nano-USD.
+    /// The amount of the session budget, in nano-USD, to reserve for each request that uses provider-hosted tools or
+    /// file IDs.
     pub reserve_nano_usd: Option<u64>,
     /// A version that increases whenever these limits change.
     version: u64,
@@ -44,8 +44,8 @@ impl SessionTerms {
         (terms.cost_nano_usd.is_some() || terms.tokens.is_some() || terms.concurrent.is_some()).then_some(terms)
     }
 
-    /// Returns the default session limits for a batch job whose API key has none. They only cap the number of batch
-    /// jobs per day. `versions` holds the versions of the key, its user and its team.
+    /// Returns the default session limits for a batch job whose API key has no session limits. The defaults only cap
+    /// the number of batch jobs per day. `versions` holds the versions of the key, its user and its team.
     pub fn for_batch(versions: [u64; 3]) -> Self {
         let version = versions.into_iter().sum();
         Self {
@@ -58,7 +58,8 @@ impl SessionTerms {
         }
     }
 
-    /// Converts these limits to the `TenantLimits` that the ledger enforces for the session `scope`.
+    /// Converts these session limits to `TenantLimits`, the form that the rate and quota limiter enforces, for the
+    /// session identified by `scope`.
     pub fn limits(&self, scope: Scope) -> TenantLimits {
         let quotas = Quotas::default()
             .with(QuotaWindow::Total.budget(), self.cost_nano_usd.map(QuotaLimit::hard))

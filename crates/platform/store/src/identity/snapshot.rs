@@ -86,7 +86,8 @@ impl Snapshot {
         self.taken_wall_us.load(Ordering::Relaxed)
     }
 
-    /// Records that no key had changed as of `taken_wall_us`, so the snapshot counts as taken at that time.
+    /// Updates the snapshot's timestamp to `taken_wall_us`, after the caller has verified that no API key changed
+    /// before that time.
     pub(super) fn confirm(&self, taken_wall_us: u64) {
         self.taken_wall_us.store(taken_wall_us, Ordering::Relaxed);
     }

@@ -11,8 +11,8 @@ use std::sync::LazyLock;
 /// The seconds in a quarter of an hour. In every time zone, days start on a quarter-hour boundary.
 const QUARTER_S: i64 = 900;
 
-/// All time zone names, keyed by their lowercase form. The names are leaked into static references because limits are
-/// copied often.
+/// All IANA time zone names, keyed by their lowercase form. The names are leaked as `&'static str`, so that `Limits`,
+/// which contains a time zone name, stays cheap to copy.
 static NAMES: LazyLock<BTreeMap<String, &'static str>> = LazyLock::new(|| {
     let names = jiff::tz::db().available().map(|name| &*name.as_str().to_owned().leak());
     names.map(|name| (name.to_lowercase(), name)).collect()
@@ -52,8 +52,9 @@ impl ZoneName {
         self.0.is_none()
     }
 
-    /// Returns the time zone's UTC offset at `wall_us` and the time at which that offset took effect, both in quarter
-    /// hours. Returns `None` if no time zone is set.
+    /// Returns the time zone's UTC offset at the time `wall_us`, and the time at which that offset took effect. The
+    /// offset is in quarter hours, and the time is in quarter hours since the Unix epoch. Returns `None` if no time
+    /// zone is set.
     pub(super) fn clock(self, wall_us: u64) -> Option<LocalClock> {
         let zone = TimeZone::get(self.0?).ok()?;
         let now = i64::try_from(wall_us).ok().and_then(|us| Timestamp::from_microsecond(us).ok())?;

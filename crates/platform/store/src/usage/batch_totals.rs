@@ -16,7 +16,7 @@ const STATEMENT_MAX: usize = 128;
 const COLUMNS: &str = "quarter, day, session_id, key_id, user_id, team_id, model, provider, tag, calls, cut, lost, prompt_tokens, \
                        completion_tokens, charged_tokens, cost_nano_usd, incomplete";
 
-/// The dimensions by which records are grouped.
+/// The columns by which usage records are grouped when their totals are summed.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct GroupKey<'a> {
     quarter: u64,
@@ -72,7 +72,7 @@ impl<'a> BatchTotals<'a> {
         (sums.len() <= rows.len() / 2).then_some(Self(sums))
     }
 
-    /// Adds these amounts to the totals in the database.
+    /// Adds the batch's aggregated amounts to the usage totals in the database.
     pub(super) async fn add(&self, tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
         let sums: Vec<_> = self.0.iter().collect();
         let mut rest = &sums[..];

@@ -42,14 +42,14 @@ const CLASS_INDEX: usize = NAMES.len();
 /// The index of the endpoint type in `BillingDetails::numbers`. The value at this index is 0 for chat and embeddings.
 const KIND_INDEX: usize = CLASS_INDEX + 1;
 
-/// The indexes of `BillingDetails::numbers` in the order in which the journal encodes them. Each of the two groups is
-/// preceded by a bit mask of its nonzero values.
+/// The order in which the usage journal encodes `BillingDetails::numbers`, as two groups of indexes into that array.
+/// Each group is written as a bit mask of its nonzero values, followed by those values.
 pub(super) const JOURNAL_ORDER: [&[usize]; 2] =
     [&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, CLASS_INDEX], &[10, 11, 12, 13, 14, 15, 16, 17, 18, KIND_INDEX]];
 
-/// The field names for the input, cached and output token counts of audio, images and video, which were added in
-/// journal version 9. Counts that are already stored as `media_read` and `media_written` (images for image endpoints,
-/// otherwise audio) are not repeated under these names.
+/// The names under which media token counts are stored, added in journal version 9. The rows are audio, image and
+/// video, and the columns are input, cached and output tokens. The input and output counts of the endpoint's main
+/// modality (images for image endpoints, otherwise audio) are stored as `media_read` and `media_written` instead.
 const MEDIA_NAMES: [[&str; 3]; 3] = [
     ["audio_read", "audio_cached", "audio_written"],
     ["image_read", "image_cached", "image_written"],
@@ -122,7 +122,8 @@ impl BillingDetails {
         self.words.split(' ').filter_map(move |word| word.strip_prefix(name)?.strip_prefix('='))
     }
 
-    /// Records a sub-request to another model, with its input tokens, output tokens and cost.
+    /// Adds a sub-request that this attempt made to another model to the billing details, with its input tokens, output
+    /// tokens and cost in nano-USD.
     pub fn add_sub_call(&mut self, model: Option<&str>, usage: &Usage, nano_usd: u64) {
         let model = model.unwrap_or("unknown");
         self.add("sub_call", format_args!("{model},{},{},{nano_usd}", usage.prompt, usage.completion));
@@ -134,9 +135,10 @@ impl BillingDetails {
         costs.fold(0, u64::saturating_add)
     }
 
-    /// Converts the details to journal version 8, for a cluster that may still be rolled back, by dropping the version
-    /// 9 fields in `words`. Returns `None` for a chat or embedding attempt whose cost depends on these fields, so that
-    /// a price correction scales its cost instead of recomputing it from incomplete details.
+    /// Converts the details to journal format version 8, which the previous release can read after a rollback, by
+    /// dropping the version 9 fields in `words`. Returns `None` if the cost of a chat or embedding attempt depends on
+    /// the dropped fields. A later price correction then scales that cost instead of recomputing it from incomplete
+    /// details.
     pub fn for_previous_release(self) -> Option<Self> {
         let affects_cost = self.words.split(' ').any(|word| !word.is_empty() && !word.starts_with("image_read="));
         (!affects_cost || self.kind().is_some()).then_some(Self { numbers: self.numbers, words: String::new() })

@@ -44,14 +44,14 @@ const KIND_DECISION: u8 = 4;
 pub(super) enum Record {
     /// The first record of every segment.
     Header { segment: u64, boot_id: String },
-    /// An attempt that is about to be sent.
+    /// A record written just before a request attempt is sent to a provider.
     Intent(Intent),
     /// A completed upstream attempt. It repeats the `Intent` that was written before the attempt, so that a usage
     /// record can be built from this record alone.
     Settled(Intent, SettledAttempt),
-    /// An attempt that was never sent and has no usage record.
+    /// Cancels the earlier `Intent` of an attempt that was never sent, so that the attempt gets no usage record.
     Void(CallId),
-    /// The gateway's `Decision` about a request, still encoded with bincode.
+    /// A bincode-encoded `Decision`, which records why the gateway served or rejected a request.
     Decision(Vec<u8>),
 }
 
@@ -238,9 +238,9 @@ fn put_intent(buffer: &mut Vec<u8>, intent: &Intent) {
     put(buffer, intent.counted.windows.quarter);
 }
 
-/// The reasons why an attempt's cost can be incomplete. A reason's index in this array is stored in the record's flags
-/// byte, above the `streamed` bit. Releases that predate these bits can still read the record, but treat the attempt as
-/// streamed.
+/// The reasons why an attempt's recorded cost can be incomplete, with `None` for a complete cost. The journal stores a
+/// reason as its index in this array, in the bits of the flags byte above the `streamed` bit. Older releases can still
+/// read such a record, but treat the attempt as streamed.
 const INCOMPLETE: [Option<IncompleteReason>; 4] =
     [None, Some(IncompleteReason::Unpriced), Some(IncompleteReason::Estimated), Some(IncompleteReason::Implausible)];
 

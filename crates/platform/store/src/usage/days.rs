@@ -8,8 +8,8 @@ use gateway_config::calendar::Calendar;
 
 const QUARTERS_PER_DAY: u64 = 96;
 
-/// The time zone data needed to build SQL expressions that map a quarter-hour number to its calendar day and month in
-/// the quota time zone. It covers only the range that has usage data.
+/// The UTC offsets and month boundaries of the quota time zone, for the time range that has usage data. Usage is stored
+/// per quarter hour, and this data is used to build SQL expressions that group it by local day or month.
 pub(super) struct Days {
     /// The time zone's UTC offsets in chronological order, each as `(first quarter hour in which it applies, offset in
     /// quarter hours)`.
@@ -57,9 +57,9 @@ impl Days {
         Ok(Self { utc_offsets: ahead, months })
     }
 
-    /// Returns a SQL expression for a usage row's day in the quota time zone. It uses the `day` column, which is set if
-    /// the row counted against a quota. Otherwise it computes the day from `at`, a SQL expression for the row's
-    /// quarter-hour number.
+    /// Returns a SQL expression for the day number of a usage row in the quota time zone. The expression uses the row's
+    /// `day` column, which is set if the row counted against a quota. Otherwise it derives the day from `at`, a SQL
+    /// expression for the row's time in quarter hours since the Unix epoch.
     pub(super) fn day(&self, at: &str) -> String {
         let mut ahead = self.utc_offsets.iter().rev();
         let last = ahead.next().map_or(0, |(_, ahead)| *ahead);

@@ -25,7 +25,7 @@ pub struct ImportedDay {
     pub team: Option<[u8; 16]>,
     /// The requested model.
     pub model: String,
-    /// The total number of requests and the number of failed requests.
+    /// The request counts, as `[all requests, failed requests]`.
     pub calls: [u64; 2],
     /// The input and output token counts.
     pub tokens: [u64; 2],

@@ -23,7 +23,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::broadcast;
 
-/// The number of implausible usage reports that are buffered for subscribers. Beyond that, the oldest are dropped.
+/// The capacity of the broadcast channel that reports attempts for which a provider returned impossibly high usage. If
+/// subscribers fall further behind, the oldest reports are dropped.
 const IMPLAUSIBLE_MAX: usize = 64;
 
 /// The settings of a journal.
@@ -33,7 +34,7 @@ pub struct JournalOptions {
     pub node: NodeId,
     /// The ID of the machine's current boot ([`base::clock::boot_id`]).
     pub boot_id: String,
-    /// The size at which a new segment is started.
+    /// The file size, in bytes, at which the journal starts a new segment file.
     pub segment_bytes: u64,
     /// The number of bytes of journal data to keep after they have been written to the database. If the database is
     /// restored from an older dump, this data can be sent again.
@@ -66,15 +67,15 @@ pub enum PreviousRun {
     SameBoot,
 }
 
-/// What the journal contains at startup about the node's earlier runs, including the upstream attempts that they left
-/// unfinished.
+/// The result of reading the usage journal at startup: whether the machine has rebooted, and which upstream attempts
+/// the node's earlier processes left unfinished.
 #[derive(Clone, Debug)]
 pub struct RecoveredCalls {
     /// Whether the previous run was before or after the machine's last reboot.
     pub previous_run: PreviousRun,
-    /// Whether the journal is known to contain every attempt of the earlier runs whose charges have not been reconciled
-    /// yet. This is true only if the machine has not rebooted since the first of those runs, because a reboot can lose
-    /// unsynced records.
+    /// Whether the journal is known to contain all unreconciled attempts from the node's earlier processes. It is
+    /// `false` if the machine has rebooted since any of those processes ran, because a reboot can lose records that
+    /// were not synced to disk.
     pub is_complete: bool,
     /// The upstream attempts that started but have no recorded outcome. The caller must charge each attempt its full
     /// reservation and then pass it to [`Journal::write_off`].
@@ -189,8 +190,9 @@ impl Journal {
         RecoveredCalls { previous_run: self.inner.previous_run, is_complete: self.inner.is_complete, open }
     }
 
-    /// Replays the attempts of the earlier node run `incarnation` that are still in the journal. `visit` is called with
-    /// `None` for the start of each attempt, and again with the outcome if one was recorded.
+    /// Calls `visit` for each journal record of an attempt that was made by `incarnation`, an earlier process of this
+    /// node. The second argument of `visit` is `None` for an attempt's start record, and the outcome for its end
+    /// record.
     ///
     /// This covers at least the last minute of that run. It reads the whole journal.
     ///
@@ -216,8 +218,9 @@ impl Journal {
         Ok(())
     }
 
-    /// Closes an attempt that an earlier run left unfinished, by recording it as `lost` and charged its full
-    /// reservation. Call this after the ledger has charged the attempt. Repeated calls have no effect.
+    /// Closes an attempt that an earlier process of this node left unfinished. The attempt is recorded with the status
+    /// `lost` and is charged everything that it reserved. Call this after the ledger has charged the attempt. Repeated
+    /// calls have no effect.
     ///
     /// # Errors
     /// Returns an error if the write fails. The next start then finds the attempt open again.
@@ -229,8 +232,9 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes one `lost` usage record for `tokens` of the capacity of `pool` that the earlier node run `incarnation`
-    /// was charged for, but that match no attempt in the journal.
+    /// Writes one usage record with the status `lost` for tokens that crash recovery charged but could not match to any
+    /// attempt in the journal. `incarnation` identifies the node's earlier process, and `pool` is the model pool whose
+    /// capacity was charged.
     ///
     /// This happens when the ledger has charged the capacity but the journal lost some or all of its records. Repeated
     /// calls yield a single usage record.
@@ -262,8 +266,8 @@ impl Journal {
         self.inner.writer.write_record(RecordRef::Settled(&intent, &unfinished_outcome(Status::Lost, &intent, 0)))
     }
 
-    /// Returns the number of tokens that crash recovery charged at this startup without a matching attempt in the
-    /// journal (see `write_off_remainder`).
+    /// Returns the number of tokens that crash recovery charged at this startup without finding a matching attempt in
+    /// the journal.
     pub fn written_off_tokens(&self) -> u64 {
         self.inner.written_off.load(Ordering::Relaxed)
     }
@@ -323,8 +327,8 @@ impl Drop for Inner {
     }
 }
 
-/// A handle for an upstream attempt whose start is in the journal but whose outcome is not. Dropping it records the
-/// attempt as interrupted (`cut`) and charged its full reservation.
+/// A handle for an upstream attempt whose start has been written to the journal but whose outcome has not. Dropping the
+/// handle records the attempt as interrupted (`cut`) and charges everything that it reserved.
 #[derive(Debug)]
 #[must_use]
 pub struct OpenAttempt {
@@ -336,12 +340,13 @@ pub struct OpenAttempt {
 }
 
 impl OpenAttempt {
-    /// Returns the recorded intent.
+    /// Returns the attempt's start record, which describes the request and what it reserved.
     pub fn intent(&self) -> &Intent {
         &self.intent
     }
 
-    /// Attaches the decision for this attempt, which is written in the same `write(2)` as the outcome.
+    /// Attaches the `Decision` record, which explains how the request was admitted. The record is written to the
+    /// journal in the same `write(2)` as the attempt's outcome.
     pub fn set_decision(&mut self, mut decision: Box<Decision>) {
         decision.truncate_texts();
         self.decision = Some(decision);
@@ -417,8 +422,9 @@ fn unfinished_outcome(status: Status, intent: &Intent, latency_us: u64) -> Settl
     }
 }
 
-/// Derives the attempt ID for the `lost` record of one node run (`incarnation`) and pool. The ID is deterministic, so
-/// writing the record twice yields one usage record, and it is unique because incarnations are never reused.
+/// Derives an attempt ID for the `lost` usage record that crash recovery writes for a node's earlier process
+/// (`incarnation`) and a model pool. The ID is deterministic, so writing the record twice yields one usage record. It
+/// is unique because incarnations are never reused.
 fn lost_call(incarnation: Incarnation, pool: &str) -> CallId {
     let digest = Sha256::new().chain_update(incarnation.0.to_le_bytes()).chain_update(pool).finalize();
     let mut id = [0u8; 16];

@@ -64,7 +64,8 @@ pub use rows::{request_attempts, usage_cursor};
 /// The ID prefix of correction records. Such a usage record adjusts the cost of an accounting month that is already
 /// closed, and does not describe an attempt.
 pub const CORRECTION_PREFIX: &str = "cor_";
-/// The text that follows the model name in a correction record; see [`CORRECTION_PREFIX`].
+/// The text inserted between the model name and the corrected month in a correction record, as in `MODEL (correction of
+/// MONTH)`. A correction record adjusts the cost of a closed accounting month; see [`CORRECTION_PREFIX`].
 pub const CORRECTION_LABEL: &str = " (correction of ";
 
 #[cfg(test)]

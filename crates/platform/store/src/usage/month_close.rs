@@ -32,7 +32,8 @@ impl ClosedMonth {
         }
     }
 
-    /// Returns the time unchanged, or the start of the first open month if the time is in a closed month.
+    /// Returns `wall_us` unchanged if it is in an open accounting month. If it is in a closed month, returns the start
+    /// of the first open month.
     pub(super) fn open_time(&self, wall_us: u64) -> u64 {
         wall_us.max(self.ends_at)
     }

@@ -8,8 +8,8 @@ use crate::db::sql::Query;
 /// A quarter hour in microseconds. Days in every time zone start on a quarter hour.
 pub(super) const QUARTER_US: u64 = 900_000_000;
 
-/// How far from midnight an attempt can start and still be counted against the quotas of the adjacent day, in
-/// microseconds.
+/// The maximum time before or after midnight, in microseconds, within which an attempt may have been counted against
+/// the quotas of the adjacent day.
 ///
 /// Nodes switch days when a majority of their clocks have passed midnight. The value is one quarter hour, so that
 /// quarter-hour totals agree with the records.
@@ -61,7 +61,8 @@ impl Default for Period {
 }
 
 /// Returns a SQL condition that tests whether a usage row is in a period. `at` is the SQL expression for the row's
-/// start time. Near a midnight bound, the row's `day` column decides instead.
+/// start time. If the row started close to a period bound that is at midnight, the condition uses the day that the row
+/// was counted in (the `day` column) instead.
 ///
 /// [`Period::bind`] or [`Period::bind_quarters`] must bind `$1` to `$6`. To use an index, the statement must also
 /// restrict the time to at least `$1 - $2` and less than `$4 + $5`.
@@ -107,9 +108,9 @@ impl Period {
         partial
     }
 
-    /// Returns the quarter hours at either end that this period covers only in part, each as a full 15-minute period.
-    /// Rejected and other unsent requests are only counted per quarter hour, so a report includes all of them for these
-    /// quarter hours.
+    /// Returns the quarter hours that this period covers only in part (at most one at each end), each widened to a full
+    /// 15-minute period. Reports need them because rejected and other unsent requests are only counted per quarter
+    /// hour.
     pub(super) fn partial_periods(self) -> Vec<Self> {
         let quarters = self.partial_quarters().into_iter().filter(|_| self.from.wall_us < self.to.wall_us);
         quarters.map(|at| Self { from: Bound::at(at * QUARTER_US), to: Bound::at((at + 1) * QUARTER_US) }).collect()
@@ -125,8 +126,9 @@ impl Period {
         }
     }
 
-    /// Returns the `[start, end)` range of quarter-hour numbers whose usage all belongs to this period. The quarter
-    /// hour next to a midnight bound is excluded, because its attempts may have been counted in the adjacent day.
+    /// Returns the `[start, end)` range of the quarter hours whose usage belongs entirely to this period, numbered from
+    /// the Unix epoch. If a bound is at midnight, the quarter hour next to it is excluded, because its attempts may
+    /// have been counted in the adjacent day.
     pub(super) fn interior_quarters(self) -> [u64; 2] {
         let first = (self.from.quarter() + self.from.slack_us() / QUARTER_US).min(self.end_us() / QUARTER_US);
         [first, self.to.quarter().saturating_sub(self.to.slack_us() / QUARTER_US).max(first)]

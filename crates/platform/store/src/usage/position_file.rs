@@ -38,7 +38,8 @@ pub(super) fn save(dir: &Path, at: Position) -> io::Result<()> {
     AtomicFile::new(&dir.join(FILE_NAME), Durability::Unsynced).temporary_path(dir.join(TEMP_FILE_NAME)).write(line)
 }
 
-/// Deletes the saved position when a new journal is created.
+/// Deletes the file that stores how much of the journal in `dir` has been written to the database. This is done when a
+/// new journal is created.
 pub(super) fn reset(dir: &Path) -> io::Result<()> {
     match fs::remove_file(dir.join(FILE_NAME)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

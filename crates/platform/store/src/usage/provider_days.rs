@@ -26,7 +26,8 @@ pub struct ProviderDay {
     pub cost_nano_usd: i64,
 }
 
-/// Returns the totals of the attempts that started at or after `from` and before `to`.
+/// Returns the usage of the attempts that started in the time range `from..to` (wall-clock microseconds), for
+/// comparison with a provider's invoice. There is one total per model, target, service tier and billing status.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.

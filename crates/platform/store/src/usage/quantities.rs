@@ -19,8 +19,9 @@ pub struct Quantities {
 }
 
 impl Quantities {
-    /// Returns the unit and total amount of this usage if it is all in one unit and at least `succeeded` attempts (the
-    /// number of successful ones) were measured in it. Otherwise returns `None`. Audio time is in milliseconds.
+    /// Returns the unit and the total amount if all of this usage is in a single unit. Returns `None` if it uses no
+    /// unit or several units, or if fewer attempts reported an amount than `succeeded`, the number of successful
+    /// attempts. Audio time is in milliseconds.
     pub fn single(&self, succeeded: u64) -> Option<(Unit, u64)> {
         let mut used = UNITS.into_iter().zip(self.amounts).filter(|(_, amount)| *amount > 0);
         used.next().filter(|_| used.next().is_none() && self.measured >= succeeded)

@@ -86,13 +86,13 @@ pub struct Intent {
     /// The ID of the ledger reservation that the attempt holds against the limits of its key, user and team, or 0 if
     /// there is none.
     pub reservation: u64,
-    /// The epoch that identifies the lease from which the attempt's capacity was taken. A lease is the share of a
-    /// pool's capacity that is granted to this node.
+    /// The epoch number of the lease that supplied the attempt's capacity. A lease is the share of a model's rate
+    /// limits that has been granted to this node.
     pub epoch: Epoch,
-    /// The total number of tokens that this node had used from its current lease of the pool's capacity, including this
-    /// attempt.
+    /// The total number of tokens that this node had used from its current lease (its share of the model's rate
+    /// limits), including this attempt's tokens.
     pub spent: u64,
-    /// The label of the pool whose capacity the attempt reserves.
+    /// The name of the model pool whose rate limits the attempt reserves capacity from.
     pub pool: Arc<str>,
     /// The model that the client requested.
     pub model: Arc<str>,
@@ -147,8 +147,8 @@ impl Status {
 pub enum IncompleteReason {
     /// The model, or another item that the attempt used, has no price.
     Unpriced,
-    /// The provider reported no usage or only partial usage. The gateway counted the usage itself or charged the
-    /// reservation.
+    /// The provider reported no usage or only partial usage. The gateway either counted the usage itself or charged the
+    /// amount that the attempt had reserved.
     Estimated,
     /// The provider reported impossibly high usage. The gateway charged the maximum possible usage.
     Implausible,
@@ -190,10 +190,11 @@ pub struct SettledAttempt {
     pub wait_us: u64,
     /// The guardrail matches in the request and the response, as types and counts, e.g. `email=redact:2`.
     pub guardrail_matches: Option<Arc<str>>,
-    /// The ID that the provider assigned to the request, for looking it up with the provider. It is `None` until the
-    /// whole cluster runs the gateway's third release or later.
+    /// The ID that the provider assigned to the request, for looking it up with the provider. It is not recorded
+    /// (`None`) while any node in the cluster runs a release older than the gateway's third.
     pub provider_request_id: Option<Arc<str>>,
-    /// The details besides token counts that the attempt's price depends on. It is `None` if the cost is an estimate,
-    /// and until the whole cluster runs the gateway's third release or later.
+    /// The inputs to the attempt's price other than its input and output token counts, such as cached tokens or web
+    /// searches. It is `None` if the cost is an estimate, or while any node in the cluster runs a release older than
+    /// the gateway's third.
     pub billing_details: Option<super::BillingDetails>,
 }

@@ -24,8 +24,8 @@ const RETENTION_US: u64 = DAY_US;
 /// gets its own totals, so the number must be bounded. `LABELS_MAX` is the limit across all keys.
 const LABELS_PER_KEY_MAX: usize = 200;
 const LABELS_MAX: usize = 50_000;
-/// The number of in-memory counters at which new rejections are counted with less detail, to bound memory use. From
-/// this size they are counted only by time, key, user and team, and from twice this size only by time.
+/// The threshold that bounds the memory used by rejection counters. Once this many counters exist, new rejections are
+/// grouped only by time, key, user and team. At twice this number, they are grouped only by time.
 const PENDING_MAX: usize = 10_000;
 /// The maximum number of rows in one statement; a power of two.
 const STATEMENT_MAX: usize = 128;
@@ -33,8 +33,8 @@ const STATEMENT_MAX: usize = 128;
 const COLUMNS: &str = "batch_id, place, created_at, quarter, session_id, key_id, user_id, team_id, model, provider, tag, rejected, \
                        unreachable";
 
-/// The attributes by which reports group a request that was never sent to a provider and so has no usage record. A
-/// field is `None` if the request ended before the value was known.
+/// A request that was never sent to a provider and therefore has no usage record. It holds only the attributes that
+/// usage reports group by. A field is `None` if the request ended before the value was known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct UnsentRequest {
     /// The API key.
@@ -118,7 +118,8 @@ impl Rejections {
         });
     }
 
-    /// Writes `batch`, or a new batch if there is none. After a failure, `batch` contains the batch to retry.
+    /// Writes the pending rejection counts to the database. If `batch` holds a batch from a failed write, retries that
+    /// batch instead. On failure, the unwritten batch is left in `batch` for the next call.
     async fn flush(&self, database: &Database, batch: &mut Option<Batch>) -> Result<(), sqlx::Error> {
         if batch.is_none() {
             *batch = self.take()?;

@@ -35,12 +35,13 @@ pub struct ReportFilter {
     pub provider: Option<String>,
     /// The tag to filter by.
     pub tag: Option<String>,
-    /// The maximum number of rows, taken from the start of the report's order.
+    /// The maximum number of rows to return. The first rows in the report's sort order are kept.
     pub top: Option<usize>,
 }
 
 impl ReportFilter {
-    /// Returns the SQL condition and its values. Parameter numbers start at `first`.
+    /// Returns this filter as SQL conditions (`AND column = $n`), and the values to bind to them. Parameter numbers
+    /// start at `first`.
     fn condition(&self, first: usize) -> (String, Vec<Value>) {
         let ids = [("key_id", self.key), ("user_id", self.user), ("team_id", self.team)];
         let texts = [("model", &self.model), ("provider", &self.provider), ("tag", &self.tag)];
@@ -61,7 +62,8 @@ pub struct ReportRow {
     pub group: Vec<String>,
     /// The display name for each dimension that is a key, user or team.
     pub names: Vec<Option<String>>,
-    /// The row's usage totals. Their `of` and `name` fields are empty, because `group` and `names` identify the row.
+    /// The row's usage totals. The `of` and `name` fields of the `UsageSum` are left empty, because this struct's
+    /// `group` and `names` identify the row.
     pub sum: UsageSum,
     /// Usage in units other than tokens. Only [`usage_charges`] fills it.
     pub quantities: Quantities,
@@ -99,8 +101,8 @@ pub async fn usage_charges(
 #[derive(Clone, Copy)]
 struct Layout<'a> {
     by: &'a [GroupBy],
-    /// Whether quantities are included. This requires [`GroupBy::Day`], because only the quarter-hour totals have
-    /// quantities.
+    /// Whether the report includes usage in units other than tokens, such as images. It requires [`GroupBy::Day`],
+    /// because only the quarter-hour totals store those units.
     has_quantities: bool,
 }
 

@@ -9,7 +9,7 @@ const DAY_US: u64 = 86_400_000_000;
 const QUARTERS_PER_DAY: u64 = 96;
 /// The maximum number of rows that one statement deletes, which keeps lock times short.
 const DELETE_BATCH_SIZE: u64 = 5_000;
-/// The maximum number of days for which a quota window can still be counting usage (two months). Usage records that
+/// The longest time, in days, for which a quota window can stay open and count usage (two months). Usage records that
 /// counted against a quota are kept for at least this long.
 const OPEN_DAYS: u64 = 62;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);

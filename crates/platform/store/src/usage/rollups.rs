@@ -8,7 +8,8 @@ use super::period::{Period, period_condition};
 use super::summary::TOTAL_COLUMNS;
 
 const QUARTERS_PER_DAY: u64 = 96;
-/// The totals tables, each with its time column and the number of quarter hours per unit of that column.
+/// The tables of pre-aggregated usage totals, from finest to coarsest. Each item is `(table name, time column, quarter
+/// hours per unit of the time column)`.
 const TABLES: [(&str, &str, u64); 4] = [
     ("usage_quarters", "quarter", 1),
     ("usage_days", "utc_day", QUARTERS_PER_DAY),
@@ -16,8 +17,8 @@ const TABLES: [(&str, &str, u64); 4] = [
     ("usage_years", "first_day", QUARTERS_PER_DAY),
 ];
 
-/// A SQL `HAVING` clause that omits groups without any usage. Such groups appear when the totals that are added and
-/// subtracted for a period cancel out.
+/// A SQL `HAVING` clause that omits groups without any usage. Empty groups occur because a period's usage is computed
+/// by adding and subtracting stored totals, which can cancel out.
 pub(super) const HAS_ANY: &str = "HAVING sum(calls) > 0 OR sum(cost_nano_usd) <> 0 OR sum(rejected + unreachable) > 0";
 
 /// Returns a SQL query over the pre-aggregated totals tables. Summing its rows (`group_id` and [`TOTAL_COLUMNS`]) gives

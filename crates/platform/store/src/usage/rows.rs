@@ -29,16 +29,16 @@ fn numbered_sql(rows: usize) -> String {
     format!("INSERT INTO usage_entries ({COLUMNS}) VALUES {values} ON CONFLICT (request_id) DO NOTHING")
 }
 
-/// Returns the SQLite statement that inserts `rows` usage records, with `?` placeholders. `is_summed` marks the records
-/// as added to the totals by the caller, so that the database does not add them again.
+/// Returns the SQLite statement that inserts `rows` usage records, with `?` placeholders. Set `is_summed` if the caller
+/// adds the records to the usage totals itself, so that the database does not add them again.
 fn unnumbered_sql(rows: usize, is_summed: bool) -> String {
     let row = format!("({}, {})", vec!["?"; COLUMNS.split(", ").count()].join(", "), u8::from(is_summed));
     let values = vec![row; rows].join(", ");
     format!("INSERT INTO usage_entries ({COLUMNS}, summed) VALUES {values} ON CONFLICT (request_id) DO NOTHING")
 }
 
-/// Starts a transaction and inserts these records, leaving existing records unchanged. A record without a tag gets its
-/// key's tag.
+/// Starts a transaction, inserts the usage records in `rows`, and returns the uncommitted transaction. Records that
+/// already exist are left unchanged. A record without a reporting tag gets the tag of its API key.
 pub(super) async fn begin_and_insert(
     database: &Database,
     rows: &mut [(Intent, SettledAttempt)],
@@ -130,8 +130,8 @@ fn insert_query(rows: &[(Intent, SettledAttempt)], is_summed: bool) -> Query {
 pub struct UsageRow {
     /// The ID of the request, with the suffix `.1` and so on for later attempts.
     pub request_id: String,
-    /// The status: `ok`, `refused` (upstream 4xx), `failed` (upstream 5xx), `cut` or `lost`. The status `correction`
-    /// marks a record that is not an attempt.
+    /// The outcome of the attempt: `ok`, `refused` (upstream 4xx), `failed` (upstream 5xx), `cut` (interrupted) or
+    /// `lost` (unknown). The value `correction` marks a cost adjustment, which is not an attempt.
     pub status: String,
     /// The wall-clock time at which the attempt started, in microseconds since the Unix epoch.
     pub started_at: u64,
@@ -141,7 +141,8 @@ pub struct UsageRow {
     pub user_id: Option<String>,
     /// The ID of the team.
     pub team_id: Option<String>,
-    /// The label of the pool.
+    /// The name of the configured model pool that the request was routed to. A pool is a model's set of targets and
+    /// their shared limits.
     pub pool: String,
     /// The requested model.
     pub model: String,

@@ -17,18 +17,18 @@ pub(super) struct Scan {
     pub(super) open: HashMap<CallId, (UnfinishedCall, u64)>,
     /// The boot ID of the previous run.
     pub(super) last_boot_id: Option<String>,
-    /// Whether the machine has rebooted and no run since then has finished recovering the attempts of the earlier runs.
-    /// If so, the journal may be missing some of their records.
+    /// Whether the journal may be missing records because of a reboot. It is `true` from a reboot until a later process
+    /// has finished crash recovery for the attempts made before the reboot.
     pub(super) is_unsettled: bool,
 }
 
 /// An attempt that an earlier run of the node did not finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnfinishedCall {
-    /// The recorded intent of the attempt.
+    /// The attempt's start record, which describes the request and what it reserved.
     pub intent: Intent,
-    /// Whether the attempt was recorded since the machine's last reboot. If so, no later attempt of the same process
-    /// can be missing from the journal.
+    /// Whether the attempt was recorded after the machine's last reboot. If so, no unsynced data was lost, so the
+    /// journal also contains all later attempts of the same process.
     pub same_boot: bool,
 }
 

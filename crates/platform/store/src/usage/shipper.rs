@@ -28,7 +28,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// that was restored from an older dump.
 const CHECK_INTERVAL_US: u64 = 2_000_000;
 
-/// An error that prevents shipping. The records remain in the journal.
+/// An error that prevents usage records from being copied from the journal to the database. The records remain in the
+/// journal.
 #[derive(Debug, thiserror::Error)]
 pub enum ShipError {
     /// The database write failed.
@@ -37,8 +38,8 @@ pub enum ShipError {
     /// The journal cannot be read.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The position in the database changed unexpectedly, because the database was replaced. The next attempt resumes
-    /// from the new position.
+    /// The journal position stored in the database is not the expected one, because the database was replaced or
+    /// restored. The next run resumes from the stored position.
     #[error("the database was rolled back to an earlier state")]
     PositionChanged,
 }
@@ -48,14 +49,15 @@ pub enum ShipError {
 pub struct Shipper {
     journal: Journal,
     database: Database,
-    /// The position before which every record is either in the database or lost.
+    /// The shipper's current position in the journal. Every earlier record has either been written to the database or
+    /// been permanently lost.
     position: Position,
     /// The journal position that the database stored when it was last read or written, or `None` if the database has no
     /// position for this journal.
     in_database: Option<Position>,
     /// The time at which the position in the database was last checked. It is `None` after a failure.
     checked_us: Option<u64>,
-    /// A reader at `position`, or `None` if a reader must be opened first.
+    /// The journal reader, positioned at `position`. It is `None` if no reader is open yet.
     reader: Option<Reader>,
     batch: Vec<(Intent, SettledAttempt)>,
     decisions: Packer,
@@ -96,7 +98,8 @@ impl Shipper {
         });
     }
 
-    /// Ships everything that is currently in the journal, and returns the number of completed attempts shipped.
+    /// Copies all pending journal records to the database, and returns the number of completed attempts that were
+    /// copied.
     ///
     /// # Errors
     /// See [`ShipError`]. It is always safe to retry.
@@ -115,8 +118,9 @@ impl Shipper {
         shipped
     }
 
-    /// Reads the journal position that the database has stored, and continues from there if it is not the expected one,
-    /// e.g. after a restore from an older dump. Records a gap if the journal no longer reaches back that far.
+    /// Compares the shipper's journal position with the one stored in the database. If they differ unexpectedly, e.g.
+    /// after a restore from an older dump, the shipper resumes from the stored position. If the journal no longer
+    /// contains that position, the lost period is recorded as a gap in the usage data.
     async fn sync_position(&mut self) -> Result<(), ShipError> {
         let shipped = position_table::load(&self.database, self.journal.id()).await?;
         let stored_position = shipped.map(|shipped| shipped.position);

@@ -20,7 +20,8 @@ pub(super) const TOKENS_MAX: u64 = 1_000_000_000_000;
 pub(crate) const COST_MAX: u64 = 10_000_000_000_000;
 const DAY_US: u64 = 86_400_000_000;
 
-/// The SQL condition that selects attempts and excludes corrections.
+/// The SQL condition that selects the usage records of real attempts. It excludes correction records, which only adjust
+/// the cost of a closed accounting month.
 pub(super) const IS_CALL: &str = "request_id NOT LIKE 'cor%'";
 
 /// The columns of every table of totals. The number of successful attempts is derived from them.
@@ -72,9 +73,9 @@ pub enum GroupBy {
     Tag,
     /// The session, if the key uses sessions.
     Session,
-    /// The quota day in which the attempt was counted.
+    /// The day in which the attempt counted against quotas, in the quota time zone.
     Day,
-    /// The month of the quota day.
+    /// The month in which the attempt counted against quotas, in the quota time zone.
     Month,
 }
 
@@ -179,7 +180,7 @@ pub struct UsageSum {
     /// The number of attempts for which the provider returned a 4xx or 5xx status.
     #[serde(default)]
     pub provider_errors: u64,
-    /// The sum of `cut` and `lost`.
+    /// The number of attempts that were interrupted (`cut`) or have an unknown outcome (`lost`).
     #[serde(default)]
     pub interrupted: u64,
     /// The number of requests that the gateway rejected. They are not part of `calls`.
@@ -197,7 +198,8 @@ impl UsageSum {
         Self { of: other.of.clone(), name: other.name.clone(), ..Self::default() }
     }
 
-    /// Returns whether the total includes an attempt or a correction, and not only unsent requests.
+    /// Returns whether these totals include at least one upstream attempt or a cost correction. Requests that were
+    /// never sent to a provider do not count.
     pub fn has_usage(&self) -> bool {
         self.calls > 0 || self.cost_nano_usd != 0
     }
@@ -231,8 +233,8 @@ impl UsageSum {
     }
 }
 
-/// Returns the usage in a period, grouped by one dimension. Days and months are sorted by time, and other groups by
-/// descending size.
+/// Returns the usage in a period, grouped by one dimension. Days and months are sorted by time. Other groups are sorted
+/// by charged tokens, highest first.
 ///
 /// # Errors
 /// See [`SummaryError`].
@@ -280,8 +282,9 @@ pub async fn usage_sums(
     Ok(sums)
 }
 
-/// Builds a report query on the `usage_sessions` totals table, which covers all attempts and is ordered by time. Rows
-/// are summed by `columns` first and then grouped by the SQL expression `group_column`.
+/// Builds a usage report query on the `usage_sessions` totals table, which covers all attempts and is ordered by time.
+/// An inner query sums the rows grouped by `columns`, and the outer query groups those sums by the SQL expression
+/// `group_column`.
 fn sessions_query(group_column: &str, columns: &str, period: Period) -> Query {
     let inside = period_condition("quarter");
     let added_up = sum_columns_sql(&TOTAL_COLUMNS);
@@ -318,7 +321,8 @@ fn records_query(by: GroupBy, period: Period, quarter: u64) -> Query {
     period.bind(dynamic_sql(text)).bind(from).bind(period.end_us().min((quarter + 1) * QUARTER_US))
 }
 
-/// Returns whether all records that were aggregated for a quarter hour still exist.
+/// Returns whether the individual usage records of the quarter hour `quarter` all still exist. Retention can delete
+/// records while their totals are kept.
 pub(super) async fn has_rows(database: &Database, quarter: u64) -> Result<bool, sqlx::Error> {
     let query = sql("SELECT (SELECT count(*) FROM usage_entries WHERE started_at >= $1 AND started_at < $2) AS kept, \
                      (SELECT CAST(coalesce(sum(calls), 0) AS BIGINT) FROM usage_sessions WHERE quarter = $3) AS summed")

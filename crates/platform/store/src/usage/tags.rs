@@ -19,7 +19,7 @@ const TAGS_MAX: usize = 50_000;
 const KEYS_MAX: usize = 1_024;
 const DAY_US: u64 = 86_400_000_000;
 
-/// The distinct tags that this process has seen on the current day, by key.
+/// Tracks the distinct reporting tags that each API key has used today in this process, in order to limit their number.
 #[derive(Debug, Default)]
 pub(super) struct TagLimit {
     day: u64,

@@ -18,7 +18,7 @@ pub struct ComparisonResult {
     pub differences: Vec<Difference>,
 }
 
-/// A quota window in which the usage records and the ledger differ.
+/// A mismatch in one quota window between the sum of the usage records in the database and the ledger's quota counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Difference {
     /// The owner of the quota.
@@ -97,8 +97,9 @@ fn differences(mut rows: BTreeMap<WindowKey, u64>, totals: Vec<QuotaTotal>) -> C
 const DAY_BASED_WINDOWS: [(QuotaWindow, &str); 3] =
     [(QuotaWindow::Day, "day"), (QuotaWindow::Week, "(day + 3) / 7"), (QuotaWindow::Month, "month")];
 
-/// Adds the usage records of the current and the previous day, week or month (`window`) to `sums`, for each key, user
-/// or team of the type `scope_kind`. Tokens, cost and requests are summed separately.
+/// Sums the usage records of the current and the previous `window` (a day, week or month) and adds the results to
+/// `sums`. There is one sum per quota (tokens, cost or requests) for each key, user or team, as selected by
+/// `scope_kind`.
 async fn sum(
     database: &Database,
     scope_kind: ScopeKind,
@@ -130,8 +131,9 @@ async fn sum(
     Ok(())
 }
 
-/// Adds the usage records to `sums` for the quota windows that must be derived from a record's quarter hour. These are
-/// hourly quotas, and all periodic quotas of keys, users and teams that have their own time zone.
+/// Sums the usage records per quota window and adds the results to `sums`, for the quotas whose window must be computed
+/// from each record's quarter hour. That applies to hourly quotas, and to all periodic quotas of a key, user or team
+/// with a custom time zone.
 async fn sum_quarters(
     database: &Database,
     scope_kind: ScopeKind,

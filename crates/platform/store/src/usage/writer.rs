@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time for which a segment is kept after its last record, so that a restarted node can still send unreported
-/// outcomes to the ledger.
+/// The minimum time for which a journal segment is kept after its last write, in microseconds. A restarted node needs
+/// recent records to send the ledger any attempt outcomes that it had not reported yet.
 const RETENTION_US: u64 = 60_000_000;
 
 pub(super) struct Writer {
@@ -37,7 +37,8 @@ struct State {
     /// Whether there are writes that the sync thread has not picked up yet.
     dirty: bool,
     stop: bool,
-    /// Whether the writer has failed permanently, because the file may contain invalid data or may lose valid data.
+    /// Whether the writer has failed permanently and rejects all further writes. This happens when a sync fails or a
+    /// partial write cannot be undone, because the file can then no longer be trusted.
     failed: bool,
     buffer: Vec<u8>,
     /// All existing segments. The current segment is the last.
@@ -160,7 +161,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Syncs writes at most `interval` after they were made. This loop runs on a dedicated thread.
+    /// Runs the loop that syncs the journal to disk, on a dedicated thread. Writes are collected for up to `interval`
+    /// and then synced together (group commit).
     pub(super) fn sync_in_groups(&self, interval: Duration) {
         loop {
             let mut state = self.state.lock();

@@ -14,7 +14,8 @@ use store::identity::parse_id;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An RPC to another node about batch files. Its arguments are encoded in the request name that `name` returns.
+/// An RPC about batch files that one node sends to another. The call's arguments are encoded in the string that its
+/// `name` method returns.
 pub(super) trait FileCall: Copy {
     /// The type that the responder sends and the caller receives.
     type Response: ResponseBody;
@@ -30,7 +31,7 @@ pub(super) trait FileCall: Copy {
     }
 }
 
-/// The wire format of a response.
+/// A response to a batch file RPC between nodes, which can be encoded to bytes and decoded from them.
 pub(super) trait ResponseBody {
     fn encode(self) -> Vec<u8>;
     fn decode(body: Vec<u8>) -> Self;

@@ -88,8 +88,8 @@ impl<'a> BatchApiClient<'a> {
         )
     }
 
-    /// Requests cancellation, and returns whether the provider received the request. A rejection counts as received,
-    /// because providers reject the cancellation of a finished batch.
+    /// Asks the provider to cancel its batch `id`, and returns whether the provider processed the request. A 4xx
+    /// response other than 429 also counts as processed, because providers reject the cancellation of a finished batch.
     pub(super) async fn cancel(&self, id: &str) -> bool {
         let response =
             self.send(Method::POST, &self.path(&format!("/{id}/cancel")), Some((JSON, b"{}".to_vec()))).await;
@@ -187,7 +187,8 @@ fn extract_id(value: &Value) -> Result<String, String> {
     value.as_str().filter(is_plain).map(str::to_owned).ok_or_else(|| "the response contains no ID".to_owned())
 }
 
-/// Parses a result line. Returns the line number and the response if the request succeeded or was rejected as invalid.
+/// Parses one line of a provider's batch result file into `(request's line number, (HTTP status, body))`. Returns
+/// `None` unless the request succeeded or was rejected as invalid.
 fn parse_result_line(line: &[u8]) -> Option<(u64, (StatusCode, Bytes))> {
     #[derive(Deserialize)]
     struct Line<'a> {

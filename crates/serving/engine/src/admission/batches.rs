@@ -20,8 +20,9 @@ const HEADROOM_DIVISOR: u64 = 4;
 /// a provider's batch API.
 const SERVICE_POOL_SUFFIX: &str = "@batch-service";
 
-/// The maximum request duration that is registered in the ledger for a provider batch API pool, in microseconds. It is
-/// a nominal value, because such a pool only reserves budget and sends no direct upstream requests.
+/// The nominal maximum request duration, in microseconds, for the ledger pools that track requests forwarded to a
+/// provider's batch API. Such a pool only reserves budget and sends no direct upstream requests, so the value is a
+/// placeholder.
 const SERVICE_REQUEST_US_MAX: u64 = 60_000_000;
 
 impl Admission {
@@ -33,8 +34,7 @@ impl Admission {
         format!("{model}{SERVICE_POOL_SUFFIX}").into()
     }
 
-    /// Returns whether `label` names a ledger pool for requests that are forwarded to a provider's batch API (see
-    /// `service_pool`).
+    /// Returns whether `label` names a ledger pool for requests that are forwarded to a provider's batch API.
     pub fn is_service_pool(label: &str) -> bool {
         label.ends_with(SERVICE_POOL_SUFFIX)
     }
@@ -98,8 +98,9 @@ impl Admission {
         tenants.is_empty() || leader.with_state(|state| tenants.iter().all(|limits| has_room(state, limits)))
     }
 
-    /// Finds the budget among `tenants` that allows the least spend within the next `time`, counting any budget resets
-    /// in that period. Returns the budget's owner and that amount in nano-USD, or `None` if there is no budget.
+    /// Computes how much the caller can spend within the next `time` under each budget in `tenants`, counting any
+    /// budget resets in that period. Returns the owner of the tightest budget and its amount in nano-USD, or `None` if
+    /// there is no budget.
     pub fn budget_within(&self, tenants: &[TenantLimits], time: Duration) -> Option<(Scope, u64)> {
         let available_budget = |limits: &TenantLimits, kind: QuotaKind, limit: u64| {
             let headroom = self.quota_headroom(limits, kind)?;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use store::usage::decisions::{ReachedLimit, ReachedLimitOwner, RejectionDetails};
 
 impl Admission {
-    /// Returns the pool limit that rejected or delayed a request, for its decision record. `pools` names the model's
-    /// pool and the target's pool, and the first one with a limit for `dimension` is used. Without a dimension, the
-    /// limit closest to exhaustion is used.
+    /// Returns the model or target limit that rejected or delayed a request, for its decision record. `pools` lists the
+    /// limit pools of the model and of the target, and the first pool that has a limit for `dimension` is used. If
+    /// `dimension` is `None`, the limit closest to exhaustion is used.
     pub fn binding_pool_limit(&self, pools: &[Arc<str>], dimension: Option<Dimension>) -> Option<ReachedLimit> {
         let leader = self.shared.as_ref()?.leader()?;
         let now = leader.stamp();

@@ -9,7 +9,8 @@ use raft::Replica;
 use std::sync::Arc;
 
 impl SharedAdmission {
-    /// Keeps the lease renewed and the pools up to date for as long as the node runs.
+    /// Runs the background loop that renews this node's capacity lease with the leader and applies changes to pool
+    /// limits. It runs until the node stops or is declared dead by an operator.
     pub(super) async fn run(self: Arc<Self>, mut shares: Shares) {
         let Some(leader) = self.leader() else { return };
         let mut changes = leader.group().with_machine(Replica::changes);
@@ -43,8 +44,8 @@ impl SharedAdmission {
         paced.abort();
     }
 
-    /// Gives the capacity that this node's fixed shares of `fair_share` pools have left unused back to each pool's
-    /// common capacity, which all nodes draw from.
+    /// Returns unused capacity from this node's fixed share of each `fair_share` pool to the pool's common capacity, so
+    /// that all nodes can use it.
     fn donate_overflow(&self) {
         let Some(leader) = self.leader() else { return };
         let now = leader.stamp();

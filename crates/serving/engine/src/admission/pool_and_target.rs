@@ -13,8 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The timeout for acquiring the second of a request's two permits (model pool and target) while the first is held. The
-/// first permit expires quickly, so this timeout cannot grow with network latency.
+/// The timeout for getting a request's second permit while it holds the first. A request needs two permits if both its
+/// model and its target have limits. The first permit expires quickly, so this timeout cannot be extended for network
+/// latency.
 const SECOND_ADMISSION_TIMEOUT: Duration = Duration::from_millis(40);
 
 /// The targets that a request can be sent to.
@@ -78,9 +79,9 @@ impl Admission {
         }
     }
 
-    /// Acquires the permits for the model's pool and for the target by requesting both in one message to the leader,
-    /// and retries until it holds both at the same time. It is used when the leader is too far away for sequential
-    /// requests.
+    /// Admits a request against both the model's and the target's limits by asking the leader for both permits in one
+    /// message. Retries until it holds both at the same time. It is used when the latency to the leader is so high that
+    /// the first permit would expire while the second is requested.
     async fn admit_together(
         &self,
         shared: &Arc<SharedAdmission>,
@@ -185,8 +186,8 @@ fn combine_permits(
     both
 }
 
-/// Returns a copy of `pool_request` that reserves from the target's own `pool` instead. The copy omits the caller's
-/// limits, because those are already charged with the model's pool.
+/// Builds the admission request for a target's own limits (`pool`) from the request for the model's limits
+/// (`pool_request`). The caller's limits are omitted, because `pool_request` already counts against them.
 fn target_request(pool: Arc<str>, pool_request: &AdmissionRequest) -> AdmissionRequest {
     let request = Request { tenants: Arc::new([]), ..pool_request.request.clone() };
     AdmissionRequest { pool, request, ..pool_request.clone() }

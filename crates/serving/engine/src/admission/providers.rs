@@ -20,8 +20,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// LOW_CAPACITY_DIVISOR` of the limit.
 const LOW_CAPACITY_DIVISOR: u64 = 8;
 
-/// A provider's remaining rate limit capacity is not reported if the ledger's estimate exceeds it by no more than `1 /
-/// TOLERANCE_DIVISOR` of the limit.
+/// Sets the tolerance for reporting a provider's remaining rate limit capacity. No report is sent if the ledger
+/// overestimates that capacity by at most `1 / TOLERANCE_DIVISOR` of the limit.
 ///
 /// For most limits, this is half a second of refill. A report reaches the ledger late, so applying it would discard the
 /// refill that accrued in the meantime.
@@ -74,8 +74,8 @@ async fn propose(shared: Arc<SharedAdmission>, op: Op) {
     }
 }
 
-/// Reduces a provider's `observed` rate limit report to what the ledger does not know yet, or returns `None` if nothing
-/// is new. `known` holds the ledger's `(limit, remaining capacity)` for each rate.
+/// Removes from `observed`, a provider's rate limit report, everything that the ledger already has. Returns the rest,
+/// or `None` if nothing is new. `known` holds the ledger's `(limit, remaining capacity)` for each rate limit.
 fn unreported_changes(
     observed: ProviderReport,
     known: ByRate<(Option<BucketLimit>, Option<u64>)>,

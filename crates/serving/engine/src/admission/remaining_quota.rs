@@ -13,8 +13,8 @@ impl Admission {
         self.shared.as_ref()?.leader()?.with_state(|state| state.quota_headroom(limits, kind))
     }
 
-    /// Builds the rejection for a request that needs more than is left of the quota `kind` of `scope`. `renewed` is
-    /// when the quota resets, and `lacking` holds the remaining and needed amounts.
+    /// Builds the rejection for a request that needs more than remains of a quota. `scope` is the quota's owner and
+    /// `kind` is its type. `renewed` is when the quota resets, and `lacking` holds the remaining and needed amounts.
     pub fn quota_rejection(&self, scope: Scope, kind: QuotaKind, renewed: Retry, lacking: Shortfall) -> Rejection {
         let dimension = Dimension::Quota(kind);
         let mut rejection = match &self.shared {

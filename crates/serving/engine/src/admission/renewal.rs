@@ -20,8 +20,8 @@ impl ExpiredAdmission {
         Self(Arc::new(Mutex::new(Some(admitted))))
     }
 
-    /// Releases the expired permit's capacity back to `holder`, including that of its target permit. Does nothing if it
-    /// was already released.
+    /// Returns the capacity that the expired permit reserved, including any capacity reserved at the target, to this
+    /// node's lease `holder`. Does nothing if the permit was already released.
     pub(super) fn release(&self, holder: &mut LeaseHolder) {
         let mut next = self.0.lock().take();
         while let Some(mut admitted) = next {
@@ -34,8 +34,9 @@ impl ExpiredAdmission {
 }
 
 impl Admission {
-    /// Returns whether replacing an expired permit for `spend` would be slow, because the request needs more than half
-    /// the burst capacity of a rate limit of `pool` or `tenants`.
+    /// Returns whether replacing an expired permit would be slow for a request that needs `spend`. It is slow if the
+    /// request needs more than half the burst capacity of any rate limit of the model (`pool`) or the caller
+    /// (`tenants`).
     ///
     /// Nothing is refunded to a bucket that was full (rule f), so renewing such a request would have to wait for the
     /// bucket to refill.

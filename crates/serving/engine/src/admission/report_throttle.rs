@@ -15,7 +15,8 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct ReportedProviders(Mutex<HashMap<Arc<str>, Instant>>);
 
 impl ReportedProviders {
-    /// Returns whether a report for the pool is due, and if so starts the next interval.
+    /// Returns whether `REPORT_INTERVAL` has passed since the provider capacity of `pool` was last reported to the
+    /// ledger. If so, records `now` as the time of the last report.
     pub(super) fn is_due(&self, pool: &Arc<str>, now: Instant) -> bool {
         let mut last_reports = self.0.lock();
         let is_due = last_reports.get(pool).is_none_or(|last| now >= *last + REPORT_INTERVAL);

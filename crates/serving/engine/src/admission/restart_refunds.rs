@@ -30,14 +30,15 @@ impl ReservationTotals {
 #[derive(Default)]
 pub(super) struct PastUsage {
     reservations: HashMap<(Incarnation, u64), ReservationTotals>,
-    /// For each (process run, lease epoch, pool), the total number of tokens that had been used from the lease when its
-    /// last recorded request started.
+    /// The tokens that each earlier process had used from each of its capacity leases, as of the last request recorded
+    /// in the journal. The key is `(process incarnation, lease epoch, pool name)`.
     spent: HashMap<(Incarnation, Epoch, Arc<str>), u64>,
 }
 
 impl PastUsage {
-    /// Reads from the journal the usage of every earlier process run (incarnation) that appears in `charged` or
-    /// `losses`, which list what the ledger charged when those runs ended.
+    /// Reads from the journal the actual usage of this node's earlier processes (incarnations). Only processes that the
+    /// ledger charged when they ended are read: `charged` lists the charges against callers' limits, and `losses` lists
+    /// those against pool capacity.
     pub(super) fn read(
         journal: &Journal,
         recovered: &RecoveredCalls,
@@ -72,8 +73,9 @@ impl PastUsage {
         calls.used.cost_nano_usd = calls.used.cost_nano_usd.saturating_add(used.cost_nano_usd);
     }
 
-    /// Returns the actual usage of reservation `seq` of an earlier process run, for which the ledger charged the full
-    /// amount `charged`. `is_whole` is whether the journal is known to be complete.
+    /// Returns the actual usage of the reservation numbered `seq` that an earlier process (`incarnation`) left open.
+    /// `charged` is the full reserved amount, which the ledger has charged. `is_whole` is whether the journal is known
+    /// to be complete.
     ///
     /// Returns the full charge if the journal might be incomplete. That charge is final, because a later restart has no
     /// more information.
@@ -86,8 +88,9 @@ impl PastUsage {
         }
     }
 
-    /// Returns the pool tokens that the ledger charged when earlier process runs ended (`losses`), but that no request
-    /// in the journal accounts for. The result is keyed by process run and pool name.
+    /// Returns the tokens that the ledger charged for this node's earlier processes but that no request in the journal
+    /// accounts for. `losses` lists the pool capacity that was charged when those processes ended. The result is keyed
+    /// by process incarnation and pool name.
     pub(super) fn unaccounted_tokens<'a>(&self, losses: &'a [Loss]) -> BTreeMap<(Incarnation, &'a str), u64> {
         let mut tokens = BTreeMap::new();
         for loss in losses {

@@ -124,8 +124,8 @@ impl Admission {
         Some((display_name(&session).into(), hex::encode(scope.id)))
     }
 
-    /// Marks the quota that just rejected a request as exhausted, so that the same alert is raised as for a fully used
-    /// quota. Does nothing for rate limits and session quotas.
+    /// Marks the quota that just rejected a request as exhausted, even if some of it remains, so that operators get the
+    /// same alert as for a fully used quota. Does nothing for rate limits and session quotas.
     ///
     /// The remaining amount is either too small or reserved.
     pub fn record_quota_rejection(&self, scope: Scope, dimension: Dimension) {
@@ -147,7 +147,8 @@ impl Admission {
     }
 }
 
-/// Adds the limits that the client requested. A client can set only the limits that the API key leaves unset.
+/// Returns `limits` with the session budget and token quota that the client requested in `session` added. A client can
+/// set only the limits that its API key leaves unset.
 fn with_requested_limits(limits: TenantLimits, session: &RequestedSession) -> TenantLimits {
     let add = |limits: TenantLimits, kind: QuotaKind, requested: Option<u64>| match limits.quotas.get(kind) {
         None => TenantLimits { quotas: limits.quotas.with(kind, requested.map(QuotaLimit::hard)), ..limits },
@@ -210,8 +211,9 @@ async fn start_session(
     }
 }
 
-/// Hashes a session name to the 8 bytes that identify the session within its API key's scope. The top bit is set to
-/// distinguish named sessions from the key's default session for each day.
+/// Hashes a session name to the 8 bytes that identify the session among those of its API key. The top bit is always
+/// set, so that a named session never collides with the daily default session, which requests without a session name
+/// use.
 pub(super) fn hash(name: &str) -> [u8; 8] {
     let digest = Sha256::digest(name.as_bytes());
     let mut hash = [0; 8];

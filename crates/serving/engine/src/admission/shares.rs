@@ -17,20 +17,22 @@ pub(super) struct Shares {
     dir: PathBuf,
     node: NodeId,
     stored: OwnShares,
-    /// The version of the ledger's pool settings whose share changes have all been applied. `None` if nothing has been
-    /// applied yet or a change is still deferred.
+    /// The last version of the ledger's pool settings for which this node has applied every change to its capacity
+    /// shares. It is `None` if no version has been applied yet, or if a change had to be deferred.
     applied_version: Option<u64>,
     /// Whether the node has started to use the shares on its disk.
     is_active: bool,
-    /// The time until which a starting node waits to reach the ledger before it uses the shares stored on its disk. The
-    /// stored shares may be invalid, because only the ledger records whether the node was fenced and lost them.
+    /// The time until which a starting node waits for the ledger before it falls back to the capacity shares stored on
+    /// its disk. It waits because the stored shares may have been revoked (by fencing the node), which only the ledger
+    /// records.
     ledger_wait_until: BootTime,
 }
 
 /// A pool's settings and this node's share of its capacity, as read from the ledger.
 struct PoolFromLedger {
     pool: OwnPool,
-    /// The version of a share change that the node must write to disk and acknowledge to the ledger, if one is pending.
+    /// The version number of a pending change to this node's share, or `None` if there is none. The node must write the
+    /// change to disk and then acknowledge this version to the ledger.
     version: Option<u64>,
 }
 
@@ -52,8 +54,8 @@ impl Shares {
         })
     }
 
-    /// Passes the pools, degraded modes and shares that are stored on disk to the lease holder, which admits requests
-    /// with them.
+    /// Applies the pool settings stored on this node's disk (limits, degraded modes and the node's capacity shares) to
+    /// the in-memory admission state, so that requests are admitted according to them.
     fn apply_stored(&self, shared: &SharedAdmission) {
         shared.with_state(|state| {
             state.register_pools(self.stored.pools_version, &self.stored.pools);
@@ -103,8 +105,9 @@ impl Shares {
         self.applied_version = all_fit.then_some(version);
     }
 
-    /// Returns the pool settings to write to disk, and whether they include all of the ledger's changes. A new share is
-    /// deferred if it allows fewer concurrent requests than are running now.
+    /// Computes the pool settings to write to disk from the ledger's current settings. The `bool` is `false` if a
+    /// change had to be deferred. A new capacity share is deferred while more requests are running than its concurrency
+    /// limit allows.
     fn pools_to_store(&self, shared: &SharedAdmission, from_ledger: &[PoolFromLedger]) -> (Vec<OwnPool>, bool) {
         let mut all_fit = true;
         let owned = self.owned_shares();

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::usage::{Journal, PreviousRun};
 
-/// The delay before a startup proposal to the ledger is retried while there is no leader. It starts after a failure, so
-/// it does not need to allow for network latency.
+/// The delay between retries of a ledger proposal during startup, while the cluster has no leader. The delay starts
+/// only after a proposal has failed, so it does not need to allow for network latency.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The admission settings of this node.
@@ -40,8 +40,8 @@ pub struct Options {
     pub queue_depth: usize,
     /// The time that requests queue without a reply from the leader before degraded mode starts.
     pub degraded_after: Duration,
-    /// The percentage of a `fair_share` pool's limits that is divided among the nodes, for each to use on its own if it
-    /// is cut off from the cluster.
+    /// The percentage of a model's limits that is split among the nodes if the model's degraded mode is `fair_share`. A
+    /// node that is cut off from the cluster can keep using its part.
     pub share_percent: u8,
     /// The directory in which the node stores its shares.
     pub data_dir: PathBuf,
@@ -105,7 +105,8 @@ pub fn seeds(config: &Config) -> impl Iterator<Item = PoolSeed> + '_ {
     })
 }
 
-/// A pool as defined in the configuration.
+/// The configured definition of a pool (a model, or a target with its own limits), from which the pool is created in
+/// the ledger at startup.
 #[derive(Clone, Debug)]
 pub struct PoolSeed {
     /// The pool's name.
@@ -192,14 +193,14 @@ impl Admission {
 /// This node's handle to the ledger, for code that displays the ledger or changes its limits.
 #[derive(Clone)]
 pub struct NodeLedger {
-    /// The admission state that requests on this node queue in.
+    /// This node's admission state, which includes its request queues.
     pub shared: Arc<SharedAdmission>,
     /// The handle for communicating with the leader.
     pub leader: Leader,
     /// The ID of this node.
     pub node: NodeId,
-    /// The percentage of a `fair_share` pool's limits that is divided among the nodes, for each to use on its own if it
-    /// is cut off from the cluster.
+    /// The percentage of a model's limits that is split among the nodes if the model's degraded mode is `fair_share`. A
+    /// node that is cut off from the cluster can keep using its part.
     pub share_percent: u8,
     /// The configured pools.
     pub pools: Vec<PoolSeed>,
@@ -318,7 +319,9 @@ async fn seed(leader: &Leader, options: &Options) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Returns the operation that sets a pool's degraded mode. The current voters become the owners of the pool's shares.
+/// Returns the ledger operation that sets a pool's degraded mode, which determines how nodes serve the pool when they
+/// are cut off from the cluster. The current Raft voters become the nodes among which `share_percent` of the pool's
+/// capacity is split.
 pub fn mode_op(leader: &Leader, pool: &Arc<str>, mode: DegradedMode, share_percent: u8) -> Op {
     let voters = leader.group().members().into_iter().filter(|member| member.role == Role::Voter);
     let owners = voters.map(|member| NodeId(member.id)).collect();

@@ -47,8 +47,8 @@ pub struct SharedAdmission {
     queue_depth: usize,
     calendar: Calendar,
     pub(super) reported_providers: ReportedProviders,
-    /// Wakes the task that sends urgent messages to the leader when a message must be delayed to keep the minimum
-    /// interval between messages.
+    /// Wakes the background task that sends delayed urgent messages to the leader. A message is delayed if it would
+    /// follow the previous message too closely.
     paced_send: Notify,
 }
 
@@ -58,8 +58,8 @@ pub struct AdmissionState {
     pub holder: LeaseHolder,
     pool_ids: HashMap<Arc<str>, PoolId>,
     pools_version: Option<u64>,
-    /// The version of the pool settings that the node last wrote to disk with its shares. Older versions in the node's
-    /// copy of the ledger are ignored.
+    /// The oldest version of the pool settings that this node accepts from its copy of the ledger. It is the version
+    /// that the node last saved to disk, so a lagging ledger cannot replace newer settings.
     pools_version_min: u64,
     waiters: HashMap<WaitId, Waiter>,
     /// The number of queued requests per pool and priority. Empty queues have no entry.
@@ -198,8 +198,8 @@ impl SharedAdmission {
         self.aged_grants.load(Ordering::Relaxed)
     }
 
-    /// Adds `request` to this node's queue after the lease holder has decided that it must wait under the ID `id`.
-    /// Rejects the request if the queue is full or it cannot be served.
+    /// Adds `request` to this node's queue, after the lease holder has decided that it must wait. `id` is the wait ID
+    /// that the lease holder assigned. Rejects the request if the queue is full or the node cannot serve it.
     ///
     /// The caller still holds the lease holder's lock, so the leader's decision cannot arrive before the waiter is
     /// registered.
@@ -258,7 +258,7 @@ impl SharedAdmission {
         }
     }
 
-    /// Returns whether the ledger has registered this incarnation of the node.
+    /// Returns whether this process has been registered with the ledger, which assigns it an incarnation ID at startup.
     pub(crate) fn is_up(&self) -> bool {
         self.incarnation.get().is_some()
     }
@@ -310,8 +310,8 @@ impl SharedAdmission {
         Rejection::Tenant { scope, dimension, retry_after, limit: None, shortfall: None }
     }
 
-    /// Computes the current quota windows from the wall clock, and passes them to the lease holder together with the
-    /// windows that the ledger is in.
+    /// Updates the lease holder's view of the current quota windows (day, month and quarter hour). It receives both the
+    /// windows according to this node's wall clock and the windows that the ledger is currently counting in.
     pub(crate) fn update_quota_windows(&self) {
         let Some(leader) = self.leader() else { return };
         let shown = self.calendar.windows(clock::wall_us());

@@ -6,8 +6,9 @@ use dialects::conversation::Conversation;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The fixed extra wait that is accepted to keep a conversation on the target that has its prompt cached. The
-/// conversation moves only if the wait there exceeds twice the wait at another target plus this allowance.
+/// The extra wait that a conversation tolerates in order to stay on the target that has its prompt cached. The
+/// conversation moves to another target only if its current target's expected wait exceeds twice the other's plus this
+/// allowance.
 const CACHE_WAIT_ALLOWANCE: Duration = Duration::from_secs(1);
 
 /// Returns the indexes of the targets to try first for a conversation, as `[faster, home]`. `home` is the target that
@@ -43,8 +44,9 @@ fn is_worth_leaving(home: Duration, elsewhere: Duration) -> bool {
     home > 2 * elsewhere + CACHE_WAIT_ALLOWANCE
 }
 
-/// Returns the index of a conversation's home target, which probably has its prompt cached. It is the target that last
-/// served the conversation on this node, or else one that every node derives from the hash of the first turn.
+/// Returns the index of the target that probably has a conversation's prompt cached (its home target). This is the
+/// target that last served the conversation on this node. If there is none, it is chosen from the hash of the first
+/// turn, so that all nodes choose the same target.
 ///
 /// Of several new conversations with the same prefix, only the first goes to the home target. The others are load
 /// balanced, as are identical requests that a program sends repeatedly.

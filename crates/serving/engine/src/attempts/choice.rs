@@ -33,8 +33,8 @@ enum Rank {
 #[derive(Clone, Copy, Debug)]
 struct CandidateState {
     was_called: bool,
-    /// Whether the most recent failure was a rate limit from this target, and the request may queue for the target in
-    /// the gateway.
+    /// Whether this target just rate limited the request, and the request is allowed to wait in the gateway's queue and
+    /// then retry the same target.
     may_requeue: bool,
     is_unresponsive: bool,
     pacing_delay: Option<PacingDelay>,
@@ -160,9 +160,9 @@ impl Attempts {
         Some(CandidateState { was_called, may_requeue: false, is_unresponsive, pacing_delay: rest })
     }
 
-    /// Returns the indexes of the pool's targets in the order in which the request tries them. The targets preferred
-    /// for the conversation's prompt cache come first, then those of the provider account that signed its reasoning
-    /// blocks, and then all targets in load-balancing order.
+    /// Returns the indexes of the pool's targets in the order in which the request tries them. First come the targets
+    /// preferred for the conversation's prompt cache. Next come the targets of the provider account that signed the
+    /// conversation's reasoning blocks. Last come all targets in load-balancing order, so an index can repeat.
     fn order<'a>(&mut self, pool: &'a Pool, now: Instant) -> impl Iterator<Item = usize> + use<'a> {
         let position = *self.rotation_position.get_or_insert_with(|| pool.next_position());
         let at = (position, self.streamed, now);

@@ -9,13 +9,14 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(super) struct RegionRestriction {
     regions: Arc<[String]>,
-    /// The model name that is requested from the current pool. For a wildcard pool, this name can determine the regions
-    /// in which a cloud provider processes the request.
+    /// The name of the model that the request is currently routed to. If the model is configured with a wildcard
+    /// pattern, the regions in which a cloud provider processes the request can depend on this name.
     model: Arc<str>,
 }
 
 impl Attempts {
-    /// Restricts this request to the targets of the model `found` that process requests in one of `regions`.
+    /// Restricts this request to targets that process it in one of `regions`. `found` is the model that the request is
+    /// currently routed to.
     ///
     /// Fallback models without such a target are removed. If none remain, a slow or busy target becomes the last
     /// resort, as for a model without fallbacks.

@@ -13,7 +13,7 @@ pub struct ReplicaAttempts {
     pub current: Option<Box<Replica>>,
     /// The replicas that have failed this request.
     pub failed: Vec<ReplicaId>,
-    /// Whether a replica that has not yet failed this request is ready. If so, the request can be retried on the same
-    /// target as if it had not been called yet.
+    /// Whether another replica is ready that has not failed this request yet. If so, a retry on the same target is
+    /// ranked like a first attempt.
     pub has_another: bool,
 }

@@ -22,8 +22,8 @@ const BYTES_PER_MS_MIN: u64 = 2;
 const LOSSY_BYTES_PER_MS_MAX: u64 = 80;
 const BYTES_PER_MS_MAX: u64 = 1_536;
 
-/// The number of bytes of non-audio data, such as cover art, that a file may contain before its declared duration
-/// counts as implausibly short for its size.
+/// The allowance for non-audio data in an audio file, such as cover art, in bytes. It is added to the largest plausible
+/// file size when the declared duration is checked against the actual size.
 const OTHER_BYTES_MAX: u64 = 1 << 20;
 
 /// The maximum number of reads that the audio metadata parsers may make on one file. `READ_BYTES_MAX` limits the size

@@ -25,8 +25,8 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of bytes that are discarded from one body.
 const BYTES_MAX: u64 = 1 << 30;
 
-/// Limits how many unread request bodies are drained concurrently, because each needs a buffer. Waiting for a permit
-/// only delays clients that do not read the response until they have sent the whole body.
+/// Limits how many unread request bodies are drained concurrently, because each needs a buffer. Making a body wait for
+/// a permit is harmless, except that it delays a client that sends its whole body before reading the response.
 static DRAIN_PERMITS: Semaphore = Semaphore::const_new(256);
 
 /// A request body whose unread remainder is drained when it is dropped.

@@ -21,8 +21,8 @@ pub(super) const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 /// memory.
 const MEMORY_DIVISOR: u64 = 4;
 
-/// The largest WebSocket read buffer, in bytes, whose memory reservation is released between messages. A larger buffer
-/// stays counted against the memory budget.
+/// The largest memory reservation for a WebSocket read buffer, in bytes, that is released after each message. A larger
+/// reservation is kept, because the buffer never shrinks.
 const UNCOUNTED_BUFFER_MAX: u64 = 1 << 20;
 
 /// The ID of an API key.

@@ -11,12 +11,13 @@ use bytes::Bytes;
 use dialects::SegmentedBytes;
 use dialects::json_limits::{self, Input};
 
-/// The number of copies of a request's text that exist while it is translated to another API format. They are the
-/// intermediate representation, the new body, and the parts of the new body that are retained.
+/// The number of copies of a request's text that are in memory while the request is translated to another API format:
+/// the intermediate representation, the translated body, and the parts of that body that are retained.
 const TRANSLATION_COPIES: usize = 3;
 
-/// The amount of memory that a request's parsed JSON needs, kept so that it can be counted against the memory budget
-/// when the request is translated. The default value represents a request that is too small to count.
+/// A record of how much memory a request's parsed JSON needs. It is kept so that the same amount can be counted against
+/// the memory budget again when the request is translated to another API format. The default value represents a request
+/// that is too small to count.
 #[derive(Clone, Debug, Default)]
 pub struct ParsingCost(Option<Box<ParsingAccount>>);
 
@@ -35,8 +36,8 @@ pub struct ParsingMemory {
 }
 
 impl ParsingMemory {
-    /// Releases the memory reservation and returns the `ParsingCost`, with which the memory is counted again when the
-    /// request is translated.
+    /// Releases the memory that was reserved for parsing, and returns a `ParsingCost` that records the amount. The
+    /// amount is counted against the memory budget again when the request is translated to another API format.
     pub fn into_cost(self) -> ParsingCost {
         self.cost
     }

@@ -153,9 +153,9 @@ async fn read(
     Ok((fields, spool.finish(kind.unit == Unit::Second).await?))
 }
 
-/// Returns a request body of up to `limit` bytes as a stream of chunks, for a consumer that processes it incrementally.
-/// `unparsed` counts the bytes yielded, and the consumer must reset it to 0 whenever it makes progress, or the stream
-/// fails after `UNPARSED_MAX` bytes.
+/// Returns a request body of up to `limit` bytes as a stream of chunks, for incremental processing. The stream adds the
+/// size of each chunk to `unparsed`, and fails once that counter exceeds `UNPARSED_MAX`. The consumer must reset the
+/// counter to 0 whenever it has processed data.
 ///
 /// # Errors
 /// Returns [`Error::BodyTooLarge`] if `Content-Length` exceeds the limit, and [`Error::Invalid`] if the body is
@@ -237,8 +237,8 @@ fn sanitize_name(name: &str) -> String {
 struct Spool {
     /// The file and the running hash, or `None` while a write is in progress.
     disk: Option<(File, Sha256)>,
-    /// The buffered bytes that have not been written to disk yet. The ranges in `contents` mark the parts that go into
-    /// the hash, which excludes the multipart boundaries.
+    /// The buffered bytes that have not been written to disk yet. The `contents` field lists the ranges of this buffer
+    /// that are included in the upload's hash, which are everything except the multipart boundaries.
     pending: Vec<u8>,
     contents: Vec<Range<usize>>,
     written: u64,

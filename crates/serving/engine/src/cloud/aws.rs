@@ -52,9 +52,9 @@ impl CredentialChain<'_> {
         token_from_keys([get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY"), get("AWS_SESSION_TOKEN"), None])
     }
 
-    /// Resolves AWS credentials from a profile, following at most `sources_left` `source_profile` references. `named`
-    /// is `None` for the default or `AWS_PROFILE` profile, or the name of a source profile, which must provide
-    /// credentials itself without falling back to other sources.
+    /// Resolves AWS credentials from a profile in the AWS config files. If `named` is `None`, uses `AWS_PROFILE` or the
+    /// default profile, and can fall back to other credential sources. Otherwise `named` is a `source_profile`, which
+    /// must provide credentials itself. `sources_left` limits how many more `source_profile` references are followed.
     async fn load_from_profile(&self, named: Option<&str>, sources_left: u8) -> Result<Token, String> {
         let variables = self.variables.clone();
         let name = named.map(str::to_owned);

@@ -28,8 +28,8 @@ pub struct CloudIdentity {
     params: TokenParams,
     variables: CloudVariables,
     state: watch::Sender<State>,
-    /// The sequence number of the token renewal that a request is waiting for. Raising it above the number of completed
-    /// renewals triggers a renewal immediately.
+    /// The sequence number of the latest token renewal that a request has asked for. Setting it higher than the number
+    /// of completed renewals makes the renewal task run immediately.
     requested_round: watch::Sender<u64>,
     /// The boot clock time and the sequence number of the last renewal that was forced because a provider rejected the
     /// token. It is used to rate limit such renewals.

@@ -18,7 +18,7 @@ pub(crate) struct SignableRequest<'a> {
     pub(crate) url: &'a Url,
     pub(crate) region: &'a str,
     pub(crate) service: &'a str,
-    /// The result of [`body_hash`].
+    /// The hex-encoded SHA-256 hash of the request body, as returned by [`body_hash`].
     pub(crate) body_hash: &'a str,
 }
 
@@ -33,7 +33,8 @@ impl AuthSecret {
         self.authorize("POST", request, headers)
     }
 
-    /// Works like [`Self::authorize_post`] for any HTTP method.
+    /// Adds the authentication headers (a bearer token or an AWS signature) for a request with the given HTTP method.
+    /// Returns `None` if the credentials are not valid in a header.
     pub(crate) fn authorize(&self, method: &str, request: &SignableRequest<'_>, headers: &mut HeaderMap) -> Option<()> {
         let authorization = match self {
             Self::Bearer(token) => format!("Bearer {token}"),

@@ -9,7 +9,8 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct Token {
     pub(crate) secret: AuthSecret,
-    /// The boot clock time at which the token expires. Keys from a file or the environment never expire.
+    /// The time at which the token expires, on the monotonic clock that counts from system boot. It is `None` for keys
+    /// from a file or the environment, which never expire.
     pub(super) expires_at: Option<Duration>,
     /// The Google Cloud project that the identity belongs to.
     pub(crate) project: Option<String>,
@@ -47,7 +48,8 @@ impl AuthSecret {
         Self::Keys(AwsKeys { id, secret, session: None })
     }
 
-    /// Returns the secret that is sent with a request, which an error response might echo.
+    /// Returns the secret that is sent with a request: the bearer token or the AWS session token. An error response
+    /// might echo this secret, so callers use it for redaction.
     pub(crate) fn sent_secret(&self) -> &str {
         match self {
             Self::Bearer(token) => token,

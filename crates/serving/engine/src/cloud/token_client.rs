@@ -15,7 +15,7 @@ const BYTES_MAX: usize = 256 << 10;
 /// The maximum number of characters that are kept from an error response.
 const ERROR_CHARS_MAX: usize = 400;
 
-/// All characters except those that RFC 3986 defines as unreserved.
+/// The set of characters to percent-encode: everything except the characters that RFC 3986 defines as unreserved.
 pub(super) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 pub(super) const FORM: &str = "application/x-www-form-urlencoded";
@@ -23,9 +23,10 @@ pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 /// The client for token services. Neither of its HTTP clients follows redirects.
 #[derive(Clone, Debug)]
 pub(crate) struct TokenClient {
-    /// The client that bypasses all proxies, because metadata services respond only to the machine itself.
+    /// The HTTP client for non-HTTPS URLs. It bypasses all proxies, because cloud metadata services respond only to the
+    /// machine itself.
     pub(crate) plain: reqwest::Client,
-    /// The client that uses the same network path as requests to providers.
+    /// The HTTP client for HTTPS URLs. It uses the same network path as requests to providers.
     pub(crate) tls: reqwest::Client,
 }
 
@@ -80,8 +81,8 @@ pub(super) async fn fetch_text(
     }
 }
 
-/// Works like [`fetch_text`] for a JSON response. Invalid JSON is omitted from the error because it might contain a
-/// token.
+/// Sends a request with [`fetch_text`] and parses the response as JSON. If the response is not valid JSON, the error
+/// omits the body because it might contain a token.
 pub(super) async fn fetch_json(service_name: &str, request: RequestBuilder, secrets: &[&str]) -> Result<Value, String> {
     serde_json::from_str(&fetch_text(service_name, request, secrets).await?)
         .map_err(|_| format!("{service_name} returned invalid JSON"))

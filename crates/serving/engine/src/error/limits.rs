@@ -242,7 +242,7 @@ struct ExhaustedQuota {
     kind: QuotaKind,
     limit: Option<u64>,
     shortfall: Option<Shortfall>,
-    /// The time until the window resets.
+    /// The time until the budget or quota resets.
     retry_after: Duration,
 }
 
@@ -315,8 +315,8 @@ impl ExhaustedQuota {
         }
     }
 
-    /// Returns the time at which the window resets. Windows start on a full minute, so the time is rounded to the
-    /// nearest minute.
+    /// Returns the formatted time at which the budget or quota resets, or `None` if it is a lifetime total. Budget
+    /// periods start on a full minute, so the time is rounded to the nearest minute.
     fn resets_at(&self) -> Option<String> {
         let at_us = wall_us().saturating_add(micros(self.retry_after)).saturating_add(MINUTE_US / 2);
         (!self.kind.is_total()).then(|| format::time(at_us / MINUTE_US * MINUTE_US))

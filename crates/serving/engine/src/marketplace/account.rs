@@ -14,10 +14,12 @@ use sha2::{Digest, Sha256};
 pub struct Account {
     /// The account's API key.
     pub api_key: String,
-    /// The secret from which the gateway's signing key is derived. It stays the same for the lifetime of the account.
+    /// The secret from which the gateway's signing key is derived. It never changes, even when the account's API key is
+    /// rotated.
     pub secret: String,
-    /// A hash of the API key that was in the configuration when this account was created. This account overrides that
-    /// key. If the configured key changes, the new configured key is used instead of this account.
+    /// A hash of the marketplace API key that was in the configuration file when this account was created. This account
+    /// is used instead of the configured key only while the hash still matches, so a newly configured key takes
+    /// precedence.
     pub instead_of: String,
 }
 

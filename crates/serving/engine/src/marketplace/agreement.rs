@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use store::db::sql::{decode_error, sql};
 use store::identity::Identity;
 
-/// The current version of the terms. Accepting another version does not count as accepting this one.
+/// The current version of the marketplace terms of use. An operator who accepted a different version must accept the
+/// terms again.
 pub const TERMS_VERSION: &str = "1";
 
 /// The terms that a buyer accepts.
@@ -33,15 +34,16 @@ const ATTEMPTS_MAX: usize = 10;
 pub struct Agreement {
     /// The document version, which increases with each change.
     pub version: u64,
-    /// The operator's reply to the buying terms.
+    /// The operator's acceptance or rejection of the marketplace terms for buying, if any.
     pub buying: Option<TermsReply>,
-    /// The operator's reply to the selling terms.
+    /// The operator's acceptance or rejection of the marketplace terms for selling, if any.
     pub selling: Option<TermsReply>,
     /// The suppliers that each caller can use. Keys are `team:ID` or `key:ID`. Values are supplier IDs, or `*` for all
     /// suppliers.
     pub allowed: BTreeMap<String, BTreeSet<String>>,
-    /// The models that were put up for sale by command, by pool name, in addition to those in the configuration. A
-    /// `None` value withdraws a model that the configuration offers for sale.
+    /// The models that operators put up for sale with a gateway command, keyed by pool name. They are offered in
+    /// addition to the models in the configuration file. A `None` value withdraws a model that the configuration offers
+    /// for sale.
     pub sold: BTreeMap<String, Option<Publication>>,
     /// The offers that the marketplace currently lists, by pool.
     pub listed: BTreeMap<String, ListedOffer>,
@@ -49,7 +51,7 @@ pub struct Agreement {
     pub signing_key: Option<String>,
 }
 
-/// An operator's reply to the terms.
+/// An operator's acceptance or rejection of the marketplace terms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TermsReply {
@@ -85,7 +87,7 @@ impl Agreement {
     }
 }
 
-/// Reads the agreement from the database.
+/// Reads the cluster's marketplace settings from the database. Returns the default settings if none are stored.
 pub(super) async fn read(identity: &Identity) -> Result<Agreement, sqlx::Error> {
     let row = sql("SELECT version, document FROM marketplace_agreement WHERE id = 1");
     let Some(row) = identity.while_up(identity.database().fetch_optional(row)).await? else {
@@ -96,7 +98,8 @@ pub(super) async fn read(identity: &Identity) -> Result<Agreement, sqlx::Error> 
     Ok(Agreement { version: row.unsigned("version")?, ..document })
 }
 
-/// Applies `edit` to the latest stored agreement, retrying if a concurrent update conflicts.
+/// Applies `edit` to the marketplace settings in the database and returns the updated settings. Retries if a concurrent
+/// update conflicts.
 pub(super) async fn change(identity: &Identity, edit: impl Fn(&mut Agreement)) -> Result<Agreement, sqlx::Error> {
     for _ in 0..ATTEMPTS_MAX {
         let before = read(identity).await?;

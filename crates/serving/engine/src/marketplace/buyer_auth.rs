@@ -61,7 +61,7 @@ impl Marketplace {
 }
 
 impl BuyerRequest {
-    /// Returns the pool whose capacity was bought.
+    /// Returns the name of the pool (model) whose capacity the buyer purchased.
     pub fn pool(&self) -> &str {
         &self.publication.pool
     }
@@ -106,8 +106,8 @@ impl BuyerRequest {
     }
 
     /// Verifies that the buyer signed this exact request and that it is not a replay, then registers the sale. `body`
-    /// is the hex-encoded SHA-256 of the request body, and `own` is this gateway's ID for the request. Returns the deal
-    /// that reports the usage, and a guard that tracks the running sale.
+    /// is the hex-encoded SHA-256 of the request body, and `own` is this gateway's ID for the request. Returns a `Deal`
+    /// for reporting the usage to the marketplace, and a guard that tracks the sale while it runs.
     ///
     /// # Errors
     ///
@@ -151,7 +151,8 @@ fn derive_id(kind: &str, name: &str) -> [u8; 16] {
     std::array::from_fn(|at| hash[at])
 }
 
-/// Returns `percent` of a pool's limits, to be shared by all buyers.
+/// Returns the limits that all marketplace buyers of a model share: `percent` percent of the model's request, token and
+/// concurrency limits.
 fn buyer_limits(limits: &PoolLimits, percent: u64, scope: Scope, version: u64) -> TenantLimits {
     let share = |units: u64| (units.saturating_mul(percent) / 100).max(1);
     let bucket = |limit: Option<BucketLimit>| {

@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::Value;
 use std::time::Duration;
 
-/// The timeout for marketplace calls that a request may be waiting on.
+/// The timeout for ordinary marketplace API calls. It is short because a client request may be waiting for the result.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for submitting usage reports to the marketplace. It can be long because no client request waits for the
 /// call, and a timeout would force the whole batch to be sent again.

@@ -30,8 +30,8 @@ struct Terms {
     price: Price,
     side: Side,
     commission: AtomicU64,
-    /// A receiver that completes when the deal's usage report has been written to disk. It is `None` until the deal
-    /// ends.
+    /// A receiver that completes when the usage report for this bought or sold response has been written to disk. It is
+    /// `None` until `Deal::end` is called.
     report_written: Mutex<Option<Receiver<()>>>,
 }
 

@@ -18,7 +18,8 @@ use std::time::Duration;
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval at which reports that could not be written to disk are retried.
 const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The interval at which the agreement is reloaded and the marketplace's health is checked.
+/// The interval at which the marketplace settings are reloaded from the database and the marketplace's health is
+/// checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which supplier health is reported.
 const HEALTH_REPORT_INTERVAL: Duration = Duration::from_secs(60);
@@ -176,7 +177,7 @@ impl Member {
         self.client.request(method, path, body).await.map_err(|cause: MarketplaceError| cause.to_string())
     }
 
-    /// Creates, updates and deletes this gateway's listings on the marketplace so that they match the models that it
+    /// Creates, updates and deletes this gateway's marketplace listings so that they match the models that the gateway
     /// currently offers for sale.
     async fn publish(&self) -> Result<(), String> {
         let agreement = self.agreement();

@@ -63,7 +63,7 @@ struct MarketplaceState {
     is_selling: Arc<AtomicBool>,
 }
 
-/// The dependencies needed to build a `Member`.
+/// The dependencies needed to set up the gateway's marketplace account state once an API key is available.
 #[derive(Debug)]
 struct MemberParts {
     config: Config,
@@ -85,8 +85,8 @@ struct Member {
     reports: Reports,
     sales: Sales,
     is_selling: Arc<AtomicBool>,
-    /// The boot clock time until which other nodes are not asked to preempt a sold response, because none of them had
-    /// one at the last query. The task that queries the other nodes holds the lock.
+    /// The boot clock time until which this node does not ask other nodes to cancel a marketplace buyer's request to
+    /// free capacity. It is set when no node had such a request. The task that queries the other nodes holds the lock.
     no_sales_until: tokio::sync::Mutex<Duration>,
     agreement: RwLock<Arc<Agreement>>,
     /// The account secret, which is the same on all nodes. The cluster's signing key is derived from this secret and
@@ -96,8 +96,8 @@ struct Member {
     signing_key: OnceLock<Arc<SigningKey>>,
     /// Whether the public signing key has been registered with the marketplace.
     is_key_registered: AtomicBool,
-    /// The Unix time in seconds at which this `Member` was created. It goes into the version number of the limits that
-    /// this module generates, so that they replace the limits from before a restart.
+    /// The Unix time in seconds at which this account state was created. It is used in the version numbers of the
+    /// limits generated for the marketplace, so that limits generated after a restart replace the older ones.
     started_s: u64,
 }
 
@@ -281,13 +281,14 @@ impl Marketplace {
         }
     }
 
-    /// Returns whether this gateway sells capacity on the marketplace. If it does, a local request that lacks capacity
-    /// may be able to preempt a buyer's request.
+    /// Returns whether this gateway sells capacity on the marketplace. If it does, a request from one of its own
+    /// clients may be able to free capacity by canceling a buyer's request.
     pub fn is_selling(&self) -> bool {
         self.0.is_selling.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the maximum price is unset, which prevents buying even if the operator has accepted the terms.
+    /// Returns whether the configuration sets no maximum purchase price (`max_price_usd_per_million`). Without that
+    /// price, the gateway cannot buy on the marketplace, even if the operator has accepted the terms.
     pub fn is_max_price_unset(&self) -> bool {
         self.config().is_some_and(|config| config.provider.marketplace.max_price_usd_per_million <= 0.0)
     }
@@ -390,7 +391,7 @@ impl Member {
         self.agreement.read().clone()
     }
 
-    /// Replaces the cached agreement unless `agreement` is older.
+    /// Replaces this node's cached marketplace settings with `agreement`, unless `agreement` has an older version.
     fn cache_agreement(&self, agreement: Agreement) {
         let mut known = self.agreement.write();
         if agreement.version >= known.version {

@@ -13,7 +13,8 @@ pub(super) struct Sales(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The running sales by sequence number. The newest sale has the highest number.
+    /// The responses that are being generated for marketplace buyers, keyed by sequence number. The newest response has
+    /// the highest number.
     running: Mutex<BTreeMap<u64, Sale>>,
     next: AtomicU64,
 }
@@ -29,7 +30,8 @@ struct Sale {
 pub struct RunningSale {
     sales: Sales,
     number: u64,
-    /// A token that is canceled when the sale is preempted.
+    /// A token that is canceled when this gateway stops the buyer's response to reclaim the capacity for its own
+    /// requests.
     pub preempted: CancellationToken,
 }
 

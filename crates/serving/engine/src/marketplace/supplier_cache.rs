@@ -15,9 +15,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use store::private_file;
 
-/// The time for which a discovery result is fresh.
+/// How long a model's supplier list from the marketplace is cached, in microseconds.
 const CACHE_TTL_US: u64 = 300_000_000;
-/// The age at which a cached result is refreshed in the background while it continues to serve requests.
+/// The age, in microseconds, at which a cached supplier list is refreshed in the background. Requests keep using the
+/// cached list during the refresh.
 const REFRESH_AFTER_US: u64 = 240_000_000;
 /// The maximum age of a cached result that is used while the marketplace is unavailable.
 const STALE_US_MAX: u64 = 24 * 3_600_000_000;

@@ -34,7 +34,8 @@ type SchedulePosition = (Priority, u64, u64);
 pub(super) struct FairQueue<T> {
     /// The queued items by class. No list is empty.
     items: HashMap<Class, VecDeque<QueuedItem<T>>>,
-    /// The classes of requests in the order in which they will be served. Each class in `items` has exactly one entry.
+    /// The classes of requests (one per priority and API key) in the order in which they will be served. Every class
+    /// that has queued items appears exactly once.
     turns: BTreeMap<SchedulePosition, Class>,
     sequence: u64,
     len: usize,
@@ -82,8 +83,8 @@ impl<T> FairQueue<T> {
         self.items.contains_key(&class)
     }
 
-    /// Removes and returns the oldest item of the next class that has at most `backlog_max` queued items. Only classes
-    /// with the highest priority in the queue are considered.
+    /// Finds the next class of requests (one per priority and API key) that has at most `backlog_max` queued items, and
+    /// removes and returns its oldest item. Only classes with the highest priority in the queue are considered.
     pub(super) fn pop_small_backlog(&mut self, backlog_max: usize) -> Option<QueuedItem<T>> {
         let (highest, ..) = *self.turns.first_key_value()?.0;
         let mut turns = self.turns.iter().take_while(|((priority, ..), _)| *priority == highest);

@@ -13,18 +13,19 @@ use tokio::sync::oneshot::Sender;
 /// The target duration of a round, which is one pass through the runtime's task queue. After a longer round, the
 /// throttle lets fewer requests start. A request needs about five rounds from its first byte to its response.
 const TARGET_DELAY_US: u64 = 5_000;
-/// The duration of a round (one pass through the runtime's task queue) above which the throttle can pause, and stop
-/// starting requests from large backlogs. If rounds take this long even when very few requests start, the running
+/// The runtime queueing delay above which the throttle can pause. While it is paused, it starts requests only for API
+/// keys that have few queued requests. If the delay stays this high even when very few requests start, the running
 /// requests already use all of the CPU.
 pub(super) const PAUSE_DELAY_US: u64 = 10_000;
 /// The maximum amount of request work, in cost units, that can start in one pass through the runtime's task queue.
 const ALLOWANCE_MAX: u64 = 128;
-/// The maximum number of queued requests that a class (an API key at one priority) can have and still be served while
-/// the throttle is paused. One such request starts per pass through the runtime's task queue.
+/// The largest number of queued requests that an API key can have at one priority and still be served while severe
+/// overload has paused the throttle. While it is paused, the throttle starts one such request per pass through the
+/// runtime's task queue.
 const SMALL_BACKLOG: usize = 8;
 
-/// How long the queue must stay non-empty to count as sustained overload rather than a burst. During a burst, this is
-/// also the longest that a request can wait before it is shed.
+/// How long the queue must stay non-empty to count as sustained overload rather than a burst. It is also the longest
+/// that a request can wait during a burst before it is shed.
 const BURST_US: u64 = 2_000_000;
 /// The longest that a request can wait before it is shed during sustained overload.
 const STANDING_WAIT_US: u64 = 500_000;
@@ -33,12 +34,12 @@ const STANDING_WAIT_US: u64 = 500_000;
 const CROWDED_WAIT_US: u64 = 100_000;
 /// The interval of the check for requests that have waited too long.
 const EXPIRY_INTERVAL_US: u64 = 25_000;
-/// The maximum time that one round (a pass through the runtime's task queue) adds to a request's measured wait. A
-/// longer round means that the process was suspended, which should not count as overload.
+/// The cap on how much a single measured queueing delay adds to the wait time of queued requests. A longer delay means
+/// that the process was suspended, which should not count as overload.
 const ROUND_COUNTED_US: u64 = 100_000;
 
-/// The pacing interval for 503 responses to shed requests, per unit of request cost. It applies while other requests
-/// are waiting to start, and keeps the cost of rejections to about 3% of a core.
+/// The delay between 503 responses to shed requests, in microseconds per unit of the request's estimated CPU cost. It
+/// applies while other requests are waiting to start, and keeps the cost of rejections to about 3% of a core.
 const REJECTION_INTERVAL_US: u64 = 2_000;
 /// The maximum time that a shed request waits for its 503 response. Responses are normally paced to save CPU, but after
 /// this time the response is sent immediately.
@@ -55,19 +56,20 @@ pub(super) struct Throttle {
     /// The amount of request work, in cost units, that may start in each round (one pass through the runtime's task
     /// queue). It shrinks after slow rounds and grows after fast ones.
     allowance: u64,
-    /// The amount of request work, in cost units, that can still start before the throttle next replenishes it from
-    /// `allowance`.
+    /// The remaining budget, in CPU cost units, for starting requests in the current pass through the runtime's task
+    /// queue. It is refilled from `allowance` after each pass.
     credit: u64,
-    /// The number of requests that have bypassed the throttle since `credit` was last replenished. Each adds one unit
-    /// to the next `credit`.
+    /// The number of requests that have bypassed the throttle since `credit` was last refilled. Each one adds a unit to
+    /// the next refill, so that exempt requests cannot starve throttled requests.
     exempt: u64,
     waiting: FairQueue<Sender<Verdict>>,
-    /// The shed requests that have not had their response yet.
+    /// The requests that were shed and are still waiting for their 503 response, which is delayed to save CPU.
     shed: FairQueue<Sender<Verdict>>,
     /// The limit on queued requests, counted across both of the runtime's throttles. Above it, requests are shed and
     /// rejected sooner.
     capacity: usize,
-    /// The number of requests that are queued in the runtime's other throttle. They count toward `capacity` too.
+    /// The number of requests that are queued in the other overload throttle of this runtime (each runtime has two).
+    /// These requests also count toward `capacity`.
     held_elsewhere: usize,
     has_rounds: bool,
     /// The throttle's virtual clock, in microseconds, which advances by each delay that is reported to the throttle.
@@ -125,9 +127,9 @@ impl Throttle {
         self.clock_us - self.last_empty_us >= BURST_US
     }
 
-    /// Returns `true` if the caller must now start measuring queue delays and reporting them with `end_round`, which
-    /// replenishes the credit for starting requests. This happens once half of the credit is used or a request is
-    /// queued, so that normal traffic never has to wait.
+    /// Returns `true` if the caller must now start a task that measures queueing delays and reports them with
+    /// `end_round`, which refills the budget for starting requests. Measuring starts as soon as half of the budget is
+    /// used or a request is queued, so that normal traffic never has to wait.
     pub(super) fn start_rounds(&mut self) -> bool {
         let is_needed = !self.has_rounds && (self.credit <= self.allowance / 2 || !self.waiting.is_empty());
         self.has_rounds |= is_needed;
@@ -220,8 +222,8 @@ impl Throttle {
     }
 }
 
-/// Returns the class under which a shed request waits for its 503 response. All priorities become equal, so that a
-/// flood of high-priority requests cannot delay another API key's 503.
+/// Returns the fair-queue class in which a shed request waits for its 503 response. The class keeps the API key but
+/// ignores the priority, so that a flood of high-priority requests cannot delay another key's 503.
 fn class_when_shed(class: Class) -> Class {
     Class { priority: Priority(0), ..class }
 }

@@ -14,9 +14,9 @@ use std::time::Duration;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
-/// The default number of llama.cpp slots (concurrent requests). With this default, all slots share one context, so the
-/// context size is not multiplied by the slot count. Source: `--parallel` and `--kv-unified` in llama.cpp's
-/// `tools/server/README.md`.
+/// The default number of llama.cpp slots (concurrent requests). A server with this many slots is assumed to share one
+/// context among them, so its KV cache size is the context size rather than the context size times the slot count.
+/// Source: `--parallel` and `--kv-unified` in llama.cpp's `tools/server/README.md`.
 const LLAMA_SHARED_SLOTS: u32 = 4;
 
 /// The reason that a query to an engine failed.
@@ -61,7 +61,8 @@ impl Engine<'_> {
         Ok(EngineMetrics::default())
     }
 
-    /// Returns the engine's current load. A configured capacity overrides the capacity that the engine reports.
+    /// Reads the inference engine's current load from its `/metrics` endpoint. `size` supplies the capacity values that
+    /// the metrics omit. A capacity set in `config` overrides the capacity that the engine reports.
     pub(super) async fn fetch_load(
         &self,
         size: EngineMetrics,

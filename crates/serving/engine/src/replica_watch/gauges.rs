@@ -45,7 +45,8 @@ pub(super) fn read(text: &str, size: EngineMetrics) -> EngineMetrics {
     }
 }
 
-/// Parses a line into its name, labels and value. Returns `None` for metrics that are not used.
+/// Parses one line of Prometheus text into `(metric name, labels, value)`. Returns `None` for metrics that the gateway
+/// does not use.
 fn sample(line: &str) -> Option<(&str, &str, f64)> {
     let (name, rest) = line.split_at(line.find(['{', ' '])?);
     [&RUNNING_METRICS[..], &WAITING_METRICS, &CACHE_USAGE_METRICS, &USED_TOKENS_METRICS, &CACHE_SIZE_METRICS]

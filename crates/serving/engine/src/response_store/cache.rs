@@ -20,8 +20,9 @@ use store::usage::{BillingDetails, RequestId};
 /// A decision by the leader and a fetch from another node take about 1 s at the largest supported distance (150 ms).
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The number of cache misses after which the active claims in the ledger are counted again. Each cache entry uses one
-/// claim, and the cache stops growing at half of the ledger's claim limit.
+/// How often, in cache misses, the store checks whether the response cache is full. Each cache entry uses one claim (a
+/// reserved key in the replicated ledger), and the cache is full once the active claims reach half of the ledger's
+/// claim limit.
 ///
 /// Half of the claim limit is kept for idempotency keys, because a request with an idempotency key is rejected if it
 /// cannot get a claim.
@@ -32,8 +33,8 @@ const USAGE_HEADER: &str = "x-tokligence-used";
 
 /// The result of a cache lookup.
 pub enum CacheLookup {
-    /// A cached response was found. The values are the response, its token usage, and the provider's cost of
-    /// short-lived and long-lived prompt cache writes as percentages of the input price.
+    /// A cached response was found. The values are the response, its token usage, and the provider's prompt cache write
+    /// prices as `[short-lived, long-lived]` percentages of the input price.
     Hit(SavedResponse, Box<Usage>, [u64; 2]),
     /// No response is cached. The value is the claim with which this request stores its response in the cache.
     Miss(ResponseClaim),
@@ -123,7 +124,7 @@ fn hit(mut stored: SavedResponse) -> Option<CacheLookup> {
 
 impl SavedResponse {
     /// Stores the token usage in a header of the response, so that later cache hits can be priced.
-    /// `cache_write_percent` is the provider's cost of short-lived and long-lived prompt cache writes, as percentages
+    /// `cache_write_percent` holds the provider's prompt cache write prices as `[short-lived, long-lived]` percentages
     /// of the input price.
     #[must_use]
     pub fn with_usage(mut self, usage: &Usage, cache_write_percent: [u64; 2]) -> Self {

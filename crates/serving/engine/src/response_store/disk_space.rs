@@ -37,7 +37,7 @@ struct StoredSize {
 #[derive(Debug, Default)]
 struct OwnedFiles {
     total: u64,
-    /// The size of each response, oldest first.
+    /// The disk space that each response uses, in bytes, keyed by request ID and therefore ordered oldest first.
     responses: BTreeMap<ResponseFileId, u64>,
 }
 
@@ -67,12 +67,14 @@ impl DiskSpace {
         Some(removed)
     }
 
-    /// Returns the number of an owner's responses and the space that they use.
+    /// Returns the number of stored responses that belong to `owner` (an API key or a response cache), and the disk
+    /// space that they use in bytes.
     pub(super) fn owner_usage(&self, owner: Owner) -> (u64, u64) {
         self.usage.lock().owners.get(&owner).map_or((0, 0), |owned| (owned.responses.len() as u64, owned.total))
     }
 
-    /// Stops tracking an owner's responses and returns their names.
+    /// Stops tracking the stored responses of `owner` (an API key or a response cache), and returns their file IDs so
+    /// that the caller can delete the files.
     pub(super) fn remove_owner(&self, owner: Owner) -> Vec<ResponseFileId> {
         let mut usage = self.usage.lock();
         let owned = usage.owners.remove(&owner).unwrap_or_default();
@@ -80,7 +82,7 @@ impl DiskSpace {
         owned.responses.into_keys().collect()
     }
 
-    /// Stops tracking the responses of all requests older than `name`.
+    /// Stops tracking the disk usage of all responses whose request ID is older than the ID `name`.
     pub(super) fn remove_before(&self, name: ResponseFileId) {
         let mut usage = self.usage.lock();
         let usage = &mut *usage;
@@ -93,7 +95,8 @@ impl DiskSpace {
         });
     }
 
-    /// Accounts for the responses that are already in `folder`. This function blocks.
+    /// Adds the response files that already exist in `folder` to the tracked disk usage. This function does blocking
+    /// I/O.
     pub(super) fn scan(&self, folder: &Path) -> io::Result<()> {
         let Ok(hours) = fs::read_dir(folder) else { return Ok(()) };
         for hour in hours {
@@ -114,7 +117,7 @@ impl DiskSpace {
     }
 }
 
-/// Reads the owner of a response file.
+/// Reads the ID of the API key or response cache that owns a stored response from the start of the response's file.
 fn owner(path: &Path) -> Option<Owner> {
     let mut head = Vec::new();
     File::open(path).ok()?.take(HEAD_MAX).read_to_end(&mut head).ok()?;

@@ -12,7 +12,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::runtime::Handle;
 
-/// A response body that stores a copy of itself.
+/// A response body that keeps a copy of the data that it sends, and stores the copy so that a retry with the same
+/// idempotency key can replay it.
 pub struct TeeBody {
     /// The wrapped body, or `None` after it has ended.
     inner: Option<Body>,
@@ -52,7 +53,8 @@ impl TeeBody {
         Response::from_parts(head, Body::new(Self { inner: Some(body), copy: Some(copy), pending_save: None }))
     }
 
-    /// Copies a chunk. A response that exceeds the size limit is not stored and cannot be replayed.
+    /// Appends a chunk to the copy of the response. If the copy would exceed the size limit, it is discarded, so the
+    /// response is not stored and cannot be replayed.
     fn copy(&mut self, data: &[u8]) {
         let fits = self.copy.as_mut().is_none_or(|copy| copy.add(data));
         if !fits && let Some(copy) = self.copy.take() {

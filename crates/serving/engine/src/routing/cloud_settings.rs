@@ -23,8 +23,8 @@ pub struct CloudSettings {
     pub identity: Option<Arc<CloudIdentity>>,
     pub(crate) region: String,
     project: Option<String>,
-    /// The URL prefix for endpoints that are not under the target's base URL. These are Bedrock's native API, and
-    /// Azure's Responses API when the base URL points to a deployment.
+    /// The URL prefix for the endpoints that are not under the target's base URL. Those endpoints are Bedrock's native
+    /// API and, if the base URL points to an Azure deployment, Azure's Responses API.
     root: Option<Url>,
     /// Whether the operator allows all beta features to be forwarded.
     forwards_all_betas: bool,
@@ -64,8 +64,9 @@ impl CloudSettings {
         }
     }
 
-    /// Returns two flags for `model` at this cloud: first whether it is one of OpenAI's own models, and then whether
-    /// the cloud offers the Responses API for it in addition to Chat Completions.
+    /// Returns `(is_openai_model, has_responses_api)` for `model` at this cloud. The first flag is whether the model is
+    /// one of OpenAI's own. The second is whether the cloud offers the Responses API for it, in addition to Chat
+    /// Completions.
     ///
     /// Azure's older URL format supports the Responses API only in some versions.
     pub(super) fn openai_support(&self, model: &str) -> (bool, bool) {
@@ -99,9 +100,9 @@ impl CloudSettings {
         }
     }
 
-    /// Returns the base URL and the path with which to call `path`, which comes from [`Cloud::path`]. For Vertex AI,
-    /// the path is prefixed with the project and region, and `None` is returned if neither the target's settings nor
-    /// `project` specify a project.
+    /// Returns the base URL and the full path for a request to the endpoint `path`, which comes from [`Cloud::path`].
+    /// Vertex AI paths are prefixed with the project and region. The project comes from the target's settings or else
+    /// from `project`, and the function returns `None` if neither specifies one.
     pub(crate) fn address<'a>(&'a self, base: &'a Url, path: &str, project: Option<&str>) -> Option<(&'a Url, String)> {
         let is_beside =
             path.starts_with(INVOKE_PATH) || self.api == Cloud::Azure && path == Wire::Responses.path("", false);

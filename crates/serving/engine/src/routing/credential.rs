@@ -11,8 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The minimum interval between log messages about falling back to the previous key.
 const LOG_INTERVAL_US: u64 = 60_000_000;
 
-/// How long requests try the previous provider API key before the new one. This period starts when the provider took so
-/// long to reject the new key that a request's admission expired before it could retry with the previous key.
+/// How long requests try the previous provider API key first, in microseconds. This order applies after the provider
+/// was so slow to reject the new key that a request's admission expired before the request could retry with the
+/// previous key.
 const PREFER_PREVIOUS_US: u64 = 10_000_000;
 
 /// The header name and value prefix with which a target expects its API key.
@@ -137,8 +138,7 @@ impl Credentials {
         }
     }
 
-    /// Records that the provider rejected the first API key that a request tried, so that the request fell back to the
-    /// key `second`.
+    /// Records that the provider rejected a request's first API key and that the request fell back to the key `second`.
     ///
     /// If the fallback came too late for the request's admission (`was_late`), later requests try that key first.
     /// Otherwise they would be late too.

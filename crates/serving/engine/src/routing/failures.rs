@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The cause of a failure that is attributed to the target.
+/// The cause of an upstream request failure for which the target, not the client, is at fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The connection was refused.
@@ -49,10 +49,11 @@ impl Cause {
     }
 }
 
-/// The evidence that an upstream did not process a request.
+/// The HTTP-level signal which proves that an upstream server did not process a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnprocessedReason {
-    /// The upstream sent GOAWAY with a lower last stream ID, or closed the connection before the request was written.
+    /// The upstream was closing the connection. Either it sent an HTTP/2 GOAWAY frame whose last stream ID is below
+    /// this request's, or it closed the connection before the request was written.
     ConnectionClosing,
     /// The upstream reset the stream with `REFUSED_STREAM`.
     StreamRefused,

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The number of distinct callers that must receive a 403 before the key is considered at fault.
+/// The number of distinct callers that must receive a 403 from a target before the gateway's provider API key, rather
+/// than the callers' requests, is considered the cause.
 const CALLER_THRESHOLD: usize = 3;
 
 /// The time window in which `CALLER_THRESHOLD` distinct callers must each receive a 403 for the gateway's provider API
@@ -27,7 +28,8 @@ pub struct ForbiddenCallers {
 }
 
 impl ForbiddenCallers {
-    /// Records a 403 for `caller`. Returns whether the gateway's key is considered at fault.
+    /// Records that the target responded to `caller` with a 403. Returns whether enough distinct callers have now
+    /// received a 403 to blame the gateway's provider API key.
     pub(crate) fn record(&self, caller: [u8; 16], now: Instant) -> bool {
         let mut callers = self.callers.lock();
         if callers.len() < CALLER_THRESHOLD {
@@ -38,7 +40,8 @@ impl ForbiddenCallers {
         callers.len() == CALLER_THRESHOLD
     }
 
-    /// Returns whether the gateway's key is considered at fault. This stays true until a request succeeds.
+    /// Returns whether so many distinct callers have received a 403 that the gateway's provider API key is considered
+    /// the cause. The result stays `true` until a request succeeds.
     pub fn is_key_at_fault(&self) -> bool {
         self.count.load(Ordering::Acquire) == CALLER_THRESHOLD
     }

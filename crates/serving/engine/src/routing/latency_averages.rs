@@ -5,13 +5,13 @@ use super::stall_detection::StallThresholds;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The approximate number of recent requests that the fastest-moving latency average covers. That average predicts the
-/// next request's wait. `RECENT_SAMPLES` is the equivalent for the average that detects slowdowns.
+/// The approximate number of requests that the short-term latency average covers. This average predicts how long the
+/// next request will wait. A second average, which covers `RECENT_SAMPLES` requests, is used to detect slowdowns.
 const CURRENT_SAMPLES: f64 = 3.0;
 const RECENT_SAMPLES: f64 = 8.0;
 
-/// The number of initial samples that the long-term latency average weights equally. After that many samples, the
-/// average decays by elapsed time, over `BASELINE_WINDOW_S` seconds.
+/// The number of initial samples over which the long-term latency average is a plain mean. After that, it becomes a
+/// time-weighted moving average that spans about `BASELINE_WINDOW_S` seconds.
 ///
 /// The span does not depend on the request rate, so a provider that has slowed down still counts as slow after clients
 /// have been waiting for a while.
@@ -67,8 +67,9 @@ impl LatencyAverages {
         self.last_response_at.map(|_| Duration::from_secs_f64(self.baseline_s))
     }
 
-    /// Returns the recent and the long-term average time to first token, in that order, if the target has slowed down.
-    /// That means a recent average of at least one second and at least four times the long-term average.
+    /// Returns the `[recent, long-term]` average time to first token if the target has slowed down, and `None`
+    /// otherwise. A target has slowed down if its recent average is at least one second and at least four times its
+    /// long-term average.
     pub(super) fn slowdown(&self) -> Option<[Duration; 2]> {
         let is_slow = self.recent_s >= 1.0 && self.recent_s >= 4.0 * self.baseline_s;
         is_slow.then(|| [self.recent_s, self.baseline_s].map(Duration::from_secs_f64))
@@ -84,9 +85,9 @@ impl LatencyAverages {
         StallThresholds { silence: threshold_min.max(usual * 2), total_wait: (threshold_min * 6).max(usual * 12) }
     }
 
-    /// Returns the timeout for a probe request that tests whether an unresponsive target has recovered. It is based on
-    /// the target's usual latency and on `threshold_min`, the configured minimum silence before a target counts as
-    /// unresponsive.
+    /// Returns the timeout for a probe request that tests whether an unresponsive target has recovered. The timeout
+    /// grows with the target's usual latency. `threshold_min` is the configured minimum time without a response before
+    /// a target counts as unresponsive.
     pub(super) fn trial_timeout(&self, threshold_min: Duration) -> Duration {
         self.baseline().map_or(threshold_min * 3, |usual| (threshold_min / 3).max(usual * 4))
     }

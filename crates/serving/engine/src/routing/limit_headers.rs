@@ -21,7 +21,7 @@ use std::time::Duration;
 /// The number of limit types: requests, total tokens, input tokens and output tokens.
 pub(super) const LIMIT_KINDS: usize = 4;
 
-/// The window lengths that can be inferred for a limit, in seconds.
+/// The candidate window lengths, in seconds, for a provider rate limit whose headers do not state the window.
 const WINDOWS_S: [u64; 4] = [60, 300, 3_600, 86_400];
 
 /// The header name suffixes that specify a window, each with the window's length in seconds.

@@ -15,17 +15,17 @@ use tokio::time::Instant;
 /// The maximum backoff. After this time, one request tests whether the upstream is still limiting.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// Defines the safety margin on provider rate limits. The gateway enforces each reported limit minus `1 /
-/// MARGIN_DIVISOR` of it, because variable network delays can make requests arrive at the provider closer together than
-/// they were sent.
+/// The divisor that sets the safety margin on provider rate limits: the gateway enforces `limit - limit /
+/// MARGIN_DIVISOR`. The margin is needed because variable network delays can make requests arrive at the provider
+/// closer together than they were sent.
 const MARGIN_DIVISOR: u64 = 50;
 
 /// The backoff after a 429 that specifies no retry delay.
 const DEFAULT_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Whether a request is charged its token count (`true`) or one unit (`false`) against each type of provider limit:
-/// requests, total tokens, input tokens and output tokens. The pacer does not know the split between input and output,
-/// so it charges those two limits one unit.
+/// For each type of provider rate limit (requests, total tokens, input tokens, output tokens), whether a request
+/// consumes its token count (`true`) or just one unit (`false`). The input and output limits consume one unit because
+/// the pacer knows only a request's total tokens.
 const TAKES_TOKENS: [bool; LIMIT_KINDS] = [false, true, false, false];
 
 /// The rate limit state of one target.
@@ -44,7 +44,7 @@ struct ReportedLimit {
     limits: [Option<RemainingLimit>; LIMIT_KINDS],
 }
 
-/// The remaining capacity of a limit.
+/// The remaining capacity of one rate limit that a provider has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RemainingLimit {
     units: u64,
@@ -55,7 +55,8 @@ struct RemainingLimit {
 }
 
 impl RemainingLimit {
-    /// Returns the time at which `units` are available, assuming that the limit refills evenly until `full_at`.
+    /// Returns the time at which the provider's rate limit will have `units` requests or tokens available, assuming
+    /// that it refills evenly until `full_at`.
     fn available_at(&self, units: u64) -> Instant {
         let Some(maximum) = self.limit.filter(|&maximum| maximum > self.units) else { return self.full_at };
         let span = self.full_at.saturating_duration_since(self.since);
@@ -65,7 +66,7 @@ impl RemainingLimit {
     }
 }
 
-/// The time for which a target should not be called.
+/// How long a request should wait before it is sent to a target, because of the provider's rate limits or a backoff.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PacingDelay {
     pub duration: Duration,
@@ -124,7 +125,8 @@ impl Pacer {
         }
     }
 
-    /// Updates the state from a response's status and headers. `wall_us` is the wall-clock equivalent of `now`.
+    /// Updates the provider's remaining rate limits and the backoff time from an upstream response's status and
+    /// headers. `wall_us` is the wall-clock equivalent of `now`.
     pub(crate) fn record_response(&self, status: u16, headers: &HeaderMap, now: Instant, wall_us: u64) {
         let is_rejected = matches!(status, 429 | 503 | 529);
         let names_limits = headers.keys().any(|name| limit_headers::is_limit_header(name.as_str()));

@@ -23,7 +23,7 @@ const NAME_BYTES_MAX: usize = 256;
 #[error("provider.local.\"{pool}\": {problem}")]
 pub struct BadPool {
     pool: String,
-    /// The invalid setting, without the name of the pool.
+    /// A description of the invalid setting. It does not include the pool's name.
     pub problem: String,
 }
 
@@ -59,7 +59,8 @@ type Aliases = HashMap<Arc<str>, Arc<str>>;
 #[derive(Debug, Default)]
 struct Table {
     exact: HashMap<Arc<str>, Arc<Pool>>,
-    /// The wildcard pools as prefix, suffix and pool, longest pattern first.
+    /// The pools whose name is a wildcard pattern, as `(text before the *, text after the *, pool)`, longest pattern
+    /// first.
     wildcards: Vec<(String, String, Arc<Pool>)>,
     aliases: Arc<Aliases>,
     client_headers: Arc<[HeaderPattern]>,
@@ -124,7 +125,8 @@ impl Pools {
         current.clone()
     }
 
-    /// Builds one pool from a configuration that is not being served yet.
+    /// Builds the pool named `label` from the configuration `served` without putting it into service. Returns `None` if
+    /// that configuration has no such pool.
     ///
     /// # Errors
     ///
@@ -273,9 +275,9 @@ impl Table {
     }
 }
 
-/// Finds a target with the configuration `configured_as` in the previous version of a pool, so that it can be reused
-/// with its runtime state. `before` is the pool's previous configuration, and `built` is the pool that was built from
-/// it.
+/// Returns the existing target to reuse, with its runtime state, when a pool is rebuilt and the target's configuration
+/// `configured_as` is unchanged. `before` is the pool's previous configuration, and `built` is the pool that was built
+/// from it.
 fn reusable_target(
     label: &str,
     pool: &gateway_config::Pool,

@@ -13,7 +13,7 @@ const PROMPT_CACHE_TTL: Duration = Duration::from_secs(300);
 /// The maximum number of distinct prefixes that are tracked.
 const PREFIXES_MAX: NonZeroUsize = NonZeroUsize::new(1_024).unwrap();
 
-/// The time at which each prefix was last seen, by hash.
+/// An LRU cache that maps the hash of each recent prompt prefix to the time at which the prefix was last seen.
 #[derive(Debug)]
 pub(crate) struct PromptPrefixes(Mutex<LruCache<u64, Instant>>);
 

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The time for which an unresponsive target is still reported after the last request waited on it.
+/// How long a target continues to be reported as unresponsive once no requests are waiting on it.
 const STALL_REPORT_TTL: Duration = Duration::from_secs(60);
 
-/// The maximum elapsed time that one update adds to stall detection. `gateway doctor` triggers an update every two
-/// seconds, so a longer gap means that this process was paused, which must not count against the target.
+/// The cap on the elapsed time that one update adds to a target's measured time without a response. `gateway doctor`
+/// triggers an update every two seconds, so a longer gap means that this process was paused, which must not count
+/// against the target.
 const UPDATE_GAP_MAX: Duration = Duration::from_secs(4);
 
 /// The responsiveness of one target. Clones share the same state.
@@ -34,8 +35,8 @@ struct ResponsivenessState {
     waiting: PerStreamMode<u32>,
     latencies: PerStreamMode<LatencyAverages>,
     stall_detector: StallDetector,
-    /// The time up to which `stall_detector` has been updated. `last_waiting_at` is the last time at which a request
-    /// was waiting.
+    /// The time up to which waiting time has been added to `stall_detector`. The next field, `last_waiting_at`, is the
+    /// last time at which any request was waiting for the target.
     updated_at: Option<Instant>,
     last_waiting_at: Option<Instant>,
     /// The probe request that is currently testing an unresponsive target: its sequence number, and the time at which

@@ -5,7 +5,8 @@ use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A cycle of target indexes and the current position in it.
+/// A weighted round-robin schedule for a pool's targets: a repeating sequence of target indexes, and the position of
+/// the next request in that sequence.
 #[derive(Debug)]
 pub(super) struct Rotation {
     /// The configured weights.
@@ -34,8 +35,8 @@ impl Rotation {
         self.cycle.read().clone()
     }
 
-    /// Returns the next request's position in the cycle. A request keeps its position for all attempts, so that retries
-    /// do not shift the positions of other requests.
+    /// Advances the round-robin counter and returns the position in the target sequence at which a new request starts.
+    /// A request keeps its position for all attempts, so that retries do not shift the positions of other requests.
     pub(super) fn next_position(&self) -> usize {
         // With a single target, avoid contention on the shared counter.
         if self.weights.len() > 1 { self.next.fetch_add(1, Ordering::Relaxed) % self.cycle().len() } else { 0 }

@@ -21,7 +21,7 @@ pub(super) struct StallThresholds {
 /// Detects an unresponsive target by accumulating how long requests have waited since the target's last response.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StallDetector {
-    /// The time during which at least one request was waiting.
+    /// The total time since the target's last response during which at least one request was waiting.
     pub(super) duration: Duration,
     /// The time without a response so far, as a fraction of the `StallThresholds::silence` threshold. A value above 1
     /// means that the threshold is exceeded.

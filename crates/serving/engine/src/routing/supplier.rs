@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The assumed number of nodes that spend from one marketplace pass (an access token with a spending limit). A node
-/// cannot see what the others spend, so it renews the pass after using `1 / NODES_PER_PASS` of the remaining budget.
+/// The assumed number of nodes that share one marketplace pass (an access token with a spending limit). A node cannot
+/// see what other nodes spend, so it renews the pass once it has spent `1 / NODES_PER_PASS` of the pass's remaining
+/// budget.
 const NODES_PER_PASS: u64 = 6;
 
-/// The maximum number of latency samples that are kept between two reports.
+/// The maximum number of latency samples that are kept for a supplier between two health reports to the marketplace.
 const SAMPLES_MAX: usize = 10_000;
 
 /// The supplier behind a marketplace target.
@@ -32,7 +33,7 @@ pub struct Supplier {
     calls: Mutex<SupplierCalls>,
 }
 
-/// The statistics of requests to a supplier since the last report.
+/// The latency and success statistics of requests to a supplier since the last health report to the marketplace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SupplierCalls {
     /// The times to first byte of successful requests in milliseconds, up to `SAMPLES_MAX` samples.

@@ -3,14 +3,15 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The initial estimate of a response's length, in output tokens. When the gateway caps a response's length, it also
-/// never caps it below this value.
+/// The initial estimate of a response's length, in output tokens. It is also the lowest output limit that the gateway
+/// imposes when it caps a response's length.
 pub const INITIAL_OUTPUT_TOKENS: u64 = 1_024;
 
 /// The smoothing factor. Each response has a weight of `1 / SMOOTHING_FACTOR` in the moving average.
 const SMOOTHING_FACTOR: u64 = 32;
 
-/// A moving average of the output tokens per choice.
+/// A moving average of the output tokens per completion choice, measured on requests that set no output limit. It is
+/// used to estimate how many tokens to reserve for such requests.
 #[derive(Debug)]
 pub struct TypicalOutput(AtomicU64);
 

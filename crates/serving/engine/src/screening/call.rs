@@ -10,8 +10,8 @@ use std::sync::Arc;
 pub struct CallFindings {
     request: Findings,
     pub response: Findings,
-    /// The matches that external guardrails found in a streamed response. They are kept apart from `response` because
-    /// they have already been added to the match counters.
+    /// The matches that external guardrails found in a streamed response. They are stored separately from the
+    /// `response` field because, unlike that field's matches, they have already been added to the match counters.
     pub external: Findings,
     counts: Arc<ResponseCounts>,
     team: Option<[u8; 16]>,

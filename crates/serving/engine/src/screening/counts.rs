@@ -35,8 +35,8 @@ pub struct Counts {
 /// The counts that have not been written to the database yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Batch {
-    /// The counts by hour since the Unix epoch, rule name and mode. Each value is the number of requests with a match,
-    /// followed by the total number of matches.
+    /// The guardrail match counts, keyed by `(hour since the Unix epoch, rule name, mode)`. Each value is `[requests
+    /// with a match, total matches]`.
     counts: BTreeMap<(u64, Arc<str>, &'static str), [u64; 2]>,
     /// The number of blocked requests by rule and team.
     blocks: BTreeMap<(Arc<str>, Option<[u8; 16]>), u64>,
@@ -76,8 +76,9 @@ impl Counts {
         }
     }
 
-    /// Adds `findings` to the match counters. `is_first` must return `true` only the first time that a rule and mode
-    /// match in the current request, so that each request is counted once per rule.
+    /// Adds `findings` to the match counters. The callback `is_first` returns whether this is the first match of a rule
+    /// and mode in the current request. Only then does the rule's request count increase, so that each request is
+    /// counted once.
     fn add(&self, findings: &Findings, mut is_first: impl FnMut(&Arc<str>, Mode) -> bool) {
         let hour = base::clock::wall_us() / HOUR_US;
         let mut waiting = self.pending.lock();

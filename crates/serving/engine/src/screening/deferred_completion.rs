@@ -11,9 +11,9 @@ use std::sync::Arc;
 /// A callback that completes an attempt. It receives the matches that external guardrails found in the response.
 type CompletionCallback = Box<dyn FnOnce(Findings) + Send>;
 
-/// A slot for the callback that completes an upstream attempt. The response relay registers the callback, and the
-/// external guardrail stage calls it after checking the last chunk, so that the usage record includes all matches.
-/// Clones share the same slot.
+/// A shared slot for the callback that completes an upstream attempt and writes its usage record. The task that relays
+/// the response registers the callback. The external guardrail stream calls it after checking the last chunk, so that
+/// the usage record includes all guardrail matches. Clones share the same slot.
 #[derive(Clone, Default)]
 pub struct DeferredCompletion(Arc<Mutex<Option<CompletionCallback>>>);
 

@@ -31,9 +31,9 @@ impl fmt::Debug for ExternalFilters {
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts {
     by_text: HashMap<String, Vec<(u16, Verdict)>>,
-    /// The rules that could check only part of the text, because there was more new text than their limit allows. Each
-    /// rule name is paired with its character limit if the rule rejects such requests, or with `None` if it lets them
-    /// pass.
+    /// The external guardrail rules that checked only part of the text, because the amount of new text exceeded their
+    /// character limit. Each entry is the rule's name with `Some(limit)` if the rule rejects such requests, or `None`
+    /// if it lets them through.
     unchecked: Vec<(Arc<str>, Option<u64>)>,
 }
 
@@ -42,8 +42,8 @@ pub(crate) struct FilterInput {
     text: String,
     /// The name of the JSON field that contains the text.
     field: String,
-    /// Whether the text is a tool name. Tool names are exempt from name detection, because providers would reject a
-    /// redaction placeholder as a tool name.
+    /// Whether the text is the name of a tool. Tool names are not sent to the model that detects personal names,
+    /// because providers would reject a redaction placeholder as a tool name.
     is_tool: bool,
 }
 
@@ -57,9 +57,9 @@ impl FilterInput {
 pub(super) enum Outcome {
     /// The text is blocked. The value is the index of the rule that blocks it.
     Blocked(u16),
-    /// The text is not blocked outright. `found` lists the matches to redact or enforce, and `kinds` pairs each match's
-    /// start offset with the type of entity that was found. `changed` is the replacement text, if a guardrail supplied
-    /// one.
+    /// No guardrail blocked the text as a whole. `found` lists the matches of rules that redact or block. `kinds` pairs
+    /// each match's start offset with the detected entity type. `changed` is the replacement text, if a guardrail
+    /// supplied one.
     Text { found: Vec<RuleMatch>, kinds: Vec<(usize, Arc<str>)>, changed: Option<Arc<str>> },
 }
 
@@ -156,7 +156,8 @@ pub(super) fn collect_texts(body: &str) -> Vec<FilterInput> {
 /// The maximum number of characters of a field name that are sent to a guardrail.
 const FIELD_NAME_CHARS_MAX: usize = 64;
 
-/// The fields that declare tool names in a request or a tool, in any API format.
+/// The parts of a request body that declare tool names, in any API format. The type is recursive, so it represents both
+/// the request and each tool or function in it.
 #[derive(Default, Deserialize)]
 struct Tools {
     name: Option<String>,

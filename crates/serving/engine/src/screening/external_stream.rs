@@ -46,8 +46,8 @@ pub struct ExternalFilterStream {
     /// The raw SSE events that are held back until the external guardrails have checked their text.
     events: String,
     texts: BTreeMap<TextId, String>,
-    /// The texts that the buffered events contain in full rather than as incremental chunks. These are tool arguments,
-    /// and final events that repeat text that was streamed earlier.
+    /// The texts that appear whole in the buffered stream events, rather than as incremental chunks. They are tool call
+    /// arguments, and texts that a final event repeats after they were streamed.
     complete_texts: BTreeSet<String>,
     pending_check: Option<BoxFuture<'static, Result<Verdicts, Error>>>,
 }
@@ -89,7 +89,8 @@ impl ExternalFilterStream {
         }
     }
 
-    /// Buffers events. Returns whether the segment is complete and should be sent to the guardrails.
+    /// Adds SSE events to the buffer. Returns whether the buffered text should now be sent to the external guardrails,
+    /// because there is enough of it or a text has ended.
     fn buffer_events(&mut self, events: &str) -> bool {
         let mut is_over = false;
         for data in events.lines().filter_map(|line| line.strip_prefix("data:")) {
@@ -164,7 +165,8 @@ impl ExternalFilterStream {
         self.end_tracker.screen_events(out.into())
     }
 
-    /// Converts events to the framing that the client requested.
+    /// Converts SSE events to JSON array elements if the client requested that format, and otherwise returns them
+    /// unchanged. `is_last` closes the array.
     fn frame_events(&mut self, events: Bytes, is_last: bool) -> Bytes {
         let Some(framing) = &mut self.framing else { return events };
         let mut out = Vec::with_capacity(events.len());

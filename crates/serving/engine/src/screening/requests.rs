@@ -27,8 +27,8 @@ const UNREADABLE: &str = "unreadable";
 const REDACTED_MAX: usize = 100_000;
 const TOO_MANY_MATCHES: &str = "too many matches";
 
-/// The pseudo-rule name that is reported when a request's signed reasoning blocks are dropped. They are dropped if a
-/// rule would redact them, because that would invalidate their signatures.
+/// The pseudo-rule name that is reported when a request's signed reasoning blocks are dropped. The blocks are dropped
+/// instead of redacted, because redaction would invalidate their signatures.
 const REASONING_DROPPED: &str = "thoughts_left_out";
 
 /// The result of screening a request.
@@ -123,7 +123,8 @@ pub struct RequestScreen {
     team: Option<[u8; 16]>,
     is_coding_agent: bool,
     examples: Arc<Examples>,
-    /// Whether the request is known to contain content that cannot be scanned, regardless of its body.
+    /// Whether the request has content that guardrails cannot scan and that does not appear in its JSON body, such as
+    /// live audio.
     is_unreadable: bool,
 }
 
@@ -379,9 +380,9 @@ impl TextVisitor for RequestVisitor<'_> {
     }
 }
 
-/// Applies the built-in and external guardrails to a request body, and adds their matches to `findings`. Returns the
-/// redacted body if anything was replaced, and the rules for screening the response if any are needed. Large bodies are
-/// scanned on a blocking thread.
+/// Applies the built-in and external guardrails to a request body, and adds their matches to `findings`. Returns
+/// `(redacted body, rules for screening the response)`, where the body is `None` if nothing was replaced and the rules
+/// are `None` if the response needs no screening. Large bodies are scanned on a blocking thread.
 ///
 /// # Errors
 ///

@@ -41,17 +41,17 @@ pub struct StreamScreener {
     /// Whether the stream has contained any incremental text chunks. If so, the full texts in its final events only
     /// repeat those chunks, so their matches must not be counted again.
     has_chunks: bool,
-    /// The screened output that was ready to send when a later event in the same batch was blocked. `finish_blocked`
-    /// sends it before the closing events.
+    /// Screened output that has not been sent yet because a rule blocked a later event in the same batch.
+    /// `finish_blocked` sends this output before the events that close the stream.
     output_before_block: String,
 }
 
-/// A text that can still receive more chunks.
+/// A streamed text, such as a message or a tool call's arguments, that has not ended yet and can receive more chunks.
 #[derive(Debug)]
 struct OpenText {
     text: Text,
-    /// The JSON of the event that carried this text's most recent chunk. It is the template for the event that later
-    /// flushes any withheld text.
+    /// The JSON of the stream event that carried this text's most recent chunk. When the text ends, a copy of this
+    /// event is used to send any characters that were held back as a possible match.
     event: String,
 }
 
@@ -126,8 +126,8 @@ impl StreamScreener {
         Ok(())
     }
 
-    /// Returns events with all text that was still being withheld because it could have been the start of a match. Call
-    /// this when a stream ends without a final event.
+    /// Returns stream events that contain all text that was held back because it could have been the start of a
+    /// guardrail match. Call this when a stream ends without a final event.
     ///
     /// # Errors
     ///
@@ -266,8 +266,9 @@ impl StreamScreener {
         Ok(changed)
     }
 
-    /// Flushes the withheld remainder of each streamed text that has ended according to `ends`, and appends the
-    /// resulting events to `added`. The texts in `except` stay open, because the current event continues them.
+    /// Finishes the streamed texts that `ends` marks as ended. For each such text, appends an event to `added` with the
+    /// characters that were held back as a possible guardrail match. The texts in `except` stay open, because the
+    /// current event continues them.
     fn flush_texts(&mut self, except: &[TextId], ends: EndedTexts, added: &mut Vec<String>) -> Result<(), BlockReason> {
         let is_over = |lane: &TextId| {
             !except.contains(lane)
@@ -310,7 +311,8 @@ impl StreamScreener {
 }
 
 impl Text {
-    /// Processes the next chunk, or the end of the text if `chunk` is `None`. Returns the text to forward.
+    /// Passes the next chunk of a streamed text through the guardrail filter, or finishes the text if `chunk` is
+    /// `None`. Returns the screened text to forward to the client.
     fn feed(&mut self, chunk: Option<&str>, visitor: &mut ResponseVisitor<'_>) -> String {
         let ResponseVisitor { rules, findings, blocked, .. } = visitor;
         let mut out = String::new();

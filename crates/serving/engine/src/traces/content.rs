@@ -46,7 +46,7 @@ impl Content {
     }
 }
 
-/// The memory budget for queued content.
+/// Limits the total memory used by captured prompts and responses that are waiting to be sent to the trace collector.
 #[derive(Debug)]
 pub(super) struct ContentBudget(Arc<Semaphore>);
 

@@ -115,8 +115,9 @@ impl Collector {
     }
 }
 
-/// An export error and its retry delay. The delay is `None` if the batch must not be retried, and `Some(None)` if the
-/// collector specified no delay.
+/// A failed span export, as `(error message, retry delay)`. The delay is `None` if the batch must not be retried,
+/// `Some(None)` if it can be retried but the collector gave no delay, and `Some(Some(delay))` if the collector asked
+/// for a delay.
 type ExportError = (String, Option<Option<Duration>>);
 
 /// Splits spans into batches by content size. Collectors limit the request size, e.g. to 20 MiB in OpenTelemetry's

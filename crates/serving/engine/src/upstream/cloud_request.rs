@@ -29,12 +29,13 @@ const CREDENTIAL_ERROR_PREFIXES: [&str; 5] =
 /// The size in bytes up to which a 200 response from Bedrock is inspected for an `UnknownOperationException`. Bedrock
 /// returns that error with status 200 for an unknown path. Real model responses are always longer.
 const SHORT_BODY_BYTES_MAX: usize = 128;
-/// The timeout for reading a very short Bedrock response body, to check whether it is an error. The timer starts when
-/// the response headers arrive, and such a body arrives together with them, so network latency does not count against
-/// it.
+/// The timeout for reading a very short Bedrock response body to check whether it is an error. It does not need to
+/// allow for network latency, because it starts when the response headers arrive, and such a short body arrives with
+/// them.
 const SHORT_BODY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A response extension that marks a response from a cloud provider, whose errors can use the cloud's own envelope.
+/// An HTTP response extension which marks a response as coming from a cloud provider (Vertex AI, Azure or Bedrock).
+/// Errors in such a response can use the cloud's own JSON format instead of the model vendor's.
 #[derive(Clone, Copy, Debug)]
 pub struct CloudResponseMarker;
 

@@ -99,7 +99,9 @@ fn parse_string_headers(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
     Some(found)
 }
 
-/// Converts a message to an Anthropic event. The names are from `ResponseStream` in botocore's bedrock-runtime model.
+/// Converts one Bedrock event stream message to a server-sent event in Anthropic's format. Returns `None` if the
+/// message is malformed. The Bedrock event and exception names come from `ResponseStream` in botocore's bedrock-runtime
+/// model.
 fn event(message: &Message) -> Option<Bytes> {
     let header = |name: &str| message.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
     let payload = json_limits::parse_tree(&message.payload[..]).unwrap_or_default();

@@ -27,7 +27,7 @@ impl Checkout {
     }
 }
 
-/// The target of a request, and its replica.
+/// Where an upstream request is sent: a target and, if the target has several replicas, the chosen replica.
 #[derive(Clone, Copy, Debug)]
 pub struct Destination<'a> {
     pub target: &'a Target,

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// The maximum number of header names that are remembered as already logged. The gateway logs the name of each client
-/// header that it does not forward once.
+/// The maximum number of header names that `WithheldHeaders` remembers. It remembers the names of client headers that
+/// were not forwarded upstream, so that each name is logged only once.
 const NAMES_MAX: usize = 200;
 
 /// The headers that propagate a trace context. Source: <https://www.w3.org/TR/trace-context/>, 4.2.
@@ -72,8 +72,9 @@ pub fn forwardable_headers(
     forwardable
 }
 
-/// Returns the subset of `forwardable` that a target receives. A translated request gets none of the headers that are
-/// specific to the client's API format.
+/// Selects the client headers to send to `target` from `forwardable`, the result of `forwardable_headers`. If the
+/// request is translated to another API format (`is_translated`), the headers that are specific to the client's format
+/// are omitted.
 pub fn for_target(forwardable: &HeaderMap, target: &Target, is_translated: bool) -> HeaderMap {
     let family = target.dialect.family();
     let is_forwarded = |name: &HeaderName| {

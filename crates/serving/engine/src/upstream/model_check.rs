@@ -146,8 +146,9 @@ impl Client {
         })
     }
 
-    /// Sends a POST request to a target for a model test. Returns the response, with the request's secrets masked in
-    /// it, and those secrets, so that the caller can also remove them from decoded error messages.
+    /// Sends a POST request to a target for a model test. Returns the response and the secrets that were sent with the
+    /// request. The secrets are already masked in the response body, but the caller also needs them to redact error
+    /// messages after decoding.
     async fn post(
         &self,
         target: &Target,

@@ -11,10 +11,10 @@ use tokio::task::JoinHandle;
 /// A source for the uploaded files of a multipart form. The files come last in the upstream request body, and are read
 /// block by block while it is sent.
 pub trait Files: std::fmt::Debug + Send + Sync {
-    /// Returns the total length of the files in bytes.
+    /// Returns the total size of the uploaded files, in bytes.
     fn bytes(&self) -> u64;
 
-    /// Reads the next block of bytes at offset `at`. This call blocks.
+    /// Reads a block of the uploaded files, starting at the byte offset `at`. This function does blocking I/O.
     ///
     /// # Errors
     ///

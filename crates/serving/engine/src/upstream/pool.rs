@@ -127,7 +127,8 @@ impl fmt::Debug for ConnectionPool {
     }
 }
 
-/// Closes the origin's expired connections, and removes the origin from the pool once it is unused.
+/// Runs the background loop that periodically closes the expired idle connections to one origin (scheme, host and
+/// port). Once the origin is unused, removes it from the pool and returns.
 async fn sweep(origins: &Weak<Origins>, origin: &Arc<Origin>, reporter: &Reporter) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
@@ -204,8 +205,8 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// Returns how long after a request is sent a closed connection is still blamed on the server's idle timeout, rather
-/// than treated as a broken connection. `connect_time` is how long the connection took to open.
+/// Returns the time window, after a request is sent, in which a closed connection is attributed to the server's idle
+/// timeout rather than to a failure. `connect_time` is how long the connection took to open.
 ///
 /// Such a close crosses the request on the wire and arrives within one round trip. Opening the connection took at least
 /// one round trip.

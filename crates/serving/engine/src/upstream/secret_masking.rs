@@ -18,7 +18,8 @@ pub(super) fn mask_credential(response: UpstreamResponse, sent: Option<&Credenti
     mask_key(response, sent.map_or(&[], Credential::key), base)
 }
 
-/// Removes secrets like [`mask_credential`], for a key or token that is given as bytes.
+/// Masks the API key or token `key`, and any secrets in the base URL `base`, in the headers and body of a 4xx or 5xx
+/// response. Other responses are returned unchanged. This is the raw-bytes variant of [`mask_credential`].
 pub(super) fn mask_key(response: UpstreamResponse, key: &[u8], base: &Url) -> UpstreamResponse {
     if !response.status().is_client_error() && !response.status().is_server_error() {
         return response;

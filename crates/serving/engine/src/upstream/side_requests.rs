@@ -9,9 +9,9 @@ use crate::routing::{CallFailure, FailureKind};
 const RESENDS_MAX: usize = 5;
 
 impl Client {
-    /// Sends a request that needs no admission, such as a guardrail call or a health check, and waits for the response
-    /// headers. The caller must apply its own timeout. A connection that is still being opened at that timeout joins
-    /// the pool anyway.
+    /// Sends a request that bypasses admission control, such as a guardrail call or a health check, and waits for the
+    /// response headers. The caller must apply its own timeout. If the caller times out while a connection is being
+    /// opened, that connection is still added to the pool.
     pub(crate) async fn send_side_request(
         &self,
         mut request: reqwest::Request,

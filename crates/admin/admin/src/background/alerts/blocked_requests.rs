@@ -61,7 +61,8 @@ pub(super) fn run<'a>(sender: &'a Sender, reporter: &'a Reporter) -> BoxFuture<'
     })
 }
 
-/// Returns the counts that are due for an alert, and marks them as reported in the database.
+/// Returns the number of blocked requests for each guardrail and team that is due for an alert. Marks these requests as
+/// reported in the database, so that no other node reports them.
 async fn claim_unreported(database: &Database, now_us: u64) -> Result<Vec<BlockedCount>, sqlx::Error> {
     let query = sql("UPDATE firewall_refusals SET told_before = told, told = refused, told_at = $1 \
                      WHERE refused > told AND told_at <= $2 RETURNING rule, team, refused - told_before AS untold");

@@ -55,8 +55,9 @@ impl EditPlan {
         Self(pools.into_iter().filter_map(pool_patch).collect())
     }
 
-    /// Returns the added models as they were before the edit, with each limit that the edit changes set to its current
-    /// value in the ledger. A rollback restores these models.
+    /// Returns a snapshot for rolling back the edit: the models that were added through the admin API, as they were
+    /// before it. Each limit that the edit changes is set to its current value in the ledger, so that a rollback
+    /// restores that value.
     pub(crate) fn models_before(&self, writer: &LimitWriter, file: &Config, before: &AddedModels) -> AddedModels {
         with_limits(file, before, |pool, declared| {
             let patch = self.0.get(pool)?;
@@ -67,8 +68,8 @@ impl EditPlan {
         })
     }
 
-    /// Returns the added models as they are after the edit, with each limit set to the value that will then be in
-    /// effect in the ledger.
+    /// Returns the models that were added through the admin API as they will be after the edit, with each limit set to
+    /// the value that will then be in effect.
     pub(crate) fn models_after(&self, writer: &LimitWriter, file: &Config, after: &AddedModels) -> AddedModels {
         let none = Settings::new();
         with_limits(file, after, |pool, _| Some(apply_patch(&writer.current(pool)?, self.0.get(pool).unwrap_or(&none))))

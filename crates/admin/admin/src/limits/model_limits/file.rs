@@ -38,8 +38,8 @@ pub(crate) struct FileLimits {
     app: Arc<App>,
     writer: LimitWriter,
     path: PathBuf,
-    /// The limits that the configuration file had when it was last applied. It is `None` at a node's first start, when
-    /// the file only supplies the limits of pools that the ledger does not have yet.
+    /// The limits from the configuration file as last applied, which are compared with the file to detect edits. It is
+    /// `None` at a node's first start, when the file only initializes pools that the cluster does not have yet.
     record: Mutex<Option<Record>>,
 }
 

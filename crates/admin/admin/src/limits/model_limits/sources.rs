@@ -21,9 +21,9 @@ pub(crate) fn cluster_entries(configured: &ServedConfig) -> BTreeMap<String, Clu
     entries.collect()
 }
 
-/// Returns where each of a pool's limits comes from, by limit name: `file`, `model`, `override` or `time_rule`. Limits
-/// that were never set are omitted, but limits that were removed are included. `set_by` describes the limits that
-/// schedules (time rules) affect.
+/// Returns the source of each of a pool's limits, by limit name: `file` (the configuration file), `model` (the model's
+/// settings), `override` (a later change) or `time_rule` (a schedule). A limit that was never set is omitted, but one
+/// that was explicitly removed is included. `set_by` shows which limits a schedule has set.
 pub(crate) fn sources(
     seeds: &SeedTable,
     pool: &str,

@@ -67,8 +67,8 @@ fn visit_tables(model: &str, table: &mut Map<String, Value>, visit: impl Fn(&str
     }
 }
 
-/// Writes each limit that differs between `declared` and `wanted` to the settings `table`, using its `wanted` value. A
-/// removed key that the table would inherit from the configuration file (`inherited`) is set to 0, which disables it.
+/// Updates a model's or target's settings `table` from its `declared` limits to the `wanted` limits. If a removed limit
+/// would be inherited again from the configuration file (`inherited`), it is set to 0 to disable it.
 fn replace(
     table: &mut Map<String, Value>,
     declared: &Settings,

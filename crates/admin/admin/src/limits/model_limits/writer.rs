@@ -17,7 +17,7 @@ const ATTEMPTS_MAX: usize = 10;
 /// The number of pools that change in one log entry.
 const POOLS_PER_ENTRY: usize = 100;
 
-/// Writes declared limits to the ledger.
+/// Writes the model limits from the configuration file or the admin API to the ledger, the cluster's replicated state.
 #[derive(Clone)]
 pub(crate) struct LimitWriter {
     pub(crate) leader: Leader,

@@ -14,7 +14,7 @@ use store::identity::{Identity, ReportSize, parse_id};
 use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, ReachedLimit, ReachedLimitOwner, dimension_number};
 use store::usage::{GroupBy, ReportFilter};
 
-/// The period before the request over which the usage of a rate limit is counted.
+/// How far back from a request's arrival to count other callers' usage of a rate limit, in microseconds.
 const RATE_WINDOW_US: u64 = 60_000_000;
 /// The period before a request that is searched for other requests that were running or queued at the same time.
 const LOOKBACK_US: u64 = 600_000_000;
@@ -34,7 +34,7 @@ pub(crate) struct Competitors {
     pub(crate) is_partial: bool,
 }
 
-/// One caller's share of a limit.
+/// How much of a limit one caller used.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Share {
     pub(crate) caller: CallerIds,

@@ -17,11 +17,11 @@ const MINUTE_US: u128 = 60_000_000;
 /// A snapshot of the limits currently in effect, taken from the replicated cluster state and the configuration. Replay
 /// scenarios are applied on top of it.
 pub(crate) struct CurrentLimits {
-    /// Two sets of limits for each pool, by pool name: the pool's own limits before any schedule is applied, and the
-    /// limits that its provider has reported.
+    /// Maps each pool (a model or one of its targets) to `[configured, reported]`: the limits set on the pool before
+    /// any schedule is applied, and the limits that its provider has reported.
     pools: BTreeMap<Arc<str>, [PoolLimits; 2]>,
-    /// For each model, the pool names (`model@target`) under which the limits of its individual targets are stored.
-    /// These pools are used by models with several targets, and may not exist.
+    /// Maps each model to the names (`model@target`) under which the limits of its individual targets are stored. Only
+    /// models with several targets use per-target limits, so a listed name may have no limits.
     targets: BTreeMap<Arc<str>, Vec<Arc<str>>>,
     /// The models that have replicas.
     pub(crate) with_replicas: BTreeSet<Arc<str>>,
@@ -46,9 +46,10 @@ pub(crate) struct Scenario {
     /// The limits that keep a fixed value in this scenario, even if a schedule would change them. Each entry is the
     /// limit's owner and the type of limit.
     pub(crate) pinned: BTreeSet<(TimedSubject, TimedKind)>,
-    /// The direction in which the replay biases its estimates of values that are not known exactly.
+    /// Whether the replay uses the likely, low or high estimate for values that it cannot know exactly, such as the
+    /// response length of a request that was rejected.
     pub(crate) estimate_bias: EstimateBias,
-    /// Whether the replay records the effect of each limit.
+    /// Whether the replay collects statistics for each limit, such as how many requests the limit rejected or delayed.
     pub(crate) records_limit_effects: bool,
 }
 
@@ -84,8 +85,9 @@ impl CurrentLimits {
         }
     }
 
-    /// Returns the limits set directly on the pool `label`, with the changes of `scenario` applied and without
-    /// provider-reported limits. Returns `None` if the pool does not exist.
+    /// Returns the limits configured on the model or target `label`, with the changes of `scenario` applied. Limits
+    /// reported by the provider are not included. Returns `None` if neither the scenario nor the cluster has limits
+    /// under that label.
     pub(crate) fn own_limits(&self, scenario: &Scenario, label: &str) -> Option<PoolLimits> {
         scenario.pools.get(label).copied().or_else(|| self.pools.get(label).map(|[base, _]| *base))
     }
@@ -95,7 +97,8 @@ impl CurrentLimits {
         self.targets.get(label).map_or(1, |targets| targets.len() as u64)
     }
 
-    /// Returns whether any target of a model has its own limits or provider limits.
+    /// Returns whether any target of the model `label` has limits in `scenario`, either configured on the target or
+    /// reported by its provider.
     pub(crate) fn has_limited_targets(&self, scenario: &Scenario, label: &str) -> bool {
         self.targets
             .get(label)
@@ -139,7 +142,7 @@ impl CurrentLimits {
 }
 
 impl Scenario {
-    /// Returns a tenant with this scenario's changes applied.
+    /// Returns the key, user or team `current` with this scenario's changes to its limits applied.
     pub(crate) fn tenant<'a>(&'a self, current: &'a Tenant) -> Cow<'a, Tenant> {
         let tenant = self.tenants.get(&current.scope).unwrap_or(current);
         match tenant.profile.as_ref().and_then(|name| self.profiles.get(name)) {

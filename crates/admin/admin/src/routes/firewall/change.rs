@@ -61,7 +61,8 @@ impl RuleFields {
         detail.into_iter().filter(|(_, value)| !value.is_null()).collect::<serde_json::Map<_, _>>().into()
     }
 
-    /// Sets the mode of every rule.
+    /// Applies the requested mode to every guardrail rule in `rules`. Fails if the request has no mode or sets any
+    /// other field.
     pub(super) fn apply_to_all(&self, rules: &mut RuleSet) -> Result<(), AdminError> {
         let is_more = self.pattern.is_some()
             || self.match_bytes_max.is_some()
@@ -89,7 +90,8 @@ impl RuleFields {
         Ok(())
     }
 
-    /// Applies these fields to one rule. A new rule starts in monitor mode unless a mode is given.
+    /// Creates or updates the guardrail rule `name` in `rules` with the requested fields. A new rule starts in monitor
+    /// mode unless the request specifies a mode.
     pub(super) fn apply_to(self, name: &str, rules: &mut RuleSet) -> Result<(), AdminError> {
         if name == ALL_RULES {
             return Err(AdminError::invalid(

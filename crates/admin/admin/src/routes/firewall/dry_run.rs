@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::identity::{KeyRef, OwnerRef};
 
-/// The maximum body size.
+/// The maximum size of the body of a guardrail test request, in bytes.
 const BODY_MAX: usize = 1 << 20;
 
 /// The key, team or model whose request the test simulates.

@@ -74,7 +74,8 @@ pub(in crate::routes) async fn parse_settings(
     Ok(change)
 }
 
-/// Checks that the caller can grant the requested team and scopes, and that all nodes support the settings.
+/// Checks that the caller is allowed to give an API key the team and scopes in `change`, and that every node runs a
+/// release that supports the requested settings.
 async fn authorize(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -148,7 +149,7 @@ pub(in crate::routes) fn new_key(admin: &Admin, name: &str, change: KeyChange, d
     }
 }
 
-/// Returns the stored form of a tier.
+/// Converts an API key's priority tier from the admin API type to the storage type.
 pub(in crate::routes) fn stored_tier(tier: api::Tier) -> Tier {
     match tier {
         api::Tier::Internal => Tier::Internal,

@@ -69,7 +69,8 @@ pub(in crate::routes) fn view(key: &Key) -> ApiKey {
     }
 }
 
-/// Returns the response for a new key or a new secret. This is the only response that contains the plaintext key.
+/// Builds the response to creating or rotating an API key, from the key's `details` and its plaintext `secret`. No
+/// other response contains the secret.
 pub(in crate::routes) fn with_secret(details: ApiKey, secret: &str) -> KeyWithSecret {
     KeyWithSecret { key: Some(secret.to_owned()), details }
 }

@@ -14,8 +14,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of times to check whether the revoked keys still have running requests.
 const POLLS_MAX: u32 = 50;
 
-/// Sets the initial usage of a new key's quotas, so that replacing a key does not reset them. Uses the highest usage
-/// among the user's revoked keys with the same profile, which already includes the usage carried over from older keys.
+/// Copies quota usage from the user's revoked keys to the new `key`, so that replacing a key does not reset its quotas.
+/// Each quota starts at the highest usage among the revoked keys with the same profile. The highest value is enough,
+/// because each key already includes the usage of the keys before it.
 pub(super) async fn carry_over(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
     let kinds: Vec<QuotaKind> = QuotaKind::ALL.into_iter().filter(|kind| key.limits.quota(*kind) > 0).collect();
     let Some((user, profile)) = key.caller.user.zip(key.profile.as_deref()).filter(|_| !kinds.is_empty()) else {

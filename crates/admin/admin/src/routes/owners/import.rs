@@ -14,7 +14,7 @@ use ledger::model::ScopeKind;
 use std::collections::BTreeMap;
 use store::identity::NewOwner;
 
-/// The maximum body size, which is enough for tens of thousands of users.
+/// The maximum size of a user import request, in bytes. It is enough for tens of thousands of users.
 const BODY_MAX: usize = 8 << 20;
 
 pub(in crate::routes) async fn import_users(

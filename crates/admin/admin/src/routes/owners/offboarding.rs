@@ -12,8 +12,8 @@ use axum::extract::State;
 use ledger::model::{Credential, Scope, ScopeKind};
 use store::identity::{Key, ListPage, PAGE_SIZE};
 
-/// Lists the API keys that matter when a user leaves: the user's own keys, which are revoked when the user is deleted,
-/// and the shared keys of the user's teams, which stay valid although the user may know them.
+/// Lists the API keys to review when a user leaves. The user's own keys are revoked when the user is deleted. The
+/// shared keys of the user's teams stay valid, even though the user may know their secrets.
 pub(in crate::routes) async fn list_keys(
     State(admin): State<Admin>,
     principal: AdminPrincipal,

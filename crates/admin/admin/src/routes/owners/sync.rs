@@ -30,7 +30,8 @@ use store::identity::{
     Source, StoreError, hashed_origin,
 };
 
-/// The maximum body size, which is enough for a hundred thousand users with their keys.
+/// The maximum size of a request that synchronizes users, teams and keys, in bytes. It is enough for a hundred thousand
+/// users with their keys.
 const BODY_MAX: usize = 64 << 20;
 
 /// The maximum length, in characters, of an imported API key's masked form as the source gateway shows it, e.g.
@@ -212,8 +213,9 @@ impl SyncPlanner<'_> {
         Ok(())
     }
 
-    /// Records the outcome of a user's or team's row, and queues its change. An invalid or forbidden row becomes a
-    /// rejected step, so that the response lists all such rows.
+    /// Records what the import will do with the user or team in input row `at`, and queues the database change if there
+    /// is one. An invalid or forbidden row is recorded as rejected instead of failing the request, so that the response
+    /// can list all rejected rows.
     fn record_owner(
         &mut self,
         kind: ScopeKind,
@@ -241,8 +243,8 @@ impl SyncPlanner<'_> {
         Ok(())
     }
 
-    /// Queues the suspension of the users from this import source that are missing from the current import. `imported`
-    /// contains the IDs of the users that are present.
+    /// Queues the suspension of ordinary users who came from the same import source but are no longer listed in it.
+    /// `known` contains all existing users, and `imported` contains the IDs of the users in the current import.
     fn suspend_missing_users(&mut self, known: &[Owner], imported: &HashSet<[u8; 16]>) {
         let is_from_source = |owner: &Owner| self.source_name.is_empty() || self.is_same_source(owner.source.as_ref());
         let missing = known.iter().filter(|owner| !imported.contains(&owner.scope.id) && is_from_source(owner));
@@ -460,8 +462,8 @@ impl SyncPlanner<'_> {
     }
 }
 
-/// An API key from the import request, with the hashes of its secrets split off from the ordinary fields that are
-/// compared and stored.
+/// A parsed API key row from an import request. The hashes of the key's secrets are kept separate from its other
+/// settings, which stay as JSON in `fields`.
 struct KeyRow {
     hash: KeyHash,
     prefix: String,

@@ -8,8 +8,9 @@ use replay::Tally;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// This constant and the next three define how far a replay under the current limits can deviate from the recorded
-/// outcomes and still count as a match.
+/// The allowed difference between replayed and recorded rejections, in percent. Together with `REJECTED_SLACK`,
+/// `WAIT_PERCENT` and `WAIT_SLACK_US`, it determines whether a replay under the current limits counts as matching what
+/// actually happened.
 ///
 /// The tolerance for rejections is a percentage of a key's requests. The tolerance for the median wait is a percentage
 /// of that median. The slack values treat one or two requests, and one leader round, as noise.
@@ -18,14 +19,16 @@ const REJECTED_SLACK: u64 = 2;
 const WAIT_PERCENT: u64 = 10;
 const WAIT_SLACK_US: u64 = 50_000;
 
-/// The minimum tolerance for a predicted median wait, in microseconds. The prediction counts as precise if its whole
-/// possible range is within this time, or within `WAIT_PERCENT`, of the median.
+/// The minimum tolerance, in microseconds, for reporting a predicted median wait as precise. A prediction is precise if
+/// its lowest and highest possible values are both within this time, or within `WAIT_PERCENT` percent, of the predicted
+/// median.
 const PRECISE_SLACK_US: u64 = 20_000;
-/// The lower and upper percentile of the replayed waits that bound the true median wait. The median is uncertain
-/// because up to `REJECTED_PERCENT` of the requests may be decided differently than in the replay.
+/// The two percentiles of the replayed wait times that serve as the lower and upper bounds of the true median wait. The
+/// median is uncertain because up to `REJECTED_PERCENT` percent of the requests may be admitted or rejected differently
+/// than in the replay.
 const MEDIAN_RANGE: [u64; 2] = [50 - REJECTED_PERCENT, 50 + REJECTED_PERCENT];
-/// A key's replay results are considered sensitive to estimation errors if at least one in this many of its requests
-/// relies on an estimate. With fewer estimates, the error stays within the tolerances.
+/// The share of estimated requests (one in this many) from which a key's replay results count as sensitive to
+/// estimation errors. Below this share, the errors stay within the tolerances.
 const ESTIMATED_ONE_IN: u64 = 10;
 
 /// The maximum number of API keys that a sentence in the preview summary names.
@@ -37,8 +40,8 @@ pub(in crate::routes) struct ReplayComparison {
     pub(in crate::routes) actual: Tally,
     pub(in crate::routes) baseline: Tally,
     pub(in crate::routes) changed: Tally,
-    /// The outcomes under the changed limits from two extra replays, one with the shortest and one with the longest
-    /// estimates of response size and duration. `None` if those replays were not run.
+    /// The best-case and worst-case outcomes under the changed limits. They come from two extra replays that use the
+    /// shortest and the longest estimates of response size and duration. `None` if the extra replays were not run.
     pub(super) at_extremes: Option<[Tally; 2]>,
     /// The largest error in a simulated wait time, in microseconds, that results from running the replay in discrete
     /// time steps. It is 0 for an exact replay.
@@ -115,8 +118,8 @@ impl ReplayComparison {
             && waits_us.iter().all(|end_us| end_us.abs_diff(median_us) <= slack_us)
     }
 
-    /// Returns two `[min, max]` ranges for the changed limits: first the number of rejections, then the median wait in
-    /// microseconds.
+    /// Returns the uncertainty of the prediction for the changed limits, as two `[min, max]` ranges. The first is for
+    /// the number of rejections, and the second is for the median wait in microseconds.
     fn ranges(&self) -> [[u64; 2]; 2] {
         let range = |first: [u64; 2], metric: fn(&Tally) -> u64| {
             self.at_extremes.iter().flatten().map(metric).fold(first, |[min, max], one| [min.min(one), max.max(one)])

@@ -40,8 +40,8 @@ pub(super) fn fetch_request(prefix: &str, hash: &Hash) -> KnownSetting {
     KnownSetting { name: name(prefix, hash), version: Version::default(), is_overridden: true }
 }
 
-/// Lists the documents in `stored` for a message to another node. Every document except the active one is flagged with
-/// `is_overridden`.
+/// Lists the name and version of each stored document, so that another node can see which documents this node has.
+/// `is_overridden` is set for every document that is not in effect.
 pub(super) fn inventory(prefix: &str, stored: &StoredDocuments) -> Vec<KnownSetting> {
     let known = |(hash, written): (&Hash, &VersionedDocument)| KnownSetting {
         name: name(prefix, hash),

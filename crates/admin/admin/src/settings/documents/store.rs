@@ -14,8 +14,8 @@ use store::private_file;
 
 const VERSION: u32 = 1;
 
-/// The maximum number of proposed documents that a node stores while waiting for Raft to commit one of them. Only one
-/// of the proposals can take effect.
+/// The maximum number of uncommitted settings documents that a node stores. Concurrent changes each propose a document,
+/// and Raft commits only one of them.
 const PENDING_MAX: usize = 16;
 
 /// The SHA-256 hash that identifies a document.
@@ -87,7 +87,8 @@ impl StoredDocuments {
         self.documents.retain(|hash, written| Some(*hash) == active_hash || written.version.number > number);
     }
 
-    /// Drops the oldest pending changes in excess of `PENDING_MAX`.
+    /// Removes the oldest uncommitted documents until at most `PENDING_MAX` remain. The active document is never
+    /// removed.
     fn drop_surplus(&mut self) {
         let active_hash = self.active_hash;
         while self.documents.len() > PENDING_MAX + 1 {

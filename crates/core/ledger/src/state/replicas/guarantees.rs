@@ -21,9 +21,9 @@ impl ReplicaSet {
         parts
     }
 
-    /// Returns `(percent, quarter)`. `percent` is the largest part of the model's capacity that can be guaranteed for
-    /// the whole period of `wanted`, starting no earlier than quarter hour `now`. `quarter` is the quarter hour in
-    /// which the least capacity is free.
+    /// Returns how much of the model's capacity is still free to guarantee during the period of `wanted`, as `(percent,
+    /// quarter)`. `percent` is the lowest free percentage in that period, and `quarter` is the index of the quarter
+    /// hour in which it occurs. Quarter hours before `now` are ignored.
     pub fn available_percent(&self, wanted: &Guarantee, now: u64) -> (u64, u64) {
         let others = || self.guarantees.iter().filter(|other| !is_same(other, wanted));
         let first = wanted.from_quarter.max(now);

@@ -19,8 +19,8 @@ pub(crate) struct Prefixes {
     /// The total number of tokens added to the replica's KV cache so far. It serves as a clock for estimating which
     /// prefixes have been evicted.
     written: u64,
-    /// For each prefix hash, the total number of tokens that had been added to the KV cache (`written`) when the prefix
-    /// was last used.
+    /// Maps each prefix hash to the value of the token counter `written` when the prefix was last used. The tokens
+    /// written since then indicate whether the prefix has been evicted from the KV cache.
     asked: BTreeMap<u64, u64>,
 }
 

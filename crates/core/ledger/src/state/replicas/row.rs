@@ -18,20 +18,21 @@ const INITIAL_SLOTS: u64 = 32;
 /// concurrency limit.
 const ENGINE_QUEUE_MAX: u64 = 2;
 
-/// The KV cache memory to keep free so that running requests can keep generating output until one of them completes, as
-/// a multiple of a typical response's length.
+/// The KV cache memory to keep free on a replica, as a multiple of a typical response's length. Running requests need
+/// this headroom to keep generating output until one of them completes and frees its memory.
 ///
 /// It is unknown which request will complete next. Regardless of their number, the running requests together generate
 /// one typical response between two completions on average. They generate this many responses before one in e^5
 /// (about 150) completions. More memory is usually free in those cases, because no prompt fit into the remainder.
 const HEADROOM_RESPONSES: u64 = 5;
 
-/// The assumed time from a grant until the engine receives the request. This value only refines the estimate of KV
-/// cache memory, and is not a timeout.
+/// The assumed time in microseconds from admitting a request until the inference engine receives it. This value only
+/// refines the estimate of KV cache memory, and is not a timeout.
 const ARRIVAL_US: u64 = 20_000;
 
-/// The cap on `lead`, the number of tokens by which a replica is ahead of the least-used replica. Without a cap, a
-/// permanently slower replica would fall ever further behind and attract every new conversation.
+/// The cap on `ReplicaRow::lead`, which counts how many more tokens a replica has been assigned than the least-used
+/// replica. Without a cap, a permanently slower replica would look ever less used, and load balancing would send it
+/// every new conversation.
 const LEAD_TOKENS_MAX: u64 = 262_144;
 
 /// The status of a replica, which determines whether it receives requests.
@@ -70,8 +71,8 @@ pub struct ReplicaRow {
     pub problem: Option<Arc<str>>,
     /// The latest metrics from the replica's engine.
     pub reading: EngineMetrics,
-    /// The maximum number of concurrent requests. This is the engine's slot count, or less if requests would otherwise
-    /// wait in the engine's queue.
+    /// The replica's concurrency limit. It equals the limit that the inference engine reports, but is lowered if
+    /// requests start to wait in the engine's internal queue.
     pub slots: u64,
     /// The number of requests that have completed on the replica.
     pub ended: u64,
@@ -95,8 +96,8 @@ pub struct ReplicaRow {
 pub(crate) struct Placement {
     pub(crate) since: Stamp,
     pub(crate) team: Option<Scope>,
-    /// The KV cache memory held for the request, in tokens. This is the reserved amount until the engine reports its
-    /// usage.
+    /// The KV cache memory attributed to the request, in tokens. It starts as the amount reserved at admission, and is
+    /// adjusted once the inference engine reports its actual memory usage.
     pub(crate) held_tokens: u64,
     prompt_tokens: u64,
     /// The part of `prompt_tokens` that was not cached, which the replica had to process.
@@ -262,8 +263,9 @@ impl ReplicaRow {
         }
     }
 
-    /// Updates the KV cache memory reserved for each running request, based on the engine's reported total usage
-    /// (`used`) plus the expected growth. Requests that the engine had not started keep their original reservations.
+    /// Re-estimates the KV cache memory of each running request, based on the total usage that the inference engine
+    /// reported (`used`) plus the expected growth. Requests that the engine had not started yet keep their original
+    /// estimates.
     fn adjust_holds(
         &mut self,
         used: u64,

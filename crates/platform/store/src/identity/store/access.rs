@@ -8,8 +8,8 @@ use crate::identity::key::{Key, hashed_origin};
 use ledger::model::{Priority, ScopeKind};
 use std::collections::HashSet;
 
-/// The maximum number of a user's revoked keys whose usage is carried over to a new key. It is twice the largest number
-/// of keys that a team member can have.
+/// The maximum number of a user's revoked API keys that are read when their usage is carried over to a new key. The
+/// value is twice the maximum number of keys per team member.
 const REVOKED_KEYS_MAX: u64 = 2_000;
 /// The number of API keys that each query reads when all keys are scanned.
 const SCAN_PAGE: u64 = 1_000;

@@ -32,8 +32,9 @@ pub(super) struct Update<'a> {
 }
 
 impl Update<'_> {
-    /// Returns the admin-imposed restrictions to store after this update. `is_set` returns whether the update sets the
-    /// named restriction. Fails if a team lead tries to loosen an admin-imposed restriction.
+    /// Returns the admin-imposed restrictions to store after this update. The callback `is_set` takes the name of a
+    /// restriction and returns whether the update sets it. Fails if a team lead tries to loosen an admin-imposed
+    /// restriction.
     pub(super) async fn apply(
         self,
         tx: &mut DbTransaction,

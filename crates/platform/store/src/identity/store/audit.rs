@@ -56,8 +56,8 @@ impl Actor {
         self.role == Some(Role::TeamLead)
     }
 
-    /// Returns the role to store as the creator of this actor's changes. An actor without a role counts as
-    /// `GatewayUser`.
+    /// Returns the role to record in the database for objects that this actor creates or changes. An actor without a
+    /// role is recorded as `GatewayUser`.
     pub(super) fn stored_role(&self) -> Role {
         self.role.unwrap_or(Role::GatewayUser)
     }
@@ -97,8 +97,8 @@ pub(super) struct Target<'a> {
     pub(super) name: &'a str,
 }
 
-/// Returns the audit details `new` with an added `before` object that holds the `old` values of the changed fields.
-/// Submitting `before` to the same admin route undoes the change.
+/// Adds a `before` object to the audit event details `new` and returns them. `before` holds the `old` values of the
+/// fields that changed, so submitting it to the same admin route undoes the change.
 pub(super) fn with_before(mut new: Value, old: &Value) -> Value {
     let other = |old: &Value, new: &Value| -> Map<String, Value> {
         let fields = old.as_object().into_iter().flatten().filter(|(name, previous)| new[*name] != **previous);

@@ -17,8 +17,8 @@ pub struct DailyUsage {
 }
 
 impl Store {
-    /// Writes the values that differ from the database, and returns the number of keys updated. The reset time of a key
-    /// without usage is ignored.
+    /// Stores each API key's daily token usage and reset time if they differ from the values in the database. Returns
+    /// the number of keys updated. A key with zero usage is not updated just because its reset time differs.
     pub(in crate::identity) async fn record_daily_usage(&self, all: &[DailyUsage]) -> Result<usize, StoreError> {
         if all.is_empty() {
             return Ok(0);

@@ -30,8 +30,9 @@ pub(super) enum ClaimsOutcome {
 }
 
 impl Store {
-    /// Creates or updates the internal API key that stands for all JWTs of the subject in `claims`. Returns `false` if
-    /// nothing was written, and `true` if the key or its user may have changed.
+    /// Creates or updates the internal API key that represents the JWT subject in `claims`. All JWTs of that subject
+    /// authenticate as this key. Returns `true` if the key or its user may have changed, and `false` if nothing was
+    /// written.
     pub(in crate::identity) async fn sync_claims(&self, claims: &FederatedIdentity) -> Result<bool, StoreError> {
         match self.try_sync_claims(claims).await {
             // Another node made the change first, so retry.
@@ -98,8 +99,8 @@ impl Store {
     }
 }
 
-/// The owner of the API key that stands for a JWT subject. It is a user if the subject is a person, or a team if the
-/// subject is a service account.
+/// The owner of the internal API key that represents a JWT subject: a user if the subject is a person, or a team if it
+/// is a service account.
 #[derive(Clone, Copy, Default)]
 struct TokenHolder {
     user: Option<[u8; 16]>,
@@ -118,8 +119,8 @@ fn has_same_claims(key: &Row, claims: &FederatedIdentity) -> Result<bool, StoreE
     Ok(key.optional_text("origin_said")?.is_some_and(|stored_claims| stored_claims == claims.serialize_claims()))
 }
 
-/// Returns whether a token's claims can be ignored, because they are older than or identical to the claims already
-/// applied to the subject's `key`. Always returns `false` for a disabled key.
+/// Returns whether a token's `claims` can be ignored, because the same or newer claims were already applied. `key` is
+/// the row of the internal API key that represents the token's subject. Always returns `false` if that key is disabled.
 fn has_nothing_new(key: &Row, claims: &FederatedIdentity) -> Result<bool, StoreError> {
     Ok(is_enabled(key)?
         && match claims.compare_time(key.optional_unsigned("claims_after")?.unwrap_or(0)) {
@@ -129,8 +130,8 @@ fn has_nothing_new(key: &Row, claims: &FederatedIdentity) -> Result<bool, StoreE
         })
 }
 
-/// Writes the internal API key that stands for all JWTs of the subject in `claims`. Updates the key's row if it is
-/// given in `known`, and creates the key otherwise.
+/// Saves the internal API key that represents the JWT subject in `claims`. `known` is the key's existing row, which is
+/// updated. If `known` is `None`, the key is created.
 async fn store_token_key(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
@@ -180,8 +181,8 @@ async fn store_token_key(
     Ok(())
 }
 
-/// Returns `current` adjusted for an API key that backs an SSO sign-in or a JWT. The key inherits its priority from its
-/// team, unless the identity provider granted a `claimed_priority`.
+/// Returns the delegation settings `current`, adjusted for an internal API key that represents an SSO sign-in or a JWT.
+/// Such a key inherits its priority from its team, unless the identity provider granted a `claimed_priority`.
 pub(super) fn sign_in_delegation(current: Delegation, claimed_priority: Option<Priority>) -> Delegation {
     let fallback_priority = claimed_priority.is_none().then_some(Tier::Standard.priority());
     Delegation { creator: current.creator.or(Some(Role::GatewayUser)), fallback_priority, ..current }
@@ -191,7 +192,8 @@ pub(super) fn scopes(has: impl Fn(RouteGroup) -> bool) -> Result<Scopes, StoreEr
     Scopes::parse(RouteGroup::ALL.into_iter().filter(|group| has(*group)).map(RouteGroup::as_str))
 }
 
-/// Returns the IDs of the teams that the claims list, in the same order and without duplicates.
+/// Returns the IDs of the teams named in an identity provider's `claims`, in order and without duplicates. A team that
+/// does not exist is created if the claims allow it, and skipped otherwise.
 pub(super) async fn teams(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,

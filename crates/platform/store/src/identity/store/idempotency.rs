@@ -32,8 +32,8 @@ impl IdempotentRequest {
 }
 
 impl Store {
-    /// Returns the stored result of an earlier request with the same idempotency key, which is the ID of the object
-    /// that it created. Returns `None` if there was no such request.
+    /// Looks up an earlier request with the same idempotency key and returns its stored result, e.g. the ID of the
+    /// object that it created. Returns `None` if there was no such request.
     ///
     /// # Errors
     /// Returns [`StoreError::Conflict`] if the idempotency key was used for a different request.
@@ -53,7 +53,8 @@ impl Store {
     }
 }
 
-/// The status of a request that has started and whose outcome is unknown.
+/// The status code stored for an idempotent request that has started but whose outcome is not yet known (HTTP 202
+/// Accepted).
 const CLAIMED: u64 = 202;
 
 impl Store {
@@ -76,7 +77,7 @@ impl Store {
         Ok(false)
     }
 
-    /// Marks a request whose idempotency key was reserved with `claim` as completed.
+    /// Marks an idempotent request as completed. Its idempotency key must have been reserved before the request ran.
     pub(in crate::identity) async fn confirm(&self, request: &IdempotentRequest) -> Result<(), StoreError> {
         let update = sql("UPDATE idempotency SET status = 200, answer = 'done' WHERE key_hash = $1");
         self.database.run(update.bind(request.key)).await?;

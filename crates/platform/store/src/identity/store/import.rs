@@ -31,7 +31,7 @@ pub struct ImportedOwner {
     pub id: [u8; 16],
     /// Whether the owner must be created.
     pub is_new: bool,
-    /// The settings to apply.
+    /// The settings to apply to the imported user or team.
     pub change: OwnerChange,
     /// The external system that the user or team comes from, and the values that were imported.
     pub source: Option<Source>,
@@ -42,9 +42,10 @@ pub struct ImportedOwner {
 pub struct ImportedKey {
     /// The key's ID. For a new key, this is the ID that it will be created with.
     pub id: [u8; 16],
-    /// The hash of the secret and the display prefix. They are set only for a new key.
+    /// The hash of the API key's secret, and the prefix that is displayed for the key. `None` if the key already
+    /// exists.
     pub secret: Option<(KeyHash, String)>,
-    /// The settings to apply. They also determine the expiration time of a new key.
+    /// The settings to apply to the imported API key. For a new key, they also provide the expiration time.
     pub change: KeyChange,
     /// The hashes of the key's secrets from before a rotation, each with the time at which it expires.
     pub earlier_secrets: Vec<(KeyHash, u64)>,
@@ -53,8 +54,8 @@ pub struct ImportedKey {
 }
 
 impl Store {
-    /// Returns the spend from outside this gateway that has already been counted against the quota of `scope`, as
-    /// `(period, amount in nano-USD)`.
+    /// Returns the spend that was incurred outside this gateway and has already been counted against the budget of
+    /// `scope` (a key, user or team). The tuple holds the budget period and the amount in nano-USD.
     pub(in crate::identity) async fn external_spend(&self, scope: &str) -> Result<Option<(String, u64)>, StoreError> {
         let query = sql("SELECT period, nano_usd FROM spent_elsewhere WHERE scope = $1").bind(scope);
         let row = self.database.fetch_optional(query).await?;

@@ -44,8 +44,8 @@ impl Store {
         Ok(hashes.iter().map(|hash| found.get(hash).cloned()).collect())
     }
 
-    /// Looks up hashes among rotated-out secrets that are older than a key's current and previous secret. Returns each
-    /// matching hash with its key.
+    /// Looks up `hashes` among the secrets that API keys had before their last two secrets, i.e. two or more rotations
+    /// ago. Returns each matching hash with its key.
     async fn find_earlier(&self, hashes: &[&KeyHash]) -> Result<Vec<(KeyHash, KeyMatch)>, StoreError> {
         let text = "SELECT key_hash, key_id, ends_at FROM earlier_secrets WHERE key_hash IN ({})";
         let earlier = self.fetch_all(sql_with_list(text, hashes.iter().map(|hash| hash.0))).await?;
@@ -230,8 +230,8 @@ impl Store {
         Ok((self.get(&KeyRef::Id(id)).await?, secret, hashes))
     }
 
-    /// Returns a key, including its expiration time, and the hashes of its current and previous secret. To revoke the
-    /// key, the caller revokes these hashes in the ledger first and then updates the database row.
+    /// Returns an API key, including its expiration time, and the hashes of its current and previous secret. The caller
+    /// needs the hashes to revoke the key, because they are revoked in the ledger before the database row is updated.
     pub(in crate::identity) async fn secrets(&self, which: &KeyRef) -> Result<(Key, Vec<KeyHash>), StoreError> {
         let row = single_row(self.fetch_all(key_query(which)).await?)?;
         let (hash, previous) = rows::hashes(&row)?;
@@ -311,7 +311,8 @@ pub(super) async fn insert_key(
     record_audit(tx, actor, "key.create", id, &new.name, &detail(&new)).await
 }
 
-/// Updates a key, and returns its ID and the hashes of its secrets.
+/// Applies the `requested` change to an API key. Returns the key's ID and the hashes of its current and previous
+/// secret.
 pub(super) async fn update_key(
     tx: &mut DbTransaction,
     which: &KeyRef,
@@ -438,7 +439,8 @@ pub(super) fn non_empty(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
 
-/// Logs and discards the error of an unreadable row, so that the row does not cause other keys to be rejected.
+/// Converts the result of decoding an API key row to an `Option`, and logs any error. This way, one unreadable row does
+/// not fail the lookup of other keys.
 fn ok_or_log<T>(found: Result<T, StoreError>) -> Option<T> {
     found.inspect_err(|error| tracing::error!(%error, "failed to load an API key")).ok()
 }

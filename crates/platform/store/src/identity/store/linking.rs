@@ -125,8 +125,8 @@ pub(super) async fn find_or_link(
     Ok(Some(KnownUser { is_newly_linked: true, ..user }))
 }
 
-/// Links the identity provider's subject in `claims` to `user`, and unlinks it from any other user. This moves the link
-/// from a removed user to the replacement that an admin created.
+/// Links the identity provider's subject in `claims` to `user`, and unlinks it from any other user. Unlinking lets the
+/// subject move from a removed user to a replacement user that an admin created.
 pub(super) async fn bind_subject(
     tx: &mut DbTransaction,
     user: [u8; 16],
@@ -142,8 +142,8 @@ pub(super) async fn bind_subject(
     Ok(())
 }
 
-/// Pins the team and caps the role of the API keys that a user had before being linked to an SSO account. The person
-/// who signs in did not create these keys, so the keys must not gain that person's rights.
+/// Pins a user's existing API keys to their current team and caps their role when the user is first linked to an SSO
+/// account. The person who signs in did not create these keys, so the keys must not gain that person's permissions.
 ///
 /// A key that an admin created keeps following its user, unless the link itself gives the user a role or a team.
 async fn freeze_keys(

@@ -49,8 +49,8 @@ pub const PAGE_SIZE: u32 = 500;
 /// A pagination cursor: the creation time and the ID of the item after which a page starts.
 type PageCursor = (u64, [u8; 16]);
 
-/// The cursor that precedes all items. The first page also uses a cursor, because an optional condition would prevent
-/// databases from using an index.
+/// The pagination cursor for the first page, which sorts before all items. Using a cursor even for the first page
+/// avoids an optional SQL condition, which would keep the database from using an index.
 const FIRST_CURSOR: PageCursor = (0, [0; 16]);
 
 /// Returns a SQL condition that matches names containing `part`, and the values to bind to its parameters `$4` and

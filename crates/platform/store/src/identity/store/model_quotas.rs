@@ -63,8 +63,8 @@ impl Store {
         commit(tx).await
     }
 
-    /// Finds the key, user or team whose per-model quotas are counted under `quota_scope`. Returns `None` if the quotas
-    /// no longer exist.
+    /// Returns the key, user or team that owns a set of per-model quotas. `quota_scope` is the scope under which usage
+    /// of those quotas is counted. Returns `None` if the quotas no longer exist.
     pub(in crate::identity) async fn model_quota_owner(
         &self,
         quota_scope: Scope,
@@ -86,8 +86,8 @@ impl Store {
     }
 }
 
-/// Records which of the quotas for `models` an admin set, so that team leads cannot loosen them later. Fails if `actor`
-/// is a team lead and the change from `old` to `new` loosens such a quota.
+/// Records which of the per-model quotas for `models` were set by an admin, so that team leads cannot loosen them
+/// later. Fails if `actor` is a team lead and the change from `old` to `new` loosens an admin-set quota.
 async fn record_origin(
     tx: &mut DbTransaction,
     owner: Scope,

@@ -9,7 +9,7 @@ use crate::identity::secret::KeyHash;
 use base::clock::cluster_wall_us;
 use ledger::model::{Scope, ScopeKind};
 
-/// The maximum number of revocations, and also of limit changes, that the leader reads from the outbox in one batch.
+/// The batch size for reading the outbox. Each batch has up to this many revocations and up to this many limit changes.
 const BATCH_SIZE: u64 = 200;
 
 /// A change that is waiting to be delivered to the ledger.
@@ -21,10 +21,11 @@ pub struct OutboxRow {
     pub change: LedgerChange,
 }
 
-/// A change that the ledger must receive.
+/// A change to keys or limits that was committed to the database and must be delivered to the ledger, the cluster's
+/// replicated state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LedgerChange {
-    /// The limits of a tenant have changed.
+    /// The limits of the given key, user or team have changed.
     Limits(Scope),
     /// A key's secret has become invalid.
     SecretRevoked(KeyHash),

@@ -254,8 +254,8 @@ pub(super) async fn update(
     Ok(old.scope.id)
 }
 
-/// Records who set a user's restrictions and email address in this update. If an admin changed the role or team, also
-/// stores the current time, so that the claims of older SSO tokens cannot undo the change.
+/// Records who set the user's restrictions and email address in this update. If an admin changed the user's role or
+/// team, also stores the time of the change, so that SSO tokens issued earlier cannot undo it.
 async fn record_origin(
     tx: &mut DbTransaction,
     old: &Owner,
@@ -286,8 +286,8 @@ pub(super) async fn load_limits(tx: &mut DbTransaction, kind: ScopeKind, id: [u8
     Ok(rows::read_owner(kind, &single_row(tx.fetch_all(owner_query(kind, &OwnerRef::Id(id))).await?, kind)?)?.limits)
 }
 
-/// Binds the columns that only users have, or those that only teams have, as the next parameters of `query`. Bind the
-/// columns that both share first.
+/// Binds the user-only or team-only columns of `new`, depending on its kind, as the next parameters of `query`. The
+/// caller must already have bound the columns that users and teams share.
 fn bind_owner_fields(query: Query, new: &NewOwner) -> Query {
     match new.kind {
         ScopeKind::Team => {
@@ -307,8 +307,8 @@ fn bind_owner_fields(query: Query, new: &NewOwner) -> Query {
     }
 }
 
-/// Returns `"name"` or `"email"` if a user or team other than `id` already uses that value of `new`. Returns `None` if
-/// there is no conflict.
+/// Checks whether the name or email address in `new` is already used by a user or team other than `id`. Returns the
+/// conflicting field (`"name"` or `"email"`), or `None` if there is no conflict.
 pub(super) async fn conflicting_field(
     tx: &mut DbTransaction,
     id: Option<[u8; 16]>,

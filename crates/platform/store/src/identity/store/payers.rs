@@ -52,7 +52,7 @@ impl Store {
         commit(tx).await
     }
 
-    /// Returns the team `name_or_id` if requests with the API key `key` of `user` may be billed to it. A key that is
+    /// Looks up the team `name_or_id`, and returns it only if `user` may bill it with the API key `key`. A key that is
     /// assigned to a team can bill only that team.
     pub(in crate::identity) async fn billing_team(
         &self,

@@ -38,9 +38,8 @@ pub struct StoredPrice {
     pub is_imported: bool,
 }
 
-/// The value of the `provider` column that marks the row of the `prices` table in which the [`ListPriceSetting`] is
-/// stored. Keeping the setting in this table means that backups and database moves copy it, while earlier releases
-/// ignore the row.
+/// The special `provider` value that identifies the [`ListPriceSetting`] row in the `prices` table. The setting is
+/// stored in that table so that backups and database moves copy it. Earlier releases ignore the row.
 const LIST_PRICES: &str = "builtin";
 
 /// The setting that controls whether the gateway's built-in provider list prices are used.
@@ -73,9 +72,9 @@ impl Store {
         self.replace_price(&new, None, false, actor).await.map(drop)
     }
 
-    /// Stores a manually entered price, and writes the previous price `before` to the audit log for rollback. If
-    /// `corrects` is set, also schedules a correction that reprices the requests since `new.valid_from`, and returns
-    /// the correction's ID.
+    /// Stores the manually entered price `new`, and writes the previous price `before` to the audit log so that the
+    /// change can be rolled back. If `corrects` is true, also schedules a correction that recomputes the cost of
+    /// requests since `new.valid_from`, and returns the correction's ID.
     pub(in crate::identity) async fn replace_price(
         &self,
         new: &StoredPrice,
@@ -172,8 +171,8 @@ impl Store {
     }
 }
 
-/// Builds a SQL statement with placeholders for `prices` rows. It inserts each price, or replaces the price with the
-/// same model and start time.
+/// Builds a SQL upsert for the `prices` table, with placeholders for the given number of rows. Each row replaces any
+/// existing price with the same model and start time.
 fn insert_query(prices: usize) -> Query {
     let placeholders = |price: usize| {
         let placeholders = (1..=COLUMNS.len()).map(|column| format!("${}", price * COLUMNS.len() + column));

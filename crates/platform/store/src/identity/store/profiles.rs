@@ -152,8 +152,9 @@ impl Store {
     }
 }
 
-/// Computes the limits of a key, user or team after an update. `before` and `after` name its old and new profile.
-/// Limits that the new profile sets come from the profile, and the others are `current` with `requested` applied.
+/// Computes the limits of a key, user or team after an update. `before` and `after` are the names of its old and new
+/// limit profile. Each limit comes from the new profile if that profile sets it, and otherwise from `current` with the
+/// `requested` changes applied.
 pub(super) async fn apply_profile(
     tx: &mut DbTransaction,
     [before, after]: [Option<&str>; 2],
@@ -199,8 +200,8 @@ fn sets(profile: &Limits, row: &LimitRow) -> bool {
     }
 }
 
-/// Copies selected limits from `from` into `limits` and returns the result. Only the limits that the profile `by` sets
-/// are copied.
+/// Returns `limits` with some values replaced by the values in `from`. The profile `by` selects which: a limit is
+/// replaced only if `by` sets it.
 fn overlay_limits(from: &Limits, by: &Limits, mut limits: Limits) -> Limits {
     let rows = || LIMITS.iter().filter(|row| sets(by, row));
     rows().for_each(|row| row.set(&mut limits, row.get(from)));
@@ -247,8 +248,8 @@ pub(super) fn parse_limits(text: &str) -> Option<Limits> {
     Some(limits)
 }
 
-/// Applies an update of the profile `name` to all keys, users and teams that use it. Every limit that either `old` or
-/// `new` sets is overwritten with its value in `new`.
+/// Copies a profile's updated limits to all keys, users and teams that use the profile `name`. Every limit that the
+/// `old` or the `new` version of the profile sets is overwritten with its value in `new`.
 async fn propagate_limits(tx: &mut DbTransaction, name: &str, old: &Limits, new: &Limits) -> Result<(), StoreError> {
     let rows: Vec<&LimitRow> = LIMITS.iter().filter(|row| sets(old, row) || sets(new, row)).collect();
     let kinds: Vec<_> = rows.iter().filter_map(|row| row.quota()).collect();

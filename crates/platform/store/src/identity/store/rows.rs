@@ -19,8 +19,8 @@ use ledger::model::{Priority, Scope, ScopeKind};
 use std::sync::{Arc, LazyLock};
 use subtle::ConstantTimeEq;
 
-/// The number of soft-quota flags that are stored as bits of the `soft_quotas` column. The remaining flags are in
-/// `EXTRA_SOFT_COLUMN`.
+/// The number of soft-quota flags stored in the `soft_quotas` column, one bit per quota. A soft quota only warns when
+/// it is exceeded. The remaining flags are stored in `EXTRA_SOFT_COLUMN`.
 pub(super) const BASE_SOFT_BITS: u64 = 4;
 pub(super) const EXTRA_SOFT_COLUMN: &str = "more_soft_quotas";
 
@@ -28,7 +28,8 @@ pub(super) const EXTRA_SOFT_COLUMN: &str = "more_soft_quotas";
 pub(super) static LIMIT_COLUMNS: LazyLock<String> =
     LazyLock::new(|| format!("{}, time_zone, {EXTRA_SOFT_COLUMN}", columns().join(", ")));
 
-/// A key that was found by one of its secrets.
+/// The result of looking up an API key by the hash of one of its secrets: the key's record, and whether the key is
+/// revoked.
 #[derive(Clone, Debug)]
 pub(in crate::identity) struct KeyMatch {
     pub(in crate::identity) record: Record,
@@ -49,8 +50,8 @@ pub(super) fn match_secret(row: &Row, hash: &KeyHash) -> Result<Option<KeyMatch>
     match_with_expiry(row, Some(row.optional_unsigned("previous_until")?.unwrap_or(1).max(1))).map(Some)
 }
 
-/// Decodes a key's row into a `KeyMatch`. If `ends_at` (the expiration time of the matched secret) is earlier than the
-/// key's own expiration time, the record uses `ends_at`.
+/// Decodes an API key's row into a `KeyMatch`. `ends_at` is the expiration time of the matched secret, if it has one.
+/// The returned record expires at `ends_at` or at the key's own expiration time, whichever is earlier.
 pub(super) fn match_with_expiry(row: &Row, ends_at: Option<u64>) -> Result<KeyMatch, StoreError> {
     let mut record = effective_record(row)?;
     record.expires_at = record.expires_at.into_iter().chain(ends_at).min();

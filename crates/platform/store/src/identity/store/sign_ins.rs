@@ -20,9 +20,9 @@ use base::clock::cluster_wall_us;
 use ledger::model::{Priority, Scope, ScopeKind};
 use serde_json::json;
 
-/// The maximum number of unexpired secrets that a sign-in key can have in addition to its two newest. Each sign-out
-/// adds a revocation to the Raft log and must always succeed, so log growth is bounded by limiting sign-ins instead. A
-/// signed-out secret counts toward the limit until it expires.
+/// The maximum number of unexpired secrets on a user's sign-in key, not counting the two newest. Each sign-in adds one
+/// secret, which counts until it expires, even after sign-out. The cap bounds the growth of the Raft log: each sign-out
+/// logs a revocation and must never be rejected, so sign-ins are limited instead.
 const EARLIER_SECRETS_MAX: u64 = 998;
 
 /// The recipient of a sign-in secret.
@@ -114,9 +114,9 @@ impl Store {
         Ok(Some(SignInSecret { user: row.bytes("user_id")?, actor, expires_at: row.unsigned("ends_at")? }))
     }
 
-    /// Cancels the pending device logins that were approved from one sign-in of `user`, and returns the hashes of the
-    /// secrets already issued for its device logins. The sign-in is identified by its expiration time `ends_at`, which
-    /// these secrets share to the microsecond.
+    /// Cancels the pending device logins that `user` approved during one sign-in session. Returns the hashes of the
+    /// secrets that were already issued to devices from that session. `ends_at` is the session's expiration time in
+    /// microseconds, which identifies the session because its device secrets expire at exactly the same time.
     pub(in crate::identity) async fn cancel_device_logins(
         &self,
         user: [u8; 16],
@@ -204,8 +204,9 @@ async fn new_secret(
     Ok(secret)
 }
 
-/// Adds the secret of a new sign-in to the user's sign-in key `id`. Unlike a key rotation, this does not notify the
-/// ledger. Existing secrets keep their expiration times, so cached records stay correct.
+/// Adds the secret for a new sign-in to the API key `id`, which holds all of a user's sign-in secrets. Existing secrets
+/// keep their expiration times, so cached key records stay valid and, unlike in a key rotation, the ledger is not
+/// notified.
 async fn add_secret(
     tx: &mut DbTransaction,
     id: [u8; 16],

@@ -5,12 +5,12 @@ use ledger::model::{BucketLimit, Dimension, QuotaKind, Scope, ScopeKind, TenantL
 use ledger::state::{BucketView, PoolView};
 use std::sync::Arc;
 
-/// The limit dimensions other than quotas. A dimension is stored as its index in this array. The rate limits are in the
-/// order of [`ledger::model::ByRate`].
+/// The limit dimensions other than quotas. Decision records store each of these dimensions as its index in this array.
+/// The four rate limits come first, in the order of [`ledger::model::ByRate`].
 const DIMENSIONS: [Dimension; 5] =
     [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens, Dimension::Concurrent];
-/// The offset that is added to a quota kind's number to get its stored dimension number. Lower numbers are indexes into
-/// `DIMENSIONS`.
+/// The first number that represents a quota in stored decision records. A quota is stored as this value plus the number
+/// of its `QuotaKind`. Smaller numbers are indexes into `DIMENSIONS`.
 const QUOTAS: u8 = 16;
 const KINDS: [ScopeKind; 4] = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team, ScopeKind::Session];
 
@@ -32,7 +32,7 @@ pub struct ReachedLimit {
 /// The owner of a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Encode, Decode)]
 pub enum ReachedLimitOwner {
-    /// A model or one of its targets, identified by the label of the pool.
+    /// A model or one of its targets. The value is the name under which its limits are tracked.
     Pool(Arc<str>),
     /// A key, user, team or session. The fields are the index of its `ScopeKind` in `KINDS`, and its ID.
     Tenant(u8, [u8; 16]),
@@ -69,8 +69,8 @@ impl ReachedLimit {
         }
     }
 
-    /// Creates a `ReachedLimit` from the current value of a model pool's `dimension` limit. Without a dimension, uses
-    /// the limit that is closest to exhaustion. Returns `None` if the pool has no such limit.
+    /// Creates a `ReachedLimit` from the current value of a model's limit. `dimension` selects the limit, and `None`
+    /// selects the limit that is closest to exhaustion. Returns `None` if the model has no such limit.
     pub fn for_pool(pool: &PoolView, dimension: Option<Dimension>) -> Option<Self> {
         let buckets = [pool.tokens, pool.requests, pool.input_tokens, pool.output_tokens];
         let is_full = pool.common.concurrent.is_some_and(|max| pool.permits_out >= max);
@@ -108,7 +108,8 @@ impl ReachedLimit {
         dimension_from_number(self.dimension)
     }
 
-    /// Returns the tenant that owns the limit, or `None` for a pool's limit.
+    /// Returns the key, user, team or session that owns the limit, or `None` if the limit belongs to a model or a
+    /// target.
     pub fn scope(&self) -> Option<Scope> {
         match self.owner {
             ReachedLimitOwner::Pool(_) => None,

@@ -13,11 +13,11 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(300);
 /// The maximum number of `decision_pages` rows that one statement deletes, which keeps lock times short.
 const DELETE_BATCH_SIZE: u64 = 200;
 
-/// How long a time slot must receive no new decision pages before its pages are merged. By then, more pages are
-/// unlikely to arrive.
+/// The time without new writes after which a ten-second time slot counts as idle. The pages of decision records in an
+/// idle slot can be merged, because more pages are unlikely to arrive.
 const IDLE_US: u64 = 2 * SLOT_US;
-/// A time slot's decision pages are merged only if they average fewer entries than this. Merging fuller pages saves
-/// little space.
+/// The average number of decision records per page below which the pages of a time slot are merged. Merging fuller
+/// pages would save little space.
 const MERGE_THRESHOLD: usize = 256;
 
 /// The age and size limits for stored decision records, which explain why each request was served or rejected. The

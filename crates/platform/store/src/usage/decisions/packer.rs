@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// The maximum number of decoded `Head`s (the fields that similar decisions share) that the packer keeps cached between
-/// batches.
+/// The maximum number of decoded heads that the packer keeps cached between batches. A head is the first part of a
+/// decision record, with the fields that similar decisions share.
 const HEADS_MAX: usize = 4_096;
-/// The length of the API key ID with which an encoded `Head` starts: one `Option` tag byte and 16 ID bytes.
+/// The length of the API key ID at the start of an encoded decision record: one `Option` tag byte and 16 ID bytes.
 const KEY_BYTES: usize = 17;
 
 /// A buffer that collects encoded decision records from the journal and packs them into pages, which are the blobs that
@@ -25,7 +25,8 @@ const KEY_BYTES: usize = 17;
 pub(in crate::usage) struct Packer {
     heads: Vec<(Arc<[u8]>, Head)>,
     head_indexes: HashMap<Arc<[u8]>, usize>,
-    /// For each encoded API key ID, the index in `heads` of the `Head` that the key's most recent decision used.
+    /// Maps an encoded API key ID to the index in `heads` of the shared fields from that key's most recent decision.
+    /// The key's next decision probably has the same shared fields, which then need no decoding.
     latest: HashMap<[u8; KEY_BYTES], usize>,
     buffered: Vec<BufferedDecision>,
 }
@@ -60,7 +61,7 @@ impl Encode for RawBytes<'_> {
 }
 
 impl Packer {
-    /// Creates a packer that contains these decisions.
+    /// Creates a packer and adds `decisions` to it.
     pub(super) fn from_decisions(decisions: impl IntoIterator<Item = Decision>) -> Self {
         let mut packer = Self::default();
         for decision in decisions {
@@ -108,9 +109,9 @@ impl Packer {
         chunks.map(|(slot, chunk)| PackedPage { slot, entries: chunk.len(), bytes: self.page(chunk) }).collect()
     }
 
-    /// Returns the index in `self.heads` of the `Head` (the fields shared with similar decisions) with which the
-    /// encoded decision `bytes` starts, adding it if it is new. Known heads are matched by byte prefix, which is safe
-    /// because no encoded head is a prefix of another.
+    /// Finds the head (the fields that similar decisions share) at the start of the encoded decision `bytes`, and
+    /// returns its index in `self.heads`. A new head is decoded and added. Known heads are matched by byte prefix,
+    /// which is safe because no encoded head is a prefix of another.
     fn head(&mut self, bytes: &[u8]) -> Option<usize> {
         let is_match = |index: &usize| bytes.starts_with(&self.heads[*index].0);
         let key: &[u8; KEY_BYTES] = bytes.first_chunk()?;

@@ -26,33 +26,35 @@ pub(super) const VERSION: u8 = 1;
 pub(in crate::usage) const BINCODE_CONFIG: Configuration<LittleEndian, Varint, Limit<{ 16 << 20 }>> =
     config::standard().with_limit();
 
-/// The decisions for all requests that arrived within one time slot, on any node.
+/// The decision records of all requests that arrived within one ten-second time slot, on any node. A decision record
+/// explains why a request was served or rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Slot {
     /// The slot number, in units of ten seconds since the Unix epoch.
     pub number: u64,
-    /// The distinct `Head`s (caller, parameters, limit and error) of the slot's decisions. Entries refer to them by
-    /// index.
+    /// The distinct sets of shared fields (caller, parameters, limit and error) among the slot's decisions. Each entry
+    /// refers to one set by index.
     pub heads: Vec<Head>,
-    /// The entries, sorted by request and then by attempt.
+    /// The slot's decision records, one per attempt, sorted by request ID and then by attempt number.
     pub entries: Vec<Entry>,
 }
 
-/// The decision on one attempt of a request. The fields that it shares with similar decisions are stored once, in
-/// `Slot::heads`.
+/// The decision on one attempt of a request. The fields that it shares with similar decisions are stored only once, in
+/// the `heads` list of its time slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The ID of the request.
     pub request: [u8; 16],
     /// The number of the attempt.
     pub attempt: u8,
-    /// The index in `Slot::heads` of the fields that this entry shares with similar decisions.
+    /// The index of the fields that this entry shares with similar decisions, in the `heads` list of its time slot.
     pub head: usize,
     /// The node that made the decision.
     pub node: u64,
-    /// The time at which the attempt asked for admission, in microseconds since the Unix epoch.
+    /// The time at which the attempt started admission (the check against rate limits and quotas), in microseconds
+    /// since the Unix epoch.
     pub at_us: u64,
-    /// The details that are specific to this entry.
+    /// The attempt's size, wait time and outcome.
     pub details: DecisionDetails,
 }
 
@@ -60,15 +62,15 @@ pub struct Entry {
 /// with the same encoding.
 #[derive(Encode, Decode)]
 pub(super) struct Page<F> {
-    /// The distinct 6-byte process identifiers that occur in the page's request IDs. Each `Request` refers to one by
-    /// index, to save space.
+    /// The distinct IDs of the gateway processes that generated the page's request IDs. A request ID contains such a
+    /// 6-byte process ID, and each stored `Request` replaces it with an index into this list to save space.
     pub(super) processes: Vec<[u8; 6]>,
     pub(super) params: Vec<DecisionParams>,
     pub(super) records: Vec<Record<F>>,
 }
 
-/// A group of decisions that have the same caller, parameters, limit and error. These fields are stored once, and
-/// `requests` holds what differs.
+/// A group of decisions that have the same caller, parameters, limit and error. The shared fields are stored once, and
+/// `requests` holds the per-request data.
 #[derive(Encode, Decode)]
 pub(super) struct Record<F> {
     pub(super) caller: CallerIds,
@@ -140,7 +142,8 @@ impl Slot {
         self.entries.chunk_by(|one, next| one.request == next.request)
     }
 
-    /// Returns each entry of the slot together with its `Head`, the fields that it shares with similar decisions.
+    /// Returns each entry of the slot together with the fields that it shares with similar decisions (caller,
+    /// parameters, limit and error).
     pub fn decisions(&self) -> impl Iterator<Item = (&Head, &Entry)> {
         self.entries.iter().map(|entry| (&self.heads[entry.head], entry))
     }

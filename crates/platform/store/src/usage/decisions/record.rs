@@ -8,26 +8,28 @@ use bincode::{Decode, Encode};
 use ledger::model::{Scope, ScopeKind, Spend};
 use std::sync::Arc;
 
-/// A sentinel attempt number for the last decision record of a request that ended without a response from any provider.
+/// A special attempt number that marks the last decision record of a request that ended without a response from any
+/// provider.
 pub const FINAL_ATTEMPT: u8 = u8::MAX;
 
 /// The maximum stored length of a name or message, in bytes.
 const TEXT_MAX: usize = 400;
 
-/// The outcome of one attempt of a request.
+/// A record of how the gateway handled one attempt of a request: whether it was sent or rejected, how long it waited,
+/// and which limit applied.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Decision {
-    /// The caller, parameters, limit and error. They are often identical for many decisions, so the database stores
-    /// them once per group.
+    /// The request's caller and parameters, the limit that it reached, and the error that it received. These fields are
+    /// often identical across decisions, so the database stores them once per group.
     pub head: Head,
     /// The ID of the request, which starts with its arrival time.
     pub request: [u8; 16],
     /// The number of the attempt, or [`FINAL_ATTEMPT`].
     pub attempt: u8,
-    /// The time at which the attempt asked for admission, in microseconds since the Unix epoch. For a request that was
-    /// rejected before this step, it is the time of the rejection.
+    /// The time at which the attempt started admission (the check against rate limits and quotas), in microseconds
+    /// since the Unix epoch. For a request that was rejected before admission, it is the time of the rejection.
     pub at_us: u64,
-    /// The details that are specific to this decision.
+    /// The attempt's size, wait time and outcome.
     pub details: DecisionDetails,
 }
 
@@ -35,7 +37,7 @@ pub struct Decision {
 /// reached and the error. It is stored once for all decisions that share it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Head {
-    /// The caller.
+    /// The IDs of the API key, user and team that made the request.
     pub caller: CallerIds,
     /// The parameters of the request.
     pub params: DecisionParams,
@@ -56,12 +58,14 @@ pub struct CallerIds {
     pub team: Option<[u8; 16]>,
 }
 
-/// The parameters of a request. A name is `None` if the request ended before the name was known.
+/// The request parameters that a decision record stores. The model, pool and target names are `None` if the request
+/// ended before they were known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct DecisionParams {
     /// The model name that the client requested.
     pub model: Option<Arc<str>>,
-    /// The label of the model's pool.
+    /// The name of the configured model pool that the request was routed to. A pool is a model's set of targets and
+    /// their shared limits.
     pub pool: Option<Arc<str>>,
     /// The target that was called.
     pub target: Option<Arc<str>>,
@@ -104,14 +108,14 @@ pub struct RequestSize {
     pub prompt_tokens: u64,
     /// The tokens and the cost that the request reserves against its limits.
     pub reserved: Amounts,
-    /// The expected cost in nano-USD, assuming that the response uses exactly the output tokens that are reserved
-    /// against the rate limits.
+    /// The expected cost of the request in nano-USD, assuming that the response is exactly as long as the number of
+    /// output tokens reserved for it in the rate limits.
     pub expected_nano_usd: u64,
-    /// The minimum number of tokens that a quota must have left to admit the request. It covers the shortest response
-    /// that is still worth an upstream request.
+    /// The minimum number of tokens that must remain in a quota for the request to be admitted. It assumes the shortest
+    /// output that is still useful.
     pub min_tokens: u64,
-    /// The minimum amount that a budget must have left to admit the request, in nano-USD. It covers the shortest
-    /// response that is still worth an upstream request.
+    /// The minimum amount that must remain in a budget for the request to be admitted, in nano-USD. It assumes the
+    /// shortest output that is still useful.
     pub min_nano_usd: u64,
 }
 
@@ -123,9 +127,9 @@ pub struct Amounts {
     pub tokens: u64,
     /// The part of `tokens` that is output.
     pub output_tokens: u64,
-    /// The additional tokens that count only against quotas.
+    /// Additional tokens, beyond `tokens`, that count against quotas but not against rate limits.
     pub extra_tokens: u64,
-    /// The cost.
+    /// The cost that counts against budgets, in nano-USD.
     pub cost_nano_usd: u64,
 }
 
@@ -179,13 +183,14 @@ pub struct CallDetails {
     pub completion_tokens: u64,
     /// The amounts charged against the limits.
     pub charged: Amounts,
-    /// The time for which the attempt held its capacity.
+    /// How long the attempt occupied its reserved capacity, in microseconds.
     pub duration_us: u64,
     /// A bit mask of the quotas that the attempt counts against; see [`ledger::model::Counted::bit`].
     pub quotas: u64,
 }
 
-/// The state of the limit at the time of a rejection.
+/// The details of a rejected request: the retry delay, the usage of the quota that rejected it, and how many identical
+/// rejections followed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct RejectionDetails {
     /// The delay after which a retry may succeed, or 0 if it is unknown.
@@ -194,8 +199,8 @@ pub struct RejectionDetails {
     pub used: u64,
     /// The amount that in-flight requests had reserved from the quota that rejected the request.
     pub reserved: u64,
-    /// The number of identical rejections that followed this one during a flood of requests. They were counted here
-    /// instead of being recorded individually.
+    /// The number of further identical rejections that this record represents. During a flood of requests, identical
+    /// rejections are counted instead of being recorded individually.
     pub repeats: u64,
     /// The length of the period in which the rejections counted in `repeats` occurred, in microseconds.
     pub repeats_within_us: u64,
@@ -227,8 +232,9 @@ impl CallerIds {
         ids.into_iter().filter_map(|(kind, id)| Some(Scope { kind, id: id? }))
     }
 
-    /// Returns the caller's key, user or team that the limit with the scope `limit` belongs to, if any. A per-model
-    /// quota has a scope of its own, which is mapped back to its owner.
+    /// Returns which of the caller's key, user and team owns the limit whose scope is `limit`, or `None` if none of
+    /// them does. A per-model quota has a separate scope, which is mapped back to the key, user or team that owns the
+    /// quota.
     pub fn limit_owner(self, limit: Scope) -> Option<Scope> {
         let [first, last] = if limit.is_per_model() { limit.owner_ids() } else { [limit.id; 2] };
         self.scopes().find(|scope| scope.kind == limit.kind && (first..=last).contains(&scope.id))

@@ -7,9 +7,10 @@ use crate::db::sql::{Row, sql};
 /// refunded, so that none is refunded twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
-    /// The sequence number of the repair, starting at 1.
+    /// The sequence number of the refund, starting at 1.
     pub number: u64,
-    /// The owner of the limit that applied to the attempts: `key:ID`, `user:ID`, `team:ID` or `pool:LABEL`.
+    /// The key, user, team or model pool whose limit applied to the refunded attempts, formatted as `key:ID`,
+    /// `user:ID`, `team:ID` or `pool:LABEL`.
     pub subject: String,
     /// If set, only the attempts made with this API key were refunded.
     pub key: Option<[u8; 16]>,
@@ -18,7 +19,8 @@ pub struct Repair {
     pub from_us: u64,
     /// The exclusive end of the period in which the refunded attempts asked for admission, in wall-clock microseconds.
     pub to_us: u64,
-    /// Only attempts that had ended before this time were refunded, in wall-clock microseconds.
+    /// The cutoff time of the refund, in wall-clock microseconds. Only attempts that had ended before this time were
+    /// refunded.
     pub ended_before_us: u64,
 }
 

@@ -80,8 +80,8 @@ fn read(rows: &[Row]) -> Result<Vec<Slot>, sqlx::Error> {
     pages.into_iter().map(slot).collect()
 }
 
-/// Rewrites the decision pages that `node` wrote for the time slot `number` as the fewest possible pages. This saves
-/// space, because the fields that similar decisions share are stored once per page.
+/// Merges the pages of decision records that `node` wrote for the ten-second time slot `number` into as few pages as
+/// possible. Merging saves space, because fields that several decisions share are stored once per page.
 pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result<(), sqlx::Error> {
     let mut tx = database.begin().await?;
     let delete = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");

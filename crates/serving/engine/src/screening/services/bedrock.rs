@@ -86,9 +86,9 @@ fn masked_values(assessment: &Value) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Finds the positions in `text` of the values that Bedrock masked, because Bedrock reports only the values. `masked`
-/// maps each value to its entity type. If a value occurs as a whole word, only those occurrences match; otherwise all
-/// occurrences do.
+/// Finds the positions in `text` of the values that Bedrock masked, because Bedrock reports the values but not their
+/// positions. `masked` maps each value to its entity type. If a value occurs as a whole word, only its whole-word
+/// occurrences are matched. Otherwise, every occurrence is matched.
 fn locate_masked(text: &str, masked: &BTreeMap<&str, &str>) -> Verdict {
     let mut matches = Vec::new();
     for (value, kind) in masked {

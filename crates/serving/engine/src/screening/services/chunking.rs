@@ -11,7 +11,8 @@ const OVERLAP_BYTES: usize = 400;
 /// The maximum number of concurrent guardrail calls for one request.
 const CONCURRENCY_MAX: usize = 8;
 
-/// The text of one guardrail call.
+/// The text that is sent in one call to a cloud guardrail. It contains several short texts joined together, or one part
+/// of a long text.
 pub(super) struct TextChunk {
     /// The index, in the list of input texts, of the first text that was packed into this chunk.
     pub(super) first: usize,
@@ -50,7 +51,8 @@ pub(super) async fn run_concurrently<T>(calls: Vec<BoxFuture<'_, Result<T, Failu
     futures_util::stream::iter(calls).buffered(CONCURRENCY_MAX).try_collect().await
 }
 
-/// Returns a list of `texts` verdicts, in which the positions in `blocked` are `Blocked` and all others are `Clean`.
+/// Builds one verdict per text, where `texts` is the number of texts. The verdict is `Blocked` at each index that
+/// `blocked` yields, and `Clean` everywhere else.
 pub(super) fn block_verdicts(texts: usize, blocked: impl Iterator<Item = usize>) -> Vec<Verdict> {
     let mut verdicts = vec![Verdict::Clean; texts];
     blocked.for_each(|at| verdicts[at] = Verdict::Blocked);

@@ -38,8 +38,8 @@ use verdict_cache::VerdictCache;
 
 /// The maximum number of services whose health is tracked.
 const SERVICES_MAX: usize = 1_000;
-/// The timeout for fetching model information from the `tokligence-names` name detection service. It allows for a new
-/// TLS connection plus the request, which take three round trips, or 1.2 s at a round-trip time of 400 ms.
+/// The timeout for fetching model information from the `tokligence-names` name detection service. It must cover a new
+/// TLS connection and the request, which together take three round trips (1.2 s at a round-trip time of 400 ms).
 const MODEL_INFO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An external guardrail service and the API that it uses.
@@ -63,7 +63,8 @@ pub(crate) struct Text<'a> {
     pub(crate) field: &'a str,
 }
 
-/// The origin of the texts that are screened.
+/// Identifies where the texts sent to an external guardrail come from: the caller, the request, and whether they belong
+/// to the request or its response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Source<'a> {
     /// The caller that made the request. Its identity is sent to a service only if `send_identity` is set.
@@ -78,7 +79,7 @@ pub(crate) struct Source<'a> {
 pub(crate) enum Verdict {
     /// The text has no matches.
     Clean,
-    /// The text has these matches, sorted by start position. Matches can be nested.
+    /// The service found matches in the text. They are sorted by start position and can be nested.
     Found(Arc<[Match]>),
     /// The guardrail rewrote the text. The value is the replacement to use instead of the original.
     Changed(Arc<str>),
@@ -99,7 +100,8 @@ pub struct Match {
     pub(crate) score_percent: u8,
 }
 
-/// An error for a service that failed or timed out. The rule's mode decides whether the texts can still pass.
+/// The error for an external guardrail service that failed or timed out. The request is rejected if the rule blocks or
+/// redacts, and continues if the rule only monitors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct GuardrailUnavailable;
 
@@ -164,8 +166,8 @@ impl<'a> Filter<'a> {
         }
     }
 
-    /// Returns a SHA-256 hasher that is preloaded with everything that affects a verdict other than the text, such as
-    /// the service's settings. Callers add the text to get its verdict cache key.
+    /// Returns a SHA-256 hasher that has already been fed the service's settings and everything else, apart from the
+    /// text, that affects a verdict. Callers add a text to the hasher to get that text's key in the verdict cache.
     fn hash(self, source: Source<'_>) -> Sha256 {
         let service = self.service();
         let (name, is_response) = match self {
@@ -194,8 +196,8 @@ pub struct Services {
     health: Mutex<HashMap<String, Arc<Health>>>,
     cache: Mutex<VerdictCache>,
     variables: CloudVariables,
-    /// This machine's cloud identities for guardrails without an API key, keyed by scope for Azure and by region for
-    /// AWS.
+    /// The cloud identities of this machine, which authenticate calls to guardrail services that have no API key
+    /// configured. They are keyed by OAuth scope for Azure and by region for AWS.
     identities: Mutex<HashMap<String, Arc<CloudIdentity>>>,
 }
 
@@ -205,7 +207,8 @@ impl Services {
         Self { client, health: Mutex::default(), cache: Mutex::default(), variables, identities: Mutex::default() }
     }
 
-    /// Returns the model information from `tokligence-names`, or `None` if it does not respond.
+    /// Queries the `tokligence-names` name detection service for a description of the model that it runs. Returns
+    /// `None` if the service does not respond.
     pub async fn names_model(&self, service: &Service) -> Option<NamesModel> {
         let call = ServiceClient::new(&self.client, Filter::Names(service), None).send(
             Method::GET,

@@ -13,7 +13,8 @@ use serde_json::json;
 const PATH: &str = "/contentsafety/text:shieldPrompt?api-version=2024-09-01";
 pub(super) const KEY_HEADER: &str = "ocp-apim-subscription-key";
 pub(super) const SCOPE: &str = "https://cognitiveservices.azure.com/.default";
-/// The maximum number of characters in a prompt, and in all documents combined.
+/// The maximum number of characters that Azure Prompt Shields accepts in a prompt. The same limit applies to the
+/// combined length of a request's documents.
 const PROMPT_CHARS_MAX: usize = 10_000;
 
 #[derive(Deserialize)]

@@ -34,7 +34,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
 
 /// The address of an origin, in the forms that requests and the dialer need.
 pub(super) struct Endpoint {
-    /// The key of the origin in the pool.
+    /// The URL's scheme and authority, e.g. `https://api.openai.com`. The connection pool uses this string as its key.
     pub(super) origin: Box<str>,
     pub(super) trust: Trust,
     pub(super) is_tls: bool,
@@ -66,7 +66,7 @@ fn without_brackets(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-/// The settings for new connections.
+/// Opens new upstream connections, using the configured TLS settings, proxy rules and connect timeout.
 pub(super) struct Dialer {
     tls: TlsConnector,
     /// The TLS connector for proxies. It offers only HTTP/1.1, which the CONNECT request uses.

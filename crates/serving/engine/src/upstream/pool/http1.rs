@@ -23,8 +23,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The age up to which an unused connection counts as new. Servers do not close such a young connection for being idle,
-/// so a close within this time is a real failure.
+/// The maximum age at which an unused HTTP/1.1 connection counts as new. Servers do not close new connections for being
+/// idle, so a close before this age is treated as a real failure.
 ///
 /// The time is measured locally, from the end of the handshake.
 const NEW_CONNECTION_AGE_MAX: Duration = Duration::from_millis(500);
@@ -99,7 +99,7 @@ fn transport(connection: &mut Connection) -> &mut Http1 {
     }
 }
 
-/// Sends a request and waits for the response head.
+/// Sends a request on an HTTP/1.1 connection and waits for the response headers.
 pub(super) async fn send(
     mut connection: Connection,
     mut request: Request<reqwest::Body>,
@@ -145,8 +145,8 @@ fn is_close(error: &hyper::Error) -> bool {
 /// An HTTP/1.1 response body that performs its connection's I/O while it is polled, and returns the connection to the
 /// pool when it ends.
 struct ResponseBody {
-    /// The response body. It is dropped before the connection, so that hyper either finishes an abandoned body or
-    /// closes the connection.
+    /// The response body from hyper. This field is declared before `connection` so that it is dropped first, which
+    /// makes hyper either finish reading an abandoned body or close the connection.
     body: Incoming,
     connection: Option<Connection>,
 }

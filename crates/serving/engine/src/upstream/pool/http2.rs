@@ -24,8 +24,8 @@ use tokio::time::Instant;
 /// broken connection can fail.
 const STREAMS_MAX: u32 = 100;
 
-/// The number of response bytes that the server can send ahead of the reader. This bounds the memory that a paused
-/// client uses.
+/// The HTTP/2 flow control window of each stream: how many response bytes the server can send before the gateway reads
+/// them. It bounds the memory used for a client that has stopped reading.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
 /// The HTTP/2 flow control window of the whole connection. It is larger than all stream windows combined, so that
@@ -43,7 +43,8 @@ pub(super) struct Http2 {
     /// The time at which a stream was last released, by the boot clock.
     released_us: AtomicU64,
     was_used: AtomicBool,
-    /// Whether a failure of this connection has been counted. The first request that sees the connection break sets it.
+    /// Whether a failure of this connection has already been counted toward the target's circuit breaker. The first
+    /// request that sees the connection break sets the flag, so that the other requests do not count it again.
     is_failure_counted: AtomicBool,
 }
 

@@ -46,12 +46,13 @@ struct State {
     /// Idle HTTP/1.1 connections by the core that opened them, oldest first.
     idle: Vec<VecDeque<Box<Http1>>>,
     multiplexed: Vec<Arc<Http2>>,
-    /// The requests that wait for a connection. Enough connections are always being opened to serve all of them.
+    /// The requests that are waiting for a connection, oldest first. The pool always keeps enough connection attempts
+    /// in progress to serve all of these requests.
     waiters: VecDeque<Waiter>,
     connecting: usize,
-    /// The estimated number of concurrent requests that a new connection can carry, taken from the last connection that
-    /// was opened. Before the first TLS connection reveals whether the server supports HTTP/2, it is unlimited, so that
-    /// only one connection is opened.
+    /// The estimated number of concurrent requests that a new connection can carry, based on the last connection that
+    /// was opened. For a TLS origin, it starts as unlimited, so that only one connection is opened until it is known
+    /// whether the server supports HTTP/2.
     requests_per_connection: usize,
 }
 
@@ -219,8 +220,8 @@ impl State {
         }
     }
 
-    /// Returns the number of waiting requests beyond those that the connections currently being opened will be able to
-    /// serve.
+    /// Returns the number of waiting requests for which no connection is being opened yet. Each connection attempt in
+    /// progress is assumed to serve `requests_per_connection` requests.
     fn uncovered_waiters(&self) -> usize {
         self.waiters.len().saturating_sub(self.connecting.saturating_mul(self.requests_per_connection))
     }

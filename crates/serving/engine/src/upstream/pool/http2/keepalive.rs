@@ -20,18 +20,20 @@ const TICK: Duration = Duration::from_secs(1);
 /// The number of ticks without incoming data after which a PING is sent.
 const PING_AFTER_TICKS: u32 = 3;
 
-/// The number of one-second ticks without incoming data after which the connection takes no new requests, because its
-/// PING has gone unanswered for 2 s. If the network is merely slow, the only cost is one extra connection.
+/// The number of one-second ticks without incoming data after which an HTTP/2 connection accepts no new requests. By
+/// then, its keepalive PING has gone unanswered for 2 s. If the network is merely slow, the only cost is opening one
+/// extra connection.
 const OVERDUE_AFTER_TICKS: u32 = 5;
 
 /// The number of one-second ticks without incoming data after which the connection is considered dead and is closed. By
 /// then the PING has gone unanswered for 5 s, and the last byte arrived at most 9 s ago.
 const DEAD_AFTER_TICKS: u32 = 8;
 
-/// The state that the pool shares with the connection's task.
+/// The keepalive state of an HTTP/2 connection. It is shared between the connection pool and the background task that
+/// drives the connection.
 #[derive(Default)]
 pub(super) struct Liveness {
-    /// The number of reserved streams.
+    /// The number of HTTP/2 streams that are currently reserved for requests on this connection.
     pub(super) streams: AtomicUsize,
     pub(super) is_ping_overdue: AtomicBool,
     /// Whether any bytes have arrived since the last keepalive check. Any data shows that the server is alive, which

@@ -21,8 +21,8 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use tokio::time::Instant;
 
-/// The number of request body bytes that are queued before the upload waits for flow control. Most requests are smaller
-/// and are sent together with their headers.
+/// The number of request body bytes that can be queued on an HTTP/2 stream before the upload pauses to wait for flow
+/// control capacity. Most requests are smaller and are sent together with their headers.
 const UPLOAD_AHEAD_BYTES: usize = 1 << 20;
 
 /// Headers that HTTP/2 forbids (RFC 9113, section 8.2.2).
@@ -98,7 +98,9 @@ fn http2_head(
     Ok(Request::from_parts(head, ()))
 }
 
-/// Classifies an error that occurred before the response head (RFC 9113, section 8.7).
+/// Classifies an HTTP/2 error that occurred before the response headers, to determine whether the server may have
+/// processed the request (RFC 9113, section 8.7). A connection that closes before `idle_close_until` is attributed to
+/// the server's idle timeout.
 fn classify(error: &h2::Error, idle_close_until: Option<Instant>) -> FailureKind {
     let is_close = error.get_io().is_some_and(|error| {
         matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof)
@@ -165,7 +167,8 @@ impl Upload {
     }
 }
 
-/// A response body. The server may send more only as fast as this body is read.
+/// An HTTP/2 response body. It releases flow control capacity as it is read, so the server can send data only as fast
+/// as the reader consumes it.
 struct ResponseBody {
     stream: RecvStream,
     upload: Upload,
