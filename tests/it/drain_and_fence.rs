@@ -75,7 +75,7 @@ async fn fencing_a_dead_node_immediately_releases_its_permits_and_share() {
     let alive = gateway(&cluster.nodes[0], &[&fence[..], &["--yes"]].concat()).await;
     assert_eq!(alive.status.code(), Some(6), "{}", output_text(&alive));
     assert!(
-        output_text(&alive).contains("Node 3 is still running. Fencing releases the capacity"),
+        output_text(&alive).contains("Node 3 is still running. Stop the node before you fence it"),
         "{}",
         output_text(&alive)
     );

@@ -82,7 +82,7 @@ async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and
     wait_until(async || client.chat(&sized_body("m", "x", 100)).await.unwrap().status == 200).await;
     assert!(output_text(&gateway(node, &["usage", "corrections"]).await).contains("-$4.00"));
     assert!(
-        output_text(&gateway(node, &["usage", "close", &day[..7], "--yes"]).await).contains("one hour after it ends")
+        output_text(&gateway(node, &["usage", "close", &day[..7], "--yes"]).await).contains("after the month ends")
     );
 }
 

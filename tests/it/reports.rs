@@ -65,8 +65,8 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
 
     for (args, problem) in [
         (&["--team", "core"][..], "works only for a report of grouped totals"),
-        (&["--by", "session,team"], "A report grouped by `session` cannot have"),
-        (&["--by", "month", "--month", "2026"], "must be a month, e.g. 2026-12"),
+        (&["--by", "session,team"], "A report grouped by `session` does not support"),
+        (&["--by", "month", "--month", "2026"], "must be in YYYY-MM format, e.g. 2026-12"),
         (&["--by", "month", "--team", "nobody"], "team"),
     ] {
         let rejected = export(args).await;

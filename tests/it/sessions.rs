@@ -160,7 +160,7 @@ async fn a_client_can_set_session_limits_that_its_key_lacks() {
 
     let unlimited = gateway(&app, &["session", "extend", "other", "--budget-usd", "5"]).await;
     assert!(
-        String::from_utf8_lossy(&unlimited.stderr).contains("this session was started without such a limit"),
+        String::from_utf8_lossy(&unlimited.stderr).contains("this limit was not set when the session started"),
         "{unlimited:?}"
     );
     assert_eq!(run_line_json(&app, &["session", "stop", "other"]).await["state"], "stopped");

@@ -99,7 +99,8 @@ async fn importing_users_from_a_file_is_all_or_nothing() {
         (6, "A user named \"ann\" already exists."),
         (
             7,
-            "There is no team named \"nowhere\". Check the name with `gateway team list`, or create it with `gateway team create nowhere`.",
+            "There is no team named \"nowhere\". Check the name with `gateway team list`, or create the team with \
+             `gateway team create nowhere`.",
         ),
         (8, "tokens_per_day: \"1.000\" is ambiguous; write the number without commas or periods"),
     ];

@@ -353,7 +353,8 @@ fn session_reserve(
             format!(
                 "Model \"{model}\" has no price, so it cannot be used in a session that has a budget. Ask an \
                  administrator to set a price, e.g. with `gateway model price set {word} --input-price 3 \
-                 --output-price 15`, or with `--free` if the model costs nothing."
+                 --output-price 15`. If the model is free, the administrator can use `--free` instead of the price \
+                 options."
             ),
         ));
     }

@@ -23,7 +23,7 @@ async fn model_generated_values_are_preserved_only_for_a_coding_agent() {
     cli_json(&app.gateway, &["firewall", "coding-agent", "--key", "agent", "--off"]).await;
     assert!(super::body_text(&agent.chat(&body).await.unwrap()).contains("valid('<EMAIL_"));
     for (args, expected_text) in
-        [(&["--key", "agent", "--off"][..], "Cannot remove the coding agent"), (&[], "--key NAME")]
+        [(&["--key", "agent", "--off"][..], "is not marked as a coding agent"), (&[], "--key NAME")]
     {
         let output = gateway(&app.gateway, &[&["firewall", "coding-agent"], args].concat()).await;
         assert!(!output.status.success() && output_text(&output).contains(expected_text), "{}", output_text(&output));

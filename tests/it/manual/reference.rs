@@ -74,8 +74,9 @@ fn sections(defaults: &str) -> Vec<Section> {
 fn the_configuration_reference_is_current() {
     let mut page = format!(
         "{NOTICE}\n\n# Configuration reference\n\n\
-         This page lists every configuration key with its default value. Sections that you name yourself, such as a model, show\n\
-         example values for their required keys. `gatewayd config default` prints the same content as a TOML file. See\n\
+         This page lists every configuration key with its default value. Some sections, such as a model's section,\n\
+         have a name that you choose. For those sections, the page shows example values for the required keys.\n\
+         `gatewayd config default` prints the same content as a TOML file. See\n\
          [Configuration](../operations/configuration.md) for file locations, environment variables and secrets.\n"
     );
     for section in sections(&std::fs::read_to_string(root().join("config/default.toml")).unwrap()) {

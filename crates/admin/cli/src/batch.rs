@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
 pub(super) struct BatchArgs {
-    /// Your API key. We recommend setting the key with the environment variable instead of this option. For a local
-    /// gateway, defaults to the key in ./data/dev/key.
+    /// Your API key. We recommend using the environment variable instead of this option. For a local gateway, defaults
+    /// to the key in ./data/dev/key.
     #[arg(long, global = true, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
     pub(super) api_key: Option<String>,
     #[command(subcommand)]

@@ -74,8 +74,8 @@ pub(super) enum ClusterCommand {
         #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::duration::parse)]
         wait: Duration,
     },
-    /// Immediately release the rate limit and concurrency capacity reserved by a failed node, so that other nodes can
-    /// use it. The command fails if the node is still responding.
+    /// Immediately release a failed node's share of the rate limits and concurrency limits, so that other nodes can use
+    /// that capacity. The command fails if the node is still responding.
     Fence {
         /// Node ID.
         id: u64,

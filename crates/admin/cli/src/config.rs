@@ -27,7 +27,7 @@ pub(super) enum ConfigCommand {
     /// List changes to models and aliases, newest first.
     History,
     /// Export models, aliases, limits, team access settings, prices, schedules and guardrail rules as TOML. Secrets are
-    /// never exported. The output starts with a list of what is not included.
+    /// never exported. A note at the top of the output lists what was not exported.
     Export,
     /// Show what `gateway config apply` would change. Exits with code 3 if there are differences.
     #[command(after_help = "Examples:\n  \

@@ -26,15 +26,15 @@ pub(super) enum EventsCommand {
     /// JSON object per line.
     #[command(after_help = "Examples:\n  gateway events tail\n  gateway events tail --only set_pool --last 100 --once")]
     Tail {
-        /// Index (sequence number) of the first event log entry to show. To continue an earlier run, add 1 to the last
-        /// index in that run's output.
+        /// Index (sequence number) of the first event log entry to show. To resume where you left off, pass the last
+        /// index that you saw plus 1.
         #[arg(long, value_name = "INDEX")]
         from: Option<u64>,
         /// Number of recent log entries to show before streaming new events.
         #[arg(long, value_name = "N", default_value_t = 10, conflicts_with = "from")]
         last: u64,
-        /// Show only these event types, as a comma-separated list of the names in this command's output, e.g.
-        /// set_pool,revoke.
+        /// Comma-separated list of event types to show, e.g. set_pool,revoke. Use the names that appear in this
+        /// command's output.
         #[arg(long, value_name = "OPERATIONS", value_delimiter = ',')]
         only: Vec<String>,
         /// Exit at the end of the log instead of waiting for new events.

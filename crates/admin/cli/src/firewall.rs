@@ -61,8 +61,8 @@ pub(super) enum FirewallCommand {
     CodingAgent {
         #[command(flatten)]
         scope: Scope,
-        /// Disable coding agent mode (which keeps redaction from corrupting the files that an agent writes) for this
-        /// API key, team or model.
+        /// Disable coding agent mode for this API key, team or model. Without this mode, redaction can corrupt the
+        /// files that an agent writes.
         #[arg(long)]
         off: bool,
     },
@@ -77,8 +77,8 @@ pub(super) enum FirewallCommand {
         /// repeated. Replaces the existing list of trusted tools.
         #[arg(long = "trust-tool", value_name = "TOOL")]
         trusted_tools: Vec<String>,
-        /// Clear the list of trusted tools (functions that receive the original values of redacted secrets when the
-        /// model calls them).
+        /// Clear the list of trusted tools (see --trust-tool), so that redacted secrets are not restored in any tool
+        /// call.
         #[arg(long, conflicts_with = "trusted_tools")]
         trust_none: bool,
     },

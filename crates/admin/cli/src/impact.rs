@@ -17,18 +17,18 @@ const LINES_MAX: usize = 20;
                         gateway impact --limit team:search --from 22:00 --to 23:30\n  \
                         gateway impact --limit team:search --key looper --last 8h --refund")]
 pub(super) struct ImpactArgs {
-    /// Analyze the limits of this model, API key, user or team. Specify it as MODEL, key:NAME, user:NAME or team:NAME.
+    /// Model, API key, user or team whose limits you want to analyze. Use the format MODEL, key:NAME, user:NAME or
+    /// team:NAME.
     #[arg(long, value_name = "SCOPE")]
     limit: String,
     #[command(flatten)]
     time: TimeRangeArgs,
-    /// Limit the refund to requests made with this API key. The report still lists all keys, and nothing is refunded
-    /// unless you also pass --refund.
+    /// With --refund, refund only the requests made with this API key. The report still lists all keys.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Credit the cost and tokens of the reported requests back to the budgets and quotas that they counted toward. A
-    /// budget or quota is skipped if it has reset since the request was made. Each request can be refunded only once.
-    /// Refunds do not change usage reports.
+    /// Refund the cost and tokens of the requests in the report. The refund goes to every budget and quota that was
+    /// charged. A budget or quota is skipped if it has reset since the request was made. Each request can be refunded
+    /// only once. Refunds do not change usage reports.
     #[arg(long = "refund", alias = "repair")]
     repair: bool,
 }

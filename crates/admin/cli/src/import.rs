@@ -62,7 +62,8 @@ pub(super) struct LitellmArgs {
     /// Show how each setting would be imported, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Keep running and sync spend from LiteLLM every minute, so that budgets cover both gateways during the migration.
+    /// Keep running and sync spend from LiteLLM every minute, so that spend on both gateways counts toward your budgets
+    /// during the migration.
     #[arg(long, conflicts_with = "dry_run")]
     follow: bool,
 }

@@ -34,7 +34,7 @@ pub(super) struct InitArgs {
     #[arg(long, value_name = "FILE", default_value = "gateway.toml")]
     file: PathBuf,
     /// Numeric ID of this node. Defaults to the ID in the node's certificate (--cert). Without a certificate, the
-    /// default is 1 for a new cluster, or an unused ID with --join.
+    /// default is 1 for a new cluster. If you pass --join without a certificate, an unused ID is chosen.
     #[arg(long, help_heading = CLUSTER_HEADING)]
     id: Option<u64>,
     /// Copy shared settings, such as models, limits and databases, from another node's configuration file.
@@ -57,8 +57,7 @@ pub(super) struct InitArgs {
     /// admin key.
     #[arg(long, help_heading = CLUSTER_HEADING)]
     join: bool,
-    /// TLS certificate (PEM) for connections between nodes. Required unless the node listens for those connections on
-    /// localhost.
+    /// TLS certificate (PEM) for connections between nodes. Required unless --peer-listen is a localhost address.
     #[arg(long, value_name = "FILE", requires_all = ["key", "ca"], help_heading = NETWORK_HEADING)]
     cert: Option<PathBuf>,
     /// Private key (PEM) for the TLS certificate.

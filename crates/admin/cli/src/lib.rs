@@ -249,8 +249,8 @@ enum TopLevelCommand {
     /// Shows when each issue started, what it affects and what to do next. Exits with code 3 if there are any issues.
     #[command(after_help = "Examples:\n  gateway doctor\n  gateway doctor --jobs")]
     Doctor {
-        /// List the background jobs on each node instead of issues. Shows when each job last succeeded and how many
-        /// times it has failed.
+        /// List each node's background jobs instead of diagnosing issues. Shows when each job last succeeded and how
+        /// many times it has failed.
         #[arg(long)]
         jobs: bool,
     },
@@ -275,7 +275,7 @@ enum TopLevelCommand {
     Preview(preview::PreviewArgs),
     /// Recommend limit changes based on recent traffic.
     Advise(time_range::TimeRangeArgs),
-    /// Show which API keys had requests rejected or delayed by a limit, and optionally refund their usage.
+    /// Show how a limit affected each API key, including rejected and delayed requests. Can also refund usage.
     #[command(alias = "damage")]
     Impact(impact::ImpactArgs),
     /// Show the audit log, newest first.

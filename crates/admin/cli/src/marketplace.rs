@@ -21,10 +21,10 @@ pub(super) enum MarketplaceCommand {
         /// Accept this version of the terms without a prompt, e.g. in a script.
         #[arg(long, value_name = "VERSION")]
         accept_terms: Option<String>,
-        /// Enable only buying model capacity from other suppliers, not selling.
+        /// Enable buying but not selling. You can then buy model capacity from other suppliers.
         #[arg(long, conflicts_with = "sell")]
         buy: bool,
-        /// Enable only selling your spare model capacity, not buying.
+        /// Enable selling but not buying. You can then sell your spare model capacity.
         #[arg(long)]
         sell: bool,
         /// Email address to register with, if this gateway does not have a marketplace account yet. Not required if the
@@ -90,8 +90,8 @@ pub(super) enum MarketplaceCommand {
         /// Throughput that buyers can expect, in tokens per second. Use 0 if unknown.
         #[arg(long, default_value_t = 0)]
         tokens_per_sec: u64,
-        /// URL of another supplier of the same model. The marketplace compares your responses with that supplier's and
-        /// publishes the result.
+        /// URL of another supplier of the same model. The marketplace sends the same test request to you and to that
+        /// supplier, and publishes a comparison of the responses.
         #[arg(long, value_name = "URL", default_value = "")]
         reference: String,
     },
@@ -262,8 +262,8 @@ async fn enable(
 fn prompt_consent(terms: &str, version: &str) -> Result<bool, Failure> {
     if !stdin().is_terminal() {
         return Err(Failure::Rejected(format!(
-            "Cannot prompt you to accept the terms because this is not a terminal. Read them with `gateway \
-             marketplace status`, then add `--accept-terms {version}`."
+            "Cannot prompt you to accept the terms, because standard input is not a terminal. Read the terms with \
+             `gateway marketplace status`, then run this command again with `--accept-terms {version}`."
         )));
     }
     let typed = prompt_line(&format!("{terms}\n\nDo you accept these terms? (yes/no): "))?;

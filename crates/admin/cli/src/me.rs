@@ -20,8 +20,8 @@ use std::time::Duration;
                         gateway me\n  \
                         gateway me create-key laptop --expires 30d")]
 pub(super) struct MeArgs {
-    /// Your API key. We recommend setting the key with the environment variable instead of this option. For a local
-    /// gateway, defaults to the key in ./data/dev/key.
+    /// Your API key. We recommend using the environment variable instead of this option. For a local gateway, defaults
+    /// to the key in ./data/dev/key.
     #[arg(long, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
     api_key: Option<String>,
     /// Read your API key from this file.

@@ -58,8 +58,8 @@ pub(super) enum ModelCommand {
         #[command(flatten)]
         settings: ModelArgs,
     },
-    /// Update a model. Only the settings that you specify are changed, except that new prices replace all of the
-    /// model's previous prices.
+    /// Update a model. Only the settings that you specify are changed. However, if you specify any price, all of the
+    /// model's previous prices are replaced.
     #[command(alias = "set", after_help = UPDATE_EXAMPLES)]
     Update {
         /// Model name or wildcard pattern.
@@ -135,8 +135,8 @@ pub(super) struct ModelArgs {
     /// fallbacks.
     #[arg(long, value_name = "MODELS", value_delimiter = ',')]
     fallback: Option<Vec<String>>,
-    /// Apply the change even if the model is defined in the configuration file. The change takes precedence over the
-    /// file, which is not edited.
+    /// Apply the change even if the model is defined in the configuration file. The change overrides that definition
+    /// but does not modify the file.
     #[arg(long)]
     over_file: bool,
     /// Save the change without first sending a test request to the provider.
@@ -195,8 +195,9 @@ pub(super) struct UpstreamArgs {
     /// Maximum concurrent requests. 0 means unlimited.
     #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = LIMITS_HEADING)]
     concurrency: Option<u64>,
-    /// Set any other model setting from the configuration file's `[provider.local.NAME]` section, e.g.
-    /// `max_context_length=200000`. Pass an empty value to reset the setting. Can be repeated.
+    /// Set a model setting that has no dedicated option, e.g. `max_context_length=200000`. Accepts the same settings as
+    /// the `[provider.local.NAME]` section of the configuration file. Pass an empty value to reset the setting. Can be
+    /// repeated.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, Value)>,
 }
@@ -433,8 +434,8 @@ pub(super) enum AliasCommand {
         alias: String,
         /// Model that the alias points to.
         model: String,
-        /// Set the alias even if it is defined in the configuration file. The new alias takes precedence over the file,
-        /// which is not edited.
+        /// Set the alias even if it is defined in the configuration file. The new alias overrides that definition but
+        /// does not modify the file.
         #[arg(long)]
         over_file: bool,
     },

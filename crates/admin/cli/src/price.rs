@@ -43,8 +43,8 @@ pub(super) enum PriceCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Fetch the latest prices from the catalog URL in the setting `price_catalogue.url`, instead of waiting for the
-    /// daily update.
+    /// Fetch the latest prices now instead of waiting for the daily update. Prices come from the catalog URL in the
+    /// `price_catalogue.url` setting.
     Update {
         /// Also apply price changes of more than 50%, which are held for review by default.
         #[arg(long)]

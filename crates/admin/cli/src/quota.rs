@@ -41,8 +41,9 @@ pub(super) enum QuotaCommand {
         /// wildcard. Other budgets and quotas still apply.
         #[arg(long, alias = "model", value_name = "PATTERN,..", value_delimiter = ',', conflicts_with = "keep")]
         models: Vec<String>,
-        /// Keep these quotas even if a schedule (see `gateway schedule`) would change them, until you update them
-        /// again. Without this option, a schedule can override them the next time it starts or ends.
+        /// Prevent schedules (see `gateway schedule`) from overriding these quotas. The values that you set stay in
+        /// effect until you update them again. Without this option, a schedule can override your values the next time
+        /// it starts or ends.
         #[arg(long)]
         keep: bool,
     },
@@ -64,7 +65,7 @@ pub(super) enum QuotaCommand {
         /// expires at the start of that day.
         #[arg(long, value_name = "DAY")]
         until: Option<String>,
-        /// Budget or quota to raise. Optional if there is only one budget.
+        /// Budget or quota to raise. If the API key, user or team has exactly one budget, defaults to that budget.
         #[arg(long, value_parser = quota())]
         quota: Option<&'static LimitRow>,
     },

@@ -56,8 +56,8 @@ pub(super) struct GuaranteeArgs {
     /// Team to reserve the capacity for.
     #[arg(long, value_name = "NAME")]
     team: String,
-    /// Percentage of the model's capacity to reserve, from 1 to 100. The capacity is the total of all replicas (server
-    /// instances) that are ready.
+    /// Percentage of the model's capacity to reserve, from 1 to 100. Only replicas (server instances) that are ready
+    /// count toward the model's capacity.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
     percent: u8,
 }

@@ -90,7 +90,8 @@ pub(super) enum TargetKeyCommand {
         #[arg(long, value_name = "PATH")]
         key_file: Option<PathBuf>,
     },
-    /// Revert a target (provider endpoint) to the provider API key that is set in its configuration.
+    /// Undo `gateway model target key set`. The target (provider endpoint) reverts to the provider API key in the
+    /// configuration.
     Unset {
         #[command(flatten)]
         selector: TargetSelector,

@@ -57,8 +57,8 @@ pub(super) enum UsageCommand {
         /// Calendar month to export, e.g. 2026-12.
         #[arg(long, value_name = "MONTH", conflicts_with_all = ["from", "to", "through"])]
         month: Option<String>,
-        /// Export totals grouped by these fields instead of individual records, e.g. month,team. The `tag` field comes
-        /// from the request's X-Tokligence-Tag header, or from the API key if the header is missing.
+        /// Fields to group by, e.g. month,team. The export then contains totals instead of individual records. The
+        /// `tag` field comes from the request's X-Tokligence-Tag header, or from the API key if the header is missing.
         #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(GroupBy::ALL.map(GroupBy::as_str)))]
         by: Vec<String>,
         #[command(flatten)]
@@ -93,7 +93,7 @@ pub(super) enum UsageCommand {
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
     },
-    /// Show every attempt to send a request to a provider, with each attempt's status, tokens and latency.
+    /// Show the status, tokens and latency of each provider call made for a request.
     Show {
         /// Request ID from the `x-request-id` response header, starting with `req_`.
         id: String,
@@ -103,8 +103,8 @@ pub(super) enum UsageCommand {
                             gateway usage reconcile openai costs.csv\n  \
                             gateway usage reconcile anthropic costs.csv usage.csv --all")]
     Reconcile(reconcile::ReconcileArgs),
-    /// List the changes to past costs that resulted from setting a price with a start date in the past. Also shows
-    /// which months are closed (their usage reports are frozen).
+    /// List cost corrections and closed months. A correction is recorded when a backdated price changes past costs. A
+    /// month is closed when its usage reports have been frozen with `gateway usage close`.
     Corrections,
     /// Permanently close a month and all earlier months, which freezes their usage reports. Any later cost corrections
     /// are recorded in the earliest month that is still open.
@@ -112,8 +112,8 @@ pub(super) enum UsageCommand {
         /// Month to close, e.g. 2026-11.
         month: String,
     },
-    /// Check that the usage counted against each budget and quota equals the total of the per-request usage records.
-    /// Exits with code 3 if they differ or records are missing.
+    /// Compare budget and quota counters with the per-request usage records. Exits with code 3 if the totals differ or
+    /// if records are missing.
     Verify {
         /// How long to wait for usage records that are still being written.
         #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::duration::parse)]
@@ -144,7 +144,7 @@ pub(super) struct UsageFilterArgs {
     /// Include only requests with this tag.
     #[arg(long, help_heading = FILTERS_HEADING)]
     tag: Option<String>,
-    /// Include only the N totals with the highest cost. Use with --by.
+    /// Include only the N most expensive groups. Use with --by.
     #[arg(long, value_name = "N", help_heading = FILTERS_HEADING)]
     top: Option<u64>,
 }

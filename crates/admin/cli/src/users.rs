@@ -137,8 +137,9 @@ pub(super) struct UserUpdateArgs {
     /// versions differ.
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
-    /// Keep these limits even if a schedule (see `gateway schedule`) would change them, until you update them again.
-    /// Without this option, a schedule can override them the next time it starts or ends.
+    /// Prevent schedules (see `gateway schedule`) from overriding these limits. The values that you set stay in effect
+    /// until you update them again. Without this option, a schedule can override your values the next time it starts or
+    /// ends.
     #[arg(long)]
     keep: bool,
     #[command(flatten)]

@@ -18,12 +18,12 @@ use clap::Args;
                         gateway why support-bot yesterday at 14:10\n  \
                         gateway why --api-key KEY 14:10")]
 pub(super) struct WhyArgs {
-    /// Request ID or API key name to look up. After a key name, you can add the time to examine, e.g. 14:10 (default:
-    /// now). With --api-key, pass only a request ID or a time.
+    /// Request ID or API key name to look up. To investigate an earlier time, add the time after the key name, e.g.
+    /// 14:10. The default is now. With --api-key, pass only a request ID or a time.
     #[arg(value_name = "REQUEST_ID | KEY [WHEN]", required = true)]
     words: Vec<String>,
-    /// Your API key, which lets you look up your own requests without admin access. We recommend setting the key with
-    /// the environment variable instead of this option.
+    /// Your API key, which lets you look up your own requests without admin access. We recommend using the environment
+    /// variable instead of this option.
     #[arg(long, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
     pub(super) api_key: Option<String>,
 }

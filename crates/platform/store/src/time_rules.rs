@@ -109,8 +109,8 @@ pub fn read(rule: &gateway_config::TimeRule, zone: &str, subjects: &RuleSubjects
     if rule.set.is_empty() {
         errors.push((
             "set".to_owned(),
-            "must list at least one limit for the schedule to apply, e.g. an entry with `of` set to \"gpt-4\" and \
-             `max_rpm` set to 600"
+            "must contain at least one scheduled limit, e.g. an entry with `of` set to \"gpt-4\" and `max_rpm` set \
+             to 600"
                 .to_owned(),
         ));
     }

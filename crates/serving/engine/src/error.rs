@@ -101,8 +101,8 @@ pub enum Error {
     /// charged.
     #[error(
         "Model \"{}\" has no price for {kind}, so the request cannot be charged to your budget. Ask an \
-         administrator to set a price, e.g. with `gateway model price set {} {options}`, or with `--free` if the \
-         model costs nothing.",
+         administrator to set a price, e.g. with `gateway model price set {} {options}`. If the model is free, the \
+         administrator can use `--free` instead of the price options.",
         truncate_input(model),
         store::format::shell_quote(&truncate_input(model))
     )]

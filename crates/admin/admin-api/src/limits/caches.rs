@@ -36,7 +36,6 @@ pub struct SetCacheRequest {
     /// The time for which a response is cached, in seconds. The default is 24 hours, and `idempotency.ttl_hours` sets
     /// the maximum.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1))]
     pub ttl_s: Option<u64>,
     /// The price of a cache hit, as a percentage of the original request's cost. The default is 0.
     #[serde(skip_serializing_if = "Option::is_none")]

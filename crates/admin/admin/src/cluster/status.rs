@@ -122,8 +122,8 @@ impl Capacity {
         let is_responding = |(member, status): &(Member, Option<MemberStatus>)| member.id == id && status.is_some();
         if id == self.node.0 || self.leader.group().survey().await.iter().any(is_responding) {
             return Err(conflict(format!(
-                "Node {id} is still running. Fencing releases the capacity that a stopped node \
-                 had reserved, so stop the node first."
+                "Node {id} is still running. Stop the node before you fence it, because fencing \
+                 releases the node's reserved capacity."
             )));
         }
         let wait = expires_at.0.saturating_sub(self.leader.stamp().0);

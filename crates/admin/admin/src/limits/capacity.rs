@@ -231,8 +231,8 @@ impl Capacity {
         if change.context.is_some() {
             return Err(AdminError::invalid(
                 "context",
-                "The context length cannot be changed with the model's limits. Set `max_context_length` in the \
-                 model's configuration instead.",
+                "This endpoint cannot change a model's context length. Set `max_context_length` in the model's \
+                 configuration instead.",
             ));
         }
         let Some(seed) = self.seeds.get(&name) else {

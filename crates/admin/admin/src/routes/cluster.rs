@@ -63,8 +63,8 @@ pub(super) async fn add(
     let id = id.ok_or_else(|| {
         AdminError::invalid(
             "id",
-            "`id` must be the new node's ID, a whole \
-         number of 1 or greater.",
+            "Set `id` to the ID of the new node. \
+             The ID must be a positive whole number.",
         )
     })?;
     let addr = addr.unwrap_or_default();

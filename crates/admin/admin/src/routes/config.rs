@@ -125,8 +125,8 @@ pub(super) async fn rollback(
     let to = to.ok_or_else(|| {
         AdminError::invalid(
             "to",
-            "`to` is required. Set it to the configuration version to roll back to. Run `gateway config history` to \
-             list the versions.",
+            "`to` is required. Specify the configuration version that you want to restore. Run `gateway config \
+             history` to list the versions.",
         )
     })?;
     let history: Vec<Change> = admin.settings.models.history().await;

@@ -139,7 +139,7 @@ pub(super) async fn close(
 ) -> Outcome<ClosedMonths> {
     let CloseMonthRequest { month } = input.body().await?;
     let month = Month::parse(&month, &admin.quotas.calendar);
-    let month = month.ok_or_else(|| AdminError::invalid("month", "must be a month, e.g. 2026-11"))?;
+    let month = month.ok_or_else(|| AdminError::invalid("month", "must be in YYYY-MM format, e.g. 2026-11"))?;
     close_through(&admin, month).await?;
     let closed =
         admin.identity.while_up(last_closed_month(admin.identity.database())).await.map_err(StoreError::from)?;
@@ -152,7 +152,7 @@ pub(super) async fn close_through(admin: &Admin, month: Month) -> Result<(), Adm
     if wall_us() < from {
         return Err(AdminError::invalid(
             "month",
-            format!("The month {month} cannot be closed until {}, one hour after it ends.", base::format::time(from)),
+            format!("Cannot close {month} until {}, one hour after the month ends.", base::format::time(from)),
         ));
     }
     Ok(admin.identity.while_up(close_month(admin.identity.database(), month)).await.map_err(StoreError::from)?)

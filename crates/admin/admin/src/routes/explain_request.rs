@@ -164,8 +164,8 @@ async fn find_near(
         (None, _) => {
             return Err(AdminError::invalid(
                 "id",
-                "Specify which request to explain. Set `id` to a request ID, \
-             or set `key` to an API key name and optionally `at` to a time.",
+                "Specify which request to explain. Set `id` to a request ID, or set `key` to an API key name. \
+                 If you use `key`, you can also set `at` to the time of the request.",
             ));
         }
     };

@@ -45,7 +45,7 @@ pub(super) fn expected_version(given: Option<u64>, headers: &HeaderMap) -> Resul
 /// Parses a date without a time.
 pub(super) fn parse_day(field: &str, text: &str) -> Result<Date, AdminError> {
     let day = Date::parse(text, format_description!("[year]-[month]-[day]"));
-    day.map_err(|_| AdminError::invalid(field, "must be a date, e.g. 2027-01-31"))
+    day.map_err(|_| AdminError::invalid(field, "must be a date in YYYY-MM-DD format, e.g. 2027-01-31"))
 }
 
 /// Reads a request body of up to `BODY_MAX` bytes. For a larger body, returns an error that names the JSON field in

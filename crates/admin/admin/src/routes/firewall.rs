@@ -125,8 +125,8 @@ pub(super) async fn settings(
             if is_agent {
                 rules.coding_agents.insert(scope);
             } else if !rules.coding_agents.remove(&scope) {
-                let problem = "Cannot remove the coding agent setting, because this key, team or model does not have \
-                     it. Run `gateway guardrail list` to see which ones are marked as coding agents.";
+                let problem = "The specified API key, team or model is not marked as a coding agent, so there is \
+                     nothing to remove. Run `gateway guardrail list` to see the current coding agents.";
                 return Err(AdminError::invalid("no_coding_agent", problem));
             }
         }

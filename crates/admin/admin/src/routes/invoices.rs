@@ -45,8 +45,8 @@ pub(super) async fn compare(
         AdminError::invalid(
             "lines",
             format!(
-                "`lines` must contain at least one invoice line, and the lines can span \
-             at most {DAYS_MAX} days."
+                "`lines` must contain at least one invoice line. The earliest and latest dates must be at most \
+                 {DAYS_MAX} days apart."
             ),
         )
     })?;

@@ -34,7 +34,7 @@ pub(super) fn parse_dollars(field: &str, dollars: &Dollars) -> Result<u64, Admin
     };
     let nano = if ["0", "0.0"].contains(&text.as_str()) { Some(0) } else { nano_usd(&text) };
     // A price of 0 is free, but a budget of 0 is unlimited.
-    let zero_hint = if field.ends_with("_per_million") { "" } else { ", or 0 for no limit" };
+    let zero_hint = if field.ends_with("_per_million") { "" } else { ". Use 0 for no limit" };
     nano.filter(|nano| *nano <= LIMIT_MAX)
         .ok_or_else(|| AdminError::invalid(field, format!("must be an amount in US dollars, e.g. 5 or 0.5{zero_hint}")))
 }

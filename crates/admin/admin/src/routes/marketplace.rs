@@ -86,8 +86,8 @@ pub(super) async fn agree(
     if buying == Some(true) && admin.app.marketplace.is_max_price_unset() {
         return Err(AdminError::Conflict {
             field: "provider.marketplace.max_price_usd_per_million".to_owned(),
-            problem: "Before you enable buying, set `provider.marketplace.max_price_usd_per_million` on every node to \
-                the highest price that you will pay per million tokens."
+            problem: "Before you enable buying, set `provider.marketplace.max_price_usd_per_million` on every node. \
+                This setting is the highest price that you are willing to pay per million tokens."
                 .to_owned(),
         });
     }

@@ -211,8 +211,8 @@ async fn find_owner(admin: &Admin, kind: ScopeKind, named: &str) -> Result<Owner
         StoreError::NotFound(missing_kind) => AdminError::invalid(
             missing_kind,
             format!(
-                "There is no {missing_kind} named \"{named}\". Check the name with `gateway {missing_kind} list`, or create it with \
-                 `gateway {missing_kind} create {}`.",
+                "There is no {missing_kind} named \"{named}\". Check the name with `gateway {missing_kind} list`, or \
+                 create the {missing_kind} with `gateway {missing_kind} create {}`.",
                 store::format::shell_quote(named)
             ),
         ),

@@ -12,7 +12,7 @@ pub(super) fn period(fields: &admin_api::Period, calendar: &Calendar) -> Result<
     let all = Period::default();
     let from = bound(fields.from.as_deref(), "from", calendar)?;
     let to = bound(fields.to.as_deref(), "to", calendar)?;
-    let month = calendar_range(fields.month.as_deref(), "month", calendar, "must be a month, e.g. 2026-12")?;
+    let month = calendar_range(fields.month.as_deref(), "month", calendar, "must be in YYYY-MM format, e.g. 2026-12")?;
     let through = calendar_range(
         fields.through.as_deref(),
         "through",

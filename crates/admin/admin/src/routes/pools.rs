@@ -39,7 +39,8 @@ pub(super) async fn set(
     let chars = pool.chars().count();
     if chars > NAME_CHARS_MAX || pool.chars().any(char::is_control) || pool.matches('*').count() > 1 {
         let problem = format!(
-            "The model name can contain at most one `*` wildcard and at most {NAME_CHARS_MAX} printable characters."
+            "The model name must be printable text of at most {NAME_CHARS_MAX} characters. It can contain only one \
+             `*` wildcard."
         );
         return Err(AdminError::invalid("model", problem));
     }

@@ -157,8 +157,8 @@ impl AdminPrincipal {
             Access::Roles(roles) => {
                 require(
                     self.role != Role::GatewayUser,
-                    "This API key does not have admin access. Use the admin key, or a key with the scope `admin` that \
-                     belongs to a user with an administrative role.",
+                    "This API key does not have admin access. Use the admin key, or an API key that has the `admin` \
+                     scope. The API key's user must also have an administrative role.",
                 )?;
                 let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
                 require(roles.contains(&self.role), &format!("This action requires the {} role.", names.join(" or ")))

@@ -32,8 +32,8 @@ pub(super) async fn grant(
     let amount = amount.ok_or_else(|| {
         AdminError::invalid(
             "amount",
-            "`amount` is required. Set it to the amount to add to the budget or quota, or to \
-             0 to cancel an existing increase.",
+            "`amount` is required. Specify how much to add to the budget or quota. To cancel an existing increase, \
+             use 0.",
         )
     })?;
     let quota = match quota {
@@ -47,8 +47,8 @@ pub(super) async fn grant(
         None => {
             return Err(AdminError::invalid(
                 "until",
-                "Specify when the increase expires in `until` (CLI: --until), e.g. monday, 2026-12-28 or \
-                 2026-12-28T12:00.",
+                "The increase needs an expiration time. Set `until` (CLI: --until) to a day or time, e.g. monday, \
+                 2026-12-28 or 2026-12-28T12:00.",
             ));
         }
     };

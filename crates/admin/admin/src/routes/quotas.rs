@@ -229,7 +229,7 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&AdminPrinc
     let unknown = || {
         AdminError::invalid(
             "scope",
-            "The name must start with its type. Use `key:NAME` for an API key, `user:NAME` \
+            "The name must have a type prefix. Use `key:NAME` for an API key, `user:NAME` \
              for a user or `team:NAME` for a team.",
         )
     };

@@ -46,8 +46,8 @@ pub(super) async fn guarantee(
     let percent = percent.ok_or_else(|| {
         AdminError::invalid(
             "percent",
-            "`percent` is required. Set it to the share of the model's capacity to reserve \
-             for the team (1 to 100), or to 0 to cancel the reservation.",
+            "`percent` is required. Specify how much of the model's capacity to reserve for the team, as a percentage \
+             from 1 to 100. To cancel the reservation, use 0.",
         )
     })?;
     let pool = label(&admin, &model)?;

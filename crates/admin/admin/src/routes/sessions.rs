@@ -81,8 +81,8 @@ fn check_extension(session: &SessionView, tokens: Option<u64>, cost: Option<u64>
         if more.is_some() && session.quotas.iter().all(|quota| quota.kind != kind) {
             return Err(AdminError::invalid(
                 field,
-                "cannot be increased, because this session was started without such a limit. You can only increase a \
-                 limit that the session already has",
+                "cannot be increased, because this limit was not set when the session started. You can only increase \
+                 a session's existing limits",
             ));
         }
     }

@@ -69,8 +69,8 @@ pub(super) async fn sign_out(State(admin): State<Admin>, input: Input) -> Outcom
     let not_a_sign_in = || {
         AdminError::invalid(
             "Authorization",
-            "Only an SSO session can be signed out, and this request was not sent with one. To revoke an API key, use \
-             `gateway key revoke`.",
+            "Cannot sign out, because this request was not authenticated with an SSO session. To revoke an API key, \
+             use `gateway key revoke`.",
         )
     };
     let device_logins = match revoke_sign_in(&admin, hash).await {

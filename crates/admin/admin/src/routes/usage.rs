@@ -49,8 +49,8 @@ pub(super) async fn list(State(admin): State<Admin>, input: Input<ListUsageQuery
     if latest || key.is_some() || model.is_some() {
         return Err(AdminError::invalid(
             "latest",
-            "To filter by `key` or `model`, add `latest=true`, which lists the most recent requests. `latest` cannot \
-             be combined with `format`.",
+            "You can filter by `key` or `model` only when you list the most recent requests. Set `latest=true` and \
+             omit `format`.",
         ));
     }
     if let Some(format) = format {

@@ -46,8 +46,8 @@ pub(super) async fn summarize(
     if by.contains(&GroupBy::Session) {
         return Err(AdminError::invalid(
             "by",
-            "A report grouped by `session` cannot have other groupings or filters, or use the `xlsx` format. Set `by` \
-             to `session` only, and remove any filters.",
+            "A report grouped by `session` does not support filters, additional groupings or the `xlsx` format. \
+             Remove these options, or remove `session` from `by`.",
         ));
     }
     if (1..by.len()).any(|index| by[..index].contains(&by[index])) {

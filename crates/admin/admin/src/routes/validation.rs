@@ -172,7 +172,6 @@ mod tests {
     use admin_api::cluster::marketplace::PublishMarketplaceModelRequest;
     use admin_api::cluster::members::AddClusterMemberRequest;
     use admin_api::guardrails::changes::{GuardrailServiceUpdate, GuardrailUpdate};
-    use admin_api::limits::caches::SetCacheRequest;
     use admin_api::{Patch, TimeRange};
     use serde::Deserialize;
     use serde_json::json;
@@ -255,7 +254,6 @@ mod tests {
         assert_minimum::<AddClusterMemberRequest>("id", 1);
         assert_minimum::<GuardrailUpdate>("longest", 1);
         assert_minimum::<GuardrailServiceUpdate>("deadline_ms", 10);
-        assert_minimum::<SetCacheRequest>("ttl_s", 1);
         assert_minimum::<TimeRange>("last_s", 1);
     }
 

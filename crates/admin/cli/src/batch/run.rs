@@ -54,8 +54,8 @@ pub(super) struct RunArgs {
     /// Maximum cost of the batch in US dollars, e.g. 5 or 0.5.
     #[arg(long, value_name = "USD", value_parser = nano_usd)]
     budget_usd: Option<u64>,
-    /// Time allowed for the batch to complete, e.g. 2h. Prompts that have not run within this time expire, and you are
-    /// not charged for them.
+    /// Time allowed for the batch to complete, e.g. 2h. After this time, any remaining prompts expire, and you are not
+    /// charged for them.
     #[arg(long, default_value = "24h", value_name = "DURATION", value_parser = window)]
     within: String,
     /// Run all prompts again instead of reusing earlier responses.

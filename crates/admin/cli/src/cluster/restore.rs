@@ -28,7 +28,7 @@ pub(crate) struct RestoreArgs {
     #[command(flatten)]
     node: FileArgs,
     /// Continue even if nodes of the old cluster are still running. The two clusters will enforce limits independently,
-    /// so combined usage can reach twice each limit.
+    /// so their combined usage can be up to double your limits.
     #[arg(long)]
     beside: bool,
     /// Restore only users, API keys and prices into an empty database. Use this if the database was unavailable during

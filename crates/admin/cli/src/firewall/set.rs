@@ -38,8 +38,8 @@ pub(in super::super) struct SetArgs {
     /// Match this regular expression.
     #[arg(long, help_heading = DETECTION_HEADING)]
     pattern: Option<String>,
-    /// Maximum length in bytes of the text that the rule's regular expression (--pattern) can match. The gateway may
-    /// buffer up to this many bytes of a streaming response.
+    /// Maximum length in bytes of a --pattern match. The gateway may buffer up to this many bytes of a streaming
+    /// response.
     #[arg(long, value_name = "BYTES", help_heading = DETECTION_HEADING)]
     longest: Option<u64>,
     /// URL of an external guardrail service to use. The service must implement LiteLLM's generic guardrail API.
@@ -58,8 +58,8 @@ pub(in super::super) struct SetArgs {
     /// Use the Amazon Bedrock guardrail with this ARN.
     #[arg(long, value_name = "ARN", help_heading = SERVICES_HEADING)]
     bedrock_guardrail: Option<String>,
-    /// Use the OpenAI moderation API to detect harmful content. URL is the API's base URL. If you omit the URL,
-    /// `https://api.openai.com/v1` is used.
+    /// Use the OpenAI moderation API to detect harmful content. The URL is optional and defaults to the standard base
+    /// URL, `https://api.openai.com/v1`.
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "https://api.openai.com/v1", help_heading = SERVICES_HEADING)]
     openai_moderation: Option<String>,
     /// Version of the Bedrock guardrail [default: DRAFT].
@@ -72,9 +72,8 @@ pub(in super::super) struct SetArgs {
     /// already scanned in earlier requests do not count toward this limit. Defaults to 150,000.
     #[arg(long, value_name = "CHARACTERS", help_heading = SERVICE_OPTIONS)]
     new_characters: Option<u64>,
-    /// What to do when a request has more text than the name detection service may scan (--new-characters). `refuse`
-    /// (the default) rejects the request. `pass` scans up to the limit and forwards the remaining text without scanning
-    /// it.
+    /// What to do when a request exceeds the scan limit for name detection (--new-characters). `refuse` (the default)
+    /// rejects the request. `pass` scans up to the limit and forwards the remaining text without scanning it.
     #[arg(long, value_parser = ["pass", "refuse"], help_heading = SERVICE_OPTIONS)]
     beyond: Option<String>,
     /// Type of personal data to detect, e.g. PERSON. Applies to rules that use a PII detection service (--presidio or
@@ -96,7 +95,7 @@ pub(in super::super) struct SetArgs {
     /// 60s for --names and 1s for other services.
     #[arg(long, value_parser = crate::duration::parse, help_heading = SERVICE_OPTIONS)]
     deadline: Option<std::time::Duration>,
-    /// Whether to tell the external guardrail service who sent each request, e.g. the name of the API key. The API
+    /// Whether to send the caller's identity, such as the API key name, to the external guardrail service. The API
     /// key's secret is never sent.
     #[arg(long, value_name = "BOOL", help_heading = SERVICE_OPTIONS)]
     send_identity: Option<bool>,

@@ -90,8 +90,9 @@ pub(crate) struct KeyUpdateArgs {
     team: Option<String>,
     #[command(flatten)]
     limits: Limits,
-    /// Keep the limits and priority that you set even if a schedule (see `gateway schedule`) would change them, until
-    /// you update them again. Without this option, a schedule can override them the next time it starts or ends.
+    /// Prevent schedules (see `gateway schedule`) from overriding these limits and this priority. The values that you
+    /// set stay in effect until you update them again. Without this option, a schedule can override your values the
+    /// next time it starts or ends.
     #[arg(long)]
     keep: bool,
     /// Comma-separated list of scopes (permissions): chat, embeddings, images, audio, models, admin or own. The `own`
@@ -133,8 +134,8 @@ struct EndUserArgs {
     /// tracking end users.
     #[arg(long = "end-user-from", alias = "people-by", value_name = "HEADER|user", help_heading = END_USERS_HEADING)]
     people_by: Option<String>,
-    /// Limit profile (a reusable set of limits) to apply to each new end user (a person who uses this key through a
-    /// shared app, identified with --end-user-from). Use `none` to stop applying a profile.
+    /// Limit profile (a reusable set of limits) to apply to each new end user. End users are people who share this key
+    /// through an app (see --end-user-from). Use `none` to stop applying a profile.
     #[arg(long = "end-user-profile", alias = "people-profile", value_name = "PROFILE", help_heading = END_USERS_HEADING)]
     people_profile: Option<String>,
 }

@@ -72,9 +72,9 @@ pub(crate) struct SetArgs {
         help_heading = TEXT_HEADING
     )]
     cache_write_1h_usd_per_million: Option<u64>,
-    /// Prices for prompts above a number of tokens (above=N) or for a provider service tier (class=NAME), in USD per
-    /// million tokens, e.g. `above=200000,input=5,output=22.5,cached=0.5` or `class=batch,input=1.5,output=7.5`. Can be
-    /// repeated.
+    /// Separate prices for long prompts or for a provider service tier, in USD per million tokens. Use above=N for
+    /// prompts longer than N tokens, e.g. `above=200000,input=5,output=22.5,cached=0.5`. Use class=NAME for a service
+    /// tier, e.g. `class=batch,input=1.5,output=7.5`. Can be repeated.
     #[arg(long = "rate", value_name = "RATE", value_parser = rate, help_heading = TEXT_HEADING)]
     rates: Vec<PriceRate>,
     /// Token price for requests to a regional endpoint, as a percentage of the standard price, e.g. 110.
@@ -86,7 +86,8 @@ pub(crate) struct SetArgs {
     /// Price in USD per call to the provider's file search tool.
     #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS_HEADING)]
     file_search_usd: Option<u64>,
-    /// Price in USD per session of the provider's code execution tool. If the request sets a container size, the price is per GB.
+    /// Price in USD per session of the provider's code execution tool. If the request specifies the container's memory,
+    /// this price is multiplied by the number of GB.
     #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS_HEADING)]
     code_run_usd: Option<u64>,
     /// Price in USD per Google Maps search.
@@ -206,7 +207,7 @@ pub(crate) struct SetArgs {
     #[arg(long, conflicts_with_all = ["input_usd_per_million", "output_usd_per_million", "cached_input_usd_per_million", "rates"])]
     free: bool,
     /// Date when the price takes effect, e.g. 2026-12-01. Defaults to now. If the date is in the past, the gateway also
-    /// recalculates costs in usage reports and current budgets.
+    /// recalculates past costs and updates usage reports and current budgets.
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
     /// Show how past costs would change and which budgets would be exhausted, without changing anything.

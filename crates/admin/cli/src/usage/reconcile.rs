@@ -14,13 +14,12 @@ pub(crate) struct ReconcileArgs {
     /// Provider that issued the invoice.
     #[arg(value_enum, ignore_case = true)]
     vendor: Vendor,
-    /// Daily cost report exported from the provider. You can also pass the provider's usage report. The token counts in
-    /// that report help show whether a cost difference comes from prices or from missing requests.
+    /// Daily cost report exported from the provider. You can add the provider's usage report as another file. Its token
+    /// counts help show whether a cost difference comes from prices or from missing requests.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Targets (provider endpoints) that are billed to the provider account on the invoice. Defaults to the targets
-    /// that use the provider's public URL. If no target uses that URL, defaults to all targets that serve the models on
-    /// the invoice.
+    /// Targets (provider endpoints) that the invoice covers. Defaults to the targets that use the provider's public
+    /// URL. If no target uses that URL, defaults to all targets that serve the models on the invoice.
     #[arg(long = "provider", value_name = "TARGET,..", value_delimiter = ',')]
     providers: Vec<String>,
     /// Time zone of the invoice's dates [default: UTC, or America/Los_Angeles for Google].

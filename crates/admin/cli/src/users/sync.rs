@@ -26,7 +26,8 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) struct SyncArgs {
     /// CSV or spreadsheet file, in the same format that `gateway user import` accepts.
     file: PathBuf,
-    /// Suspend users who are not in the file, except admins. Undo with `gateway user resume`.
+    /// Suspend users who are not in the file. Admins are not suspended. To reactivate a user, run `gateway user
+    /// resume`.
     #[arg(long)]
     suspend_missing: bool,
     /// Create an API key for each user who does not have one, and save the keys to a new CSV file at this path. Only

@@ -155,8 +155,9 @@ pub(crate) struct TeamUpdateArgs {
     /// Update the team only if its current version matches this number. Exits with code 6 if the versions differ.
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
-    /// Keep these limits even if a schedule (see `gateway schedule`) would change them, until you update them again.
-    /// Without this option, a schedule can override them the next time it starts or ends.
+    /// Prevent schedules (see `gateway schedule`) from overriding these limits. The values that you set stay in effect
+    /// until you update them again. Without this option, a schedule can override your values the next time it starts or
+    /// ends.
     #[arg(long)]
     keep: bool,
     #[command(flatten)]

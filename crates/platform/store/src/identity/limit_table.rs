@@ -83,36 +83,36 @@ pub const LIMITS: [LimitRow; 28] = [
     ),
     LimitRow {
         option: "session-budget-usd",
-        help: "Budget in USD for each session, e.g. 5 or 0.5. A session is one run of an AI agent, identified \
-             automatically for Claude Code and Codex, or by the X-Tokligence-Session header",
+        help: "Budget in USD for each session, e.g. 5 or 0.5. A session is one run of an AI agent. Claude Code and \
+             Codex sessions are detected automatically. Other clients must send the X-Tokligence-Session header",
         unit: "per session",
         ..row("session_budget_nano_usd", "session_budget_nano_usd", |limits| &mut limits.session_budget_nano_usd)
     },
     LimitRow {
         option: "session-tokens",
-        help: "Maximum total tokens for each session. A session is one run of an AI agent, identified automatically \
-             for Claude Code and Codex, or by the X-Tokligence-Session header",
+        help: "Maximum total tokens for each session. A session is one run of an AI agent. Claude Code and Codex \
+             sessions are detected automatically. Other clients must send the X-Tokligence-Session header",
         unit: "tokens/session",
         ..row("session_tokens", "session_tokens", |limits| &mut limits.session_tokens)
     },
     LimitRow {
         option: "session-concurrency",
-        help: "Maximum number of concurrent requests in each session. A session is one run of an AI agent, identified \
-             automatically for Claude Code and Codex, or by the X-Tokligence-Session header",
+        help: "Maximum number of concurrent requests in each session. A session is one run of an AI agent. Claude Code \
+             and Codex sessions are detected automatically. Other clients must send the X-Tokligence-Session header",
         unit: "concurrent per session",
         ..row("session_concurrency", "session_concurrency", |limits| &mut limits.session_concurrency)
     },
     LimitRow {
         option: "sessions-per-day",
-        help: "Maximum number of new sessions (runs of an AI agent) per day. Defaults to 100. Further sessions that \
-             day are not rejected, but share the limits of a single session",
+        help: "Maximum number of new sessions (runs of an AI agent) per day. Defaults to 100. Sessions beyond this \
+             number are not rejected. Instead, they are combined into one shared session with one set of limits",
         ..row("sessions_per_day", "sessions_per_day", |limits| &mut limits.sessions_per_day)
     },
     LimitRow {
         option: "session-reserve-usd",
-        help: "Amount in USD to set aside from the budget of a session (one run of an AI agent) for each request \
-             whose cost cannot be estimated in advance, because it uses file IDs or provider-hosted tools such as \
-             web search",
+        help: "Amount in USD to reserve for each request whose cost cannot be estimated in advance. This applies to \
+             requests that use file IDs or provider-hosted tools such as web search. The amount is reserved from the \
+             budget of the session (one run of an AI agent)",
         ..row("session_reserve_nano_usd", "session_reserve_nano_usd", |limits| &mut limits.session_reserve_nano_usd)
     },
     LimitRow {

@@ -74,8 +74,8 @@ impl RuleFields {
         let Some(mode) = self.mode.filter(|_| !is_more) else {
             return Err(AdminError::invalid(
                 "mode",
-                "When you update `all` guardrails, `mode` is required and is the only setting that you can change. To \
-                 change other settings, update one guardrail by name.",
+                "To update all guardrails in one request, specify `mode` and no other settings. To change other \
+                 settings, update each guardrail by name.",
             ));
         };
         for name in builtin::names() {

@@ -107,8 +107,8 @@ impl FilterFields {
         let named = self.selected.pop();
         let previous_kind = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());
         let Some((kind, make, deadline_ms)) = named.as_ref().map(|(kind, _)| *kind).or(previous_kind) else {
-            let problem = "The request has settings for an external guardrail service, but this guardrail does not use \
-                 one. Remove those settings, or add the service's URL in a field such as `guardrail` or `presidio`.";
+            let problem = "The request has settings for an external service, but this is not an external guardrail. \
+                 Remove those settings, or specify the service's URL in a field such as `guardrail` or `presidio`.";
             return if self.is_given() { Err(AdminError::invalid("guardrail", problem)) } else { Ok(before) };
         };
         let kept = before.service().filter(|_| before.kind() == kind).cloned();

@@ -18,8 +18,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use store::identity::{LIMITS, Limits, LimitsChange, ModelQuotas};
 
-const UNSUPPORTED_MESSAGE: &str = "This change cannot be previewed. A preview supports only changes to limits: model \
-     limits, key, user and team limits, quotas, profiles and schedules.";
+const UNSUPPORTED_MESSAGE: &str = "This change cannot be previewed. You can only preview changes to quotas, \
+     profiles, schedules, and the limits of a model, API key, user or team.";
 
 /// The optional `version` field in the body of a previewed change. A preview accepts the field but ignores its value.
 #[derive(Deserialize, JsonSchema)]

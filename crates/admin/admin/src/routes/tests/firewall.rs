@@ -91,12 +91,12 @@ async fn an_invalid_change_is_reported_with_its_field() {
         ("x", json!({ "pattern": "a*" }), "Guardrail \"x\" is invalid: the pattern matches the empty string"),
         ("x", json!({ "pattern": "a", "words": ["b"] }), "A guardrail cannot use both `pattern` and `words`."),
         ("x", json!({ "words": ["b"], "longest": 5 }), "`longest` applies only to guardrails that have a `pattern`."),
-        ("x", json!({ "words": [" "] }), "Guardrail \"x\" is invalid: each word must be"),
+        ("x", json!({ "words": [" "] }), "Guardrail \"x\" is invalid: `words` must list"),
         ("email", json!({ "words": ["b"] }), "Guardrail \"email\" is invalid: this name belongs to a built-in rule"),
         ("email", json!({ "mode": "on" }), "`mode` must be one of disabled, monitor, redact, enforce."),
         ("email", json!({ "for": "user:ann", "mode": "monitor" }), "`for` must be `cluster`, `team:NAME`"),
         ("email", json!({ "service_key": "env:K" }), "The request has settings for an external"),
-        ("all", json!({ "mode": "monitor", "near": ["x"] }), "When you update `all` guardrails, `mode` is required"),
+        ("all", json!({ "mode": "monitor", "near": ["x"] }), "To update all guardrails in one request, specify"),
         ("email", json!({ "moed": "monitor" }), "`moed` is not a known field."),
     ] {
         let (status, refused) = fixture.call("PUT", &format!("/firewall/rules/{name}"), body.clone()).await;
