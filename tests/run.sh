@@ -10,8 +10,8 @@ dir=$(mktemp -d)
 memory=
 trap 'rm -rf "$dir" "$memory"' EXIT
 
-# Most tests wait for timers, so two of them can share a CPU.
-export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$(($(getconf _NPROCESSORS_ONLN) * 2))}"
+# Most tests wait for timers, so three of them can share two CPUs. More would make cluster tests miss their timeouts.
+export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$(($(getconf _NPROCESSORS_ONLN) * 3 / 2))}"
 
 # A sync to a busy disk can take longer than an election timeout, so the tests keep their files in memory if possible.
 if [ -z "${TMPDIR:-}" ] && [ "$(df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 { free = $4 } END { print free + 0 }')" -ge 4194304 ] &&

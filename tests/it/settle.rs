@@ -240,7 +240,8 @@ async fn after_flaky_clients_and_upstreams_all_permits_are_released_and_tokens_r
     let pool =
         |pool: support::Pool| pool.concurrent(6).tokens_per_sec(20_000).burst_tokens(5_000).rps(400).burst_requests(40);
     let app = app().pool("m", pool).script(script).set("scheduling.priority_levels", 5);
-    let app = app.set("upstream.first_byte_timeout_ms", 100).set("upstream.cancel_grace_ms", 20);
+    // The timeout ends the hanging requests, but it must outlast the requests that the test holds below.
+    let app = app.set("upstream.first_byte_timeout_ms", 600).set("upstream.cancel_grace_ms", 20);
     let app = app.set("scheduling.queue_depth", 8).start().await.unwrap();
     let fields = json!({"name": "fickle", "priority_ceiling": 0, "concurrency": 8, "rps": 300, "tokens_per_day": DAY});
     let client = client_with(&app, fields).await;
