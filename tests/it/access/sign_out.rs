@@ -54,7 +54,7 @@ async fn signing_out_revokes_on_all_nodes() {
         everywhere(&cluster.clients, caller, status).await;
     }
     Caller(cluster.clients[0].clone())
-        .expect_rejection("DELETE /api/v1/sign-in", Value::Null, 400, "Only an SSO session")
+        .expect_rejection("DELETE /api/v1/sign-in", Value::Null, 400, "Cannot sign out")
         .await;
 
     // A console session that holds the admin key is revoked, and the key is not.

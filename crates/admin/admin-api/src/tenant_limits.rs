@@ -103,8 +103,7 @@ define_limits! {
     session_concurrency,
     /// The maximum number of new agent sessions per day. 0 selects the default of 100.
     sessions_per_day,
-    /// The extra amount of a session's budget to reserve for each request whose cost cannot be estimated because it
-    /// uses provider-run tools or file IDs, in nano-USD.
+    /// The amount of a session's budget that is reserved for each request with hosted tools or file IDs, in nano-USD.
     session_reserve_nano_usd or session_reserve_usd,
     /// The maximum input tokens per minute.
     input_tpm,
