@@ -131,11 +131,9 @@ pub(crate) async fn continue_upload(
 ) -> Result<Response<Body>, Error> {
     let unknown = || Error::UnknownObject { object_type: "upload", id: upload_id.chars().take(32).collect() };
     let (id, token) = parse_upload_id(upload_id).ok_or_else(unknown)?;
-    let load = async || {
-        let upload = shared.store.upload(id, token, now()).await.map_err(database_error)?;
-        Ok::<_, Error>(upload.filter(|upload| now() < upload.file.created_at + URL_LIFETIME_US))
-    };
-    let mut upload = load().await?.ok_or_else(unknown)?;
+    let load = async || shared.store.upload(id, token, now()).await.map_err(database_error);
+    let is_url_valid = |upload: &Upload| now() < upload.file.created_at + URL_LIFETIME_US;
+    let mut upload = load().await?.filter(is_url_valid).ok_or_else(unknown)?;
     let command = header(head, COMMAND).unwrap_or_default().replace(' ', "");
     // A client repeats the last request if it did not receive the response.
     if upload.is_complete || command == "query" {
