@@ -113,8 +113,10 @@ pub(super) async fn await_first_token(
     }
     if let Some(failure) = &first.failure
         && let Some(rejection) = StateRejection::from_failure(failure)
+        && rejection != StateRejection::MissingResource
     {
-        // Some servers report this error in the stream. It is handled like the 400 response that others return.
+        // Some servers reject a history in the stream. This is handled like the 400 response that others return. A
+        // missing file is excluded, because in a stream it can also be a failure of the server that must be retried.
         let failure = Failure { status: StatusCode::BAD_REQUEST.as_u16(), ..failure.clone() };
         *upstream_response = envelope::respond_failure(&failure, terms.upstream.family(), terms.id).map(Into::into);
         upstream_response.extensions_mut().insert(rejection);
