@@ -115,6 +115,19 @@ async fn azure_clients_open_voice_sessions_by_deployment_within_their_keys_scope
 }
 
 #[tokio::test]
+async fn a_failed_request_makes_the_socket_forget_the_response_that_it_continued() {
+    let app = app().pool("m", |pool| pool).script(Reply::tokens(2)).start().await.unwrap();
+    let mut socket = Socket::open(&app.client, "/v1/responses").await.unwrap();
+    let first = socket.respond(json!({"input": "hi", "store": false})).await;
+    let next = json!({"input": "more", "store": false, "previous_response_id": first["response"]["id"]});
+    app.upstream.set(Reply::status(400));
+    assert_eq!(socket.respond(next.clone()).await["status"], 400);
+    app.upstream.set(Reply::tokens(2));
+    assert_eq!(socket.respond(next).await["error"]["code"], "previous_response_not_found");
+    assert_eq!(app.upstream.stats().requests, 2);
+}
+
+#[tokio::test]
 async fn limits_reject_one_response_and_a_revoked_key_closes_the_socket() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(2)).start().await.unwrap();
     let client = client_with(&app, json!({"name": "agent", "rpm": 1, "burst_requests": 1})).await;
