@@ -418,6 +418,10 @@ CREATE TABLE import_baselines (
     settings TEXT NOT NULL
 );
 
+-- Find the uses of a profile before it is deleted.
+CREATE INDEX teams_member_profile ON teams (member_profile) WHERE member_profile IS NOT NULL;
+CREATE INDEX api_keys_people_profile ON api_keys (people_profile) WHERE people_profile IS NOT NULL;
+
 -- Files for prompts have a media type. A resumable upload has the SHA-256 hash of the token in its URL, the declared
 -- size of its file, and the number of bytes that have been stored.
 ALTER TABLE batch_files ADD COLUMN media_type TEXT NOT NULL DEFAULT '';

@@ -49,18 +49,18 @@ pub(super) enum ConfigCommand {
         /// not in the file.
         #[arg(long)]
         prune: bool,
-        /// Allow a file without models to delete every model that was created with the CLI or the admin API.
+        /// If the file has no models, delete all models that were created with the CLI or the admin API.
         #[arg(long)]
         delete_all_models: bool,
     },
-    /// Undo the applies, and the changes to models and aliases, that were made after a version. Never restores a
+    /// Undo the most recent apply, or all applies and changes to models and aliases after a version. Never restores a
     /// revoked API key or a forgotten user.
     #[command(after_help = "Examples:\n  \
                             gateway config rollback\n  \
                             gateway config rollback 7 --dry-run")]
     Rollback {
-        /// Version to restore, as shown by `gateway config history`. The default is the version before the most recent
-        /// apply.
+        /// Version to restore, as shown by `gateway config history`. Without a version, only the most recent apply is
+        /// undone, and later edits are kept.
         version: Option<u64>,
         /// Show what would change without applying it.
         #[arg(long)]
@@ -98,8 +98,8 @@ impl ConfigCommand {
     }
 }
 
-/// Returns whether the node lacks the endpoints for plans.
-async fn is_earlier_release(context: &Context) -> bool {
+/// Returns whether the node runs an earlier release, which lacks the endpoints for plans.
+pub(super) async fn is_earlier_release(context: &Context) -> bool {
     matches!(context.client.call(plans::LIST.request()).await, Err(Failure::Rejected(_)))
 }
 
