@@ -115,7 +115,8 @@ async fn recover_from_rejection(
     rejection: StateRejection,
     context: &mut RequestContext,
 ) -> CallOutcome {
-    let recovery = state_rejection::choose_recovery(&mut routed.read, rejection, sent.relay_options.upstream).await;
+    let recovery =
+        state_rejection::choose_recovery(app, &mut routed.read, rejection, sent.relay_options.upstream).await;
     match (recovery, sent) {
         (Some(recovery), SentCall { call, relay_options: terms, outcome: Ok(response) }) => {
             state_rejection::record_rejection(app, &mut routed, recovery, (call, response, terms)).await;

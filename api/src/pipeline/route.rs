@@ -19,7 +19,8 @@ pub(super) async fn route(
     context: &mut RequestContext,
 ) -> Result<RoutedRequest, Box<FinalFailure>> {
     loop {
-        if read.outline.kind.is_none() && read.attempts.needs_state_lookup(&read.estimate.resolved.pool) {
+        let requested = &read.original.requested.pool;
+        if read.outline.kind.is_none() && read.attempts.needs_state_lookup(&read.estimate.resolved.pool, requested) {
             Box::pin(locate_state(app, &mut read)).await;
         }
         let ParsedRequest { estimate: fit, attempts, outline: asked, caller, wait_until, max_wait, .. } = &mut *read;

@@ -99,6 +99,9 @@ fn respond_as_openai(account: &str, seed: &str, body: &Value) -> Response {
         let failed = json!({"type": "response.failed", "response": {"status": "failed", "error": cause}});
         return if body["stream"] == true { stream(&[failed]) } else { error(400, cause) };
     }
+    if is_foreign(&body["conversation"], account) {
+        return error(404, json!({"message": format!("Conversation with id {} not found.", body["conversation"])}));
+    }
     let mut output_items = input.iter().filter(|item| item["role"] != "user");
     if let Some(item) = output_items.find(|item| is_foreign(&item["id"], account)) {
         return error(404, json!({"message": format!("Item with id {} not found.", item["id"])}));
@@ -106,6 +109,9 @@ fn respond_as_openai(account: &str, seed: &str, body: &Value) -> Response {
     let mut reasoning = json!({"type": "reasoning", "id": format!("rs_{seed}"), "summary": []});
     if body["store"] == false {
         reasoning["encrypted_content"] = format!("gAAAA{seed}").into();
+    }
+    if input.last().is_some_and(|item| item["type"] == "compaction_trigger") {
+        reasoning = json!({"type": "compaction", "encrypted_content": format!("gAAAA{seed}")});
     }
     let content = [json!({"type": "output_text", "text": "Hi", "annotations": []})];
     let message = json!({"type": "message", "id": format!("msg_{seed}"), "role": "assistant", "content": content});

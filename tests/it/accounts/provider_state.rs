@@ -144,6 +144,44 @@ async fn reasoning_from_a_removed_account_is_omitted_but_compacted_history_is_an
     assert_eq!(provider.take_calls(), ["east 400"]);
 }
 
+#[tokio::test]
+async fn history_that_a_fallback_compacted_returns_to_that_fallback() {
+    let provider = Provider::start().await;
+    let targets = |account: &str| {
+        let mut targets = provider.targets("responses", &[account], false);
+        targets[0].as_table_mut().unwrap().insert("takes".into(), vec![r#"of = "openai""#].into());
+        targets
+    };
+    let east = targets("east");
+    let west = targets("west");
+    let builder = app().pool("m", |pool| pool.set("targets", east).set("fallback", vec!["spare"]));
+    let app = builder.pool("spare", |pool| pool.set("targets", west)).set("circuit.failures", 0).start().await.unwrap();
+    provider.fail("east");
+    let trigger = stateless_request("m", &[user("Hello"), json!({"type": "compaction_trigger"})], false);
+    let mut input = output_items(&post(&app.client, RESPONSES, &trigger).await);
+    assert_eq!(input[0]["type"], "compaction");
+    provider.fail("");
+    provider.take_calls();
+    for _ in 0..2 {
+        input.push(user("More"));
+        let reply = post(&app.client, RESPONSES, &stateless_request("m", &input, false)).await;
+        assert_eq!(provider.take_calls(), ["east 400", "west 200"]);
+        assert_eq!(provider.last_body()["input"], json!(input));
+        input.extend(output_items(&reply));
+    }
+}
+
+#[tokio::test]
+async fn a_provider_conversation_is_used_in_its_account() {
+    let provider = Provider::start().await;
+    let app = app_with_targets(provider.targets("responses", &ACCOUNTS, false)).start().await.unwrap();
+    for account in ["east", "east", "east", "west", "west", "west"] {
+        let body = json!({"model": "m", "input": "Hello", "conversation": format!("conv_{account}")});
+        let reply = post(&app.client, RESPONSES, &body).await;
+        assert_eq!((reply.status, reply.header("x-tokligence-provider")), (200, account));
+    }
+}
+
 async fn use_cache(client: &GatewayClient, name: &str) -> ChatReply {
     let body = json!({"contents": [{"parts": [{"text": "Hi"}]}], "cachedContent": format!("cachedContents/{name}")});
     post(client, "/v1beta/models/m:generateContent", &body).await

@@ -27,6 +27,7 @@ pub(super) fn find_rejection(outcome: &Result<UpstreamResponse, FailedCall>) -> 
 /// Returns how the request can recover from `rejection` by an upstream in the API format `upstream`. Returns `None` if
 /// the error is to be treated like any other, e.g. because the request has no such state.
 pub(super) async fn choose_recovery(
+    app: &App,
     read: &mut ParsedRequest,
     rejection: StateRejection,
     upstream: Wire,
@@ -37,7 +38,9 @@ pub(super) async fn choose_recovery(
     if read.attempts.state_references().is_none() {
         let wire = read.outline.wire;
         let references = scan_off_reactor(&read.body, move |body| RequestReferences::find(wire, body)).await.ok()?;
-        read.attempts.set_provider_state(references, Vec::new());
+        // A fallback model may have created the resources.
+        let origins = app.state_origins.find(read.caller.key_id, &references.resources).await;
+        read.attempts.set_provider_state(references, origins);
     }
     let references = read.attempts.state_references()?;
     let has_history = !references.history.is_empty();

@@ -176,7 +176,8 @@ impl<'a> Visitor<'a, '_> {
         match cursor.peek()? {
             b'"' => {
                 let value = cursor.string()?;
-                self.report(field_kind(name, value), Some(value));
+                let kind = if self.is_stored_object(name) { Some(Kind::Resource) } else { field_kind(name, value) };
+                self.report(kind, Some(value));
                 Some(())
             }
             b'[' if depth < DEPTH_MAX => cursor.array(|cursor| self.visit_value(cursor, name, depth + 1)),
@@ -200,7 +201,7 @@ impl<'a> Visitor<'a, '_> {
             Some(())
         })?;
         let id_kind = match fields.object_type.as_deref() {
-            _ if parent == "container" => Some(Kind::Resource),
+            _ if parent == "container" || self.is_stored_object(parent) => Some(Kind::Resource),
             Some("item_reference") => Some(Kind::Resource),
             Some("compaction" | "compaction_summary") => {
                 self.report(Some(Kind::Resource), fields.encrypted_content);
@@ -218,6 +219,11 @@ impl<'a> Visitor<'a, '_> {
         };
         self.report(id_kind, fields.id);
         Some(())
+    }
+
+    /// Returns whether a field identifies a conversation or a prompt template that is stored at the provider.
+    fn is_stored_object(&self, name: &str) -> bool {
+        self.wire == Wire::Responses && matches!(name, "conversation" | "prompt")
     }
 
     /// Returns whether a field has application data, or in a response only repeats state that already existed.
@@ -294,6 +300,8 @@ mod tests {
             (Wire::Responses, json!({"tools": [{"container": {"file_ids": ["a", "b"]}}]}), 2),
             (Wire::Responses, json!({"input": [{"type": "compaction", "encrypted_content": "gAAAA"}]}), 1),
             (Wire::Responses, json!({"input": [{"type": "item_reference", "id": "rs_1"}]}), 1),
+            (Wire::Responses, json!({"conversation": "conv_1", "prompt": {"id": "pmpt_1"}}), 2),
+            (Wire::Responses, json!({"conversation": {"id": "conv_1"}}), 1),
             (Wire::Anthropic, json!({"container": {"id": "container_1"}}), 1),
             (Wire::Gemini, json!({"cachedContent": "cachedContents/1"}), 1),
             (Wire::Gemini, gemini_file("https://generativelanguage.googleapis.com/v1beta/files/a"), 1),

@@ -12,7 +12,7 @@ pub enum StateRejection {
     ForeignHistory,
     /// The messages before a thinking block were edited, so no account accepts the block.
     EditedHistory,
-    /// The provider does not have a file, cache, container or vector store.
+    /// The provider does not have a file, cache, container, vector store, conversation or prompt template.
     MissingResource,
 }
 
@@ -33,7 +33,8 @@ impl StateRejection {
         {
             Some(Self::ForeignHistory)
         } else {
-            let is_resource = has(&["file", "cachedcontent", "cached content", "container", "vector store"]);
+            let is_resource = has(&["file", "cachedcontent", "cached content", "container", "vector store"])
+                || has(&["conversation with id", "prompt with id"]);
             (is_resource && is_missing).then_some(Self::MissingResource)
         }
     }
@@ -58,6 +59,8 @@ mod tests {
                 Some(EditedHistory),
             ),
             ("File not found: file_011CNha8iCJcU1wXNR6q4V8w", Some(MissingResource)),
+            ("Conversation with id 'conv_1' not found.", Some(MissingResource)),
+            ("Prompt with id 'pmpt_1' not found.", Some(MissingResource)),
             ("CachedContent not found (or permission denied)", Some(MissingResource)),
             ("You do not have permission to access the File abc or it may not exist.", Some(MissingResource)),
             ("Function call is missing a thought_signature in functionCall parts.", None),

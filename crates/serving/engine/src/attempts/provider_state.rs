@@ -112,8 +112,11 @@ impl ProviderState {
 
 impl Attempts {
     /// Returns whether the request's provider-side state still has to be looked up before it is routed to `pool`.
-    pub fn needs_state_lookup(&self, pool: &Pool) -> bool {
-        self.provider_state.is_none() && self.pinned_target.is_none() && pool.tracks_provider_state()
+    /// A fallback always tracks state, because the next request starts at the `requested` model again.
+    pub fn needs_state_lookup(&self, pool: &Pool, requested: &Pool) -> bool {
+        self.provider_state.is_none()
+            && self.pinned_target.is_none()
+            && (pool.tracks_provider_state() || !std::ptr::eq(pool, requested) && pool.label != requested.label)
     }
 
     /// Sets the provider-side state that the request refers to, and the recorded `origins` of that state.
@@ -158,7 +161,14 @@ impl Attempts {
         failure: FinalFailure,
     ) {
         pool.sticky_targets.record_state_rejection();
+        // A fallback that has the request's resources can also use its reasoning.
+        let belongs_to_fallback = !self.fallback.as_slice().is_empty()
+            && self
+                .provider_state
+                .as_ref()
+                .is_some_and(|state| pool.targets.iter().all(|target| state.needs_other_account(target)));
         let is_removable = recovery != StateRecovery::OtherAccount
+            && (!belongs_to_fallback || recovery == StateRecovery::Removal)
             && self.history_removal(&chosen.target) != Some(HistoryRemoval::All);
         let state = self.provider_state.get_or_insert_default();
         // A marketplace supplier is excluded through the pool's marketplace target.
