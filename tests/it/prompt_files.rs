@@ -126,6 +126,20 @@ async fn every_client_format_can_use_a_file_with_every_upstream_format() {
 }
 
 #[tokio::test]
+async fn an_audio_file_is_sent_as_audio_or_rejected() {
+    let app = with_all_formats().start().await.unwrap();
+    let audio = upload(&app.client, b"RIFF\0\0\0\0WAVE").await;
+    for format in FORMATS {
+        assert_eq!(post(&app.client, prompt(format, "anthropic", &[&audio])).await.status, 400, "{format}");
+        for (model, expected) in [("openai", r#""type":"input_audio""#), ("gemini", r#""mimeType":"audio/wav""#)] {
+            assert_eq!(post(&app.client, prompt(format, model, &[&audio])).await.status, 200, "{format} to {model}");
+            assert!(last_upstream_body(&app).contains(expected), "{format} to {model}");
+        }
+    }
+    assert_eq!(app.upstream.stats().requests, 8);
+}
+
+#[tokio::test]
 async fn a_file_is_private_to_its_key_and_end_user() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let shared = client_with(&app, json!({"name": "chat", "people_by": "x-person"})).await;

@@ -187,7 +187,7 @@ fn parse_document(fields: &mut Fields<'_>) -> Result<Part, Error> {
         _ => return Err(source.unsupported_error("type")),
     };
     source.omit_rest();
-    Ok(Part::Media(Media { kind: MediaKind::Document, source: read, name }))
+    Ok(Part::Media(Media { kind: read.file_kind(), source: read, name }))
 }
 
 fn parse_tool(tool: &JsonNode<'_>) -> Result<Tool, Error> {

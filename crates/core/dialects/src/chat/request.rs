@@ -132,6 +132,14 @@ pub(crate) enum Source {
 }
 
 impl Source {
+    /// Returns the type of an attached file, for API formats that attach audio in the same way as documents.
+    pub(crate) fn file_kind(&self) -> MediaKind {
+        match self {
+            Self::Inline { mime, .. } if mime.starts_with("audio/") => MediaKind::Audio,
+            _ => MediaKind::Document,
+        }
+    }
+
     /// Parses a URL. A base64 `data:` URL becomes an inline source.
     pub(crate) fn from_url(url: String) -> Self {
         let inline = url.strip_prefix("data:").and_then(|rest| rest.split_once(";base64,"));

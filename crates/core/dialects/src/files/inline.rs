@@ -107,8 +107,10 @@ pub fn inline_files(
     for Reference { id, range } in references {
         let file = files.get(id).ok_or_else(|| Error::invalid("file_id", "A referenced file was not found."))?;
         let content = file.classify()?;
-        if content == Content::Document {
-            summary.add_document(file.media_type.as_str(), file.data.len());
+        match content {
+            Content::Document => summary.add_document(&file.media_type, file.data.len()),
+            Content::Audio => summary.add_other_type(&file.media_type),
+            Content::Text(_) | Content::Image => {}
         }
         out.extend_from_slice(&body[copied..range.start]);
         let part = RawObject::parse(simdutf8::basic::from_utf8(&body[range.clone()]).unwrap_or_default());

@@ -20,7 +20,7 @@ pub struct InlinedFiles {
     /// The total size of the files that are not text, images or audio.
     document_bytes: usize,
     largest_pdf_bytes: usize,
-    /// The media type of the first document that is not a PDF.
+    /// The media type of the first file that is not text, an image or a PDF.
     other_type: Option<String>,
 }
 
@@ -29,9 +29,13 @@ impl InlinedFiles {
         self.document_bytes += bytes;
         if media_type == PDF {
             self.largest_pdf_bytes = self.largest_pdf_bytes.max(bytes);
-        } else if self.other_type.is_none() {
-            self.other_type = Some(media_type.to_owned());
+        } else {
+            self.add_other_type(media_type);
         }
+    }
+
+    pub(super) fn add_other_type(&mut self, media_type: &str) {
+        self.other_type.get_or_insert_with(|| media_type.to_owned());
     }
 
     /// Checks that a provider with the API format `wire` accepts the files in a request of `request_bytes` bytes.

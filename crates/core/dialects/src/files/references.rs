@@ -71,17 +71,24 @@ impl<'a> RawObject<'a> {
 /// Returns the references to uploaded files in the request `body`, in order. Invalid JSON has no references.
 ///
 /// # Errors
-/// Returns an error if the request passes an uploaded file to a provider-run tool, which cannot take inline content.
+/// Returns an error if the request passes an uploaded file to a provider-run tool or to an image edit.
 pub fn find_references(wire: Wire, body: &[u8]) -> Result<Vec<Reference>, Error> {
     let text = simdutf8::basic::from_utf8(body).unwrap_or_default();
     let mut references = Vec::new();
     let mut has_tool_file = false;
+    let mut has_edit_file = false;
     visit_objects(text, 0, &|raw| may_have_references(raw.as_bytes()), &mut |raw, object| {
         let id = referenced_id(wire.family(), object);
         references.extend(id.map(|id| Reference { id, range: range_in(body, raw) }));
         has_tool_file |= passes_file_to_tool(object);
+        has_edit_file |= edits_file(object);
         id.is_none()
     });
+    if has_edit_file {
+        let message = "Files that were uploaded to this gateway cannot be used in image edits. Send the image as a \
+                       multipart file or as a `data:` URL in `image_url` instead.";
+        return Err(Error::invalid("images", message));
+    }
     if has_tool_file {
         let message = "Files that were uploaded to this gateway cannot be passed to provider-run tools, such as code \
                        execution. Attach the file to a message as a document or an image instead.";
@@ -124,11 +131,14 @@ fn visit_objects<'a>(
     if !visit(raw, &object) {
         return;
     }
-    // Below the top level, `input` contains the arguments of a tool call.
-    let containers = object.0.iter().filter(|(name, _)| CONTAINERS.contains(&&**name) || depth == 0 && name == "input");
-    for &(_, value) in containers {
-        for child in std::iter::once(value).chain(iter_elements(value)) {
-            visit_objects(child, depth + 1, is_relevant, visit);
+    for &(ref name, value) in &object.0 {
+        let visit_child = |child: &'a str| visit_objects(child, depth + 1, is_relevant, visit);
+        // Below the top level, `input` contains the arguments of a tool call.
+        if CONTAINERS.contains(&&**name) || depth == 0 && name == "input" {
+            std::iter::once(value).chain(iter_elements(value)).for_each(visit_child);
+        } else if depth == 0 && name == "prompt" {
+            let variables = RawObject::parse(value).object(&["variables"]);
+            variables.0.iter().map(|&(_, variable)| variable).for_each(visit_child);
         }
     }
 }
@@ -144,6 +154,12 @@ fn referenced_id(family: Family, part: &RawObject<'_>) -> Option<FileId> {
         (Family::Gemini, _) => part.object(&["fileData", "file_data"]).file_id(&["fileUri", "file_uri"]),
         _ => None,
     }
+}
+
+/// Returns whether `object` is a request to edit an image that has an uploaded file as an image or as its mask.
+fn edits_file(object: &RawObject<'_>) -> bool {
+    let mut images = iter_elements(object.get(&["images"]).unwrap_or_default()).chain(object.get(&["mask"]));
+    images.any(|image| RawObject::parse(image).file_id(&["file_id"]).is_some())
 }
 
 /// Returns whether `object` is a container upload of an uploaded file, or a request whose tools read such a file.

@@ -120,6 +120,11 @@ fn references_are_found_in_tool_results_but_not_in_tool_arguments_or_text() {
         {"type": "computer_call_output", "output": {"type": "computer_screenshot", "file_id": name()}},
     ]);
     assert_eq!(count(Wire::Responses, json!({"input": items})), Ok(2));
+    let variables = json!({"city": "Oslo", "report": {"type": "input_file", "file_id": name()}});
+    assert_eq!(count(Wire::Responses, json!({"prompt": {"id": "pmpt_1", "variables": variables}})), Ok(1));
+    for edit in [json!({"images": [{"file_id": name()}]}), json!({"mask": {"file_id": name()}})] {
+        assert!(count(Wire::Chat, edit).unwrap_err().to_string().contains("image edits"));
+    }
     let part = json!({"fileData": {"fileUri": name()}});
     let contents = json!([{"parts": [{"functionResponse": {"response": part, "parts": [part]}}]}]);
     assert_eq!(count(Wire::Gemini, json!({"generateContentRequest": {"contents": contents}})), Ok(1));

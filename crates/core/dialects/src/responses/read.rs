@@ -264,6 +264,7 @@ fn parse_item(request: &mut Request, item: &JsonNode<'_>) -> Result<(), Error> {
             // The other fields only describe the image.
             return Ok(());
         }
+        Some("compaction") => return Err(foreign_compaction_error(item)),
         // Skip the steps of tools that OpenAI ran. The messages contain their outcome.
         Some(kind) if HOSTED_ITEMS.contains(&kind) => {
             request.omitted.push("input".into());
@@ -273,6 +274,16 @@ fn parse_item(request: &mut Request, item: &JsonNode<'_>) -> Result<(), Error> {
     }
     fields.omit_rest();
     Ok(())
+}
+
+/// Returns the error for a provider's compaction item. The gateway's own items are converted to messages earlier.
+fn foreign_compaction_error(item: &JsonNode<'_>) -> Error {
+    let at = item.path();
+    let message = format!(
+        "'{at}' is a `compaction` item from another provider, which this model cannot read. Continue with the model \
+         that created the item, or send the original conversation instead."
+    );
+    Error::invalid(at, message)
 }
 
 fn parse_message(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> {
@@ -335,7 +346,7 @@ fn parse_part(part: &JsonNode<'_>) -> Result<Part, Error> {
                 (None, Some(url)) => Source::Url { url, mime: Some("application/pdf".to_owned()) },
                 (None, None) => return Err(fields.unsupported_error("file_id")),
             };
-            Part::Media(Media { kind: MediaKind::Document, source, name })
+            Part::Media(Media { kind: source.file_kind(), source, name })
         }
         _ => return Err(fields.unsupported_error("type")),
     };
