@@ -53,7 +53,7 @@ pub(super) async fn prepare(
     let retained_bytes_max = found.as_ref().and_then(|found| found.pool.context_max).unwrap_or(RETAINED_BYTES_MAX);
     let options = Options {
         is_standalone,
-        is_native: found.as_ref().is_some_and(compacts_natively),
+        is_native: found.as_ref().is_some_and(|found| compacts_natively(app, found)),
         retained_bytes_max: retained_bytes_max.min(RETAINED_BYTES_MAX) as usize,
         seed: seed.to_owned(),
     };
@@ -81,8 +81,14 @@ fn summary_cipher(owner: [u8; 16]) -> Cipher {
 
 /// Returns whether every target of the model is OpenAI's Responses API. Other servers that offer that API do not
 /// implement compaction, and cannot read OpenAI's compaction items.
-fn compacts_natively(found: &ResolvedModel) -> bool {
-    passthrough_profiles(found).all(|profile| profile.is_some_and(Profile::is_openai))
+///
+/// The fallbacks must qualify too, because they serve the compaction and the later turns during an outage. A model with
+/// a larger context would compact the conversation, but would not receive the shorter turns that need its item.
+fn compacts_natively(app: &App, found: &ResolvedModel) -> bool {
+    let is_openai =
+        |model: &ResolvedModel| passthrough_profiles(model).all(|profile| profile.is_some_and(Profile::is_openai));
+    let mut fallbacks = found.pool.fallback.iter().filter_map(|name| app.pools.find(name));
+    is_openai(found) && fallbacks.all(|model| is_openai(&model)) && app.pools.larger_context_model(found).is_none()
 }
 
 impl Compaction {

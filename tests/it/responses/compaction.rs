@@ -15,8 +15,11 @@ async fn start() -> TestApp {
     let builder =
         MODELS[..3].iter().fold(builder, |builder, &name| builder.pool(name, move |pool| pool.set("dialect", name)));
     let builder = builder.pool("own", |pool| pool.set("api", "responses"));
+    let openai = |pool: support::Pool| pool.set("api", "responses").set("takes", vec![r#"of = "openai""#]);
     builder
-        .pool("gpt", |pool| pool.set("api", "responses").set("takes", vec![r#"of = "openai""#]))
+        .pool("gpt", openai)
+        .pool("gpt-or-claude", move |pool| openai(pool).set("fallback", vec!["anthropic"]))
+        .pool("gpt-short", move |pool| openai(pool).context(2_000).set("larger_model", "gpt"))
         .start()
         .await
         .unwrap()
@@ -129,6 +132,19 @@ async fn openai_compacts_by_itself_and_only_what_follows_its_item_is_sent_and_co
     assert!(counted["input_tokens"].as_u64().unwrap() < 50, "{counted}");
     id_of(&post(&app.client, body).await);
     assert_eq!(app.upstream.calls().pop().unwrap().json()["input"], json!([item, message("user", "go")]));
+}
+
+#[tokio::test]
+async fn openai_writes_a_summary_if_another_model_may_have_to_read_it() {
+    let app = start().await;
+    for model in ["gpt-or-claude", "gpt-short"] {
+        let compacted = post_to(&app.client, "/v1/responses/compact", json!({"model": model, "input": turns()})).await;
+        id_of(&post(&app.client, json!({"model": "anthropic", "input": response_of(&compacted)["output"]})).await);
+        assert_eq!(sent_texts(&app), [true, true, false, true], "{model}");
+    }
+    let theirs = json!({"model": "anthropic", "input": [{"type": "compaction", "encrypted_content": "gAAAA1"}]});
+    let error = post(&app.client, theirs).await.json()["error"]["message"].to_string();
+    assert!(error.contains("'input[0]' is a `compaction` item from another provider"), "{error}");
 }
 
 #[tokio::test]

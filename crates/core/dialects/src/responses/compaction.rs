@@ -257,13 +257,18 @@ fn retained_messages(input: &[Cow<'_, str>], options: &Options) -> Result<Vec<St
     for (at, item) in input.iter().enumerate().rev() {
         match ItemKind::classify(item) {
             ItemKind::Instructions if at < preamble_len => {}
-            ItemKind::UserMessage if item.len() <= remaining_bytes => remaining_bytes -= item.len(),
+            ItemKind::UserMessage if item.len() <= remaining_bytes && !has_file(item) => remaining_bytes -= item.len(),
             _ => continue,
         }
         retained.push(items::normalize_item(&format!("input[{at}]"), item, &format!("{}_in{at}", options.seed))?);
     }
     retained.reverse();
     Ok(retained)
+}
+
+/// Returns whether a message attaches a file. A short reference to a file can fill the whole context window.
+fn has_file(message: &str) -> bool {
+    message.contains("\"input_file\"") || crate::files::may_have_references(message.as_bytes())
 }
 
 /// Returns a user message. `text` is a JSON string literal, including its quotes.
@@ -345,6 +350,12 @@ mod tests {
         let texts =
             retained.iter().map(|item| serde_json::from_str::<Value>(item).unwrap()["content"][0]["text"].clone());
         assert_eq!(texts.collect::<Vec<_>>(), ["d", "2", "3"]);
+    }
+
+    #[test]
+    fn standalone_compaction_does_not_retain_a_message_with_a_file() {
+        let body = json!({"input": [{"role": "user", "content": [{"type": "input_file", "file_id": "f"}]}]});
+        assert_eq!(run(&body, true, false).unwrap().retained, Vec::<String>::new());
     }
 
     #[test]
