@@ -31,6 +31,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Response, StatusCode, Uri};
 pub(crate) use owner::OwnResponses;
 use serde_json::json;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::conversations::{DEPTH_MAX, StoredResponse};
@@ -244,7 +245,29 @@ impl StoredConversation {
     /// response was not saved, `"store": true` in `last` is changed to `"store": false` so that the client knows.
     pub(crate) async fn store_response(self: Arc<Self>, response: Bytes, last: Bytes) -> Bytes {
         // A compaction is saved after it has been converted.
-        if self.is_compaction() { last } else { self.save(response, last).await }
+        if self.is_compaction() {
+            return last;
+        }
+        let (response, last) = self.add_links(response, last);
+        self.save(response, last).await
+    }
+
+    /// Sets `conversation` and `previous_response_id` in `response` and in `last`, which contains it. A response that
+    /// is passed through lacks them, because the provider never received these fields.
+    fn add_links(&self, response: Bytes, last: Bytes) -> (Bytes, Bytes) {
+        let previous = self.previous.as_ref().map(|id| ("previous_response_id", json!(id).to_string()));
+        let linked = self.conversation_field().or(previous).and_then(|(name, value)| {
+            let linked = items::with_field(&response, name, &value)?;
+            let start = memchr::memmem::find(&last, &response)?;
+            let last = [&last[..start], linked.as_bytes(), &last[start + response.len()..]].concat();
+            Some((Bytes::from(linked), Bytes::from(last)))
+        });
+        linked.unwrap_or((response, last))
+    }
+
+    fn conversation_field(&self) -> Option<(&'static str, String)> {
+        let next = self.writer.as_ref()?.next_entry.as_ref()?;
+        Some(("conversation", json!({"id": next.conversation_id()}).to_string()))
     }
 
     async fn save(&self, response: Bytes, last: Bytes) -> Bytes {
@@ -259,9 +282,9 @@ impl StoredConversation {
     pub(crate) fn echoed_fields(&self, body: &[u8]) -> Vec<(&'static str, String)> {
         let is_stored = self.writer.as_ref().is_some_and(|writer| writer.store.is_some());
         let mut fields = responses::reply::echoed_fields(body, self.previous.as_deref(), is_stored);
-        if let Some(next) = self.writer.as_ref().and_then(|writer| writer.next_entry.as_ref()) {
-            fields.retain(|(name, _)| *name != "conversation");
-            fields.push(("conversation", json!({"id": next.conversation_id()}).to_string()));
+        if let Some(field) = self.conversation_field() {
+            fields.retain(|(name, _)| *name != field.0);
+            fields.push(field);
         }
         fields
     }
@@ -318,11 +341,16 @@ impl ConversationWriter {
     /// failures are logged.
     async fn save(&self, response: &[u8]) -> bool {
         let Some(mut stored) = self.to_stored(response) else { return false };
+        let mut protected_ids = Cow::from(&self.earlier_ids[..]);
         if let Some(next) = &self.next_entry {
             let (input, output) = stored.input_and_output();
-            if let Err(cause) = next.append(&self.seed, &input, &output).await {
-                tracing::warn!(id = %stored.id, %cause, "failed to add a response to its conversation");
-                return false;
+            match next.append(&self.seed, &input, &output).await {
+                // Storing the response must not evict the same turn from its conversation.
+                Ok(entry_id) => protected_ids.to_mut().push(entry_id),
+                Err(cause) => {
+                    tracing::warn!(id = %stored.id, %cause, "failed to add a response to its conversation");
+                    return false;
+                }
             }
         }
         let Some(store) = &self.store else { return false };
@@ -330,7 +358,7 @@ impl ConversationWriter {
             tracing::warn!(id = %stored.id, "did not store a response because it is larger than responses.max_bytes");
             return false;
         }
-        match store.save(&mut stored, &self.earlier_ids, self.total_max).await {
+        match store.save(&mut stored, &protected_ids, self.total_max).await {
             Ok(true) => true,
             Ok(false) => {
                 let id = &stored.id;

@@ -110,6 +110,9 @@ fn checked_id(id: &str) -> Result<&str, Error> {
 fn check_size(app: &App, stored_bytes: usize, added_bytes: usize) -> Result<u64, Error> {
     let config = &app.responses_config;
     let count = |bytes: usize| base::format::count(bytes as u64);
+    let total_max = config.max_total_mb.saturating_mul(1 << 20);
+    // One API key can use at most half of the store.
+    let bytes_max = app.body_limits.bytes_max.min(usize::try_from(total_max / 2).unwrap_or(usize::MAX));
     let message = if !config.store || config.max_total_mb == 0 {
         "Conversations are unavailable because this gateway does not store responses. Send the whole conversation as \
          `input`, or ask an administrator to enable `responses.store`."
@@ -120,14 +123,14 @@ fn check_size(app: &App, stored_bytes: usize, added_bytes: usize) -> Result<u64,
             count(added_bytes),
             count(config.max_bytes)
         )
-    } else if stored_bytes + added_bytes > app.body_limits.bytes_max {
+    } else if stored_bytes + added_bytes > bytes_max {
         format!(
             "This conversation would exceed its size limit of {} bytes. Delete some items, or create a new \
              conversation.",
-            count(app.body_limits.bytes_max)
+            count(bytes_max)
         )
     } else {
-        return Ok(config.max_total_mb.saturating_mul(1 << 20));
+        return Ok(total_max);
     };
     Err(Error::invalid("conversation", message))
 }
@@ -197,8 +200,8 @@ impl NextEntry {
     }
 
     /// Adds an entry with the items `input` and `output`. Entries that are added concurrently are ordered by `seed`,
-    /// which comes from the request ID.
-    pub(crate) async fn append(&self, seed: &str, input: &[String], output: &[String]) -> Result<(), Error> {
+    /// which comes from the request ID. Returns the ID of the entry.
+    pub(crate) async fn append(&self, seed: &str, input: &[String], output: &[String]) -> Result<String, Error> {
         let id = self.conversation_id();
         let mut entry = StoredResponse {
             // Letters and digits sort alike in every database collation.
@@ -213,6 +216,6 @@ impl NextEntry {
             self.store.remove_with_prefix(id).await.map_err(|cause| store_unavailable_error(&cause))?;
             return Err(not_found(id));
         }
-        Ok(())
+        Ok(entry.id)
     }
 }

@@ -45,14 +45,16 @@ async fn a_conversation_collects_turns_from_every_upstream_and_can_be_edited_and
         let body =
             json!({"model": model, "stream": stream, "store": store, "input": model, "conversation": {"id": id}});
         last = response_of(&post(client, body).await);
+        assert_eq!(last["conversation"]["id"], id, "{model}");
         expected.push(model);
         let sent = last_sent(&app);
         assert!(expected.iter().all(|text| sent.contains(text)) && !sent.contains(&id), "{sent}");
         expected.push("the capital is Paris");
         assert_eq!(super::call(client, Method::GET, last["id"].as_str().unwrap()).await.status == 200, store);
     }
-    assert_eq!((texts(client, &id).await, &last["conversation"]["id"]), (json!(expected), &json!(id)));
-    id_of(&post(client, json!({"model": "openai", "input": "aside", "previous_response_id": last["id"]})).await);
+    assert_eq!(texts(client, &id).await, json!(expected));
+    let aside = post(client, json!({"model": "own", "input": "aside", "previous_response_id": last["id"]})).await;
+    assert_eq!(response_of(&aside)["previous_response_id"], last["id"]);
     assert!(expected.iter().all(|text| last_sent(&app).contains(text)));
 
     let added = response_of(&post_to(client, &format!("/v1/conversations/{id}/items"), user_items(&["added"])).await);
@@ -109,6 +111,19 @@ async fn invalid_and_oversized_requests_are_rejected_and_provider_conversations_
     assert_eq!((texts(&app.client, &id).await, app.upstream.stats().requests), (json!([]), 0));
     id_of(&post(&app.client, json!({"model": "own", "conversation": "conv_1", "input": "hi"})).await);
     assert!(last_sent(&app).contains("conv_1"));
+}
+
+#[tokio::test]
+async fn a_conversation_that_fills_its_keys_storage_keeps_every_turn() {
+    let app = app().pool("m", |pool| pool.context(1_000_000)).set("responses.max_total_mb", 1).start().await.unwrap();
+    let id = create(&app.client, json!({})).await;
+    // The key's 512 KiB have space for this text only once.
+    let turn = json!({"model": "m", "conversation": id, "input": "x".repeat(300_000)});
+    assert_eq!(response_of(&post(&app.client, turn.clone()).await)["store"], false);
+    assert_eq!(list(&app.client, &id).await.len(), 2);
+    let error = post(&app.client, turn).await.json()["error"]["message"].to_string();
+    assert!(error.contains("size limit of 524,288 bytes"), "{error}");
+    assert_eq!(app.upstream.stats().requests, 1);
 }
 
 #[tokio::test]

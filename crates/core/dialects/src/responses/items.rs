@@ -246,6 +246,18 @@ pub fn from_response(response: &str) -> Result<Vec<String>, Error> {
     Ok(top.array("output")?.into_iter().map(|item| item.raw.to_owned()).collect())
 }
 
+/// Returns the object `response` with the field `name` set to the JSON `value`. Returns `None` if the field already has
+/// that value, or if `response` is not an object.
+pub fn with_field(response: &[u8], name: &str, value: &str) -> Option<String> {
+    let Members(members) = Members::from_body(response)?;
+    (!members.iter().any(|(known, raw)| known == name && *raw == value)).then(|| {
+        object_text(|o| {
+            members.iter().filter(|(known, _)| known != name).for_each(|(known, raw)| _ = o.raw(known, raw));
+            o.raw(name, value);
+        })
+    })
+}
+
 /// Joins items into a JSON array.
 pub fn join(items: &[String]) -> String {
     array_text(|array| items.iter().for_each(|item| array.raw(item)))
