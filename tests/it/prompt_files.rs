@@ -157,6 +157,12 @@ async fn a_file_is_private_to_its_key_and_end_user() {
     let (path, mut body) = prompt("openai", "m", &[&upload(&by_body, PDF).await]);
     body["user"] = "ann".into();
     assert_eq!(post(&by_body, (path, body)).await.status, 200);
+
+    for (user, expected) in [("ann (chat)", None), ("ann (libre)", Some("1 file of a chat server's key"))] {
+        let erasure = run_line_json(&app, &["user", "forget", user, "--yes"]).await;
+        let files = erasure["remaining"].as_array().unwrap().iter().find(|data| data["store"] == "unattributed_files");
+        assert_eq!(files.and_then(|files| files["data"].as_str()), expected, "{erasure}");
+    }
 }
 
 #[tokio::test]

@@ -225,6 +225,8 @@ pub(crate) struct Leftovers {
     pub(crate) running_batches: usize,
     /// The number of stored responses of an end user's key that cannot be attributed to an end user.
     pub(crate) unattributed_responses: u64,
+    /// The number of files of an end user's key that cannot be attributed to an end user.
+    pub(crate) unattributed_files: u64,
 }
 
 /// Lists the data that remains after an erasure, starting with what is specific to this user.
@@ -255,6 +257,14 @@ pub(crate) fn remaining(leftovers: &Leftovers) -> Vec<RemainingData> {
             "unattributed_responses",
             &format!("{} of a chat server's key", plural(leftovers.unattributed_responses, "stored response")),
             "The end user is unknown. Stored responses are deleted after `responses.retention_hours`.",
+        ));
+    }
+    if leftovers.unattributed_files > 0 {
+        items.push(item(
+            "unattributed_files",
+            &format!("{} of a chat server's key", plural(leftovers.unattributed_files, "file")),
+            "The end user is unknown. Delete them through the Files API, or they expire after \
+             `batches.retention_days`.",
         ));
     }
     items.extend(DATA_STORES.iter().filter_map(|store| match store.treatment {

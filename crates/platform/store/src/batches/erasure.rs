@@ -30,6 +30,13 @@ impl BatchStore {
             Ok(running.len())
         })
     }
+
+    /// Returns the number of an API key's files that were stored without an end user. Erasing an end user keeps them.
+    pub fn count_unattributed_files(&self, key_id: Id, now: u64) -> DbFuture<'_, u64> {
+        let query = sql("SELECT count(*) AS files FROM batch_files WHERE owner = $1 AND expires_at > $2");
+        let counts = self.fetch_all(query.bind(owner_id(key_id, None)).bind(now), |row| row.unsigned("files"));
+        Box::pin(async move { Ok(counts.await?.into_iter().sum()) })
+    }
 }
 
 async fn cancel_for_erasure(database: &Database, id: Id, now: u64) -> Result<(), sqlx::Error> {

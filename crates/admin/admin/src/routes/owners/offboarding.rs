@@ -100,6 +100,8 @@ pub(in crate::routes) async fn erase(
         if let Some(key) = user.end_user_key() {
             let unknown = admin.app.conversations.remove_for_end_user(key, user.scope.id).await;
             leftovers.unattributed_responses += unknown.map_err(StoreError::Down)?;
+            let files = batches.count_unattributed_files(key, cluster_wall_us()).await;
+            leftovers.unattributed_files += files.map_err(StoreError::Down)?;
         }
     }
     leftovers.name_matches = admin.identity.anonymize_users(&accounts, &principal.actor).await?;
