@@ -69,6 +69,22 @@ async fn a_resumable_upload_accepts_only_its_declared_content_in_order() {
 }
 
 #[tokio::test]
+async fn an_upload_without_a_declared_size_takes_its_content_in_one_request() {
+    let app = app().start().await.unwrap();
+    let client = &app.client;
+    let start = client.request(Method::POST, "/upload/v1beta/files").header("x-goog-upload-command", "start");
+    let started = client.send(start).await.unwrap();
+    let url = started.header("x-goog-upload-url").strip_prefix(&client.url("")).unwrap().to_owned();
+    for (command, offset) in [("upload", 0), ("finalize", 0), ("upload, finalize", MIB)] {
+        assert_rejected(&send(client, &url, command, offset, PDF).await, 400, "has no declared size");
+    }
+    let content = large_pdf(MIB + 7);
+    let file = send(client, &url, "upload, finalize", 0, &content).await.json()["file"].take();
+    assert_eq!(file["sizeBytes"], "1048583");
+    assert!(get(client, &format!("/v1beta/{}:download", file["name"].as_str().unwrap())).await.body == content);
+}
+
+#[tokio::test]
 async fn each_api_lists_the_same_files_in_its_own_format() {
     let app = app().start().await.unwrap();
     let client = &app.client;

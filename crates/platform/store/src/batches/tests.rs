@@ -185,11 +185,14 @@ async fn open_batches_are_counted_limited_and_paged_and_keys_take_turns() {
 async fn a_resumable_upload_needs_its_token_and_is_hidden_until_it_is_complete() {
     on_both(async |store| {
         let file = File { id: [1; 16], owner: [2; 16], purpose: "vision".into(), expires_at: 100, ..File::default() };
-        store.start_upload(&file, 70_000, [9; 16]).await.unwrap();
+        store.start_upload(&file, None, [9; 16]).await.unwrap();
+        assert_eq!(store.bytes_used_by(file.key_id, 0).await.unwrap(), File::BYTES_MAX);
+        assert_eq!(store.declare_upload_size(file.id, 70_000).await.unwrap(), 1);
+        assert_eq!(store.declare_upload_size(file.id, 5).await.unwrap(), 0, "the size cannot change");
         assert_eq!(store.bytes_used_by(file.key_id, 0).await.unwrap(), 70_000);
         assert_eq!(store.upload(file.id, [8; 16], 0).await.unwrap(), None);
         assert_eq!(store.upload(file.id, [9; 16], 100).await.unwrap(), None);
-        let mut upload = Upload { file: File { bytes: 70_000, ..file }, size: 70_000, is_complete: false };
+        let mut upload = Upload { file: File { bytes: 70_000, ..file }, size: Some(70_000), is_complete: false };
         assert_eq!(store.update_upload(&upload, 100).await.unwrap(), 0, "it has expired");
         assert_eq!(store.update_upload(&upload, 0).await.unwrap(), 1);
         assert_eq!(store.upload([1; 16], [9; 16], 0).await.unwrap().as_ref(), Some(&upload));

@@ -13,8 +13,8 @@ pub type UploadToken = [u8; 16];
 pub struct Upload {
     /// The file. Its `bytes` field is the number of bytes that have been stored so far.
     pub file: File,
-    /// The size that the client declared for the file, in bytes.
-    pub size: u64,
+    /// The size that the client declared for the file, in bytes. It is set before any content is stored.
+    pub size: Option<u64>,
     /// Whether the upload has been finalized, which makes the file visible.
     pub is_complete: bool,
 }
@@ -33,7 +33,7 @@ impl Upload {
 
 impl BatchStore {
     /// Registers the upload of a file of `size` bytes. The size counts toward the API key's storage from now on.
-    pub fn start_upload(&self, file: &File, size: u64, token: UploadToken) -> DbFuture<'_, u64> {
+    pub fn start_upload(&self, file: &File, size: Option<u64>, token: UploadToken) -> DbFuture<'_, u64> {
         let insert = dynamic_sql(format!(
             "INSERT INTO batch_files ({COLUMNS}, upload_size, upload_token, upload_received) \
              VALUES ($1, $2, $3, $4, $5, NULL, $6, $7, $8, $9, $10, 0)"
@@ -41,6 +41,12 @@ impl BatchStore {
         let insert = insert.bind(file.id).bind(file.owner).bind(file.key_id).bind(file.purpose.as_str());
         let insert = insert.bind(file.filename.as_str()).bind(file.created_at).bind(file.expires_at);
         self.execute(insert.bind(file.media_type.as_str()).bind(size).bind(hash(token)))
+    }
+
+    /// Sets the size of an upload that started without a size. Returns 0 instead of 1 if the upload already has a size.
+    pub fn declare_upload_size(&self, id: Id, size: u64) -> DbFuture<'_, u64> {
+        let update = sql("UPDATE batch_files SET upload_size = $2 WHERE id = $1 AND upload_size IS NULL");
+        self.execute(update.bind(id).bind(size))
     }
 
     /// Returns the upload of the file `id`, if `token` belongs to it and it has not expired.
@@ -69,5 +75,5 @@ fn hash(token: UploadToken) -> [u8; 32] {
 
 fn read_upload_row(row: &Row) -> Result<Upload, sqlx::Error> {
     let is_complete = row.optional_unsigned("final_bytes")?.is_some();
-    Ok(Upload { file: read_file_row(row)?, size: row.unsigned("upload_size")?, is_complete })
+    Ok(Upload { file: read_file_row(row)?, size: row.optional_unsigned("upload_size")?, is_complete })
 }

@@ -89,13 +89,17 @@ pub(crate) async fn start_upload(request: &BatchApiRequest, body: Body) -> Resul
     Ok(response)
 }
 
-fn declared_size(head: &Parts) -> Result<u64, Error> {
+fn declared_size(head: &Parts) -> Result<Option<u64>, Error> {
     if header(head, COMMAND) != Some("start") {
         let message = "Only resumable uploads are supported. Start the upload with the headers \
                        `X-Goog-Upload-Protocol: resumable` and `X-Goog-Upload-Command: start`.";
         return Err(Error::invalid("X-Goog-Upload-Command", message));
     }
-    match header(head, DECLARED_SIZE).and_then(|size| size.parse::<u64>().ok()) {
+    header(head, DECLARED_SIZE).map(parse_size).transpose()
+}
+
+fn parse_size(text: &str) -> Result<u64, Error> {
+    match text.parse::<u64>().ok() {
         None => {
             Err(Error::invalid(DECLARED_SIZE, format!("Set the `{DECLARED_SIZE}` header to the file's size in bytes.")))
         }
@@ -139,6 +143,15 @@ pub(crate) async fn continue_upload(
     if upload.is_complete || command == "query" {
         return Ok(status_response(head, &upload));
     }
+    // Stored chunks are immutable, so the size must be fixed before the first chunk is written.
+    if upload.size.is_none()
+        && command == "upload,finalize"
+        && header(head, OFFSET) == Some("0")
+        && let Some(length) = header(head, "content-length")
+    {
+        shared.store.declare_upload_size(id, parse_size(length)?).await.map_err(database_error)?;
+        upload = load().await?.ok_or_else(unknown)?;
+    }
     match command.as_str() {
         "upload" | "upload,finalize" => upload.file = store_content(shared, &upload, head, body).await?,
         "finalize" => {}
@@ -161,7 +174,7 @@ pub(crate) async fn continue_upload(
     if shared.store.update_upload(&upload, now()).await.map_err(database_error)? == 0 {
         let Some(current) = load().await? else {
             // The cleanup job may have deleted the file before the last chunks were written.
-            shared.chunks.purge(id, Some(upload.size)).await?;
+            shared.chunks.purge(id, upload.size).await?;
             return Err(unknown());
         };
         upload = current;
@@ -174,17 +187,28 @@ fn parse_upload_id(text: &str) -> Option<(Id, UploadToken)> {
     parse_id(id).zip(parse_id(token))
 }
 
+fn required_size(upload: &Upload) -> Result<u64, Error> {
+    upload.size.ok_or_else(|| {
+        let message = format!(
+            "This upload has no declared size. Send the whole file in one `upload, finalize` request with offset 0 and \
+             a `Content-Length` header, or start a new upload with the `{DECLARED_SIZE}` header."
+        );
+        Error::invalid(DECLARED_SIZE, message)
+    })
+}
+
 /// Stores the request's body at its offset, and returns the file's new metadata. Chunks are immutable, so each request
 /// must start and end at a chunk boundary or at the end of the file.
 async fn store_content(shared: &Arc<BatchContext>, upload: &Upload, head: &Parts, body: Body) -> Result<File, Error> {
-    let is_boundary = |offset: u64| offset.is_multiple_of(CHUNK_BYTES as u64) || offset == upload.size;
+    let size = required_size(upload)?;
+    let is_boundary = |offset: u64| offset.is_multiple_of(CHUNK_BYTES as u64) || offset == size;
     let received = upload.file.bytes;
     let offset = header(head, OFFSET).and_then(|offset| offset.parse::<u64>().ok());
     let offset = offset.filter(|&offset| offset <= received && is_boundary(offset)).ok_or_else(|| {
         Error::invalid(OFFSET, format!("The upload has received {received} bytes. Set `{OFFSET}` to {received}."))
     })?;
     let unparsed = Arc::new(AtomicUsize::new(0));
-    let remaining = (upload.size - offset) as usize;
+    let remaining = (size - offset) as usize;
     let chunks = stream_large_body(&shared.app.body_limits, remaining, (&head.headers, body), unparsed.clone())?;
     let mut chunks = Box::pin(chunks);
     let mut writer = Writer::resume(shared, File { bytes: offset, ..upload.file.clone() });
@@ -194,9 +218,9 @@ async fn store_content(shared: &Arc<BatchContext>, upload: &Upload, head: &Parts
     }
     if !is_boundary(writer.file.bytes) {
         let message = format!(
-            "The content ends after {} of the declared {} bytes. Send the rest of the file, or a multiple of \
+            "The content ends after {} of the declared {size} bytes. Send the rest of the file, or a multiple of \
              {CHUNK_BYTES} bytes.",
-            writer.file.bytes, upload.size
+            writer.file.bytes
         );
         return Err(Error::invalid("file", message));
     }
@@ -208,10 +232,12 @@ async fn store_content(shared: &Arc<BatchContext>, upload: &Upload, head: &Parts
 }
 
 fn finalize(shared: &BatchContext, upload: &mut Upload) -> Result<(), Error> {
-    if upload.file.bytes != upload.size {
+    let size = required_size(upload)?;
+    if upload.file.bytes != size {
         let message = format!(
-            "The upload has received {} of the declared {} bytes. Send the rest of the file before you finalize it.",
-            upload.file.bytes, upload.size
+            "The upload has received {} of the declared {size} bytes. Send the rest of the file before you finalize \
+             it.",
+            upload.file.bytes
         );
         return Err(Error::invalid("file", message));
     }
