@@ -234,7 +234,7 @@ async fn end_users_of_one_key_see_and_pay_for_only_their_own_batches() {
 #[tokio::test]
 async fn invalid_or_oversized_input_is_rejected_before_any_line_runs() {
     let app = app().pool("m", |pool| pool).set("batches.max_key_mb", 5).start().await.unwrap();
-    let invalid_input = format!("{}no json\n{}", lines(1), lines(2).replace("\"m\"", "\"other\""));
+    let invalid_input = format!("{}no json\n{}{{\n", lines(1), lines(2).replace("\"m\"", "\"other\""));
     let batch = create_with(&app.client, &invalid_input, "24h", &[]).await.json();
     let problems: Vec<_> = batch["errors"]["data"]
         .as_array()
@@ -242,7 +242,8 @@ async fn invalid_or_oversized_input_is_rejected_before_any_line_runs() {
         .iter()
         .map(|one| (one["code"].clone(), one["line"].clone()))
         .collect();
-    let expected = [("invalid_json_line", 2), ("duplicate_custom_id", 3), ("model_not_found", 4)];
+    let expected =
+        [("invalid_json_line", 2), ("duplicate_custom_id", 3), ("model_not_found", 4), ("invalid_json_line", 5)];
     assert_eq!(
         (&batch["status"], problems),
         (&json!("failed"), expected.map(|(code, line)| (json!(code), json!(line))).to_vec())

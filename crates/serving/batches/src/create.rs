@@ -103,6 +103,7 @@ pub(crate) async fn validate_input(request: &BatchApiRequest, reader: InputReade
         Some(Problem { code, message: failure.message, line: Some(line), param })
     });
     input.problems.extend(rejected.take(10));
+    input.problems.sort_by_key(|problem| problem.line);
     Ok(input)
 }
 
