@@ -93,6 +93,8 @@ async fn logprobs_are_translated_in_every_direction() {
             if stream && client == "responses" {
                 let all = logprobs(client, &words);
                 assert_eq!(event(&reply, "response.output_text.done")["logprobs"], all);
+                assert_eq!(event(&reply, "response.content_part.done")["part"]["logprobs"], json!([]));
+                assert_eq!(event(&reply, "response.output_item.done")["item"]["content"][0]["logprobs"], all);
                 assert_eq!(event(&reply, "response.completed")["response"]["output"][0]["content"][0]["logprobs"], all);
             }
         }

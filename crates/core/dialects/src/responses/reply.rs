@@ -218,7 +218,8 @@ impl Writer {
             self.emit_part_event(&format!("{name}.done"), &block_content.block, done, out);
         }
         if let Some(event) = part_event_name(&block_content.block, "done") {
-            let part = part_json(&block_content, &tokens);
+            // The events before and after this one already contain the log probabilities.
+            let part = part_json(&block_content, &[]);
             self.emit_part_event(event, &block_content.block, |o| _ = o.raw("part", &part), out);
         }
         let item = self.item_json(&block_content, progress, &tokens);
