@@ -9,6 +9,7 @@ from typing import Any
 
 import jsonschema
 import pydantic
+from google.genai import types as gemini_types
 from rig import Json
 
 # The exceptions below are explained in docs/clients/schema-conformance.md.
@@ -97,8 +98,10 @@ def adapter(sdk_type: Any) -> Any:
 
 def sdk_problems(sdk_type: Any, value: Any) -> list[str]:
     """Validates against an SDK type, without the SDK's usual tolerance for missing fields and other types."""
+    # Google's APIs write sizes and times as strings, which the SDK's types for files convert.
+    is_strict = sdk_type not in (gemini_types.File, gemini_types.ListFilesResponse)
     try:
-        adapter(sdk_type).validate_json(json.dumps(with_listed_values(value)), strict=True)
+        adapter(sdk_type).validate_json(json.dumps(with_listed_values(value)), strict=is_strict)
     except pydantic.ValidationError as error:
         return [f"SDK {one['loc']}: {one['msg']}" for one in error.errors()[:3]]
     return []

@@ -32,6 +32,8 @@ from websockets.sync.client import connect
 
 FIXTURES = pathlib.Path(__file__).parents[2] / "crates/core/dialects/src/tests/fixtures"
 JSON, SSE = "application/json", "text/event-stream"
+FORM = "multipart/form-data; boundary=b"
+ANTHROPIC: Json = {"anthropic_version": "2023-06-01"}
 
 
 @dataclasses.dataclass
@@ -57,10 +59,15 @@ KINDS: dict[str, tuple[dict[str, str | None], Any]] = {
     "compaction without user messages": ({}, openai.types.responses.CompactedResponse),
     "conversation": ({"openai": "ConversationResource"}, openai.types.conversations.Conversation),
     "conversation items": ({"openai": "ConversationItemList"}, openai.types.conversations.ConversationItemList),
+    "deleted conversation": ({"openai": "DeletedConversationResource"}, None),
+    "images": ({"openai": "ImagesResponse"}, openai.types.ImagesResponse),
+    "image event": ({"openai": "ImageGenCompletedEvent"}, openai.types.ImageGenCompletedEvent),
     "input items": ({"openai": "ResponseItemList"}, openai.types.responses.ResponseItemList),
     "input tokens": ({"openai": "TokenCountsResource"}, openai.types.responses.InputTokenCountResponse),
     "embeddings": ({"openai": "CreateEmbeddingResponse"}, openai.types.CreateEmbeddingResponse),
     "models": ({"openai": "ListModelsResponse"}, None),
+    "model": ({"openai": "Model"}, openai.types.Model),
+    "deleted file": ({"openai": "DeleteFileResponse"}, openai.types.FileDeleted),
     "file": ({"openai": "OpenAIFile"}, openai.types.FileObject),
     "files": ({"openai": "ListFilesResponse"}, None),
     "batch": ({"openai": "Batch"}, openai.types.Batch),
@@ -69,11 +76,19 @@ KINDS: dict[str, tuple[dict[str, str | None], Any]] = {
     "anthropic event": ({"anthropic": None}, anthropic.types.RawMessageStreamEvent),
     "anthropic error": ({"anthropic": "ErrorResponse"}, anthropic.types.ErrorResponse),
     "anthropic models": ({"anthropic": "ListResponse_ModelInfo_"}, None),
+    "anthropic model": ({"anthropic": "ModelInfo"}, anthropic.types.ModelInfo),
+    "anthropic file": ({"anthropic": "FileMetadataSchema"}, anthropic.types.FileMetadata),
+    "anthropic files": ({"anthropic": "FileListResponse"}, None),
+    "anthropic deleted file": ({"anthropic": "FileDeleteResponse"}, anthropic.types.DeletedFile),
+    "anthropic batches": ({"anthropic": "ListResponse_MessageBatch_"}, None),
     "anthropic tokens": ({"anthropic": "CountMessageTokensResponse"}, anthropic.types.MessageTokensCount),
     "anthropic batch": ({"anthropic": "MessageBatch"}, anthropic.types.messages.MessageBatch),
     "anthropic result": ({"anthropic": "MessageBatchIndividualResponse"}, None),
     "gemini": ({}, gemini_types.GenerateContentResponse),
     "gemini event": ({}, gemini_types.GenerateContentResponse),
+    "gemini file": ({}, gemini_types.File),
+    "gemini files": ({}, gemini_types.ListFilesResponse),
+    "gemini tokens": ({}, gemini_types.CountTokensResponse),
     "gemini error": ({}, dict[str, GeminiError]),
 }
 
@@ -127,6 +142,13 @@ def chat_reply(text: str, stream: bool) -> tuple[int, str, str]:
     return (200, SSE, f"data: {body}\n\ndata: [DONE]\n\n") if stream else (200, JSON, body)
 
 
+def upload_form(content: str, purpose: str | None = None) -> bytes:
+    """Returns the body of a file upload. Anthropic's uploads have no `purpose`."""
+    parts = [*([("purpose", "", purpose)] if purpose else []), ("file", '; filename="a.txt"', content)]
+    form = "".join(f'--b\r\nContent-Disposition: form-data; name="{a}"{b}\r\n\r\n{c}\r\n' for a, b, c in parts)
+    return f"{form}--b--\r\n".encode()
+
+
 class Validator:
     def __init__(self, gateway: Gateway, documents: list[Document]) -> None:
         self.gateway = gateway
@@ -136,6 +158,9 @@ class Validator:
 
     def check(self, kind: str, value: Any, case: str) -> None:
         schemas, sdk_type = KINDS[kind]
+        # The Open Responses specification has no generated images.
+        if "image_generation_call" in json.dumps(value):
+            schemas = {"openai": schemas["openai"]}
         found = [one for vendor, name in schemas.items() for one in self.documents[vendor].problems(name, value)]
         for problem in found + (sdk_problems(sdk_type, value) if sdk_type else []):
             self.problems.setdefault(f"{kind}: {problem}", case)
@@ -226,10 +251,14 @@ class Validator:
         self.check("compaction without user messages", {**compacted, "output": output}, "/v1/responses/compact")
         conversation = self.call("conversation", "POST", "/v1/conversations", {"items": items})
         self.call("conversation items", "GET", f"/v1/conversations/{conversation['id']}/items")
+        self.call("deleted conversation", "DELETE", f"/v1/conversations/{conversation['id']}")
+        self.call("gemini tokens", "POST", "/v1beta/models/chat:countTokens", request("gemini", "chat", False)[1])
         self.call("input tokens", "POST", "/v1/responses/input_tokens", body)
         self.call("anthropic tokens", "POST", "/v1/messages/count_tokens", request("anthropic", "chat", False)[1])
         self.call("models", "GET", "/v1/models")
-        self.call("anthropic models", "GET", "/v1/models", anthropic_version="2023-06-01")
+        self.call("anthropic models", "GET", "/v1/models", **ANTHROPIC)
+        self.call("model", "GET", "/v1/models/chat")
+        self.call("anthropic model", "GET", "/v1/models/chat", **ANTHROPIC)
         Provider.reply = (200, JSON, '{"embeddings":[{"values":[0.5]}],"embedding":{"values":[0.5]}}')
         self.call("embeddings", "POST", "/v1/embeddings", {"model": "gemini", "input": "a"})
 
@@ -238,10 +267,7 @@ class Validator:
         self.call("files", "GET", "/v1/files")
         path, body = request("chat", "chat", False)
         line = json.dumps({"custom_id": "a", "method": "POST", "url": path, "body": body})
-        parts = [("purpose", "", "batch"), ("file", '; filename="a.jsonl"', line)]
-        form = "".join(f'--b\r\nContent-Disposition: form-data; name="{a}"{b}\r\n\r\n{c}\r\n' for a, b, c in parts)
-        upload = f"{form}--b--\r\n".encode()
-        file = self.call("file", "POST", "/v1/files", upload, content_type="multipart/form-data; boundary=b")
+        file = self.call("file", "POST", "/v1/files", upload_form(line, "batch"), content_type=FORM)
         batch = {"input_file_id": file["id"], "endpoint": path, "completion_window": "24h"}
         self.call("batch", "POST", "/v1/batches", batch)
         self.call("files", "GET", "/v1/files")
@@ -256,6 +282,42 @@ class Validator:
         for result in self.gateway.send("GET", url)[1].splitlines():
             self.check("anthropic result", json.loads(result), url)
         self.call("batches", "GET", "/v1/batches")
+        self.call("anthropic batches", "GET", "/v1/messages/batches")
+
+    def files(self) -> None:
+        for purpose in ("user_data", "vision", "assistants"):
+            file = self.call("file", "POST", "/v1/files", upload_form("a", purpose), content_type=FORM)
+        other = self.call("anthropic file", "POST", "/v1/files", upload_form("a"), content_type=FORM, **ANTHROPIC)
+        self.call("file", "GET", f"/v1/files/{other['id']}")
+        self.call("files", "GET", "/v1/files")
+        self.call("anthropic files", "GET", "/v1/files", **ANTHROPIC)
+        listed = self.call("gemini files", "GET", "/v1beta/files")
+        self.call("gemini file", "GET", f"/v1beta/{listed['files'][0]['name']}")
+        self.call("deleted file", "DELETE", f"/v1/files/{file['id']}")
+        self.call("anthropic deleted file", "DELETE", f"/v1/files/{other['id']}", **ANTHROPIC)
+
+    def images(self) -> None:
+        parts = [{"text": "a"}, {"inlineData": {"mimeType": "image/png", "data": "iVBORw0KGgo="}}]
+        usage = {"promptTokenCount": 1, "candidatesTokenCount": 1290}
+        candidate = {"content": {"parts": parts}, "finishReason": "STOP"}
+        body = json.dumps({"candidates": [candidate], "usageMetadata": usage})
+        for stream in (True, False):
+            Provider.reply = (200, SSE, f"data: {body}\n\n") if stream else (200, JSON, body)
+            for client in ("chat", "responses", "anthropic"):
+                self.generate(client, "gemini", stream, "image")
+        prompt = {"model": "gemini", "prompt": "a"}
+        self.call("images", "POST", "/v1/images/generations", prompt)
+        text = self.gateway.send("POST", "/v1/images/generations", {**prompt, "stream": True})[1]
+        self.check("image event", json.loads(text.split("data: ")[1]), "/v1/images/generations")
+
+    def route_errors(self) -> None:
+        for client, headers, paths in (
+            ("chat", {}, ("/v1/vector_stores", "/v1/files/a", "/v1/conversations/a", "/v1/embeddings", "/openai/a")),
+            ("anthropic", ANTHROPIC, ("/v1/skills", "/v1/files/a", "/v1/messages/batches/a", "/v1/messages", "/v1/a")),
+            ("gemini", {}, ("/v1beta/cachedContents", "/v1beta/files/a", "/v1beta/models/a", "/v1beta/a")),
+        ):
+            for path in paths:
+                self.check(f"{client} error", json.loads(self.gateway.send("GET", path, None, **headers)[1]), path)
 
     def sockets(self) -> None:
         Provider.reply = chat_reply("a", True)
@@ -301,6 +363,9 @@ def main() -> int:
             validator.rejections()
             validator.resources()
             validator.batches()
+            validator.files()
+            validator.images()
+            validator.route_errors()
             validator.sockets()
             validator.translations()
             validator.guardrails()
