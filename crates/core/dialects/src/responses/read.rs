@@ -139,7 +139,7 @@ fn parse_tool(
         "function" => request.tools.push(parse_function(&mut fields)?),
         "custom" => request.tools.push(parse_custom_tool(&mut fields)?),
         // These tools are run by OpenAI.
-        "web_search" | "web_search_preview" | "tool_search" => {
+        kind if kind.starts_with("web_search") || kind == "tool_search" => {
             request.omitted.push("tools".into());
             return Ok(());
         }

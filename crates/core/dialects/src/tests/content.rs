@@ -206,6 +206,15 @@ fn a_forced_tool_that_the_model_does_not_receive_is_rejected() {
 }
 
 #[test]
+fn every_version_of_openais_web_search_is_reported_as_omitted() {
+    for kind in ["web_search", "web_search_2025_08_26", "web_search_preview", "web_search_preview_2025_03_11"] {
+        let body = json!({"model": "m", "input": "hi", "tools": [{"type": kind}]});
+        let (got, written) = sent(Wire::Responses, Wire::Chat, "up", &body);
+        assert_eq!((got.get("tools"), written.omitted), (None, vec!["tools".into()]), "{kind}");
+    }
+}
+
+#[test]
 fn no_reasoning_becomes_a_setting_that_each_model_accepts() {
     let body = openai(json!({"reasoning_effort": "none"}));
     for (model, thinking, effort) in [
