@@ -21,6 +21,7 @@ mod prompt_files;
 mod prompt_tokens;
 mod quota_shortfall;
 mod rate_limit_tokens;
+mod realtime_route;
 mod referenced_files;
 mod relay;
 mod request_encoding;

@@ -1,6 +1,6 @@
 //! Decides which models a caller may use, including models that a request names outside its `model` field.
 
-use crate::relay::RealtimeRoute;
+use crate::realtime_route::RealtimeRoute;
 use engine::app::App;
 use engine::error::Error;
 use engine::routing::{Pool, ResolvedModel};

@@ -1,6 +1,6 @@
 //! The origin of a request, and the ways in which the pipeline treats each origin differently.
 
-use crate::relay::RealtimeRoute;
+use crate::realtime_route::RealtimeRoute;
 use engine::batch_line::BatchLine;
 use engine::routing::Target;
 use std::sync::Arc;

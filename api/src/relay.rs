@@ -31,7 +31,7 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Response, StatusCode};
 use http_body_util::BodyExt;
 use simdutf8::basic::from_utf8;
-pub(crate) use socket_call::{HeldCall, RealtimeRoute, SocketCallInfo};
+pub(crate) use socket_call::{HeldCall, SocketCallInfo};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;

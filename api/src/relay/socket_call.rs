@@ -2,32 +2,16 @@
 //! takes the call from the HTTP response's extensions and must end it.
 
 use super::RelayOptions;
+use crate::realtime_route::RealtimeRoute;
 use crate::settlement::Call;
 use axum::body::Body;
 use bytes::Bytes;
-use dialects::endpoints::Attachments;
-use engine::routing::{ResolvedModel, Target};
 use engine::screening::ResponseRules;
 use engine::upstream::{ProviderSocket, UpstreamResponse, take_socket};
 use http::Response;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::time::Instant;
-
-/// The model and target that a realtime session's provider WebSocket is connected to. Every request of the session uses
-/// them.
-#[derive(Clone, Debug)]
-pub(crate) struct RealtimeRoute {
-    /// The model that the client requested. `resolved` may be a fallback for this model.
-    pub(crate) requested_name: Arc<str>,
-    pub(crate) resolved: ResolvedModel,
-    /// The model that is charged.
-    pub(crate) model: Arc<str>,
-    pub(crate) target: Arc<Target>,
-    /// The size of the conversation history that the provider stores for the session, which counts as input to each
-    /// request.
-    pub(crate) attachments: Attachments,
-}
 
 /// The route, request body and output cap that the pipeline determined for a request that is sent over a provider
 /// WebSocket.

@@ -13,7 +13,8 @@ mod settings;
 mod transcripts;
 
 use super::{ClientSocket, Handshake, SocketContext, SocketEvent};
-use crate::relay::{HeldCall, RealtimeRoute};
+use crate::realtime_route::RealtimeRoute;
+use crate::relay::HeldCall;
 use crate::settlement::{CallEnding, InterruptSource};
 use crate::{inference, response_headers};
 use axum::body::Body;
