@@ -27,6 +27,7 @@ use engine::{body, priority, upstream};
 use http::{HeaderMap, HeaderName};
 use ledger::model::Priority;
 use std::sync::Arc;
+use std::time::Duration;
 use store::identity::{Caller, read_tag};
 
 /// Reads and parses the request body, resolves the requested model, applies guardrails, and estimates the request's
@@ -53,7 +54,7 @@ pub(super) async fn read(
     let (outline, body) = parse(&route, &headers, &body, context).await?;
     request_rules::check(app, &outline, &body, context).await?;
     let priority = choose_priority(app, &origin, &caller, &headers, &outline)?;
-    let mut max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
+    let max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
 
     let model: Arc<str> = outline.params.model.as_str().into();
     let ModelResolution { name, requested, resolved: found, receiver } =
@@ -75,10 +76,7 @@ pub(super) async fn read(
     let (ScreenedRequest { outline, body, screening, policy }, estimate) =
         screened.estimate(app, payer, request, (model, found), context).await?;
     context.pool = Some(estimate.resolved.pool.label.clone());
-    if estimate.resolved.pool.replicas.is_some() && !app.replicas.has_ready(&estimate.resolved.pool.label, &[]) {
-        // A replica must start first, so a request that sets no wait time gets the maximum.
-        max_wait = priority::max_wait(&headers, app.queue_wait_max, app.queue_wait_max)?;
-    }
+    let max_wait = cold_start_wait(app, &estimate.resolved.pool, &headers)?.unwrap_or(max_wait);
 
     let family = outline.wire.family();
     let forwarded = upstream::forwardable_headers(&headers, family, &app.pools.client_headers(), &app.withheld_headers);
@@ -113,6 +111,13 @@ pub(super) async fn read(
     read.attempts = plan_attempts(app, &read, affinity);
     read.credentials.headers = headers;
     Ok(read)
+}
+
+/// Returns how long the request may wait if one of the model's replicas must start first. A request that sets no wait
+/// time then gets the maximum.
+fn cold_start_wait(app: &App, pool: &Pool, headers: &HeaderMap) -> Result<Option<Duration>, Error> {
+    let is_cold = pool.replicas.is_some() && !app.replicas.has_ready(&pool.label, &[]);
+    is_cold.then(|| priority::max_wait(headers, app.queue_wait_max, app.queue_wait_max)).transpose()
 }
 
 /// Creates the request's retry state, which determines the targets and fallback models that may serve the request.
