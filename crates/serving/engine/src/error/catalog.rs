@@ -251,6 +251,12 @@ pub const ERROR_CODES: &[ErrorCode] = &[
         action: "Retry with backoff. The failed request may have been charged.",
     },
     ErrorCode {
+        code: "untranslatable_response",
+        status: 502,
+        meaning: "The model's response contains a part that your API format cannot express, such as audio.",
+        action: "Do not retry. Use the provider's API format or another model. The request was charged.",
+    },
+    ErrorCode {
         code: "overloaded",
         status: 503,
         meaning: "The node is overloaded or shutting down, or a service that it needs is unavailable.",
