@@ -126,7 +126,7 @@ async fn an_oversized_conversation_gets_an_actionable_error() {
     let rejected = respond(&app.client, &next("resp_2000", true, 1)).await;
     let message = rejected.json()["error"]["message"].as_str().unwrap().to_owned();
     assert_eq!((rejected.status, &rejected.json()["error"]["param"]), (400, &json!("previous_response_id")));
-    assert!(message.contains("2000 stored responses") && message.contains("Start a new conversation"), "{message}");
+    assert!(message.contains("2000 stored responses") && message.contains("/responses/compact"), "{message}");
     assert_eq!(respond(&app.client, &next("resp_2000", false, 1)).await.status, 200);
     // Each turn is within the limit, but the whole conversation is not.
     let long = respond(&app.client, &next(first["id"].as_str().unwrap(), true, 150_000)).await.json();
