@@ -81,9 +81,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     match request.tool_choice {
         Some(ToolChoice::None) => request.image_output = None,
         Some(ToolChoice::Any(ref names)) if !names.is_empty() || !request.tools.is_empty() => {
-            if request.image_output.take().is_some() {
-                request.omitted.push("tools".into());
-            }
+            request.omitted.extend(request.image_output.take().map(|_| "tools".into()));
         }
         Some(ToolChoice::Any(_)) if request.image_output.is_some() => require_image(&mut request),
         _ => {}
