@@ -33,10 +33,10 @@ def check_prompts(gpt, claude, gemini, ids, record):
     files = [gemini.files.get(name=id) for id in ids]
     for model in UPSTREAMS:
         for send in [
-            lambda: gpt.chat.completions.create(model=model, messages=user([{"type": "file", "file": {"file_id": id}} for id in ids])),
-            lambda: gpt.responses.create(model=model, input=user(inputs)),
-            lambda: claude.messages.create(model=model, max_tokens=50, messages=user(blocks)),
-            lambda: gemini.models.generate_content(model=model, contents=files),
+            lambda model=model: gpt.chat.completions.create(model=model, messages=user([{"type": "file", "file": {"file_id": id}} for id in ids])),
+            lambda model=model: gpt.responses.create(model=model, input=user(inputs)),
+            lambda model=model: claude.messages.create(model=model, max_tokens=50, messages=user(blocks)),
+            lambda model=model: gemini.models.generate_content(model=model, contents=files),
         ]:
             send()
             sent = json.dumps(record()[-1])
