@@ -258,6 +258,13 @@ async fn unknown_route(State(app): AppState, request: Request) -> Response<Body>
     if let Some(response) = cors::preflight_response(&request) {
         return response;
     }
+    if is_browser_at_root(&request) {
+        return Response::builder()
+            .status(http::StatusCode::FOUND)
+            .header(http::header::LOCATION, "/console")
+            .body(Body::empty())
+            .expect("the status and the header are valid");
+    }
     let error = unsupported_error(&request).unwrap_or_else(|| match sockets::is_upgrade(request.headers()) {
         true => Error::NoWebSocket,
         false => Error::UnknownRoute {
@@ -266,6 +273,12 @@ async fn unknown_route(State(app): AppState, request: Request) -> Response<Body>
         },
     });
     reject(&app, &request, error)
+}
+
+/// Returns whether a browser opened `/`. API clients do not request HTML, so they still receive a JSON error.
+fn is_browser_at_root(request: &Request) -> bool {
+    let accept = request.headers().get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
+    request.method() == Method::GET && request.uri().path() == "/" && accept.is_some_and(|it| it.contains("text/html"))
 }
 
 pub(crate) async fn wrong_method(State(app): AppState, method: Method, request: Request) -> Response<Body> {

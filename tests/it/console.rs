@@ -20,7 +20,7 @@ pub(crate) struct ConsoleClient {
 }
 
 impl ConsoleClient {
-    async fn new(node: &GatewayProcess, key: &str) -> (u16, Self) {
+    pub(crate) async fn new(node: &GatewayProcess, key: &str) -> (u16, Self) {
         let client = Client::builder().redirect(Policy::none()).build().unwrap();
         let visitor = Self { client, base_url: node.base_url(), cookie: String::new() };
         let response = visitor.post("/console/sign-in", &[("key", key), ("to", "/console/money")], "same-origin").await;
@@ -59,7 +59,7 @@ async fn only_admins_can_access_the_console() {
         let (status, visitor) = ConsoleClient::new(&app.gateway, key).await;
         assert!([401, 403].contains(&status) && visitor.cookie.is_empty(), "{key}: {status}");
         let (status, page) = visitor.get("/console/people").await;
-        assert!(status == 401 && page.contains("Sign in") && !page.contains("New key"), "{page}");
+        assert!(status == 401 && page.contains("Sign in") && !page.contains("Create key"), "{page}");
     }
     // Any other key shows only what that key is allowed to see.
     let (_, person) = ConsoleClient::new(&app.gateway, app.client.key()).await;
@@ -163,8 +163,8 @@ async fn each_page_does_its_task_in_a_browser() {
     browser.fill("Key", &app.gateway.admin_key().unwrap()).await;
     browser.press("Sign in").await;
 
-    // Users and keys: a validation error appears next to the input, and the key is shown only once.
-    browser.wait_for_text("New key").await;
+    // API keys: a validation error appears next to the input, and the key is shown only once.
+    browser.press("Create key").await;
     browser.fill("Name", NAME).await;
     browser.fill("Tokens per day", "2,5").await;
     browser.press("Create key").await;
@@ -324,6 +324,7 @@ async fn every_page_fits_its_window() {
             ("requests/advice", "advice"),
             ("requests/damage?limit=key:research-prod&from=1h+ago", "damage"),
             ("changes", "changes"),
+            ("cluster", "cluster"),
             ("find?q=search", "search"),
             ("playground", "playground"),
         ] {
@@ -473,17 +474,17 @@ async fn one_sign_in_works_on_every_node_and_a_node_can_be_drained_and_resumed()
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     let (_, first) = ConsoleClient::new(&cluster.nodes[0], &cluster.nodes[0].admin_key().unwrap()).await;
     let second = ConsoleClient { base_url: cluster.nodes[1].base_url(), ..first };
-    let changes = async || second.get("/console/changes").await.1;
-    wait_until(async || changes().await.matches(">Drain<").count() == 3).await;
-    let drain = [("_call", "put /cluster/members/3/drain"), ("_back", "/console/changes")];
+    let nodes = async || second.get("/console/cluster").await.1;
+    wait_until(async || nodes().await.matches(">Drain<").count() == 3).await;
+    let drain = [("_call", "put /cluster/members/3/drain"), ("_back", "/console/cluster")];
     let confirmation = second.post("/console/call", &drain, "same-origin").await;
     assert!(confirmation.status() == 200 && confirmation.text().await.unwrap().contains("Are you sure?"));
     let confirmed = [&drain[..], &[("_sure", "yes")]].concat();
     assert_eq!(second.post("/console/call", &confirmed, "same-origin").await.status(), 303);
-    wait_until(async || changes().await.contains("Undrain")).await;
-    let back = [("_call", "delete /cluster/members/3/drain"), ("_back", "/console/changes")];
+    wait_until(async || nodes().await.contains("Undrain")).await;
+    let back = [("_call", "delete /cluster/members/3/drain"), ("_back", "/console/cluster")];
     assert_eq!(second.post("/console/call", &back, "same-origin").await.status(), 303);
-    wait_until(async || !changes().await.contains("Undrain")).await;
+    wait_until(async || !nodes().await.contains("Undrain")).await;
 }
 
 #[tokio::test]

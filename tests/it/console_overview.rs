@@ -88,9 +88,9 @@ async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_o
         .await;
     wait_until(async || !browser.text().await.contains("Allow all regions")).await;
     browser.open(&format!("{console}/money")).await;
-    browser.click(".columns a").await;
+    browser.click(".chart a").await;
     wait_until(async || browser.url().await.contains("by=day&from=")).await;
-    browser.click(".columns a").await;
+    browser.click(".chart a").await;
     browser.press("search").await;
     browser.wait_for_text("search-prod").await;
     browser.close().await;

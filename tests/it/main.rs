@@ -29,6 +29,7 @@ mod config_plans;
 mod config_transfer;
 mod console;
 mod console_overview;
+mod console_shell;
 mod containers;
 mod conventions;
 mod crash;

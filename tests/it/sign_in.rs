@@ -193,10 +193,10 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     browser.press("Sign in with company").await;
     sign_in_at_provider(&browser, "ann").await;
     // Users see only their own data, create keys within their team's limits, and choose which team is charged.
-    browser.wait_for_text("Users and keys").await;
+    browser.wait_for_text("API keys").await;
     browser.open(&console).await;
     let page = browser.wait_for_text("Your requests are charged to").await;
-    assert!(page.contains("charged to team search") && !page.contains("Audit log and cluster"), "{page}");
+    assert!(page.contains("charged to team search") && !page.contains("Audit log"), "{page}");
     browser.fill("Name", "my-editor").await;
     browser.press("Create key").await;
     let page = browser.wait_for_text("It will not be shown again").await;
@@ -220,7 +220,7 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     browser.fill("Key", &leads).await;
     browser.press("Sign in").await;
     let page = browser.wait_for_text("my-editor").await;
-    assert!(page.contains("Usage and spend") && !page.contains("of-others") && !page.contains("Logs\n"), "{page}");
+    assert!(page.contains("Usage & spend") && !page.contains("of-others") && !page.contains("Logs\n"), "{page}");
     browser.close().await;
 
     // An administrator at the identity provider is also an administrator of the gateway.

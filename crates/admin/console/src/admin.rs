@@ -47,19 +47,25 @@ impl Default for FallbackCache {
 pub(crate) struct ConsoleError {
     pub(crate) status: StatusCode,
     pub(crate) message: String,
+    /// The member of the request body that caused the error. A form shows the message next to that field.
+    pub(crate) field: Option<String>,
 }
 
 impl ConsoleError {
+    pub(crate) fn new(status: StatusCode, message: String) -> Self {
+        Self { status, message, field: None }
+    }
+
     pub(crate) fn not_found(message: &str) -> Self {
-        Self { status: StatusCode::NOT_FOUND, message: message.to_owned() }
+        Self::new(StatusCode::NOT_FOUND, message.to_owned())
     }
 
     pub(crate) fn forbidden(message: &str) -> Self {
-        Self { status: StatusCode::FORBIDDEN, message: message.to_owned() }
+        Self::new(StatusCode::FORBIDDEN, message.to_owned())
     }
 
     pub(crate) fn invalid(message: String) -> Self {
-        Self { status: StatusCode::BAD_REQUEST, message }
+        Self::new(StatusCode::BAD_REQUEST, message)
     }
 }
 
@@ -69,7 +75,7 @@ pub(crate) async fn read_error(response: Response) -> ConsoleError {
     let body = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.unwrap_or_default();
     let response: ErrorResponse = serde_json::from_slice(&body).unwrap_or_default();
     let message = if response.error.message.is_empty() { status.to_string() } else { response.error.message };
-    ConsoleError { status, message }
+    ConsoleError { status, message, field: response.error.field }
 }
 
 fn parse<R: DeserializeOwned>(body: &[u8]) -> Result<R, ConsoleError> {
@@ -175,7 +181,7 @@ impl Admin {
         let result = tokio::time::timeout(timeout, self.fetch_bytes(Method::GET, &uri, Body::empty())).await;
         let result = result.unwrap_or_else(|_| {
             let message = format!("The request timed out after {} s.", timeout.as_secs());
-            Err(ConsoleError { status: StatusCode::GATEWAY_TIMEOUT, message })
+            Err(ConsoleError::new(StatusCode::GATEWAY_TIMEOUT, message))
         });
         let cache_key = (self.bearer.clone(), uri);
         let cache = || self.cache.0.lock();

@@ -1,65 +1,30 @@
-//! The Audit log and cluster page: the nodes, and the history of changes with buttons to undo them.
+//! The Audit log page: the history of changes, with buttons to undo them.
 
 use crate::admin::url_segment;
 use crate::audit_format::describe_change;
-use crate::formatting::{count, or_dash, time};
+use crate::formatting::{or_dash, time};
 use crate::layout::{Page, button, items, table};
 use crate::view::View;
 use admin_api::access::audit::{self, AuditEntry, AuditLog};
-use admin_api::cluster::database::{self, DatabaseNode};
-use admin_api::cluster::members::{self, ClusterStatus};
 use admin_api::guardrails::rules;
 use admin_api::models::config::{self, ConfigHistory};
 use maud::{Markup, html};
 use serde_json::Value;
 
 pub(crate) async fn page(view: &View) -> Page {
-    let (cluster, databases, history, rules, audit) = tokio::join!(
-        view.admin.fetch_optional(members::STATUS.request()),
-        view.admin.fetch_optional(database::STATUS.request()),
+    let (history, rules, audit) = tokio::join!(
         view.admin.fetch_optional(config::HISTORY.request()),
         view.admin.fetch_optional(rules::LIST.request()),
         view.admin.fetch_optional(view.forward_params(audit::LIST.request(), |name| name == "before"))
     );
     let live = html! {
-        h2 { "Nodes" } (nodes_table(view, cluster.as_ref(), &databases.unwrap_or_default().nodes))
-        p { a.button href="/console/files/ledger.backup" download { "Back up cluster state" } " "
-            a.button href="/console/changes/ledger" { "Limit history" } }
         h2 { "Models and aliases" } (versions_table(view, history.as_ref()))
-        h2 { "Audit log" } (events_table(view, audit.as_ref(), rules.map(|rules| rules.version)))
+        h2 { "All changes" } (events_table(view, audit.as_ref(), rules.map(|rules| rules.version)))
     };
-    Page::new("Audit log and cluster", live).refresh_every(if view.param("before").is_some() { 0 } else { 3 })
-}
-
-fn nodes_table(view: &View, cluster: Option<&ClusterStatus>, databases: &[DatabaseNode]) -> Markup {
-    let nodes = items(cluster, |cluster| &cluster.nodes);
-    let several = nodes.len() > 1;
-    let rows: Vec<Vec<Markup>> = nodes.iter().map(|node| {
-        let id = node.id;
-        // `draining`, `drained` or `fenced`. The field is absent while the node is in service.
-        let part = node.part.as_ref();
-        let is_leader = cluster.is_some_and(|cluster| cluster.leader_id == Some(id));
-        let indexes = cluster.map(|cluster| cluster.committed_index).zip(node.applied_index);
-        let database = databases.iter().find(|database| database.node == id);
-        vec![
-            html! { (id) @if is_leader { " " span.small { "leader" } } },
-            html! { (node.addr) },
-            html! { @if node.alive { span.good { "healthy" } @if let Some(part) = part { ", " (part) } } @else { span.bad { "not responding" } } },
-            html! { @if let Some((committed, applied)) = indexes { (count(committed.saturating_sub(applied))) " entries" } @else { "–" } },
-            html! { (or_dash(node.version.as_ref())) },
-            html! { (or_dash(database.and_then(|database| database.name.as_ref()))) },
-            html! { @if several {
-                @if part.is_some() { (button(view, &format!("delete /cluster/members/{id}/drain"), &[], "Undrain")) }
-                @else { (button(view, &format!("put /cluster/members/{id}/drain"), &[], "Drain")) }
-            } },
-        ]
-    }).collect();
-    table(
-        &["Node", "Address", "Status", "Replication lag", "Version", "Database", ""],
-        cluster.is_some(),
-        &rows,
-        &html! { "No nodes found." },
-    )
+    Page::new("Audit log", live)
+        .with_description("Who changed what, and when.")
+        .with_actions(html! { a.button href="/console/audit/limits" { "Limit history" } })
+        .refresh_every(if view.param("before").is_some() { 0 } else { 3 })
 }
 
 fn versions_table(view: &View, history: Option<&ConfigHistory>) -> Markup {

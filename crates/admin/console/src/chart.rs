@@ -1,4 +1,4 @@
-//! Bar and column charts. They are drawn as SVG because the content security policy forbids inline styles.
+//! Gauges and bars for table cells. They are drawn as SVG because the content security policy forbids inline styles.
 
 use maud::{Markup, html};
 
@@ -29,35 +29,4 @@ pub(crate) fn bar(part: u64, longest: u64) -> Markup {
             rect.fine width=(format!("{width:.2}")) height="10" {}
         }
     }
-}
-
-/// One vertical bar of a column chart, which represents one day or month.
-pub(crate) struct Column {
-    pub(crate) name: String,
-    pub(crate) size: u64,
-    /// The column's value (`size`), formatted for display.
-    pub(crate) formatted_size: String,
-    /// The URL that the column links to.
-    pub(crate) url: String,
-}
-
-/// Renders a column chart of `all`, which must be in chronological order. The chart is hidden from screen readers,
-/// because an adjacent table has the same data.
-pub(crate) fn column_chart(all: &[Column]) -> Markup {
-    let (Some(first), Some(last)) = (all.first(), all.last()) else { return html! {} };
-    let Some(highest) = all.iter().filter(|one| one.size > 0).max_by_key(|one| one.size) else { return html! {} };
-    html! { div.columns aria-hidden="true" {
-        p.small { (highest.formatted_size) }
-        svg viewBox=(format!("0 0 {} 100", all.len() * 10)) preserveAspectRatio="none" {
-            @for (place, one) in all.iter().enumerate().filter(|(_, one)| one.size > 0) {
-                @let height = (one.size as f64 * 100.0 / highest.size as f64).max(1.0);
-                a href=(one.url) tabindex="-1" {
-                    title { (one.name) ": " (one.formatted_size) }
-                    rect.ground x=(place * 10) width="10" height="100" {}
-                    rect.fine x=(place * 10 + 1) y=(format!("{:.1}", 100.0 - height)) width="8" height=(format!("{height:.1}")) {}
-                }
-            }
-        }
-        p.small { span { (first.name) } span { (last.name) } }
-    } }
 }

@@ -2,6 +2,7 @@
 //! is encrypted, so that only the cluster's nodes can read it.
 
 use crate::admin::{Admin, url_segment};
+use crate::view::Account;
 use crate::{Caller, Console, ConsoleError};
 use crate::{form, layout};
 use admin_api::access::{me, sign_in};
@@ -15,6 +16,7 @@ use gateway_config::encryption::Cipher;
 use http::header::{COOKIE, HOST, ORIGIN, RETRY_AFTER, SET_COOKIE};
 use http::{HeaderMap, StatusCode, Uri};
 use maud::html;
+use percent_encoding::percent_decode_str;
 use std::net::SocketAddr;
 use store::identity::{ConsoleSession, KeyHash};
 
@@ -23,6 +25,8 @@ const COOKIE_NAME: &str = "tokligence_console";
 const USER_ROLE: &str = "gateway_user";
 /// The lifetime of a console session and its cookie, in seconds.
 const SESSION_TTL_S: u64 = 12 * 3_600;
+/// The maximum length of the name in a session cookie. Browsers discard a cookie that exceeds 4 KiB.
+const NAME_CHARS_MAX: usize = 64;
 /// The lifetime of a sign-in link, in seconds.
 const LINK_TTL_S: u64 = 3_600;
 /// The maximum size of a submitted sign-in form, in bytes. The limit is small because unauthenticated clients can
@@ -40,16 +44,18 @@ pub struct CookieAuth {
 /// Returns a sign-in link for the console at `address`. Opening the link within `LINK_TTL_S` seconds starts a session
 /// with the permissions of `admin_key`.
 pub fn link(address: SocketAddr, admin_key: &str) -> String {
-    let ticket = CookieAuth::new(admin_key).links.encrypt(&ticket_text(admin_key, None, LINK_TTL_S));
+    let ticket = CookieAuth::new(admin_key).links.encrypt(&ticket_text(admin_key, &Account::default(), LINK_TTL_S));
     format!("http://{address}/console/enter/{ticket}")
 }
 
-/// Builds the text that is encrypted into a session cookie or sign-in link. It has four space-separated fields: the
-/// expiration time (`seconds` from now), the bearer token, the user's role, and a random value that makes each session
-/// unique.
-fn ticket_text(bearer: &str, role: Option<&str>, seconds: u64) -> String {
+/// Builds the text that is encrypted into a session cookie or sign-in link. It has five space-separated fields: the
+/// expiration time (`seconds` from now), the bearer token, the user's role, a random value that makes each session
+/// unique, and the user's percent-encoded name. Earlier releases neither write nor read the name.
+fn ticket_text(bearer: &str, account: &Account, seconds: u64) -> String {
     let until_s = wall_us() / 1_000_000 + seconds;
-    format!("{until_s} {bearer} {} {}", role.unwrap_or_default(), random_token())
+    let role = account.role.as_deref().unwrap_or_default();
+    let name: String = account.name.iter().flat_map(|name| name.chars()).take(NAME_CHARS_MAX).collect();
+    format!("{until_s} {bearer} {role} {} {}", random_token(), url_segment(&name))
 }
 
 /// Returns 32 random bytes, encoded as URL-safe Base64.
@@ -65,9 +71,11 @@ fn decrypt_ticket(cipher: &Cipher, ticket: &str) -> Option<SessionTicket> {
     let expires_at = parts.next()?.parse::<u64>().ok()?.saturating_mul(1_000_000);
     let bearer = parts.next()?.to_owned();
     let role = parts.next().filter(|role| !role.is_empty()).map(str::to_owned);
+    let name = parts.nth(1).filter(|name| !name.is_empty());
+    let name = name.map(|name| percent_decode_str(name).decode_utf8_lossy().into_owned());
     // The plaintext identifies the session. The encrypted form does not, because hexadecimal digits have two cases.
     let session = ConsoleSession { hash: KeyHash::from_secret(&format!("console session {text}")), expires_at };
-    (expires_at > wall_us()).then_some(SessionTicket { bearer, role, session })
+    (expires_at > wall_us()).then_some(SessionTicket { bearer, account: Account { role, name }, session })
 }
 
 impl CookieAuth {
@@ -76,8 +84,8 @@ impl CookieAuth {
         Self { cookies: Cipher::derive("console", admin_key), links: Cipher::derive("console link", admin_key) }
     }
 
-    fn issue_ticket(&self, bearer: &str, role: Option<&str>, seconds: u64) -> String {
-        self.cookies.encrypt(&ticket_text(bearer, role, seconds))
+    fn issue_ticket(&self, bearer: &str, account: &Account, seconds: u64) -> String {
+        self.cookies.encrypt(&ticket_text(bearer, account, seconds))
     }
 
     /// Encrypts `text` with the cookie key, so that it can be stored temporarily in the browser.
@@ -100,9 +108,9 @@ impl CookieAuth {
 
     /// Returns a response that signs the user in by setting the encrypted session cookie, and redirects to the console
     /// page `to`.
-    pub(crate) fn start_session(&self, bearer: &str, role: Option<&str>, is_https: bool, to: &str) -> Response {
+    pub(crate) fn start_session(&self, bearer: &str, account: &Account, is_https: bool, to: &str) -> Response {
         let secure = if is_https { "; Secure" } else { "" };
-        let ticket = self.issue_ticket(bearer, role, SESSION_TTL_S);
+        let ticket = self.issue_ticket(bearer, account, SESSION_TTL_S);
         let cookie =
             format!("{COOKIE_NAME}={ticket}; Path=/console; HttpOnly; SameSite=Lax; Max-Age={SESSION_TTL_S}{secure}");
         ([(SET_COOKIE, cookie)], Redirect::to(safe_redirect(to))).into_response()
@@ -113,9 +121,7 @@ impl CookieAuth {
 #[derive(Clone, Debug)]
 pub(crate) struct SessionTicket {
     pub(crate) bearer: String,
-    /// The signed-in user's role, or `None` if the session was started with the gateway's admin key, which belongs to
-    /// no user.
-    pub(crate) role: Option<String>,
+    pub(crate) account: Account,
     pub(crate) session: ConsoleSession,
 }
 
@@ -163,15 +169,17 @@ async fn render_sign_in(console: &Console, to: &str, error_message: Option<&str>
     let issuers = console.issuers().await;
     let body = html! {
         form.door method="post" action="/console/sign-in" data-plain {
-            h1 { "Tokligence Gateway" }
+            h1 { "Sign in to the console" }
             @if let Some(error_message) = error_message { p.bad role="alert" { (error_message) } }
             @for issuer in &issuers {
                 @let name = &issuer.name;
-                a.button.main href=(format!("/console/sign-in/{}?to={}", url_segment(name), url_segment(to))) { "Sign in with " (name) }
+                a.button.primary href=(format!("/console/sign-in/{}?to={}", url_segment(name), url_segment(to))) {
+                    "Sign in with " (name)
+                }
             }
             label { "Key" input type="password" name="key" autocomplete="current-password" required autofocus[issuers.is_empty()]; }
             input type="hidden" name="to" value=(to);
-            button.main[issuers.is_empty()] { "Sign in" }
+            button.primary[issuers.is_empty()] { "Sign in" }
             p.quiet {
                 "Enter your API key or the admin key. " code { "gatewayd dev" } " stores the admin key in " code { "data/dev/admin-key" } "."
             }
@@ -221,7 +229,8 @@ pub(crate) async fn sign_in(
                 let page = render_sign_in(&console, to, Some(&message), StatusCode::TOO_MANY_REQUESTS).await;
                 return ([(RETRY_AFTER, wait_s.to_string())], page).into_response();
             }
-            console.auth.start_session(&form.key, role, is_https, to)
+            let name = me.user.value().or(me.key.as_ref().map(|key| &key.name)).cloned();
+            console.auth.start_session(&form.key, &Account { role: role.map(str::to_owned), name }, is_https, to)
         }
         Err(ConsoleError { status: StatusCode::UNAUTHORIZED, .. }) => {
             render_sign_in(&console, to, Some("This key is not valid."), StatusCode::UNAUTHORIZED).await
@@ -234,9 +243,9 @@ pub(crate) async fn sign_in(
 /// cookie is kept so that the user can retry.
 pub(crate) async fn sign_out(State(console): State<Console>, request: Request) -> Response {
     if let Some((admin, _)) = console.admin(&request)
-        && let Err(ConsoleError { status, message }) = admin.call(sign_in::SIGN_OUT.request()).await
+        && let Err(ConsoleError { status, message, .. }) = admin.call(sign_in::SIGN_OUT.request()).await
     {
-        return ConsoleError { status, message: format!("You are still signed in: {message}") }.into_response();
+        return ConsoleError::new(status, format!("You are still signed in: {message}")).into_response();
     }
     let cookie = format!("{COOKIE_NAME}=; Path=/console; HttpOnly; SameSite=Lax; Max-Age=0");
     ([(SET_COOKIE, cookie)], Redirect::to("/console")).into_response()
@@ -250,8 +259,8 @@ pub(crate) async fn sign_in_with_link(
     Path(ticket): Path<String>,
 ) -> Response {
     match decrypt_ticket(&console.auth.links, &ticket) {
-        Some(SessionTicket { bearer, role, .. }) => {
-            console.auth.start_session(&bearer, role.as_deref(), is_https(&headers), "/console")
+        Some(SessionTicket { bearer, account, .. }) => {
+            console.auth.start_session(&bearer, &account, is_https(&headers), "/console")
         }
         None => render_sign_in(&console, "/console", Some("This link has expired."), StatusCode::UNAUTHORIZED).await,
     }
@@ -269,17 +278,18 @@ mod tests {
     fn a_cookie_is_valid_only_for_its_lifetime_and_admin_key() {
         let auth = CookieAuth::new("secret");
         let cookie = |ticket: String| headers(&[("cookie", &format!("a=b; {COOKIE_NAME}={ticket}"))]);
-        let opened = |ticket: String| auth.session(&cookie(ticket)).map(|opened| (opened.bearer, opened.role));
-        assert_eq!(opened(auth.issue_ticket("adm_1", None, 60)), Some(("adm_1".into(), None)));
+        let opened = |ticket: String| auth.session(&cookie(ticket)).map(|opened| (opened.bearer, opened.account));
         assert_eq!(
-            opened(auth.issue_ticket("adm_1", Some("auditor"), 60)),
-            Some(("adm_1".into(), Some("auditor".into())))
+            opened(auth.issue_ticket("adm_1", &Account::default(), 60)),
+            Some(("adm_1".into(), Account::default()))
         );
-        assert_eq!(opened(auth.issue_ticket("adm_1", None, 0)), None);
-        assert_eq!(opened(CookieAuth::new("other").issue_ticket("adm_1", None, 60)), None);
+        let auditor = Account { role: Some("auditor".into()), name: Some("Zoë 100% Lee".into()) };
+        assert_eq!(opened(auth.issue_ticket("adm_1", &auditor, 60)), Some(("adm_1".into(), auditor)));
+        assert_eq!(opened(auth.issue_ticket("adm_1", &Account::default(), 0)), None);
+        assert_eq!(opened(CookieAuth::new("other").issue_ticket("adm_1", &Account::default(), 60)), None);
         assert!(auth.session(&headers(&[])).is_none());
         let from_earlier_release = auth.encrypt(&format!("{} adm_1", wall_us() / 1_000_000 + 60));
-        assert_eq!(opened(from_earlier_release), Some(("adm_1".into(), None)));
+        assert_eq!(opened(from_earlier_release), Some(("adm_1".into(), Account::default())));
     }
 
     #[test]
@@ -288,16 +298,16 @@ mod tests {
         let link = link(([127, 0, 0, 1], 1).into(), "secret");
         let link = link.rsplit('/').next().unwrap();
         assert!(decrypt_ticket(&auth.links, link).is_some() && decrypt_ticket(&auth.cookies, link).is_none());
-        assert!(decrypt_ticket(&auth.links, &auth.issue_ticket("secret", None, 60)).is_none());
+        assert!(decrypt_ticket(&auth.links, &auth.issue_ticket("secret", &Account::default(), 60)).is_none());
     }
 
     #[test]
     fn each_session_has_one_identity() {
         let auth = CookieAuth::new("secret");
         let session = |ticket: &str| decrypt_ticket(&auth.cookies, ticket).unwrap().session.hash;
-        let ticket = auth.issue_ticket("adm_1", None, 60);
+        let ticket = auth.issue_ticket("adm_1", &Account::default(), 60);
         assert_eq!(session(&ticket), session(&ticket.to_uppercase()));
-        assert_ne!(session(&ticket), session(&auth.issue_ticket("adm_1", None, 60)));
+        assert_ne!(session(&ticket), session(&auth.issue_ticket("adm_1", &Account::default(), 60)));
     }
 
     #[test]
@@ -321,6 +331,6 @@ mod tests {
         for to in ["//evil.example", "https://evil.example", "/consoles", "/console/\\evil", "/v1"] {
             assert_eq!(safe_redirect(to), "/console");
         }
-        assert_eq!(safe_redirect("/console/money?by=team"), "/console/money?by=team");
+        assert_eq!(safe_redirect("/console/usage?by=team"), "/console/usage?by=team");
     }
 }

@@ -13,7 +13,7 @@ pub(crate) fn page(view: &View) -> Page {
             (form(view, "post /me/devices", &html! { div.row {
                 input type="hidden" name="_then" value="/console/device?done=1";
                 label { "Code" input name="code" value=[view.param("code")] autocomplete="off" required; }
-                button.main { "Authorize" }
+                button.primary { "Authorize" }
             } }))
         }
     };

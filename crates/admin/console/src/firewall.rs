@@ -125,7 +125,7 @@ fn forms(view: &View, rules: Option<&GuardrailList>) -> Markup {
     html! {
         section { h2 { "Set a rule" } (form(view, SET_RULE_ROUTE, &html! {
             div.fields { (choice("Rule", "_of", &names)) (mode_fields) (field("Exceptions", "allow:texts", "unchanged, or *@example.com")) }
-            button.main { "Save rule" }
+            button.primary { "Save rule" }
         })) }
         section { h2 { "Add a coding agent" } (form(view, SETTINGS_ROUTE, &html! {
             label { "Scope" input name="coding_agent" placeholder="key:NAME or team:NAME" autocomplete="off" required; }

@@ -18,6 +18,7 @@ pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Fields, C
     let too_large = || ConsoleError {
         status: StatusCode::PAYLOAD_TOO_LARGE,
         message: format!("The form is larger than {} KiB, or has more than 1,000 fields.", bytes_max >> 10),
+        field: None,
     };
     let (head, body) = request.into_parts();
     let bytes = to_bytes(body, bytes_max).await.map_err(|_| too_large())?;
@@ -26,6 +27,6 @@ pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Fields, C
     }
     match Request::from_parts(head, bytes.into()).extract::<Form<Fields>, _>().await {
         Ok(Form(fields)) => Ok(fields),
-        Err(error) => Err(ConsoleError { status: error.status(), message: error.body_text() }),
+        Err(error) => Err(ConsoleError::new(error.status(), error.body_text())),
     }
 }

@@ -17,7 +17,7 @@ const FIELDS: [(&str, &str, &str); 4] = [
 
 pub(crate) async fn page(view: &View) -> Page {
     let search = html! {
-        form.row method="get" action="/console/requests/damage" data-plain {
+        form.row method="get" action="/console/logs/impact" data-plain {
             @for (name, label, hint) in FIELDS { label { (label) input name=(name) placeholder=(hint) value=[view.param(name)]; } }
             button { "Show" }
         }

@@ -1,16 +1,24 @@
-//! The components that all pages share: the layout, tables, forms and buttons.
+//! The layout of a page, and plain tables, forms and buttons. The components of the design system are in `ui`.
 
 use crate::admin::ConsoleError;
+use crate::navigation::MENU;
+use crate::ui::{Dialog, icon};
 use crate::view::View;
+use crate::{assets, shell};
 use axum::response::{Html, IntoResponse, Response};
 use http::StatusCode;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use icondata_lu::LuChevronLeft;
+use maud::{DOCTYPE, Markup, Render, html};
 
 /// The content of a console page. It consists of a `live` section that refreshes automatically and, below that, a
 /// static section with the forms.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) title: String,
+    description: Option<String>,
+    /// The buttons next to the title.
+    actions: Markup,
+    dialog: Markup,
     /// The filter controls, shown above the part of the page that refreshes automatically.
     header: Markup,
     pub(crate) live: Markup,
@@ -21,8 +29,30 @@ pub(crate) struct Page {
 
 impl Page {
     pub(crate) fn new(title: &str, live: Markup) -> Self {
-        let nothing = || PreEscaped(String::new());
-        Self { title: title.to_owned(), header: nothing(), live, static_part: nothing(), refresh_interval_s: 2 }
+        Self {
+            title: title.to_owned(),
+            description: None,
+            actions: html! {},
+            dialog: html! {},
+            header: html! {},
+            live,
+            static_part: html! {},
+            refresh_interval_s: 2,
+        }
+    }
+
+    /// Adds one sentence below the title.
+    pub(crate) fn with_description(self, text: &str) -> Self {
+        Self { description: Some(text.to_owned()), ..self }
+    }
+
+    pub(crate) fn with_actions(self, actions: Markup) -> Self {
+        Self { actions, ..self }
+    }
+
+    /// Adds the dialog that the URL opens, if any.
+    pub(crate) fn with_dialog(self, dialog: Option<Dialog<'_>>) -> Self {
+        Self { dialog: dialog.map_or_else(|| html! {}, |dialog| dialog.render()), ..self }
     }
 
     pub(crate) fn with_header(self, above: Markup) -> Self {
@@ -53,8 +83,8 @@ impl IntoResponse for ConsoleError {
         let body = html! {
             div.door {
                 h1 { (title) }
-                p #refusal role="alert" { (self.message) }
-                p { a href="/console" { "Go to the overview" } }
+                p #refusal role="alert" data-field=[&self.field] { (self.message) }
+                p { a.button href="/console" { "Go to the overview" } }
             }
         };
         (self.status, bare_page(title, &body)).into_response()
@@ -71,10 +101,11 @@ fn document(title: &str, body: &Markup) -> Html<String> {
                 meta name="color-scheme" content="light dark";
                 title { (title) " · Tokligence" }
                 link rel="icon" href="data:,";
-                link rel="stylesheet" href=(concat!("/console/style.css?v=", env!("CARGO_PKG_VERSION")));
-                script defer src=(concat!("/console/console.js?v=", env!("CARGO_PKG_VERSION"))) {}
+                link rel="stylesheet" href={ "/console/style.css?v=" (*assets::VERSION) };
+                // The script is not deferred, so that it applies the selected theme before the first paint.
+                script src={ "/console/console.js?v=" (*assets::VERSION) } {}
             }
-            body { (body) }
+            body { (body) div #announcer.visually-hidden role="status" {} }
         }
     };
     Html(page.into_string())
@@ -82,32 +113,29 @@ fn document(title: &str, body: &Markup) -> Html<String> {
 
 /// Renders an HTML page that has no navigation menu.
 pub(crate) fn bare_page(title: &str, body: &Markup) -> Html<String> {
-    document(title, &html! { main #main { (body) } })
+    document(title, &html! { main #main.bare { (shell::brand()) (body) } })
 }
 
 pub(crate) fn full_page(view: &View, page: Page) -> Html<String> {
-    let current_path = view.segments.first().map_or("", String::as_str);
+    let section = view.segments.first().filter(|_| view.segments.len() > 1);
+    let parent = MENU.iter().flat_map(|(_, entries)| *entries).find(|entry| section.is_some_and(|at| at == entry.path));
     let body = html! {
         a.skip href="#main" { "Skip to content" }
-        nav aria-label="Pages" {
-            strong { "Tokligence" }
-            @if view.offers_page("people") {
-                form method="get" action="/console/find" role="search" aria-label="Everything" data-plain {
-                    input #find type="search" name="q" aria-label="Search" aria-keyshortcuts="Control+K Meta+K" placeholder="Search (Ctrl K)"
-                        value=[view.param("q")] autocomplete="off";
-                }
-            }
-            @for (path, name) in view.menu() {
-                @let address = if path.is_empty() { "/console".to_owned() } else { format!("/console/{path}") };
-                a href=(address) aria-current=[(path == current_path).then_some("page")] { (name) }
-            }
-            form method="post" action="/console/sign-out" data-plain { button.link { "Sign out" } }
-        }
+        (shell::navigation(view))
         main #main data-time-zone=(view.calendar.name()) {
-            h1 { (page.title) }
-            p #lost role="status" hidden { "This node is not responding. The data below may be out of date. The page will refresh automatically." }
+            (page.dialog)
+            @if let Some(parent) = parent { a.back href=(parent.url()) { (icon(LuChevronLeft)) (parent.title) } }
+            div.page-header {
+                div { h1 { (page.title) } @if let Some(description) = &page.description { p { (description) } } }
+                div.actions { (page.actions) }
+            }
+            p #lost.notice role="status" hidden {
+                "This node is not responding. The data below may be out of date. The page will refresh automatically."
+            }
             (page.header)
-            div #live data-live=[(page.refresh_interval_s > 0).then_some(page.refresh_interval_s)] { (page.render_live(view)) }
+            div #live data-live=[(page.refresh_interval_s > 0).then_some(page.refresh_interval_s)] {
+                (page.render_live(view))
+            }
             (page.static_part)
         }
     };
@@ -145,8 +173,8 @@ pub(crate) fn table(head: &[&str], is_available: bool, rows: &[Vec<Markup>], emp
                     td class=[is_number(name).then_some("number")] data-head=[has_cards.then_some(name)] { (cell) }
                 } } } }
             } }
-        } @else if !is_available { p.quiet { "This data is unavailable right now." } }
-        @else { p.quiet { (empty) } }
+        } @else if !is_available { p.no-rows { "This data is unavailable right now." } }
+        @else { p.no-rows { (empty) } }
     }
 }
 

@@ -4,19 +4,23 @@
 //! do everything that a page does, with the same roles and the same audit log.
 
 mod admin;
+mod assets;
 mod audit_format;
 mod audit_log;
 mod batches;
 mod cache;
 mod chart;
+mod cluster;
 mod confirmation;
 mod cookie_auth;
 mod device;
 mod explanation;
 mod firewall;
 mod form;
+mod form_body;
 mod form_submit;
 mod formatting;
+mod gallery;
 mod impact;
 mod layout;
 mod limit_history;
@@ -25,6 +29,7 @@ mod model_price;
 mod model_status;
 mod models;
 mod my_usage;
+mod navigation;
 mod outcomes;
 mod overview;
 mod playground;
@@ -32,17 +37,21 @@ mod preview;
 mod replicas;
 mod requests;
 mod search;
+mod shell;
 mod sign_in;
 mod sign_in_limit;
 mod spend;
 mod tenant;
+mod tenant_dialog;
 mod tenant_page;
+mod ui;
 mod users;
 mod view;
 
 use crate::admin::{Admin, ConsoleError, FallbackCache};
 use crate::layout::Page;
-use crate::view::View;
+use crate::tenant::TenantKind;
+use crate::view::{Account, View};
 use admin_api::cluster::members;
 use admin_api::spend::{usage, usage_summary};
 use axum::Router;
@@ -92,8 +101,8 @@ pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, auth: CookieAuth
         .route("/console", get(serve_page))
         .route("/console/", get(serve_page))
         .route("/console/{*page}", get(serve_page))
-        .route("/console/style.css", get(async || asset("text/css", include_str!("style.css"))))
-        .route("/console/console.js", get(async || asset("text/javascript", include_str!("console.js"))))
+        .route("/console/style.css", get(async || asset("text/css", assets::STYLE)))
+        .route("/console/console.js", get(async || asset("text/javascript", assets::SCRIPT)))
         .route("/console/enter/{ticket}", get(cookie_auth::sign_in_with_link))
         .route("/console/sign-in", post(cookie_auth::sign_in))
         .route("/console/sign-in/{issuer}", get(sign_in::start))
@@ -131,11 +140,13 @@ async fn security_middleware<C: Clone + Send + Sync + 'static>(mut request: Requ
 
 /// Serves a page, or a live update of a page that is open in a browser.
 async fn serve_page(State(console): State<Console>, request: Request) -> Response {
-    let Some((admin, role)) = console.admin(&request) else { return cookie_auth::page(&console, &request, None).await };
-    let view = View::new(admin, role, request.uri(), console.calendar.clone());
+    let Some((admin, account)) = console.admin(&request) else {
+        return cookie_auth::page(&console, &request, None).await;
+    };
+    let view = View::new(admin, account, request.uri(), console.calendar.clone());
     if view.segments.is_empty() && !view.offers_page("") {
-        return Redirect::to(&format!("/console/{}", view.menu().next().map_or("me", |(path, _)| path)))
-            .into_response();
+        let home = ["keys", "usage"].into_iter().find(|path| view.offers_page(path)).unwrap_or("me");
+        return Redirect::to(&format!("/console/{home}")).into_response();
     }
     let headers = request.headers();
     let is_live = headers.get(ACCEPT).is_some_and(|accept| accept == "text/event-stream");
@@ -158,21 +169,27 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
     let parts: Vec<&str> = view.segments.iter().map(String::as_str).collect();
     match parts[..] {
         [] => Ok(overview::page(view).await),
-        ["people"] => Ok(users::page(view).await),
-        ["people", scope] => tenant_page::page(view, scope).await,
+        ["keys"] => Ok(users::page(view, TenantKind::Key).await),
+        ["keys", name] => tenant_page::page(view, TenantKind::Key, name).await,
+        ["teams"] => Ok(users::page(view, TenantKind::Team).await),
+        ["teams", name] => tenant_page::page(view, TenantKind::Team, name).await,
+        ["users"] => Ok(users::page(view, TenantKind::User).await),
+        ["users", name] => tenant_page::page(view, TenantKind::User, name).await,
         ["models"] => Ok(models::page(view).await),
         ["models", ..] => models::detail_page(view, &parts[1..].join("/")).await,
-        ["money"] => Ok(spend::page(view).await),
-        ["requests"] => Ok(requests::page(view).await),
-        ["requests", "advice"] => Ok(preview::advice_page(view).await),
-        ["requests", "batches"] => Ok(batches::page(view).await),
-        ["requests", "damage"] => Ok(impact::page(view).await),
-        ["requests", id] => Ok(requests::detail_page(view, id).await),
-        ["firewall"] => Ok(firewall::page(view).await),
-        ["changes"] => Ok(audit_log::page(view).await),
-        ["changes", "ledger"] => Ok(limit_history::page(view).await),
+        ["usage"] => Ok(spend::page(view).await),
+        ["logs"] => Ok(requests::page(view).await),
+        ["logs", "recommendations"] => Ok(preview::advice_page(view).await),
+        ["logs", "impact"] => Ok(impact::page(view).await),
+        ["logs", id] => Ok(requests::detail_page(view, id).await),
+        ["batches"] => Ok(batches::page(view).await),
+        ["guardrails"] => Ok(firewall::page(view).await),
+        ["audit"] => Ok(audit_log::page(view).await),
+        ["audit", "limits"] => Ok(limit_history::page(view).await),
+        ["cluster"] => Ok(cluster::page(view).await),
         ["playground"] => Ok(playground::page(view).await),
-        ["find"] => Ok(search::page(view).await),
+        ["search"] => Ok(search::page(view).await),
+        ["components"] => Ok(gallery::page(view)),
         ["device"] => Ok(device::page(view)),
         ["me"] => Ok(my_usage::page(view).await),
         _ => Err(ConsoleError::not_found("There is no such page.")),
@@ -203,13 +220,12 @@ async fn download_file(State(console): State<Console>, request: Request) -> Resp
 }
 
 impl Console {
-    /// Returns an admin API client that acts as the signed-in user, together with the user's role. The role is `None`
-    /// if the session uses the gateway's admin key. Returns `None` instead of the pair if the request has no valid
-    /// session.
-    fn admin(&self, request: &Request) -> Option<(Admin, Option<String>)> {
+    /// Returns an admin API client that acts as the signed-in user, together with the user's account. Returns `None`
+    /// if the request has no valid session.
+    fn admin(&self, request: &Request) -> Option<(Admin, Account)> {
         let ticket = self.auth.session(request.headers())?;
         let mut caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
         caller.0.insert(ticket.session);
-        Some((Admin::new(self.routes.clone(), self.cache.clone(), ticket.bearer, caller), ticket.role))
+        Some((Admin::new(self.routes.clone(), self.cache.clone(), ticket.bearer, caller), ticket.account))
     }
 }

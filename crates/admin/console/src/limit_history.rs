@@ -1,8 +1,9 @@
 //! The Limit history page: the usage of each limit at a past time, as far back as the node's log reaches.
 
-use crate::admin::{Admin, url_segment};
+use crate::admin::Admin;
 use crate::formatting::{count, or_dash, quota_amount, quota_name, time};
 use crate::layout::{Page, table};
+use crate::navigation::scope_url;
 use crate::tenant::TenantKind;
 use crate::view::View;
 use admin_api::cluster::events::{self, PastClusterState};
@@ -17,7 +18,7 @@ const ROWS_MAX: usize = 200;
 
 pub(crate) async fn page(view: &View) -> Page {
     let search = html! {
-        form.row method="get" action="/console/changes/ledger" data-plain role="search" {
+        form.row method="get" action="/console/audit/limits" data-plain role="search" {
             label { "Time" input name="at" type="datetime-local" step="1" required value=(view.param("at").unwrap_or_default()); }
             button { "Show" }
         }
@@ -53,7 +54,7 @@ async fn render_snapshot(view: &View, state: &PastClusterState) -> Markup {
         .zip(names)
         .map(|(quota, name)| {
             vec![
-                html! { a href=(format!("/console/people/{}", url_segment(&quota.scope))) { (name.as_ref().unwrap_or(&quota.scope)) } },
+                html! { a href=(scope_url(&quota.scope)) { (name.as_ref().unwrap_or(&quota.scope)) } },
                 html! { (quota_name(&quota.quota)) },
                 html! { (quota_amount(&quota.quota, quota.used)) },
                 html! { (quota_amount(&quota.quota, quota.pending)) },

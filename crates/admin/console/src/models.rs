@@ -56,7 +56,7 @@ pub(crate) async fn page(view: &View) -> Page {
             (field("Tokens per minute", "set.max_tokens_per_min:count", "no limit"))
         }
         input type="hidden" name="new:flag" value="yes";
-        button.main { "Test and add" }
+        button.primary { "Test and add" }
         p.quiet { "The gateway sends three test requests first. If the model does not respond, it is not added." }
     };
     Page::new("Models", live)

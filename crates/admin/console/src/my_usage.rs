@@ -118,7 +118,7 @@ fn new_key_form(view: &View, list: &PersonalKeyList) -> Markup {
             (field("Name", "name", "my-editor"))
             (field("Allowed models (comma-separated)", "models:texts", "all of the team's models"))
             (field("Expires after (days)", "expires_in_s:days", "never"))
-        } button.main { "Create key" } })) }
+        } button.primary { "Create key" } })) }
     } }
 }
 

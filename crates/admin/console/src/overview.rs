@@ -5,6 +5,7 @@ use crate::admin::url_segment;
 use crate::chart::gauge;
 use crate::formatting::{count, money, or_dash, quota_amount, quota_title, time, time_or_dash, took, with_code_spans};
 use crate::layout::{Page, button, items, table};
+use crate::navigation::scope_url;
 use crate::view::View;
 use admin_api::diagnostics::activity::{self, Activity, ActivityQuery, QueueActivity};
 use admin_api::diagnostics::doctor::{self, DoctorReport, Issue};
@@ -61,7 +62,7 @@ fn remedy_button(view: &View, issue: &Issue) -> Markup {
     let about = &issue.about;
     let is_scope = ["key:", "user:", "team:"].iter().any(|kind| about.starts_with(kind));
     html! {
-        @if is_scope { a.button href=(format!("/console/people/{}", url_segment(about))) { "View limits" } }
+        @if is_scope { a.button href=(scope_url(about)) { "View limits" } }
         @else if issue.kind == "provider_down" && !about.is_empty() {
             (button(view, &format!("put /circuits/{}", url_segment(about)), &[("state", "closed")], "Reset circuit breaker"))
         }
@@ -109,7 +110,11 @@ fn models_table(
 pub(crate) fn queued_keys(activity: Option<&Activity>, model: Option<&str>) -> Markup {
     let row = |queue: &QueueActivity| {
         vec![
-            html! { a href=(format!("/console/people/key:{}", url_segment(&queue.key_id))) { (queue.key.as_ref().unwrap_or(&queue.key_id)) } },
+            html! {
+                a href=(format!("/console/keys/{}", url_segment(&queue.key_id))) {
+                    (queue.key.as_ref().unwrap_or(&queue.key_id))
+                }
+            },
             html! { (queue.model) },
             html! { (count(queue.waiting)) },
             html! { (took(queue.longest_us)) },
@@ -124,7 +129,7 @@ fn quotas_table(view: &View, near: Option<&QuotaList>) -> Markup {
     let rows: Vec<Vec<Markup>> = items(near, |list| &list.scopes).iter().flat_map(|entry| {
         let kind = entry.scope.split(':').next().unwrap_or_default();
         let name = entry.name.as_ref().unwrap_or(&entry.scope);
-        let address = format!("/console/people/{}", url_segment(&entry.scope));
+        let address = scope_url(&entry.scope);
         entry.quotas.iter().chain(entry.model_quotas.iter().flatten()).filter_map(move |quota| {
             let committed = quota.used + quota.pending;
             let is_near = quota.limit > 0 && u128::from(committed) * 100 >= u128::from(quota.limit) * 80;

@@ -19,7 +19,7 @@ pub(crate) async fn page(view: &View) -> Page {
                 label { "API key" input name="key" type="password" autocomplete="off" placeholder="tok_…" required; }
             }
             label { "Prompt" textarea name="prompt" rows="4" required { "hello" } }
-            button.main { "Send" }
+            button.primary { "Send" }
             output #answer aria-live="polite" {}
         }
         noscript { p.trouble { "The playground requires JavaScript." } }

@@ -39,13 +39,16 @@ pub(crate) async fn page(view: &View) -> Page {
         @for node in rejections.iter().flat_map(|list| list.silent_nodes.iter().flatten()) { p.trouble { "Node " (node) " did not report its rejections." } }
     };
     let search = html! {
-        form.row method="get" action="/console/requests" data-plain role="search" {
+        form.row method="get" action="/console/logs" data-plain role="search" {
             @for (name, label, hint) in FILTERS {
                 label { (label) input name=(name) placeholder=(hint) value=(view.param(name).unwrap_or_default()); }
             }
             button { "Search" }
         }
-        p { a href="/console/requests/batches" { "Batches" } " · " a href="/console/requests/advice" { "Limit recommendations" } " · " a href="/console/requests/damage" { "Impact of a retry loop or a wrong limit" } }
+        p {
+            a href="/console/logs/recommendations" { "Limit recommendations" } " · "
+            a href="/console/logs/impact" { "Impact of a retry loop or a wrong limit" }
+        }
     };
     // Pages of older entries do not refresh.
     Page::new("Logs", live).with_header(search).refresh_every(if view.param("after").is_some() { 0 } else { 3 })
@@ -65,7 +68,11 @@ fn record_rows(records: &[UsageRecord]) -> Vec<Vec<Markup>> {
             html! { (count(record.charged_tokens)) },
             html! { @if let Some(cost) = record.cost_nano_usd { (money(u64::try_from(cost).unwrap_or(0))) } @else { "unknown" } },
             html! { (took(record.latency_us)) @if record.queue_wait_us > 50_000 { span.small { " plus " (took(record.queue_wait_us)) " in the queue" } } },
-            html! { a href=(format!("/console/requests/{}", url_segment(id))) { code { "…" (id.get(id.len().saturating_sub(8)..).unwrap_or(id)) } } },
+            html! {
+                a href=(format!("/console/logs/{}", url_segment(id))) {
+                    code { "…" (id.get(id.len().saturating_sub(8)..).unwrap_or(id)) }
+                }
+            },
         ]
     };
     records.iter().map(row).collect()
@@ -80,7 +87,9 @@ fn rejections_table(list: Option<&RejectionList>) -> Markup {
                 html! { (rejection.status) },
                 html! { (or_dash(rejection.key.as_ref().or(rejection.client.as_ref()))) },
                 html! { (or_dash(rejection.model.as_ref())) },
-                html! { (rejection.message) " " a href=(format!("/console/requests/{}", url_segment(&rejection.id))) { "Why?" } },
+                html! {
+                    (rejection.message) " " a href=(format!("/console/logs/{}", url_segment(&rejection.id))) { "Why?" }
+                },
             ]
         })
         .collect();

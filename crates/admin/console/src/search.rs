@@ -3,6 +3,7 @@
 use crate::admin::url_segment;
 use crate::formatting::or_dash;
 use crate::layout::{Page, items, table};
+use crate::navigation::scope_url;
 use crate::requests;
 use crate::tenant::TenantKind;
 use crate::view::View;
@@ -19,7 +20,7 @@ pub(crate) async fn page(view: &View) -> Page {
     let Some(term) = view.param("q") else {
         return Page::new("Search", html! { p.quiet { "Enter part of a name, or a request ID." } }).refresh_every(0);
     };
-    if term.starts_with("req_") && view.offers_page("requests") {
+    if term.starts_with("req_") && view.offers_page("logs") {
         return requests::detail_page(view, term).await;
     }
     let query = ListOwnersQuery { after: None, find: Some(term.to_owned()), used: false };
@@ -32,7 +33,7 @@ pub(crate) async fn page(view: &View) -> Page {
     for (kind, list) in TenantKind::ALL.map(TenantKind::name).into_iter().zip(&lists) {
         let tenants = items(list.as_ref(), |list| &list.tenants);
         for tenant in tenants.iter().take(RESULTS_MAX) {
-            let address = format!("/console/people/{}", url_segment(&tenant.scope()));
+            let address = scope_url(&tenant.scope());
             rows.push(vec![
                 html! { a href=(address) { (tenant.name()) } },
                 html! { (kind) },
@@ -40,7 +41,7 @@ pub(crate) async fn page(view: &View) -> Page {
             ]);
         }
         if tenants.len() > RESULTS_MAX {
-            let address = format!("/console/people?show={kind}s&find={}", url_segment(term));
+            let address = format!("/console/{kind}s?find={}", url_segment(term));
             rows.push(vec![html! { a href=(address) { "Show all matches" } }, html! { (kind) }, html! {}]);
         }
     }

@@ -8,6 +8,7 @@
 
 use crate::admin::url_segment;
 use crate::cookie_auth::{self, random_token, safe_redirect};
+use crate::view::Account;
 use crate::{Caller, Console};
 use admin_api::access::sign_in::{self, IdentityProvider, SignInRequest};
 use axum::extract::{Extension, Path, Request, State};
@@ -120,7 +121,8 @@ pub(crate) async fn callback(
         Ok(session) => {
             // A member of several teams first sees which team pays, and can change it there.
             let to = if to == "/console" && session.teams.len() > 1 { "/console/me" } else { &to };
-            console.auth.start_session(&session.key, Some(&session.role), is_https, to)
+            let account = Account { role: Some(session.role), name: Some(session.user) };
+            console.auth.start_session(&session.key, &account, is_https, to)
         }
         Err(error) => cookie_auth::page(&console, &request, Some(&error.message)).await,
     }

@@ -1,10 +1,11 @@
-//! The Usage and spend page: spend by month, day, team, model or tag, with file downloads. A month drills down to its
+//! The Usage & spend page: spend by month, day, team, model or tag, with file downloads. A month drills down to its
 //! days, and a day to its teams.
 
-use crate::chart::{Column, bar, column_chart};
-use crate::formatting::{cost, count, money, plural, time};
+use crate::chart::bar;
+use crate::formatting::{cost, count, plural, time};
 use crate::layout::{Page, form, items, table};
 use crate::outcomes;
+use crate::ui::{Bucket, Chart, ChartKind, Series, Unit};
 use crate::view::View;
 use admin_api::spend::corrections::{self, PriceCorrectionList};
 use admin_api::spend::usage_summary::{self, UsageFilter, UsageGroup, UsageSummary, UsageSummaryQuery};
@@ -84,7 +85,7 @@ pub(crate) async fn page(view: &View) -> Page {
         @for (narrowed, _) in DRILL_DOWNS { @if let Some(to) = view.param(narrowed) {
             p { "Filtered by " (narrowed) " " strong { (to) } ". " a href=(view.url_with(&[(narrowed, "")])) { "Clear filter" } }
         } }
-        form.row method="get" action="/console/money" data-plain {
+        form.row method="get" action="/console/usage" data-plain {
             input type="hidden" name="by" value=(by);
             @for (narrowed, _) in DRILL_DOWNS { @if let Some(to) = view.param(narrowed) { input type="hidden" name=(narrowed) value=(to); } }
             label { "From" input type="date" name="from" value=(view.param("from").unwrap_or_default()); }
@@ -95,11 +96,11 @@ pub(crate) async fn page(view: &View) -> Page {
             }
         }
         @if complete.is_some() { p.verdict { (cost(costs)) span.small { " for " (plural(requests, "request")) } } }
-        (column_chart(&time_series(view, by, &groups, is_money)))
+        @if let Some(chart) = time_chart(view, by, &groups, is_money) { (chart) }
         (table(&outcomes::head(&["", "", "Cost", "Tokens", "Requests"]), summary.is_some(), &rows, &html! { "No requests in this period." }))
         @if has_more { p.quiet { "Showing the first " (ROWS_MAX) " rows. Downloads contain all rows." } }
     };
-    Page::new("Usage and spend", live)
+    Page::new("Usage & spend", live)
         .with_static(html! { @if let Some(history) = &history { (corrections_section(view, history)) } })
         .refresh_every(0)
 }
@@ -193,32 +194,30 @@ fn drill_down_url(view: &View, by: &str, group: &UsageGroup) -> Option<String> {
         .map(|_| view.url_with(&[("by", next), (by, group_label(group))]))
 }
 
-/// Builds the chart columns, one per month or day, ending with the latest period that has requests. Periods without
+/// Builds the chart, with one column per month or day, ending with the latest period that has requests. Periods without
 /// requests get an empty column.
-fn time_series(view: &View, by: &str, groups: &[&UsageGroup], is_money: bool) -> Vec<Column> {
+fn time_chart(view: &View, by: &str, groups: &[&UsageGroup], is_money: bool) -> Option<Chart> {
     let known: BTreeMap<Date, &UsageGroup> =
         groups.iter().filter_map(|group| Some((period(by, group)?.0, *group))).collect();
-    let (Some((first, _)), Some((last, length))) =
-        (known.first_key_value(), groups.first().and_then(|group| period(by, group)))
-    else {
-        return Vec::new();
-    };
+    let (first, _) = known.first_key_value()?;
+    let (last, length) = period(by, groups.first()?)?;
     // There is no data from before the requested period.
     let is_asked =
         |day: &Date| view.param("from").is_none_or(|from| from.parse::<Date>().is_ok_and(|from| *day >= from));
     let days = last.series(-length).enumerate();
     let days = days.take_while(|(index, day)| day >= first || *index < COLUMNS_MIN && is_asked(day));
-    let column = |(_, day): (usize, Date)| {
-        let group = known.get(&day);
-        let size = group.map_or(0, |group| chart_value(group, is_money));
-        Column {
-            name: day.strftime(if by == "month" { "%Y-%m" } else { "%Y-%m-%d" }).to_string(),
-            size,
-            formatted_size: if is_money { money(size) } else { format!("{} tokens", count(size)) },
-            url: group.and_then(|group| drill_down_url(view, by, group)).unwrap_or_default(),
-        }
+    let mut days: Vec<Date> = days.take(ROWS_MAX).map(|(_, day)| day).collect();
+    days.reverse();
+    let bucket = |day: &Date| Bucket {
+        label: day.strftime(if by == "month" { "%b %Y" } else { "%b %-d" }).to_string(),
+        title: day.strftime(if by == "month" { "%B %Y" } else { "%b %-d, %Y" }).to_string(),
+        url: known.get(day).and_then(|group| drill_down_url(view, by, group)),
     };
-    let mut columns: Vec<Column> = days.take(ROWS_MAX).map(column).collect();
-    columns.reverse();
-    columns
+    let value = |group: &&UsageGroup| match is_money {
+        true => group.totals.cost_nano_usd as f64,
+        false => group.totals.charged_tokens as f64,
+    };
+    let (name, unit) = if is_money { ("Spend", Unit::NanoUsd) } else { ("Tokens", Unit::Count) };
+    let chart = Chart::new(ChartKind::StackedBars, &format!("{name} by {by}"), unit, days.iter().map(bucket).collect());
+    Some(chart.series(Series::new(name, days.iter().map(|day| known.get(day).map_or(0.0, value)))))
 }

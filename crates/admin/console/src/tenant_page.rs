@@ -8,17 +8,18 @@ use crate::formatting::{
 };
 use crate::layout::{Page, button, field, form, items};
 use crate::tenant::{Tenant, TenantKind};
+use crate::tenant_dialog;
+use crate::ui::{DangerZone, dialog_link};
 use crate::view::View;
 use admin_api::Limits;
 use admin_api::access::profiles::{self, LimitProfile};
 use admin_api::limits::quotas::{self, QuotaStatus};
+use icondata_lu::LuPencil;
 use maud::{Markup, html};
 use serde_json::json;
 use store::identity::{Dollars, LIMITS, Role};
 
-pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, ConsoleError> {
-    let parsed = scope.split_once(':').and_then(|(kind, name)| Some((TenantKind::parse(kind)?, name)));
-    let (kind, name) = parsed.ok_or_else(|| ConsoleError::not_found("There is no such key, user or team."))?;
+pub(crate) async fn page(view: &View, kind: TenantKind, name: &str) -> Result<Page, ConsoleError> {
     let tenant = kind.fetch(&view.admin, name).await?;
     let kind = kind.name();
     let id = tenant.id();
@@ -31,13 +32,16 @@ pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, ConsoleError>
     let profiles = profiles.unwrap_or_default().profiles;
     let has_budget = items(quotas.as_ref(), |scope| &scope.quotas).iter().any(|quota| quota.quota.contains("nano_usd"));
     let is_removed = tenant.is_removed();
-    let is_suspended = tenant.is_suspended();
     let live = html! {
         p.quiet { (scope_summary(&tenant)) }
         p { (or_dash(requests)) " requests in the last hour. "
-            @if kind == "key" && view.offers_page("requests") { a href=(format!("/console/requests?key={id}")) { "View logs" } } }
+            @if kind == "key" && view.offers_page("logs") {
+                a href=(format!("/console/logs?key={id}")) { "View logs" } }
+            }
         @if is_removed { p.trouble { "This " (kind) " was permanently " (if kind == "key" { "revoked" } else { "deleted" }) "." } }
-        @else if is_suspended { p.trouble { "This " (kind) " is suspended. All of its requests are rejected." } }
+        @else if tenant.is_suspended() {
+            p.trouble { "This " (kind) " is suspended. All of its requests are rejected." }
+        }
         h2 { "Limits" }
         @if let Some(rates) = rate_limits(|name| tenant.limits().get(name)) { p { "Rate limits: " (rates) } }
         @if let Some(scope) = &quotas {
@@ -54,19 +58,42 @@ pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, ConsoleError>
         }
         (settings_form(view, &address, &tenant, &profiles))
         (cache)
-        section { h2 { "Manage access" } div.row {
-            @if kind == "key" {
-                (button(view, &format!("post {address}/rotate"), &[], "Rotate key"))
-                p.quiet { "The current secret keeps working for one day." }
-            }
-            (button(view, &format!("patch {address}"), &[("suspended:json", if is_suspended { "false" } else { "true" })],
-                &format!("{} {kind}", if is_suspended { "Resume" } else { "Suspend" })))
-            (button(view, &format!("delete {address}"), &[("_then", "/console/people")], &format!("{} {kind}", if kind == "key" { "Revoke" } else { "Delete" })))
-            @if kind == "user" && view.is_root() { (button(view, &format!("post {address}/forget"), &[], "Delete user and erase personal data")) }
-        } }
+        (danger_zone(view, &address, &tenant))
     } };
+    let is_editing = !is_fixed && view.is_dialog_open("edit");
+    let dialog = if is_editing { Some(tenant_dialog::edit(view, &tenant).await) } else { None };
+    let actions = html! { @if !is_fixed { (dialog_link(view, "edit", LuPencil, &format!("Edit {kind}"))) } };
     // Refresh less often, because each refresh aggregates the last hour's usage.
-    Ok(Page::new(tenant.name(), live).with_static(static_part).refresh_every(10))
+    Ok(Page::new(tenant.name(), live)
+        .with_actions(actions)
+        .with_dialog(dialog)
+        .with_static(static_part)
+        .refresh_every(10))
+}
+
+fn danger_zone(view: &View, address: &str, tenant: &Tenant) -> DangerZone {
+    let kind = tenant.kind().name();
+    let action = |zone: DangerZone, verb: &str, effect: &str, call: String, fields: &[(&str, &str)]| {
+        zone.action(&format!("{verb} this {kind}"), effect, button(view, &call, fields, &format!("{verb} {kind}")))
+    };
+    let mut zone = DangerZone::default();
+    if kind == "key" {
+        let effect = "Generates a new secret. The current secret keeps working for one day.";
+        zone = action(zone, "Rotate", effect, format!("post {address}/rotate"), &[]);
+    }
+    let (verb, effect, suspended) = match tenant.is_suspended() {
+        true => ("Resume", "Requests will be accepted again.", "false"),
+        false => ("Suspend", "All requests will be rejected. You can undo this at any time.", "true"),
+    };
+    zone = action(zone, verb, effect, format!("patch {address}"), &[("suspended:json", suspended)]);
+    let verb = if kind == "key" { "Revoke" } else { "Delete" };
+    let list = format!("/console/{kind}s");
+    zone = action(zone, verb, "This cannot be undone.", format!("delete {address}"), &[("_then", &list)]);
+    if kind == "user" && view.is_root() {
+        let erase = button(view, &format!("post {address}/forget"), &[], "Delete user and erase personal data");
+        zone = zone.action("Erase personal data", "Usage totals are kept. This cannot be undone.", erase);
+    }
+    zone
 }
 
 fn scope_summary(tenant: &Tenant) -> Markup {

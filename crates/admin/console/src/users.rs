@@ -1,21 +1,36 @@
-//! The Users and keys page: lists of keys, users and teams, with forms to create them.
+//! The API keys, Users and Teams pages, which list these objects and create them in a dialog.
 
-use crate::admin::url_segment;
 use crate::chart::gauge;
-use crate::formatting::{or_dash, quota_amount, quota_title, rate_limits, time, time_or_dash};
-use crate::layout::{Page, field, form, items, table};
+use crate::formatting::{quota_amount, quota_title, rate_limits, time};
+use crate::layout::Page;
+use crate::navigation::scope_url;
+use crate::shell::role_title;
 use crate::tenant::{Tenant, TenantKind, TenantList};
+use crate::tenant_dialog;
+use crate::ui::{Cell, Column, EmptyState, Table, Tone, badge, dialog_link};
 use crate::view::View;
 use admin_api::access::owners::ListOwnersQuery;
+use base::clock::wall_us;
+use icondata_lu::{LuKeyRound, LuPlus, LuUser, LuUsers};
+use jiff::Timestamp;
 use maud::{Markup, html};
 
-/// The tabs of the Users and keys page, as `(value of the "show" query parameter, title, type of the listed items)`.
-const LISTS: [(&str, &str, TenantKind); 3] =
-    [("keys", "Keys", TenantKind::Key), ("users", "Users", TenantKind::User), ("teams", "Teams", TenantKind::Team)];
+const NAME: Column = Column::text("Name").sortable("name");
+const STATUS: Column = Column::text("Status").sortable("status");
+const LIMITS: Column = Column::text("Limits");
+const KEY_COLUMNS: &[Column] = &[
+    NAME,
+    STATUS,
+    Column::text("Owner").sortable("owner"),
+    LIMITS,
+    Column::text("Last used").sortable("used"),
+    Column::text("Expires").sortable("expires"),
+];
+const USER_COLUMNS: &[Column] =
+    &[NAME, STATUS, Column::text("Team").sortable("team"), Column::text("Role").sortable("role"), LIMITS];
+const TEAM_COLUMNS: &[Column] = &[NAME, STATUS, LIMITS, Column::text("Created").sortable("created")];
 
-pub(crate) async fn page(view: &View) -> Page {
-    let selected = view.param("show").and_then(|name| LISTS.iter().find(|list| list.0 == name)).unwrap_or(&LISTS[0]);
-    let (list, title, kind) = *selected;
+pub(crate) async fn page(view: &View, kind: TenantKind) -> Page {
     let query = ListOwnersQuery { after: view.owned_param("after"), find: view.owned_param("find"), used: true };
     let mut found = kind.list(&view.admin, &query).await;
     // The name filter does not match IDs or email addresses, so try a direct lookup.
@@ -25,58 +40,68 @@ pub(crate) async fn page(view: &View) -> Page {
     {
         found = Some(TenantList { tenants: vec![tenant], next: None });
     }
-    let rows: Vec<Vec<Markup>> = items(found.as_ref(), |found| &found.tenants).iter().map(row).collect();
-    let head: &[&str] = match kind {
-        TenantKind::Key => &["Name", "Owner", "Limits", "Last used", "Expires"],
-        TenantKind::User => &["Name", "Email", "Team", "Role", "Limits"],
-        TenantKind::Team => &["Name", "Limits", "Created"],
+    let (title, columns, icon, description) = match kind {
+        TenantKind::Key => ("API keys", KEY_COLUMNS, LuKeyRound, "Applications authenticate with API keys."),
+        TenantKind::User => ("Users", USER_COLUMNS, LuUser, "A user's limits apply to all of the user's keys."),
+        TenantKind::Team => ("Teams", TEAM_COLUMNS, LuUsers, "A team's keys and members share its budget and limits."),
     };
-    let empty = match view.param("find") {
-        Some(name) => html! { "No name contains " (name) "." },
-        None => html! { "No " (list) " yet. Create one below." },
-    };
+    let name = kind.name();
     let can_create = !(view.is_read_only() || view.is_lead() && kind == TenantKind::Team);
-    let live = html! {
-        div.tabs role="group" aria-label="Lists" { @for (other, title, _) in LISTS {
-            a href=(format!("/console/people?show={other}")) aria-current=[(other == list).then_some("true")] { (title) }
-        } }
-        form.row method="get" action="/console/people" data-plain role="search" {
-            input type="hidden" name="show" value=(list);
-            label { "Filter by name or ID" input name="find" value=(view.param("find").unwrap_or_default()); }
-            button { "Search" }
-            @if can_create { a.button href="#new" { "New " (kind.name()) } }
-        }
-        (table(head, found.is_some(), &rows, &empty))
-        @if let Some(next) = found.as_ref().and_then(|found| found.next.as_ref()) { p { a href=(view.url_with(&[("after", next)])) { "More " (title.to_lowercase()) } } }
-    };
-    Page::new("Users and keys", live)
-        .with_static(html! { @if can_create { (create_form(view, kind)) } })
+    let create = html! { @if can_create { (dialog_link(view, "create", LuPlus, &format!("Create {name}"))) } };
+    let empty = EmptyState::new(icon, &format!("No {name}s yet"), &format!("New {name}s will appear here."));
+    let rows = found.as_ref().map(|found| found.tenants.iter().map(row).collect());
+    let is_creating = can_create && view.is_dialog_open("create");
+    let dialog = if is_creating { Some(tenant_dialog::create(view, kind).await) } else { None };
+    let table = Table::new(view, title, columns, rows)
+        .searchable("Search by name or ID")
+        .cursor(found.as_ref().and_then(|found| found.next.as_deref()))
+        .empty(empty.action(create.clone()));
+    Page::new(title, html! { (table) })
+        .with_description(description)
+        .with_actions(create)
+        .with_dialog(dialog)
         .refresh_every(0)
 }
 
-fn row(tenant: &Tenant) -> Vec<Markup> {
-    let name = html! {
-        a href=(format!("/console/people/{}", url_segment(&tenant.scope()))) { (tenant.name()) }
-        @if tenant.is_suspended() { " " span.badge.warn { "suspended" } }
+fn row(tenant: &Tenant) -> Vec<Cell> {
+    let name = |detail: Markup| {
+        Cell::text(tenant.name()).display(html! { a href=(scope_url(&tenant.scope())) { (tenant.name()) } (detail) })
     };
-    let cell = |value: Option<&String>| html! { (or_dash(value)) };
+    let time_cell = |at: &str| Cell::text(at).display(time(at));
+    let limits = Cell::markup(limits_cell(tenant));
     match tenant {
         Tenant::Key(key) => {
             let owners: Vec<&str> = key.user.iter().chain(&key.team).map(String::as_str).collect();
             vec![
-                html! { (name) div { code.quiet { (key.prefix) "…" } } },
-                html! { @if owners.is_empty() { "–" } @else { (owners.join(", ")) } },
-                limits_cell(tenant),
-                cell(key.last_used_on.as_ref()),
-                html! { @if key.revoked_at.is_some() { "revoked" } @else { (time_or_dash(key.expires_at.as_ref())) } },
+                name(html! { div.small { code { (key.prefix) "…" } } }),
+                status_cell(tenant),
+                Cell::optional(Some(owners.join(", ").as_str()).filter(|owners| !owners.is_empty())),
+                limits,
+                Cell::optional(key.last_used_on.as_deref()),
+                key.expires_at.as_deref().map_or_else(|| Cell::optional(None), time_cell),
             ]
         }
-        Tenant::User(user) => {
-            let role = html! { (user.role.replace('_', " ")) };
-            vec![name, cell(user.email.as_ref()), cell(user.team.as_ref()), role, limits_cell(tenant)]
-        }
-        Tenant::Team(team) => vec![name, limits_cell(tenant), time(&team.created_at)],
+        Tenant::User(user) => vec![
+            name(html! { @if let Some(email) = &user.email { div.small { (email) } } }),
+            status_cell(tenant),
+            Cell::optional(user.team.as_deref()),
+            Cell::text(role_title(&user.role)),
+            limits,
+        ],
+        Tenant::Team(team) => vec![name(html! {}), status_cell(tenant), limits, time_cell(&team.created_at)],
     }
+}
+
+fn status_cell(tenant: &Tenant) -> Cell {
+    let is_past = |at: &str| at.parse::<Timestamp>().is_ok_and(|at| at.as_microsecond() <= wall_us() as i64);
+    let (tone, status) = match tenant {
+        Tenant::Key(_) if tenant.is_removed() => (Tone::Neutral, "Revoked"),
+        _ if tenant.is_removed() => (Tone::Neutral, "Deleted"),
+        Tenant::Key(key) if key.expires_at.as_deref().is_some_and(is_past) => (Tone::Neutral, "Expired"),
+        _ if tenant.is_suspended() => (Tone::Warning, "Suspended"),
+        _ => (Tone::Success, "Active"),
+    };
+    Cell::text(status).display(badge(tone, status))
 }
 
 /// Renders the Limits table cell of a key, user or team: a gauge for the quota that is closest to exhaustion, followed
@@ -87,40 +112,7 @@ fn limits_cell(tenant: &Tenant) -> Markup {
         @if let Some(quota) = tenant.fullest_quota() {
             (gauge(quota.used, quota.pending, quota.limit))
             span.small { (quota_amount(&quota.quota, quota.used.saturating_add(quota.pending))) " of " (quota_amount(&quota.quota, quota.limit)) ", " (quota_title(quota)) }
-        } @else if rates.is_none() { "–" }
+        } @else if rates.is_none() { span.quiet { "–" } }
         @if let Some(rates) = rates { div.small { (rates) } }
     }
-}
-
-fn create_form(view: &View, kind: TenantKind) -> Markup {
-    let limits = html! {
-        (field("Tokens per day", "tokens_per_day:count", "no limit"))
-        (field("Monthly budget ($)", "budget_nano_usd:dollars", "no limit"))
-    };
-    let (call, title, fields) = match kind {
-        TenantKind::Key => (
-            "post /keys",
-            "New key",
-            html! {
-                (field("Name", "name", "search-prod"))
-                (field("Team", "team", "none"))
-                (field("User", "user", "none"))
-                (limits)
-                (field("Allowed models (comma-separated)", "models:texts", "all"))
-                (field("Expires after (days)", "expires_in_s:days", "never"))
-            },
-        ),
-        TenantKind::User => (
-            "post /users",
-            "New user",
-            html! {
-                (field("Name", "name", "ann"))
-                (field("Email", "email", "ann@example.com"))
-                (field("Team", "team", "none"))
-                (limits)
-            },
-        ),
-        TenantKind::Team => ("post /teams", "New team", html! { (field("Name", "name", "search")) (limits) }),
-    };
-    html! { section #new { h2 { (title) } (form(view, call, &html! { div.fields { (fields) } button.main { "Create " (kind.name()) } })) } }
 }

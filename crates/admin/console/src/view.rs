@@ -1,9 +1,11 @@
 //! The context of a page request: the signed-in user and the URL.
 
 use crate::admin::{Admin, url_segment};
+use crate::navigation::current_path;
 use admin_api::Request;
 use gateway_config::calendar::Calendar;
 use http::Uri;
+use maud::{Markup, html};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 
@@ -13,51 +15,56 @@ pub(crate) struct View {
     /// The path segments after `/console`, without the query string.
     pub(crate) segments: Vec<String>,
     query: BTreeMap<String, String>,
-    /// The signed-in user's role, or `None` if the session was started with the gateway's admin key, which belongs to
-    /// no user.
-    role: Option<String>,
+    /// The value of the `dialog` query parameter. It is not in `query`, so that links do not reopen the dialog.
+    dialog: Option<String>,
+    pub(crate) account: Account,
     /// The calendar for the time zone in the `quotas.time_zone` setting, which the console uses to display dates and
     /// times.
     pub(crate) calendar: Calendar,
 }
 
-/// The menu's pages, each with its path and title.
-const MENU: [(&str, &str); 9] = [
-    ("", "Overview"),
-    ("people", "Users and keys"),
-    ("models", "Models"),
-    ("money", "Usage and spend"),
-    ("requests", "Logs"),
-    ("firewall", "Guardrails"),
-    ("changes", "Audit log and cluster"),
-    ("playground", "Playground"),
-    ("me", "My usage"),
-];
+/// The signed-in user.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Account {
+    /// The user's role, or `None` if the session was started with the gateway's admin key, which belongs to no user.
+    pub(crate) role: Option<String>,
+    /// The name of the user at sign-in, or the name of the API key if it has no user.
+    pub(crate) name: Option<String>,
+}
 
 impl View {
-    pub(crate) fn new(admin: Admin, role: Option<String>, uri: &Uri, calendar: Calendar) -> Self {
+    pub(crate) fn new(admin: Admin, account: Account, uri: &Uri, calendar: Calendar) -> Self {
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let path = uri.path().trim_start_matches("/console");
         let parts = path.split('/').filter(|part| !part.is_empty()).map(decoded).collect();
         let pairs = base::query::pairs(uri.query().unwrap_or_default());
         let query = pairs.map(|(name, value)| (name.into_owned(), value.trim().to_owned()));
-        Self { admin, segments: parts, role, calendar, query: query.filter(|(_, value)| !value.is_empty()).collect() }
+        let mut query: BTreeMap<_, _> = query.filter(|(_, value)| !value.is_empty()).collect();
+        let segments = current_path(parts, &mut query);
+        Self { admin, segments, dialog: query.remove("dialog"), query, account, calendar }
     }
 
-    /// Returns the `(path, title)` of each menu entry that is available to the user's role.
-    pub(crate) fn menu(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        MENU.into_iter().filter(|(path, _)| self.offers_page(path))
+    /// Returns the view of `uri` for the admin key, without any admin routes.
+    #[cfg(test)]
+    pub(crate) fn for_test(uri: &str) -> Self {
+        let admin = Admin::new(axum::Router::new(), Default::default(), String::new(), Default::default());
+        Self::new(admin, Account::default(), &uri.parse().unwrap(), Calendar::utc())
+    }
+
+    /// Returns whether the URL opens the dialog `name`.
+    pub(crate) fn is_dialog_open(&self, name: &str) -> bool {
+        self.dialog.as_deref() == Some(name)
     }
 
     /// Returns whether the console should show links to the page `path` for the user's role. This only affects
     /// navigation, and the admin API enforces the actual access control.
     pub(crate) fn offers_page(&self, path: &str) -> bool {
-        match self.role.as_deref() {
+        match self.account.role.as_deref() {
             None => path != "me",
             Some("root_admin" | "gateway_admin") => true,
             Some("auditor") => path != "playground",
-            Some("team_lead") => ["people", "money", "me"].contains(&path),
-            Some("finance") => ["money", "me"].contains(&path),
+            Some("team_lead") => ["keys", "teams", "users", "usage", "me"].contains(&path),
+            Some("finance") => ["usage", "me"].contains(&path),
             Some(_) => path == "me",
         }
     }
@@ -65,7 +72,7 @@ impl View {
     /// Returns whether the user's role is `auditor`, `finance` or `gateway_user`. These roles cannot manage the
     /// gateway, although they can still manage their own API keys.
     pub(crate) fn is_read_only(&self) -> bool {
-        matches!(self.role.as_deref(), Some("auditor" | "finance" | "gateway_user"))
+        matches!(self.account.role.as_deref(), Some("auditor" | "finance" | "gateway_user"))
     }
 
     /// Returns whether the console should show a form for the admin route `call`, e.g. `post /keys`. Users with a
@@ -73,18 +80,18 @@ impl View {
     pub(crate) fn can_call(&self, call: &str) -> bool {
         !self.is_read_only()
             || call.contains(" /me/")
-            || self.role.as_deref() == Some("finance") && call == "put /usage/closed"
+            || self.account.role.as_deref() == Some("finance") && call == "put /usage/closed"
     }
 
     /// Returns whether the user is a team lead, who sees only one team.
     pub(crate) fn is_lead(&self) -> bool {
-        self.role.as_deref() == Some("team_lead")
+        self.account.role.as_deref() == Some("team_lead")
     }
 
     /// Returns whether the user has full permissions, i.e. has the `root_admin` role or signed in with the gateway's
     /// admin key.
     pub(crate) fn is_root(&self) -> bool {
-        matches!(self.role.as_deref(), None | Some("root_admin"))
+        matches!(self.account.role.as_deref(), None | Some("root_admin"))
     }
 
     /// Returns the value of a query parameter, unless it is missing or empty.
@@ -112,8 +119,25 @@ impl View {
     /// Returns this page's URL with the `(name, value)` query parameters in `changes` applied. An empty value removes
     /// the parameter.
     pub(crate) fn url_with(&self, changes: &[(&str, &str)]) -> String {
+        format!("{}{}", self.path(), self.query_with(changes))
+    }
+
+    /// Like [`Self::url_with`], but first removes all query parameters except those in `kept`.
+    pub(crate) fn url_keeping(&self, kept: &[&str], changes: &[(&str, &str)]) -> String {
+        let removed = self.query.keys().map(String::as_str).filter(|name| !kept.contains(name));
+        self.url_with(&removed.map(|name| (name, "")).chain(changes.iter().copied()).collect::<Vec<_>>())
+    }
+
+    /// Returns this page's URL without the query string.
+    pub(crate) fn path(&self) -> String {
         let path: String = self.segments.iter().map(|one| format!("/{}", url_segment(one))).collect();
-        format!("/console{path}{}", self.query_with(changes))
+        format!("/console{path}")
+    }
+
+    /// Renders the query parameters as hidden inputs, so that a `GET` form keeps all of them except `replaced`.
+    pub(crate) fn hidden_params(&self, replaced: &[&str]) -> Markup {
+        let kept = self.query.iter().filter(|(name, _)| !replaced.contains(&name.as_str()));
+        html! { @for (name, value) in kept { input type="hidden" name=(name) value=(value); } }
     }
 
     /// Returns this page's query string with the `(name, value)` pairs in `changes` applied. It includes the leading

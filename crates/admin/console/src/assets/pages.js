@@ -1,5 +1,4 @@
-// Refreshes pages, shows times in the gateway's time zone, keeps the input of rejected forms, and calls models from the playground.
-'use strict';
+// Refreshes pages, shows times in the gateway's time zone, and calls models from the playground.
 const main = () => document.getElementById('main');
 
 // A browser that does not know the zone shows UTC.
@@ -9,7 +8,7 @@ function format(options) {
 }
 
 // Shows times as `2027-01-01 14:59:20 UTC` in every locale. Today's times omit the date.
-function shown(root) {
+function formatTimes(root) {
   const clock = { hour: '2-digit', minute: '2-digit', second: '2-digit', hourCycle: 'h23', timeZoneName: 'short' };
   const date = format({ year: 'numeric', month: '2-digit', day: '2-digit' }), time = format(clock);
   const day = when => date.format(when).replace(/(\d+)\/(\d+)\/(\d+)/, '$3-$1-$2');
@@ -46,45 +45,17 @@ function listen(live, every) {
   };
   source.onmessage = event => {
     const at = document.activeElement;
-    if (live.contains(at) && at.matches('input, select, textarea')) return;
-    const place = live.contains(at) ? [...live.querySelectorAll('a, button')].indexOf(at) : -1;
+    const isTyping = live.contains(at) && at.matches('input, select, textarea');
+    if (isTyping || live.querySelector('.menu[open], [aria-busy]')) return;
+    const place = live.contains(at) ? [...live.querySelectorAll('a, button, .bucket')].indexOf(at) : -1;
     live.innerHTML = JSON.parse(event.data);
-    shown(live);
-    if (place >= 0) live.querySelectorAll('a, button')[place]?.focus();
+    formatTimes(live);
+    if (place >= 0) live.querySelectorAll('a, button, .bucket')[place]?.focus();
   };
 }
 document.addEventListener('visibilitychange', watch);
 
-document.addEventListener('keydown', event => {
-  const find = document.getElementById('find');
-  if (!find || event.key !== 'k' || !(event.ctrlKey || event.metaKey)) return;
-  event.preventDefault();
-  find.focus();
-  find.select();
-});
-
-// Forms are submitted without leaving the page, so that an error appears next to the input.
-document.addEventListener('submit', async event => {
-  const form = event.target;
-  if (form.id === 'play') { event.preventDefault(); return play(form); }
-  if ('plain' in form.dataset) return;
-  event.preventDefault();
-  const button = event.submitter, said = form.querySelector('output');
-  const body = new URLSearchParams(new FormData(form));
-  if (button) button.disabled = true;
-  try {
-    const answer = await fetch(form.action, { method: 'POST', body });
-    const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
-    if (!answer.ok) { said.textContent = page.getElementById('refusal')?.textContent ?? 'The change was not saved. Sign in again.'; return; }
-    if (answer.redirected) { location.href = answer.url; return; }
-    source?.close();
-    document.body.replaceChildren(...page.body.children);
-    document.title = page.title;
-    shown(document);
-    main().querySelector('button, a')?.focus();
-  } catch { said.textContent = 'This node is not responding. Check whether the change was saved before you try again.'; }
-  finally { if (button) button.disabled = false; }
-});
+on('submit', '#play', (form, event) => { event.preventDefault(); play(form); });
 
 async function play(form) {
   const answer = document.getElementById('answer'), button = form.querySelector('button');
@@ -130,6 +101,8 @@ function code() {
 }
 document.addEventListener('input', code);
 
-shown(document);
-watch();
-code();
+document.addEventListener('DOMContentLoaded', () => {
+  formatTimes(document);
+  watch();
+  code();
+});

@@ -1,0 +1,61 @@
+// Submits forms without leaving the page, so that a rejected form keeps its input.
+
+function clearErrors(form) {
+  for (const message of form.querySelectorAll('.field-error, output')) message.textContent = '';
+  for (const control of form.querySelectorAll('[aria-invalid]')) control.removeAttribute('aria-invalid');
+}
+
+// Shows an error below the field that caused it, or next to the submit button if the form has no such field.
+function showError(form, message, name) {
+  const isCause = ({ dataset }) => dataset.field === name || dataset.field.endsWith(`.${name}`);
+  const field = [...form.querySelectorAll('.field')].find(isCause);
+  (field?.querySelector('.field-error') ?? form.querySelector('output')).textContent = message;
+  const control = field?.querySelector('input, select, textarea');
+  control?.setAttribute('aria-invalid', 'true');
+  control?.focus();
+}
+
+// Shows a confirmation or a result above the page. Canceling a confirmation returns to the form.
+function showResponse(panel, form) {
+  const dialog = document.createElement('dialog');
+  const done = panel.querySelector('[data-done]');
+  dialog.setAttribute('aria-label', panel.querySelector('h1').textContent);
+  dialog.append(panel);
+  dialog.addEventListener('close', () => { if (done) location.href = done.href; else dialog.remove(); });
+  document.body.prepend(dialog);
+  formatTimes(dialog);
+  const opener = form.closest('dialog');
+  if (done && opener) {
+    // The change is saved, so reloading must not offer the form again.
+    if (opener.dataset.back) history.replaceState(null, '', opener.dataset.back);
+    opener.remove();
+  }
+  dialog.showModal();
+}
+
+on('submit', 'form:not([data-plain])', async (form, event) => {
+  event.preventDefault();
+  if (form.querySelector('[aria-busy]')) return;
+  const button = event.submitter;
+  const body = new URLSearchParams(new FormData(form));
+  clearErrors(form);
+  // A disabled button would lose the keyboard focus.
+  button?.setAttribute('aria-busy', 'true');
+  try {
+    const response = await fetch(form.action, { method: 'POST', body });
+    // The button stays busy until the next page has loaded, which prevents a second submission.
+    if (response.ok && response.redirected) return location.assign(response.url);
+    const page = new DOMParser().parseFromString(await response.text(), 'text/html');
+    const error = page.getElementById('refusal');
+    if (response.ok) showResponse(page.querySelector('.door'), form);
+    else showError(form, error?.textContent ?? 'The change was not saved. Sign in again.', error?.dataset.field);
+  } catch {
+    showError(form, 'This node is not responding. Check whether the change was saved before you try again.');
+  }
+  button?.removeAttribute('aria-busy');
+});
+
+// The Back button can restore a page that was left during a submission.
+addEventListener('pageshow', () => {
+  for (const button of document.querySelectorAll('[aria-busy]')) button.removeAttribute('aria-busy');
+});

@@ -1,0 +1,96 @@
+//! The console's pages and their URLs, including the URLs of earlier releases.
+
+use crate::admin::url_segment;
+use icondata_core::IconData;
+use icondata_lu as icons;
+use std::collections::BTreeMap;
+
+/// An entry in the sidebar.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MenuEntry {
+    /// The path after `/console/`.
+    pub(crate) path: &'static str,
+    pub(crate) title: &'static str,
+    pub(crate) icon: &'static IconData,
+}
+
+impl MenuEntry {
+    const fn new(path: &'static str, title: &'static str, icon: &'static IconData) -> Self {
+        Self { path, title, icon }
+    }
+
+    pub(crate) fn url(&self) -> String {
+        if self.path.is_empty() { "/console".to_owned() } else { format!("/console/{}", self.path) }
+    }
+}
+
+/// The sidebar's groups, each with its heading.
+pub(crate) static MENU: [(&str, &[MenuEntry]); 4] = [
+    (
+        "",
+        &[
+            MenuEntry::new("", "Overview", icons::LuLayoutDashboard),
+            MenuEntry::new("logs", "Logs", icons::LuScrollText),
+            MenuEntry::new("usage", "Usage & spend", icons::LuChartColumn),
+            MenuEntry::new("me", "My usage", icons::LuGauge),
+        ],
+    ),
+    (
+        "Gateway",
+        &[
+            MenuEntry::new("models", "Models", icons::LuBox),
+            MenuEntry::new("guardrails", "Guardrails", icons::LuShieldCheck),
+            MenuEntry::new("batches", "Batches", icons::LuLayers),
+            MenuEntry::new("playground", "Playground", icons::LuMessageSquare),
+        ],
+    ),
+    (
+        "Access",
+        &[
+            MenuEntry::new("keys", "API keys", icons::LuKeyRound),
+            MenuEntry::new("teams", "Teams", icons::LuUsers),
+            MenuEntry::new("users", "Users", icons::LuUser),
+        ],
+    ),
+    (
+        "Operations",
+        &[
+            MenuEntry::new("audit", "Audit log", icons::LuHistory),
+            MenuEntry::new("cluster", "Cluster", icons::LuServer),
+        ],
+    ),
+];
+
+/// Returns the URL of the page for a scope of the admin API, such as `key:ID` or `team:NAME`.
+pub(crate) fn scope_url(scope: &str) -> String {
+    let (kind, name) = scope.split_once(':').unwrap_or((scope, ""));
+    format!("/console/{}s/{}", url_segment(kind), url_segment(name))
+}
+
+/// Translates the path of an earlier release into the current path, so that bookmarks keep working.
+pub(crate) fn current_path(segments: Vec<String>, query: &mut BTreeMap<String, String>) -> Vec<String> {
+    let parts: Vec<&str> = segments.iter().map(String::as_str).collect();
+    let current: &[&str] = match parts[..] {
+        ["people"] => match query.remove("show").as_deref() {
+            Some("teams") => &["teams"],
+            Some("users") => &["users"],
+            _ => &["keys"],
+        },
+        ["people", scope] => match scope.split_once(':') {
+            Some((kind @ ("key" | "user" | "team"), name)) => return vec![format!("{kind}s"), name.to_owned()],
+            _ => &parts,
+        },
+        ["money"] => &["usage"],
+        ["requests"] => &["logs"],
+        ["requests", "batches"] => &["batches"],
+        ["requests", "advice"] => &["logs", "recommendations"],
+        ["requests", "damage"] => &["logs", "impact"],
+        ["requests", id] => &["logs", id],
+        ["firewall"] => &["guardrails"],
+        ["changes"] => &["audit"],
+        ["changes", "ledger"] => &["audit", "limits"],
+        ["find"] => &["search"],
+        _ => &parts,
+    };
+    current.iter().map(|&part| part.to_owned()).collect()
+}

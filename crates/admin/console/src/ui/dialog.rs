@@ -1,0 +1,63 @@
+//! A modal form that calls one admin route. The query parameter `dialog` opens it, so each dialog has a URL.
+
+use super::icon::{Icon, icon};
+use crate::view::View;
+use icondata_lu::LuX;
+use maud::{Markup, Render, html};
+
+/// Renders the button that opens the dialog `name`. The page builds that dialog if `view.is_dialog_open(name)`.
+pub(crate) fn dialog_link(view: &View, name: &str, symbol: Icon, label: &str) -> Markup {
+    html! { a.button.primary href=(view.url_with(&[("dialog", name)])) data-opens=(name) { (icon(symbol)) (label) } }
+}
+
+#[derive(Debug)]
+pub(crate) struct Dialog<'a> {
+    view: &'a View,
+    title: String,
+    call: String,
+    submit_label: String,
+    description: Option<String>,
+    fields: Markup,
+}
+
+impl<'a> Dialog<'a> {
+    /// `call` is the admin route that receives the `fields`, e.g. `patch /keys/ID`.
+    pub(crate) fn new(view: &'a View, title: &str, call: &str, fields: Markup) -> Self {
+        let submit_label = "Save".to_owned();
+        Self { view, title: title.to_owned(), call: call.to_owned(), submit_label, description: None, fields }
+    }
+
+    /// Replaces "Save", e.g. with "Create key".
+    pub(crate) fn submit_label(self, label: &str) -> Self {
+        Self { submit_label: label.to_owned(), ..self }
+    }
+
+    pub(crate) fn description(self, text: &str) -> Self {
+        Self { description: Some(text.to_owned()), ..self }
+    }
+}
+
+impl Render for Dialog<'_> {
+    fn render(&self) -> Markup {
+        let back = self.view.url();
+        html! { @if self.view.can_call(&self.call) {
+            dialog open aria-labelledby="dialog-title" data-back=(back) {
+                form method="post" action="/console/call" {
+                    input type="hidden" name="_call" value=(self.call);
+                    input type="hidden" name="_back" value=(back);
+                    div.dialog-header {
+                        h2 #dialog-title { (self.title) }
+                        @if let Some(description) = &self.description { p { (description) } }
+                        a.icon-button href=(back) data-close aria-label="Close" { (icon(LuX)) }
+                    }
+                    div.dialog-body { (self.fields) }
+                    div.dialog-footer {
+                        output role="alert" {}
+                        a.button href=(back) data-close { "Cancel" }
+                        button.primary { (self.submit_label) }
+                    }
+                }
+            }
+        } }
+    }
+}
