@@ -168,7 +168,7 @@ async fn each_page_does_its_task_in_a_browser() {
     browser.fill("Name", NAME).await;
     browser.fill("Tokens per day", "2,5").await;
     browser.press("Create key").await;
-    browser.wait_for_text("`2,5` is not a whole number").await;
+    browser.wait_for_text("2,5 is not a whole number").await;
     browser.fill("Tokens per day", "200 000").await;
     browser.press("Create key").await;
     let page = browser.wait_for_text("It will not be shown again").await;

@@ -41,7 +41,7 @@ fn starts((from_s, to_s): (i64, i64), step_s: i64) -> impl Iterator<Item = i64> 
 fn sample(start_s: i64, mean: f64, seed: f64) -> f64 {
     let hours = start_s as f64 / 3_600.0;
     let noise = ((hours * 91.7 + seed * 17.3).sin() * 4_375.85).fract();
-    mean * (1.0 + 0.35 * (hours / 3.82 + seed / 4.0).sin() + 0.12 * (hours / 31.0).sin() + 0.09 * noise)
+    mean * (1.0 + 0.35 * (hours / 3.82 + seed / 4.0).sin() + 0.12 * (hours / 13.0 + seed).sin() + 0.09 * noise)
 }
 
 fn samples(range: &TimeRange<'_>, period: (i64, i64), mean: f64, seed: f64) -> Vec<f64> {
@@ -165,6 +165,8 @@ fn dialog(view: &View) -> Dialog<'_> {
         }
         (Field::input("Requests per minute", "rpm:count").current(Some(600)).hint("Leave empty for no limit."))
         (Field::checklist("Allowed models", "models", names(&MODELS)).current(["gpt-5"]))
+        (Field::secret("Provider API key", "api_key").placeholder("Unchanged"))
+        (Field::text_area("Notes", "notes"))
     };
     Dialog::new(view, "Edit sample", "patch /samples/sample", fields).description("This form changes nothing.")
 }

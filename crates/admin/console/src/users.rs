@@ -112,7 +112,7 @@ fn limits_cell(tenant: &Tenant) -> Markup {
         @if let Some(quota) = tenant.fullest_quota() {
             (gauge(quota.used, quota.pending, quota.limit))
             span.small { (quota_amount(&quota.quota, quota.used.saturating_add(quota.pending))) " of " (quota_amount(&quota.quota, quota.limit)) ", " (quota_title(quota)) }
-        } @else if rates.is_none() { span.quiet { "–" } }
+        } @else if rates.is_none() { span.missing { "–" } }
         @if let Some(rates) = rates { div.small { (rates) } }
     }
 }

@@ -9,7 +9,9 @@ function clearErrors(form) {
 function showError(form, message, name) {
   const isCause = ({ dataset }) => dataset.field === name || dataset.field.endsWith(`.${name}`);
   const field = [...form.querySelectorAll('.field')].find(isCause);
-  (field?.querySelector('.field-error') ?? form.querySelector('output')).textContent = message;
+  const code = textContent => Object.assign(document.createElement('code'), { textContent });
+  const parts = message.split('`').map((part, index) => index % 2 ? code(part) : part);
+  (field?.querySelector('.field-error') ?? form.querySelector('output')).replaceChildren(...parts);
   const control = field?.querySelector('input, select, textarea');
   control?.setAttribute('aria-invalid', 'true');
   control?.focus();

@@ -13,7 +13,7 @@ use maud::{Markup, Render, html};
 /// The number of series colors in the style sheet. Combine further series into one named "Other".
 const COLORS: usize = 8;
 /// The maximum number of labels on the horizontal axis. A narrow chart shows every second label.
-const LABELS_MAX: usize = 6;
+const LABELS_MAX: usize = 7;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChartKind {
@@ -25,7 +25,7 @@ pub(crate) enum ChartKind {
 /// One position on the horizontal axis, usually an interval of time.
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {
-    /// The short label on the axis.
+    /// The short label on the axis. The axis skips buckets whose label is empty.
     pub(crate) label: String,
     /// The heading of the tooltip.
     pub(crate) title: String,
@@ -159,7 +159,9 @@ impl Chart {
         let tab_index = if index + 1 == self.buckets.len() { 0 } else { -1 };
         html! {
             @if let Some(url) = &bucket.url {
-                a.bucket.late[is_late] href=(url) tabindex=(tab_index) aria-label=(description) { (content) }
+                a.bucket.late[is_late] href=(url) tabindex=(tab_index) {
+                    span.visually-hidden { (description) } (content)
+                }
             } @else {
                 span.bucket.late[is_late] role="img" tabindex=(tab_index) aria-label=(description) { (content) }
             }
@@ -169,7 +171,8 @@ impl Chart {
     fn plot(&self) -> Markup {
         let axis = self.axis();
         let buckets = self.buckets.len();
-        let stride = buckets.div_ceil(LABELS_MAX);
+        let labels: Vec<_> = self.buckets.iter().enumerate().filter(|(_, bucket)| !bucket.label.is_empty()).collect();
+        let stride = labels.len().div_ceil(LABELS_MAX).max(1);
         let rule = |class: &str, value: f64| {
             let y = percent(axis.y(value));
             html! { line class=(class) x1="0" x2="100%" y1=(y) y2=(y) {} }
@@ -187,7 +190,7 @@ impl Chart {
                 }
             }
             svg.x-axis aria-hidden="true" {
-                @for (index, bucket) in self.buckets.iter().enumerate().skip(stride / 2).step_by(stride) {
+                @for (index, bucket) in labels.into_iter().skip(stride / 2).step_by(stride) {
                     text x=(percent(center(index, buckets))) y="18" { (bucket.label) }
                 }
             }
@@ -232,7 +235,8 @@ mod tests {
         let html = chart.series(Series::new("Errors", [Some(10.0), None])).render().into_string();
         assert!(html.contains(r#"y="25.00%" width="8.00%" height="75.00%""#), "{html}");
         assert!(html.contains(r#"y="0.00%" width="8.00%" height="25.00%""#), "{html}");
-        assert!(html.contains(r#"href="/Tue" tabindex="0" aria-label="Tue: &lt;ok&gt; 0, Errors No data""#), "{html}");
+        let link = r#"href="/Tue" tabindex="0"><span class="visually-hidden">Tue: &lt;ok&gt; 0, Errors No data<"#;
+        assert!(html.contains(link), "{html}");
         assert!(!html.contains("<ok>") && !html.contains("style="), "{html}");
     }
 

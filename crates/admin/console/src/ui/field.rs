@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 #[derive(Debug)]
 enum Control {
     Input,
+    Secret,
+    TextArea,
     /// The value and label of each option.
     Select(Vec<(String, String)>),
     Picker(Vec<String>),
@@ -38,6 +40,15 @@ impl Field {
             placeholder: None,
             hint: None,
         }
+    }
+
+    /// An input that hides its text. A stored secret is never shown, so the field is sent only if it is filled in.
+    pub(crate) fn secret(label: &str, name: &str) -> Self {
+        Self { control: Control::Secret, ..Self::input(label, name) }
+    }
+
+    pub(crate) fn text_area(label: &str, name: &str) -> Self {
+        Self { control: Control::TextArea, ..Self::input(label, name) }
     }
 
     /// A choice from a short, fixed list of values and their labels.
@@ -82,18 +93,28 @@ impl Field {
 
     fn control(&self, id: &str) -> Markup {
         let notes = format!("{id}-notes");
-        let value = self.values.first();
+        let value = self.values.first().map_or("", String::as_str);
         let (_, kind) = self.name.split_once(':').unwrap_or_default();
         let input = |list: Option<&str>| {
             let mode = ["count", "days", "dollars", "per_million"].contains(&kind).then_some("decimal");
             html! { label {
                 (self.label)
-                input name=(self.name) value=[value] placeholder=[&self.placeholder] list=[list] inputmode=[mode]
+                input name=(self.name) value=(value) placeholder=[&self.placeholder] list=[list] inputmode=[mode]
                     required[self.is_required] autocomplete="off" aria-describedby=(notes);
             } }
         };
         html! { @match &self.control {
             Control::Input => (input(None)),
+            Control::Secret => label {
+                (self.label)
+                input type="password" name=(self.name) placeholder=[&self.placeholder] required[self.is_required]
+                    autocomplete="new-password" aria-describedby=(notes);
+            },
+            Control::TextArea => label {
+                (self.label)
+                textarea name=(self.name) rows="3" placeholder=[&self.placeholder] required[self.is_required]
+                    aria-describedby=(notes) { (value) }
+            },
             Control::Picker(names) => {
                 (input(Some(id)))
                 datalist id=(id) { @for name in names { option value=(name) {} } }
@@ -102,11 +123,11 @@ impl Field {
                 (self.label)
                 select name=(self.name) required[self.is_required] aria-describedby=(notes) {
                     // Without this option, saving would replace a stored value that the list does not offer.
-                    @if let Some(value) = value.filter(|value| options.iter().all(|option| option.0 != **value)) {
+                    @if self.is_edit && options.iter().all(|option| option.0 != value) {
                         option selected { (value) }
                     }
                     @for (option, label) in options {
-                        option value=(option) selected[value == Some(option)] { (label) }
+                        option value=(option) selected[value == option] { (label) }
                     }
                 }
             },
@@ -129,9 +150,8 @@ impl Render for Field {
         let id = format!("field-{member}");
         html! { div.field data-field=(member) {
             (self.control(&id))
-            @if self.is_edit {
+            @if self.is_edit && !matches!(self.control, Control::Secret) {
                 @let name = format!("_was.{}", self.name);
-                @if self.values.is_empty() { input type="hidden" name=(name) value=""; }
                 @for value in &self.values { input type="hidden" name=(name) value=(value); }
             }
             div id={ (id) "-notes" } {

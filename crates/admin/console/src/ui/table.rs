@@ -54,7 +54,7 @@ impl Cell {
 
     /// Shows a dash for a missing value. Such cells are last in both sort orders.
     pub(crate) fn optional(text: Option<&str>) -> Self {
-        text.map_or_else(|| Self::markup(html! { span.quiet { "–" } }), Self::text)
+        text.map_or_else(|| Self::markup(html! { span.missing { "–" } }), Self::text)
     }
 
     pub(crate) fn number(value: impl Into<i128>, formatted: &str) -> Self {

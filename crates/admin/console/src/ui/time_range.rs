@@ -16,6 +16,7 @@ const DAY_S: i64 = 86_400;
 const LENGTH_S_MAX: i64 = 3_660 * DAY_S;
 const BUCKETS_MAX: i64 = 60;
 const STEPS_S: [i64; 9] = [60, 300, 900, 1_800, HOUR_S, 3 * HOUR_S, 6 * HOUR_S, DAY_S, 7 * DAY_S];
+const LABEL_INTERVALS_S: [i64; 8] = [60, 300, 600, 1_800, HOUR_S, 2 * HOUR_S, 4 * HOUR_S, 12 * HOUR_S];
 
 /// A range that ends now, as its name and its length in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,14 +112,23 @@ impl<'a> TimeRange<'a> {
             DAY_S => day.to_string(),
             _ => format!("{day} to {}", self.local(start_s + step_s - DAY_S).strftime("%b %-d")),
         };
-        let label = match self.to_s - self.from_s {
-            ..=DAY_S => start.strftime("%H:%M"),
-            length_s if length_s < 6 * DAY_S => start.strftime("%a %H:%M"),
-            _ => day,
-        };
         let [from, to] = [&start, &end].map(|time| url_segment(&time.timestamp().to_string()));
         let separator = if url.contains('?') { '&' } else { '?' };
-        Bucket { label: label.to_string(), title, url: Some(format!("{url}{separator}from={from}&to={to}")) }
+        Bucket { label: self.label(&start, step_s), title, url: Some(format!("{url}{separator}from={from}&to={to}")) }
+    }
+
+    /// Returns the axis label of a bucket. Only the buckets at round times have one.
+    fn label(&self, start: &Zoned, step_s: i64) -> String {
+        let least_s = (self.to_s - self.from_s) / 6;
+        let interval_s = LABEL_INTERVALS_S.into_iter().find(|interval_s| *interval_s >= least_s).unwrap_or(DAY_S);
+        let since_midnight_s = i64::from(start.hour()) * HOUR_S + i64::from(start.minute()) * 60;
+        if since_midnight_s < step_s {
+            start.strftime("%b %-d").to_string()
+        } else if since_midnight_s % interval_s < step_s {
+            start.strftime("%H:%M").to_string()
+        } else {
+            String::new()
+        }
     }
 }
 
@@ -188,9 +198,21 @@ mod tests {
     }
 
     #[test]
+    fn only_round_local_times_are_labeled() {
+        let labels = read("", |range| {
+            let starts = (range.from_s..range.to_s).step_by(1_800);
+            starts
+                .map(|start_s| range.bucket(start_s, 1_800, "").label)
+                .filter(|label| !label.is_empty())
+                .collect::<Vec<_>>()
+        });
+        assert_eq!(labels, ["04:00", "08:00", "12:00", "16:00", "20:00", "Jan 1"]);
+    }
+
+    #[test]
     fn a_bucket_links_to_its_interval() {
         let bucket = read("", |range| range.bucket(NOW_S, range.step_s(), "/console/logs?model=m"));
-        assert_eq!([bucket.label, bucket.title], ["01:00", "Jan 1, 01:00 to 01:30 CET"]);
+        assert_eq!(bucket.title, "Jan 1, 01:00 to 01:30 CET");
         let url = percent_encoding::percent_decode_str(bucket.url.as_ref().unwrap()).decode_utf8_lossy();
         assert_eq!(url, "/console/logs?model=m&from=2027-01-01T00:00:00Z&to=2027-01-01T00:30:00Z");
     }
