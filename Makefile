@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden admin-client monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots console-check fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden admin-client monitoring manifests ci clean
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -214,6 +214,9 @@ screenshots: ## Retake the manual's screenshots of the console
 	SCREENSHOTS=$(CURDIR)/target/screenshots $(CARGO) test -p tokligence-node --test it -- console::every_page_fits_its_window
 	cp target/screenshots/now.png docs/images/overview.png
 	cp target/screenshots/key.png docs/images/key.png
+
+console-check: ## Screenshot every console page and check it with axe-core (needs npm and Chromium; ONLY=regex)
+	@CARGO="$(CARGO)" sh tests/console/run.sh
 
 fmt: ## Format the code
 	$(CARGO) fmt --all
