@@ -5,6 +5,7 @@
 //! request. Its [`SendGate`] decides at the last moment whether the request may be sent upstream.
 
 mod charge;
+mod span;
 
 use crate::tool_costs::ToolCosts;
 use dialects::chat::{ResponseSummary, Usage, UsageBasis};
@@ -20,14 +21,14 @@ use engine::routing::{CallEnd, PendingResponse, Pool, Target, TrialPermit};
 use engine::running_calls::RunningCalls;
 use engine::screening::CallFindings;
 use engine::send_gate::{GateStatus, SendGate};
-use engine::traces::{AttributeValue, CallTrace};
+use engine::traces::CallTrace;
 use gateway_config::prices::{Price, Prices};
 use ledger::model::Spend;
 use memchr::memmem;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use store::usage::OpenAttempt;
 use store::usage::decisions::{AttemptEnd, Decision};
-use store::usage::{Intent, OpenAttempt};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -376,7 +377,7 @@ impl Call {
         self.metrics.in_flight.dec();
         self.running.end(&open.intent().pool, open.intent().key_id);
         if let Some(trace) = self.terms.trace.take() {
-            end_call_span(trace, open.intent(), &target, &ending, self.terms.streamed);
+            span::end_call_span(trace, open.intent(), &target, &ending, self.terms.streamed);
         }
         let decision = self.terms.decision.take();
         if passed == GateStatus::Passed {
@@ -413,44 +414,6 @@ impl Drop for Call {
             CallEnding::Unknown { by: InterruptSource::Client }
         });
     }
-}
-
-/// Ends the call's trace span and records its attributes.
-fn end_call_span(trace: CallTrace, intent: &Intent, target: &Target, ending: &CallEnding, is_stream: bool) {
-    let provider = target.dialect.vendor().map_or(target.dialect.name(), |vendor| vendor.name_in_traces);
-    let model = target.upstream_model(&intent.model);
-    let mut attributes = vec![
-        ("gen_ai.operation.name", AttributeValue::StaticText(trace.operation())),
-        ("gen_ai.provider.name", AttributeValue::StaticText(provider)),
-        ("gen_ai.request.model", AttributeValue::Text(model.clone())),
-        ("tokligence.target", AttributeValue::Text(target.name.clone())),
-    ];
-    let (status, usage, is_error) = match ending {
-        CallEnding::Completed { http_status, usage } => (*http_status, Some(usage), *http_status >= 400),
-        CallEnding::Interrupted { http_status, usage, by } => {
-            (*http_status, Some(usage), *by == InterruptSource::Upstream)
-        }
-        CallEnding::Unread => (0, None, false),
-        CallEnding::Unknown { by } => (0, None, *by == InterruptSource::Upstream),
-    };
-    if status > 0 {
-        attributes.push(("http.response.status_code", AttributeValue::Number(status.into())));
-    }
-    if let Some(usage) = usage {
-        attributes.push(("gen_ai.usage.input_tokens", AttributeValue::Number(usage.prompt)));
-        attributes.push(("gen_ai.usage.output_tokens", AttributeValue::Number(usage.completion)));
-    }
-    if is_error {
-        attributes.push((
-            "error.type",
-            if status > 0 {
-                AttributeValue::Text(status.to_string().into())
-            } else {
-                AttributeValue::StaticText("connection")
-            },
-        ));
-    }
-    trace.end(model, attributes, is_stream, is_error);
 }
 
 /// Classifies a call's outcome for the target's circuit breaker and health statistics. `passed` shows whether the

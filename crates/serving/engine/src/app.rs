@@ -17,6 +17,7 @@ use crate::priority::{Priorities, ScheduledPriorities};
 use crate::prompt_files::PromptFiles;
 use crate::rejected_requests::RejectedRequests;
 use crate::replicas::Replicas;
+use crate::request_log::RequestLogger;
 use crate::response_store::ResponseStoreHandle;
 use crate::routing::{BadPool, Pools};
 use crate::running_calls::RunningCalls;
@@ -158,6 +159,8 @@ pub struct App {
     pub rejections: store::usage::Rejections,
     /// The writer that records admission decisions in the journal.
     pub decisions: DecisionRecorder,
+    /// The recipient of all finished requests.
+    pub request_log: Arc<RequestLogger>,
     /// The upstream requests that are in flight.
     pub running_calls: RunningCalls,
     /// The operational issues that are currently active on this node.
@@ -199,6 +202,7 @@ impl App {
             budgets: config.budgets,
             identity: parts.identity,
             decisions: DecisionRecorder::new(parts.journal.clone(), config.usage.decisions_days > 0),
+            request_log: Arc::new(RequestLogger::new(parts.metrics.clone())),
             journal: parts.journal,
             low_disk_percent: config.usage.low_disk_percent,
             limit_status: parts.limit_status,

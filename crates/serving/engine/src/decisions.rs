@@ -152,7 +152,7 @@ impl DecisionRecorder {
     }
 
     fn write(&self, decision: Decision) {
-        if let Err(cause) = self.0.journal.record_decision(decision) {
+        if let Err(cause) = self.0.journal.record_request(Some(decision), None) {
             tracing::debug!(%cause, "failed to record an admission decision");
         }
     }

@@ -5,6 +5,7 @@ use crate::admission::Admission;
 use crate::error::{Error, Subject};
 use crate::marketplace::Deal;
 use crate::rejection::Rejection;
+use crate::request_log::LogFields;
 use crate::screening::Findings;
 use crate::traces::RequestTrace;
 use bytes::Bytes;
@@ -65,6 +66,8 @@ pub struct RequestContext {
     /// The latest admission decision. It is kept here until it is written to the journal together with an upstream
     /// attempt or a rejection.
     pub decision: Option<Box<Decision>>,
+    /// The state of the request's log entry.
+    pub log: LogFields,
     pub quota_remaining: Option<u64>,
     /// The smallest remaining amount among the budgets that apply to the request, in nano-USD.
     pub budget_remaining: Option<u64>,
@@ -130,6 +133,7 @@ impl RequestContext {
             was_queued: false,
             queue_position: None,
             decision: None,
+            log: LogFields::default(),
             quota_remaining: None,
             budget_remaining: None,
             session_remaining: None,

@@ -7,7 +7,7 @@
 //! that offset is corruption. Invalid data after it may be a torn write.
 
 use super::billing_details::{BillingDetails, JOURNAL_ORDER};
-use super::decisions::{BINCODE_CONFIG, Decision};
+use super::decisions::{BINCODE_CONFIG, Decision, LogRecord, encode_log_record};
 use super::record::{CallId, IncompleteReason, Intent, RequestId, SettledAttempt, Status};
 use ledger::model::{CountedQuotas, Epoch, Incarnation, Priority, Windows};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// - Version 6 added guardrail matches.
 /// - Version 7 added tags and quarter hours.
 /// - Version 8 added provider request IDs, billing details and decisions.
-/// - Version 9 added the words of [`BillingDetails`], and is written only for a record that has any.
+/// - Version 9 added request log entries and the words of [`BillingDetails`], and is written only for those.
 const VERSION: u8 = 9;
 const VERSION_WITH_TERMS: u8 = 8;
 /// The format version for journal records that use no fields from version 8 or 9. Writing the older version lets the
@@ -38,6 +38,7 @@ const KIND_INTENT: u8 = 1;
 const KIND_SETTLED: u8 = 2;
 const KIND_VOID: u8 = 3;
 const KIND_DECISION: u8 = 4;
+const KIND_LOG: u8 = 5;
 
 /// A decoded journal record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +54,8 @@ pub(super) enum Record {
     Void(CallId),
     /// A bincode-encoded `Decision`, which records why the gateway served or rejected a request.
     Decision(Vec<u8>),
+    /// An encoded `LogRecord`, which describes a finished request.
+    Log(Vec<u8>),
 }
 
 /// The result of decoding one record from the bytes of a journal segment file.
@@ -78,6 +81,7 @@ pub(super) enum RecordRef<'a> {
     Settled(&'a Intent, &'a SettledAttempt),
     Void(CallId),
     Decision(&'a Decision),
+    Log { record: &'a LogRecord, is_stored: bool },
 }
 
 /// Replaces the content of `buffer` with one encoded journal record. `synced` is how many bytes of the segment are
@@ -97,6 +101,7 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
         RecordRef::Settled(_, SettledAttempt { billing_details: Some(billed), .. }) if !billed.words.is_empty() => {
             VERSION
         }
+        RecordRef::Log { .. } => VERSION,
         RecordRef::Decision(_) => VERSION_WITH_TERMS,
         _ if has_newest => VERSION_WITH_TERMS,
         _ => COMPAT_VERSION,
@@ -129,6 +134,10 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
             buffer.push(KIND_DECISION);
             bincode::encode_into_std_write(decision, buffer, BINCODE_CONFIG)
                 .expect("memory takes all that is written to it");
+        }
+        RecordRef::Log { record, is_stored } => {
+            buffer.push(KIND_LOG);
+            encode_log_record(buffer, record, is_stored);
         }
     }
     let buffer = &mut buffer[begin..];
@@ -318,6 +327,7 @@ impl<'a> RecordReader<'a> {
             KIND_SETTLED => Record::Settled(self.intent()?, self.read_outcome()?),
             KIND_VOID => Record::Void(self.call()?),
             KIND_DECISION if self.version >= 8 => Record::Decision(self.take(self.rest.len())?.to_vec()),
+            KIND_LOG if self.version >= 9 => Record::Log(self.take(self.rest.len())?.to_vec()),
             _ => return None,
         })
     }
@@ -500,6 +510,7 @@ mod tests {
             Record::Decision(bytes) => {
                 RecordRef::Decision(&bincode::decode_from_slice(bytes, BINCODE_CONFIG).unwrap().0)
             }
+            Record::Log(_) => unreachable!("`decisions/log_tests.rs` tests these records"),
         };
         encode(&mut buffer, write, synced);
         buffer

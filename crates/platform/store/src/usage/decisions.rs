@@ -1,17 +1,26 @@
-//! Decision records, which explain why each request was served or rejected (decision 0041).
+//! Decision records, which explain why each request was served or rejected (decision 0041), and the request log, which
+//! has one entry per client request (decision 0058).
 //!
 //! The records are written to the usage journal and stored in the database in pages. Previews of limit changes replay
 //! them. They are never read for admission and never cause a rejection.
 
 mod limit;
+mod log_packer;
+mod log_page;
+mod log_record;
 mod maintenance;
 mod packer;
 mod page;
 mod record;
 mod refunds;
+mod short_text;
 mod table;
 
 pub use limit::{ReachedLimit, ReachedLimitOwner, dimension_from_number, dimension_number};
+pub use log_record::{
+    AttemptDetails, AttemptHead, CacheStatus, ERROR_MESSAGE_MAX, LogDetails, LogEntry, LogError, LogHead, LogRecord,
+    LogUsage, Outcome, RequestLog, STATUS_CLIENT_CLOSED,
+};
 pub use maintenance::{DecisionRetention, start_decision_cleanup};
 pub use page::{Entry, SLOT_US, Slot, slot_for_request};
 pub use record::{
@@ -19,8 +28,10 @@ pub use record::{
     RecordedError, RejectionDetails, RequestSize, Wait, WaitCause,
 };
 pub use refunds::{RefundRecord, claim_refund, delete_refund, list_refunds};
-pub use table::{SlotSize, slot_sizes, slots};
+pub use short_text::ShortText;
+pub use table::{SlotSize, request_logs, slot_sizes, slots};
 
+pub(super) use log_packer::{LogCollector, encode_log_record};
 pub(super) use maintenance::UnmergedSlots;
 pub(super) use packer::Packer;
 pub(super) use page::BINCODE_CONFIG;

@@ -1,7 +1,7 @@
 //! The public interface of the usage journal.
 
 use super::codec::{Record, RecordRef};
-use super::decisions::Decision;
+use super::decisions::{Decision, LogRecord};
 use super::disk_space::DiskSpaceCheck;
 use super::journal_recovery::{self, UnfinishedCall};
 use super::position_file;
@@ -80,6 +80,25 @@ pub struct RecoveredCalls {
     /// The upstream attempts that started but have no recorded outcome. The caller must charge each attempt its full
     /// reservation and then pass it to [`Journal::write_off`].
     pub open: Vec<UnfinishedCall>,
+}
+
+/// A request log entry that is about to be written to the journal. Only clusters at level 7 may write one.
+#[derive(Clone, Copy, Debug)]
+pub struct LogWrite<'a> {
+    record: &'a LogRecord,
+    is_stored: bool,
+}
+
+impl<'a> LogWrite<'a> {
+    /// Truncates `record` to the stored size. If `is_stored` is false, the entry counts only toward statistics.
+    pub fn new(record: &'a mut LogRecord, is_stored: bool) -> Self {
+        record.truncate();
+        Self { record, is_stored }
+    }
+
+    fn as_record(self) -> RecordRef<'a> {
+        RecordRef::Log { record: self.record, is_stored: self.is_stored }
+    }
 }
 
 /// The node's local on-disk log of upstream attempts, from which usage records are written to the database. Clones
@@ -169,13 +188,14 @@ impl Journal {
         Ok(OpenAttempt { journal: self.clone(), intent, decision: None, segment, ended: false })
     }
 
-    /// Records the decision for a request that was not sent upstream. Blocks for one `write(2)`.
+    /// Records a decision, a request log entry or both, for a request that has no open attempt. Blocks for one
+    /// `write(2)`.
     ///
     /// # Errors
     /// Returns an error if the write fails.
-    pub fn record_decision(&self, mut decision: Decision) -> io::Result<()> {
-        decision.truncate_texts();
-        self.inner.writer.write_record(RecordRef::Decision(&decision))
+    pub fn record_request(&self, mut decision: Option<Decision>, entry: Option<LogWrite<'_>>) -> io::Result<()> {
+        decision.iter_mut().for_each(Decision::truncate_texts);
+        self.inner.writer.write_records(&[decision.as_ref().map(RecordRef::Decision), entry.map(LogWrite::as_record)])
     }
 
     /// Subscribes to future attempts for which the provider reports implausibly high usage.
@@ -228,9 +248,19 @@ impl Journal {
     /// # Errors
     /// Returns an error if the write fails. The next start then finds the attempt open again.
     pub fn write_off(&self, intent: &Intent) -> io::Result<()> {
+        self.write_off_request(intent, None)
+    }
+
+    /// Closes an attempt like [`Self::write_off`], and also records `entry` for its request.
+    ///
+    /// # Errors
+    /// Returns an error if the write fails. The next start then finds the attempt open again.
+    pub fn write_off_request(&self, intent: &Intent, entry: Option<LogWrite<'_>>) -> io::Result<()> {
         let Some((_, segment)) = self.inner.unfinished.lock().get(&intent.call).cloned() else { return Ok(()) };
         let lost = unfinished_outcome(Status::Lost, intent, 0);
-        self.inner.writer.end_call(RecordRef::Settled(intent, &lost), None, segment)?;
+        self.inner
+            .writer
+            .end_call(&[Some(RecordRef::Settled(intent, &lost)), entry.map(LogWrite::as_record)], segment)?;
         self.inner.unfinished.lock().remove(&intent.call);
         Ok(())
     }
@@ -263,7 +293,8 @@ impl Journal {
             started_wall_us: base::clock::wall_us(),
         };
         self.inner.written_off.fetch_add(tokens, Ordering::Relaxed);
-        self.inner.writer.write_record(RecordRef::Settled(&intent, &unfinished_outcome(Status::Lost, &intent, 0)))
+        let lost = unfinished_outcome(Status::Lost, &intent, 0);
+        self.inner.writer.write_records(&[Some(RecordRef::Settled(&intent, &lost))])
     }
 
     /// Returns the number of tokens that crash recovery charged at this startup without finding a matching attempt in
@@ -357,12 +388,21 @@ impl OpenAttempt {
     ///
     /// # Errors
     /// Returns an error if the write fails. The attempt is then charged its full reservation after a restart.
-    pub fn settle(mut self, settled: &SettledAttempt) -> io::Result<()> {
+    pub fn settle(self, settled: &SettledAttempt) -> io::Result<()> {
+        self.settle_request(settled, None)
+    }
+
+    /// Settles the attempt like [`Self::settle`]. If the attempt ends its request, `entry` is the request's log entry,
+    /// which is part of the same `write(2)`.
+    ///
+    /// # Errors
+    /// Returns an error if the write fails. The attempt is then charged its full reservation after a restart.
+    pub fn settle_request(mut self, settled: &SettledAttempt, entry: Option<LogWrite<'_>>) -> io::Result<()> {
         if settled.incomplete == Some(IncompleteReason::Implausible) {
             // Sending fails if there are no subscribers, which is fine.
             let _ = self.journal.inner.implausible.send((self.intent.clone(), settled.clone()));
         }
-        self.end(settled)
+        self.end(settled, entry)
     }
 
     /// Records that the attempt never reached the upstream, so that it produces no usage record.
@@ -371,7 +411,8 @@ impl OpenAttempt {
     /// Returns an error if the write fails. The attempt is then charged its full reservation after a restart.
     pub fn void(mut self) -> io::Result<()> {
         self.ended = true;
-        self.journal.inner.writer.end_call(RecordRef::Void(self.intent.call), self.decision.as_deref(), self.segment)
+        let decision = self.decision.as_deref().map(RecordRef::Decision);
+        self.journal.inner.writer.end_call(&[Some(RecordRef::Void(self.intent.call)), decision], self.segment)
     }
 
     /// Leaves the attempt open, as a killed process would. Tests use this to check recovery.
@@ -379,13 +420,11 @@ impl OpenAttempt {
         self.ended = true;
     }
 
-    fn end(&mut self, settled: &SettledAttempt) -> io::Result<()> {
+    fn end(&mut self, settled: &SettledAttempt, entry: Option<LogWrite<'_>>) -> io::Result<()> {
         self.ended = true;
-        self.journal.inner.writer.end_call(
-            RecordRef::Settled(&self.intent, settled),
-            self.decision.as_deref(),
-            self.segment,
-        )
+        let decision = self.decision.as_deref().map(RecordRef::Decision);
+        let records = [Some(RecordRef::Settled(&self.intent, settled)), decision, entry.map(LogWrite::as_record)];
+        self.journal.inner.writer.end_call(&records, self.segment)
     }
 }
 
@@ -396,7 +435,7 @@ impl Drop for OpenAttempt {
         }
         let latency_us = base::clock::wall_us().saturating_sub(self.intent.started_wall_us);
         let cut = unfinished_outcome(Status::Cut, &self.intent, latency_us);
-        if let Err(error) = self.end(&cut) {
+        if let Err(error) = self.end(&cut, None) {
             tracing::error!(request_id = %self.intent.call, %error, "failed to record the outcome of an upstream request");
         }
     }

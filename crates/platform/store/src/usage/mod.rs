@@ -32,6 +32,7 @@ mod retention;
 mod rollups;
 mod rows;
 mod segment;
+mod shipped_batch;
 mod shipper;
 mod summary;
 mod tags;
@@ -40,7 +41,7 @@ mod writer;
 
 pub use billing_details::BillingDetails;
 pub use imported_usage::{ImportedDay, set_imported_days};
-pub use journal::{Journal, JournalOptions, OpenAttempt, PreviousRun, RecoveredCalls};
+pub use journal::{Journal, JournalOptions, LogWrite, OpenAttempt, PreviousRun, RecoveredCalls};
 pub use journal_recovery::UnfinishedCall;
 pub use month::{Month, date_from_day, day_from_date};
 pub use month_close::{CLOSED_AFTER_US, ClosedMonth, close_month, last_closed_month, lock_totals};

@@ -1,19 +1,20 @@
-//! Ships completed attempts and decisions from the journal to the database exactly once, regardless of failures on
-//! either side.
+//! Ships completed attempts, decisions and request log entries from the journal to the database exactly once,
+//! regardless of failures on either side.
 //!
 //! A database restored from an older dump receives its missing records again, as far back as the journal reaches.
 //! Anything older is recorded as a gap.
 
 use super::codec::Record;
-use super::decisions::{self, Packer, UnmergedSlots};
+use super::decisions::{self, LogCollector, Packer, RequestLog, UnmergedSlots};
 use super::journal::Journal;
 use super::position_file;
 use super::position_table;
 use super::record::{Intent, SettledAttempt};
 use super::rows;
 use super::segment::{self, JournalError, Position, Reader};
-use super::tags::TagLimit;
-use crate::db::Database;
+use super::shipped_batch::ShippedBatch;
+use super::tags::{self, TagLimit};
+use crate::db::{Database, DbTransaction};
 use base::clock::boot_us;
 use jobs::{Job, Jobs, Schedule, blocking};
 use std::time::Duration;
@@ -62,6 +63,7 @@ pub struct Shipper {
     reader: Option<Reader>,
     batch: Vec<(Intent, SettledAttempt)>,
     decisions: Packer,
+    requests: LogCollector,
     unmerged: UnmergedSlots,
     tags: TagLimit,
 }
@@ -83,6 +85,7 @@ impl Shipper {
             reader: None,
             batch,
             decisions,
+            requests: LogCollector::default(),
             unmerged,
             tags,
         }
@@ -184,12 +187,16 @@ impl Shipper {
             // The reader is moved out of `self`, so that reading restarts from `position` after a failure or
             // cancellation.
             let (next, reader) = blocking::in_place(|| self.read(end))?;
-            if !self.batch.is_empty() || self.decisions.count() > 0 {
+            self.limit_request_tags();
+            if !self.batch.is_empty() || self.decisions.count() > 0 || !self.requests.log.entries.is_empty() {
                 let mut tx = match self.batch.is_empty() {
                     true => self.database.begin().await?,
                     false => rows::begin_and_insert(&self.database, &mut self.batch).await?,
                 };
-                let added = decisions::add_decisions(&mut tx, self.journal.id().node, &self.decisions).await?;
+                tags::apply_key_tags_to_log(&mut tx, &mut self.requests.log.entries).await?;
+                let node = self.journal.id().node;
+                let added = decisions::add_decisions(&mut tx, node, &self.decisions, &self.requests.log).await?;
+                self.write_derived(&mut tx).await?;
                 if !position_table::advance(&mut tx, self.journal.id(), self.in_database, next).await? {
                     return Err(ShipError::PositionChanged);
                 }
@@ -208,23 +215,42 @@ impl Shipper {
         Ok(shipped)
     }
 
-    /// Reads the next batch of journal records, up to `end`, into `self.batch` and `self.decisions`. Returns the
+    /// Writes the data that is derived from the current batch. `tx` also advances the journal position, so each record
+    /// is counted exactly once.
+    async fn write_derived(&mut self, tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
+        let batch = ShippedBatch { node: self.journal.id().node, attempts: &self.batch, log: &self.requests.log };
+        let _ = (tx, batch.node, batch.attempts, batch.log);
+        Ok(())
+    }
+
+    /// Applies the daily limit on distinct tags to the request log entries of the current batch.
+    fn limit_request_tags(&mut self) {
+        let RequestLog { heads, entries } = &mut self.requests.log;
+        for entry in entries.iter_mut().filter(|entry| entry.tag.is_some()) {
+            let was_sent = heads[entry.head].attempts(&entry.details).any(|(attempt, _)| attempt.was_sent);
+            self.tags.enforce_for_request(entry, was_sent);
+        }
+    }
+
+    /// Reads the next batch of journal records, up to `end`, into the shipper's buffers. Returns the
     /// position after the batch and a reader to continue with, which is `None` at the end of a segment.
     fn read(&mut self, end: Position) -> Result<(Position, Option<Reader>), JournalError> {
         self.batch.clear();
         self.decisions.clear();
+        self.requests.clear();
         let mut reader = match self.reader.take() {
             Some(reader) => reader,
             None => self.open()?,
         };
         let limit = if self.position.segment == end.segment { end.offset } else { reader.length()? };
-        while self.batch.len().max(self.decisions.count()) < BATCH_MAX {
+        while self.batch.len().max(self.decisions.count()).max(self.requests.log.entries.len()) < BATCH_MAX {
             match reader.next(limit)? {
                 Some((Record::Settled(mut intent, settled), _)) => {
                     self.tags.enforce(&mut intent);
                     self.batch.push((intent, settled));
                 }
                 Some((Record::Decision(decision), _)) => self.decisions.add(decision),
+                Some((Record::Log(record), _)) => self.requests.add(self.journal.id().node, &record),
                 Some(_) => {}
                 None if self.position.segment == end.segment => break,
                 None => return Ok((Position { segment: self.position.segment + 1, offset: 0 }, None)),

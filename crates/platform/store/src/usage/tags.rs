@@ -3,6 +3,7 @@
 //! Clients choose tags and each tag gets its own totals, so the number of distinct tags per key and day is limited. An
 //! attempt without a tag gets its key's tag.
 
+use super::decisions::LogEntry;
 use super::record::{Intent, SettledAttempt};
 use crate::db::DbTransaction;
 use crate::db::sql::dynamic_sql;
@@ -25,18 +26,38 @@ pub(super) struct TagLimit {
     day: u64,
     count: usize,
     seen: HashMap<[u8; 16], HashSet<Arc<str>>>,
+    /// The separate limit for the tags of requests that were never sent.
+    unsent: Option<Box<TagLimit>>,
 }
 
 impl TagLimit {
     /// Replaces the attempt's reporting tag with [`OTHER`] if the tag is new, and its API key or all keys together have
     /// already used the maximum number of distinct tags today.
     pub(super) fn enforce(&mut self, intent: &mut Intent) {
-        let Some(tag) = &mut intent.tag else { return };
-        let day = intent.started_wall_us / DAY_US;
+        if let Some(tag) = &mut intent.tag {
+            self.limit(tag, intent.key_id, intent.started_wall_us);
+        }
+    }
+
+    /// Applies the limit to a request log entry. A request that was never sent does not use up the limit, so that it
+    /// cannot change the tags of usage records.
+    pub(super) fn enforce_for_request(&mut self, entry: &mut LogEntry, was_sent: bool) {
+        let arrival_us = entry.arrival_us();
+        match (&mut entry.tag, entry.caller.key) {
+            (Some(tag), Some(key)) if was_sent || self.seen.get(&key).is_some_and(|tags| tags.contains(tag)) => {
+                self.limit(tag, key, arrival_us);
+            }
+            (Some(tag), Some(key)) => self.unsent.get_or_insert_default().limit(tag, key, arrival_us),
+            (tag, _) => *tag = None,
+        }
+    }
+
+    fn limit(&mut self, tag: &mut Arc<str>, key: [u8; 16], wall_us: u64) {
+        let day = wall_us / DAY_US;
         if day > self.day {
             *self = Self { day, ..Self::default() };
         }
-        let key_tags = self.seen.entry(intent.key_id).or_default();
+        let key_tags = self.seen.entry(key).or_default();
         if key_tags.contains(tag) {
             return;
         }
@@ -62,6 +83,16 @@ pub(super) async fn apply_key_tags(
         if intent.tag.is_none() {
             intent.tag = tags.get(&intent.key_id).cloned();
         }
+    }
+    Ok(())
+}
+
+/// Sets the reporting tag of each request log entry that has none to the default tag of its API key.
+pub(super) async fn apply_key_tags_to_log(tx: &mut DbTransaction, entries: &mut [LogEntry]) -> Result<(), sqlx::Error> {
+    let keys = entries.iter().filter(|entry| entry.tag.is_none()).filter_map(|entry| entry.caller.key).collect();
+    let tags = load_key_tags(tx, keys).await?;
+    for entry in entries.iter_mut().filter(|entry| entry.tag.is_none() && !tags.is_empty()) {
+        entry.tag = entry.caller.key.and_then(|key| tags.get(&key).cloned());
     }
     Ok(())
 }

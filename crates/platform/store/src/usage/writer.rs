@@ -4,7 +4,6 @@
 //! the last sync interval. The ledger then charges all outstanding reservations in full.
 
 use super::codec::{self, RecordRef};
-use super::decisions::Decision;
 use super::journal::JournalOptions;
 use super::segment::{self, JournalError, Position};
 use base::clock::boot_us;
@@ -100,37 +99,35 @@ impl Writer {
     /// Pass this number to `end_call`.
     pub(super) fn start_call(&self, write: RecordRef<'_>) -> io::Result<u64> {
         let mut state = self.state.lock();
-        self.append(&mut state, write, None)?;
+        self.append(&mut state, &[Some(write)])?;
         let segment = state.position.segment;
         state.add_open_attempts(segment, 1);
         Ok(segment)
     }
 
-    /// Writes the outcome of an upstream attempt, and its `decision` if there is one. `segment` is the segment number
-    /// that `start_call` returned for the attempt.
-    pub(super) fn end_call(&self, write: RecordRef<'_>, decision: Option<&Decision>, segment: u64) -> io::Result<()> {
+    /// Writes the outcome of an upstream attempt and the records that accompany it, in one `write(2)`. `segment` is the
+    /// segment number that `start_call` returned for the attempt.
+    pub(super) fn end_call(&self, records: &[Option<RecordRef<'_>>], segment: u64) -> io::Result<()> {
         let mut state = self.state.lock();
-        self.append(&mut state, write, decision)?;
+        self.append(&mut state, records)?;
         state.add_open_attempts(segment, -1);
         Ok(())
     }
 
-    /// Writes a record that neither opens nor closes an attempt.
-    pub(super) fn write_record(&self, write: RecordRef<'_>) -> io::Result<()> {
-        self.append(&mut self.state.lock(), write, None)
+    /// Writes records that neither open nor close an attempt, in one `write(2)`.
+    pub(super) fn write_records(&self, records: &[Option<RecordRef<'_>>]) -> io::Result<()> {
+        self.append(&mut self.state.lock(), records)
     }
 
-    fn append(&self, state: &mut State, write: RecordRef<'_>, decision: Option<&Decision>) -> io::Result<()> {
+    fn append(&self, state: &mut State, records: &[Option<RecordRef<'_>>]) -> io::Result<()> {
         if state.failed {
             return Err(io::Error::other(
                 "the usage journal is unavailable after a disk write failed; check the disk and restart the node",
             ));
         }
         let encode = |state: &mut State| {
-            codec::encode(&mut state.buffer, write, state.synced);
-            if let Some(decision) = decision {
-                codec::append(&mut state.buffer, RecordRef::Decision(decision), state.synced);
-            }
+            state.buffer.clear();
+            records.iter().flatten().for_each(|record| codec::append(&mut state.buffer, *record, state.synced));
         };
         encode(state);
         if state.position.offset + state.buffer.len() as u64 > self.segment_bytes {

@@ -3,10 +3,13 @@
 //! Packing runs for every request, so it avoids decoding. A record's head (the fields that similar decisions share) is
 //! decoded only the first time that it appears, and each request's details are copied to the page as raw bytes.
 
+use super::log_page::{self, ValueTable};
+use super::log_record::{LogEntry, LogHead, RequestLog};
 use super::page::{
-    BINCODE_CONFIG, DecisionGroup, PAGE_MAX, Page, Request, SLOT_MS, VERSION, arrival_ms, slot_for_request,
+    BINCODE_CONFIG, DecisionGroup, PAGE_MAX, Page, Request, SLOT_MS, VERSION, VERSION_WITHOUT_LOG, arrival_ms,
+    encode_into, slot_for_request,
 };
-use super::record::{Decision, Head};
+use super::record::{CallerIds, Decision, Head};
 use bincode::Encode;
 use bincode::enc::Encoder;
 use bincode::enc::write::Writer;
@@ -102,13 +105,26 @@ impl Packer {
         }
     }
 
-    /// Encodes the collected decisions as pages of at most `PAGE_MAX` decisions. Each page covers one ten-second time
-    /// slot, and the pages are in time order.
-    pub(super) fn pages(&self) -> Vec<PackedPage> {
-        let mut by_slot: BTreeMap<u64, Vec<&BufferedDecision>> = BTreeMap::new();
-        self.buffered.iter().for_each(|one| by_slot.entry(slot_for_request(&one.request)).or_default().push(one));
-        let chunks = by_slot.iter().flat_map(|(slot, all)| all.chunks(PAGE_MAX).map(|chunk| (*slot, chunk)));
-        chunks.map(|(slot, chunk)| PackedPage { slot, entries: chunk.len(), bytes: self.encode_page(chunk) }).collect()
+    /// Encodes the collected decisions and the stored entries of `log` as pages, with at most `PAGE_MAX` of each. Each
+    /// page covers one ten-second time slot, and the pages are in time order.
+    pub(super) fn pages(&self, log: &RequestLog) -> Vec<PackedPage> {
+        let mut by_slot: BTreeMap<u64, (Vec<&BufferedDecision>, Vec<&LogEntry>)> = BTreeMap::new();
+        for decision in &self.buffered {
+            by_slot.entry(slot_for_request(&decision.request)).or_default().0.push(decision);
+        }
+        for entry in log.entries.iter().filter(|entry| entry.is_stored) {
+            by_slot.entry(slot_for_request(&entry.request)).or_default().1.push(entry);
+        }
+        let mut pages = Vec::new();
+        for (slot, (decisions, entries)) in by_slot {
+            for number in 0..decisions.len().max(entries.len()).div_ceil(PAGE_MAX) {
+                let decisions = decisions.chunks(PAGE_MAX).nth(number).unwrap_or_default();
+                let entries = entries.chunks(PAGE_MAX).nth(number).unwrap_or_default();
+                let bytes = self.encode_page(decisions, &log.heads, entries);
+                pages.push(PackedPage { slot, entries: decisions.len(), bytes });
+            }
+        }
+        pages
     }
 
     /// Returns the index in `self.heads` of the `Head` (the fields that similar decisions share) at the start of the
@@ -132,7 +148,21 @@ impl Packer {
         Some(index)
     }
 
-    fn encode_page(&self, decisions: &[&BufferedDecision]) -> Vec<u8> {
+    fn encode_page(&self, decisions: &[&BufferedDecision], heads: &[LogHead], entries: &[&LogEntry]) -> Vec<u8> {
+        let page = self.group_decisions(decisions);
+        let mut bytes = Vec::with_capacity(64 * (decisions.len() + entries.len()));
+        if entries.is_empty() {
+            encode_into(&mut bytes, (VERSION_WITHOUT_LOG, page));
+            return bytes;
+        }
+        let mut callers = ValueTable::new();
+        let log = log_page::encode(heads, entries, &mut callers);
+        let page = page.map_callers(|caller| Some(callers.index(&caller))).expect("every caller gets an index");
+        encode_into(&mut bytes, (VERSION, callers.values, log, page));
+        bytes
+    }
+
+    fn group_decisions<'a>(&self, decisions: &[&'a BufferedDecision]) -> Page<CallerIds, RawBytes<'a>> {
         let mut page = Page { processes: Vec::new(), params: Vec::new(), records: Vec::new() };
         let mut records = vec![None; self.heads.len()];
         let mut terms = HashMap::new();
@@ -163,11 +193,7 @@ impl Packer {
                 details: RawBytes(&decision.bytes[decision.details_offset..]),
             });
         }
-        let mut bytes = Vec::with_capacity(64 * decisions.len());
-        bytes.push(VERSION);
-        bincode::encode_into_std_write(&page, &mut bytes, BINCODE_CONFIG)
-            .expect("memory takes all that is written to it");
-        bytes
+        page
     }
 }
 

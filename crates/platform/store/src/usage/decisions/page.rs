@@ -3,7 +3,9 @@
 //! A page packs the decisions for requests that arrived within the same ten seconds. Fields that several decisions
 //! share are stored once, so each request adds only a few bytes.
 //!
-//! The layout is one version byte, followed by a bincode-encoded [`Page`].
+//! A page starts with one version byte. In version 1, a bincode-encoded [`Page`] follows. Version 2 has a list of
+//! callers, the request log section (`log_page.rs`), and a [`Page`] that refers to the callers by index. It is written
+//! only for a page that has request log entries.
 
 use super::limit::ReachedLimit;
 use super::record::{CallerIds, DecisionDetails, DecisionParams, Head, RecordedError};
@@ -19,7 +21,8 @@ pub(super) const SLOT_MS: u64 = SLOT_US / 1_000;
 /// The maximum number of decision records in one page, which is one blob in the database.
 pub(super) const PAGE_MAX: usize = 1_024;
 
-pub(super) const VERSION: u8 = 1;
+pub(super) const VERSION_WITHOUT_LOG: u8 = 1;
+pub(super) const VERSION: u8 = 2;
 
 /// The bincode configuration for decisions in pages and in the journal. The limit caps the memory that corrupt data can
 /// allocate.
@@ -60,21 +63,21 @@ pub struct Entry {
 }
 
 /// A batch of decision records from one time slot, stored as one database blob. `F` is [`DecisionDetails`] or a type
-/// with the same encoding.
+/// with the same encoding. `C` is [`CallerIds`] or an index into the page's callers.
 #[derive(Encode, Decode)]
-pub(super) struct Page<F> {
+pub(super) struct Page<C, F> {
     /// The distinct 6-byte IDs of the gateway processes that generated this page's request IDs. To save space, each
     /// stored `Request` has an index into this list instead of the process ID.
     pub(super) processes: Vec<[u8; 6]>,
     pub(super) params: Vec<DecisionParams>,
-    pub(super) records: Vec<DecisionGroup<F>>,
+    pub(super) records: Vec<DecisionGroup<C, F>>,
 }
 
 /// A group of decisions that have the same caller, parameters, limit and error. The shared fields are stored once, and
 /// `requests` holds the per-request data.
 #[derive(Encode, Decode)]
-pub(super) struct DecisionGroup<F> {
-    pub(super) caller: CallerIds,
+pub(super) struct DecisionGroup<C, F> {
+    pub(super) caller: C,
     pub(super) params_index: usize,
     pub(super) limit: Option<Box<ReachedLimit>>,
     pub(super) rejection: Option<Box<RecordedError>>,
@@ -93,6 +96,62 @@ pub(super) struct Request<F> {
     pub(super) details: F,
 }
 
+/// The parts of a stored page, of which the decisions and the request log are still encoded.
+pub(super) enum PageSections<'a> {
+    WithoutLog { decisions: &'a [u8] },
+    WithLog { callers: Vec<CallerIds>, log: &'a [u8], decisions: &'a [u8] },
+}
+
+impl<'a> PageSections<'a> {
+    /// Returns `None` if the page is corrupt or has an unknown version.
+    pub(super) fn split(page: &'a [u8]) -> Option<Self> {
+        match page.split_first()? {
+            (&VERSION_WITHOUT_LOG, decisions) => Some(Self::WithoutLog { decisions }),
+            (&VERSION, rest) => {
+                let ((callers, log), length) = bincode::borrow_decode_from_slice(rest, BINCODE_CONFIG).ok()?;
+                Some(Self::WithLog { callers, log, decisions: &rest[length..] })
+            }
+            _ => None,
+        }
+    }
+
+    fn decisions(self) -> Option<Page<CallerIds, DecisionDetails>> {
+        match self {
+            Self::WithoutLog { decisions } => Some(bincode::decode_from_slice(decisions, BINCODE_CONFIG).ok()?.0),
+            Self::WithLog { callers, decisions, .. } => {
+                let page: Page<usize, _> = bincode::decode_from_slice(decisions, BINCODE_CONFIG).ok()?.0;
+                page.map_callers(|index| callers.get(index).copied())
+            }
+        }
+    }
+}
+
+impl<C, F> Page<C, F> {
+    /// Replaces the caller of each group. Returns `None` if `convert` does.
+    pub(super) fn map_callers<T>(self, mut convert: impl FnMut(C) -> Option<T>) -> Option<Page<T, F>> {
+        let records = self.records.into_iter().map(|group| {
+            let DecisionGroup { caller, params_index, limit, rejection, requests } = group;
+            Some(DecisionGroup { caller: convert(caller)?, params_index, limit, rejection, requests })
+        });
+        Some(Page { processes: self.processes, params: self.params, records: records.collect::<Option<_>>()? })
+    }
+}
+
+/// Appends the bincode encoding of `value` to `bytes`.
+pub(super) fn encode_into(bytes: &mut Vec<u8>, value: impl Encode) {
+    bincode::encode_into_std_write(value, bytes, BINCODE_CONFIG).expect("writing to memory cannot fail");
+}
+
+/// Rebuilds a request ID from its stored parts.
+pub(super) fn request_id(slot: u64, ms_in_slot: u64, process: &[u8; 6], counter: u32) -> [u8; 16] {
+    let ms = slot * SLOT_MS + ms_in_slot % SLOT_MS;
+    let mut request = [0; 16];
+    request[..6].copy_from_slice(&ms.to_be_bytes()[2..]);
+    request[6..12].copy_from_slice(process);
+    request[12..].copy_from_slice(&counter.to_be_bytes());
+    request
+}
+
 /// Returns the number of the ten-second time slot in which a request arrived, based on the timestamp in its ID.
 pub fn slot_for_request(request: &[u8; 16]) -> u64 {
     arrival_ms(request) / SLOT_MS
@@ -109,20 +168,15 @@ impl Slot {
         let mut slot = Self { number, ..Self::default() };
         let mut heads = HashMap::new();
         for (node, bytes) in pages {
-            let page: Page<DecisionDetails> =
-                bincode::decode_from_slice(bytes.strip_prefix(&[VERSION])?, BINCODE_CONFIG).ok()?.0;
+            let page = PageSections::split(bytes)?.decisions()?;
             for DecisionGroup { caller: who, params_index: terms, limit, rejection: refusal, requests } in page.records
             {
                 let next = heads.len();
                 let head = Head { caller: who, params: page.params.get(terms)?.clone(), limit, rejection: refusal };
                 let head = *heads.entry(head).or_insert(next);
                 for Request { ms_in_slot, process, counter, attempt: call, after_us, details: facts } in requests {
-                    let ms = number * SLOT_MS + ms_in_slot % SLOT_MS;
-                    let mut request = [0; 16];
-                    request[..6].copy_from_slice(&ms.to_be_bytes()[2..]);
-                    request[6..12].copy_from_slice(page.processes.get(process)?);
-                    request[12..].copy_from_slice(&counter.to_be_bytes());
-                    let at_us = (ms * 1_000).wrapping_add_signed(after_us);
+                    let request = request_id(number, ms_in_slot, page.processes.get(process)?, counter);
+                    let at_us = (arrival_ms(&request) * 1_000).wrapping_add_signed(after_us);
                     slot.entries.push(Entry { request, attempt: call, head, node, at_us, details: facts });
                 }
             }

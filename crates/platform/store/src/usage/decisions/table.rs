@@ -1,6 +1,7 @@
 //! SQL storage for pages of decisions. Pages are written in the same transaction as usage records and are read by time
 //! slot.
 
+use super::log_record::RequestLog;
 use super::packer::{PackedPage, Packer};
 use super::page::Slot;
 use super::record::Decision;
@@ -20,15 +21,16 @@ pub struct SlotSize {
     pub bytes: u64,
 }
 
-/// Writes the decision records of `node` to the database as pages. Returns a map from each time slot's number to
-/// `(pages added, entries added)`.
+/// Writes the decision records and the request log entries of `node` to the database as pages. Returns a map from each
+/// time slot's number to `(pages added, decisions added)`.
 pub(in crate::usage) async fn add_decisions(
     tx: &mut DbTransaction,
     node: u64,
     decisions: &Packer,
+    log: &RequestLog,
 ) -> Result<BTreeMap<u64, (usize, usize)>, sqlx::Error> {
     let mut added: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
-    for PackedPage { slot, entries, bytes } in decisions.pages() {
+    for PackedPage { slot, entries, bytes } in decisions.pages(log) {
         let mut id = [0; 8];
         getrandom::fill(&mut id).map_err(|error| std::io::Error::other(error.to_string()))?;
         let insert =
@@ -60,32 +62,73 @@ pub async fn slot_sizes(database: &Database, numbers: Range<u64>) -> Result<Vec<
 /// # Errors
 /// Returns an error if the database is unavailable or a page is corrupt.
 pub async fn slots(database: &Database, numbers: Range<u64>) -> Result<Vec<Slot>, sqlx::Error> {
+    load(database, numbers, decode_decisions).await
+}
+
+/// Loads the request log of each time slot in `numbers` that has pages, as `(slot number, entries)` in time order. The
+/// entries are all held in memory, so check the amount with [`slot_sizes`] first.
+///
+/// # Errors
+/// Returns an error if the database is unavailable or a page is corrupt.
+pub async fn request_logs(database: &Database, numbers: Range<u64>) -> Result<Vec<(u64, RequestLog)>, sqlx::Error> {
+    load(database, numbers, decode_log).await
+}
+
+/// The pages of one time slot, each as `(ID of the node that wrote it, bytes)`.
+type SlotPages = [(u64, Vec<u8>)];
+
+fn decode_decisions(number: u64, pages: &SlotPages) -> Option<Slot> {
+    Slot::from_pages(number, pages.iter().map(|(node, page)| (*node, &page[..])))
+}
+
+fn decode_log(number: u64, pages: &SlotPages) -> Option<(u64, RequestLog)> {
+    Some((number, RequestLog::from_pages(number, pages.iter().map(|(node, page)| (*node, &page[..])))?))
+}
+
+async fn load<T: Send + 'static>(
+    database: &Database,
+    numbers: Range<u64>,
+    decode: fn(u64, &SlotPages) -> Option<T>,
+) -> Result<Vec<T>, sqlx::Error> {
     let query = sql("SELECT slot, node, page FROM decision_pages WHERE slot >= $1 AND slot < $2");
     let rows = database.fetch_all(query.bind(numbers.start).bind(numbers.end)).await?;
     // Decoding many pages would delay the requests on this thread.
-    let read = tokio::task::spawn_blocking(move || read(&rows)).await;
+    let read = tokio::task::spawn_blocking(move || read(&rows, decode)).await;
     read.map_err(|broken| std::io::Error::other(broken.to_string()))?
 }
 
-fn read(rows: &[Row]) -> Result<Vec<Slot>, sqlx::Error> {
+fn read<T>(rows: &[Row], decode: fn(u64, &SlotPages) -> Option<T>) -> Result<Vec<T>, sqlx::Error> {
     let mut pages: BTreeMap<u64, Vec<(u64, Vec<u8>)>> = BTreeMap::new();
     for row in rows {
         let page = row.optional_blob("page")?.unwrap_or_default();
         pages.entry(row.unsigned("slot")?).or_default().push((row.unsigned("node")?, page));
     }
-    let slot = |(number, pages): (u64, Vec<(u64, Vec<u8>)>)| {
-        let slot = Slot::from_pages(number, pages.iter().map(|(node, page)| (*node, &page[..])));
-        slot.ok_or_else(|| decode_error("page", "is corrupt or was written by a newer release"))
-    };
-    pages.into_iter().map(slot).collect()
+    let unreadable = || decode_error("page", "is corrupt or was written by a newer release");
+    pages.into_iter().map(|(number, pages)| decode(number, &pages).ok_or_else(unreadable)).collect()
 }
 
 /// Merges the pages of decision records that `node` wrote for the ten-second time slot `number` into as few pages as
 /// possible. Merging saves space, because fields that several decisions share are stored once per page.
 pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result<(), sqlx::Error> {
     let mut tx = database.begin().await?;
+    rewrite(&mut tx, node, number, |_| {}).await?;
+    tx.commit().await
+}
+
+/// Replaces the pages that `node` wrote for the time slot `number` with as few pages as possible, after applying `edit`
+/// to their request log.
+pub(super) async fn rewrite(
+    tx: &mut DbTransaction,
+    node: u64,
+    number: u64,
+    edit: impl FnOnce(&mut RequestLog),
+) -> Result<(), sqlx::Error> {
     let delete = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");
-    let Some(slot) = read(&tx.fetch_all(delete.bind(number).bind(node)).await?)?.pop() else { return Ok(()) };
+    let rows = tx.fetch_all(delete.bind(number).bind(node)).await?;
+    let decode = |number, pages: &SlotPages| decode_decisions(number, pages).zip(decode_log(number, pages));
+    let Some((slot, (_, mut log))) = read(&rows, decode)?.pop() else { return Ok(()) };
+    edit(&mut log);
+    log.entries.sort_by_key(|entry| entry.caller);
     let mut entries: Vec<_> = slot.entries.iter().collect();
     entries.sort_by_key(|entry| entry.head);
     let decisions = entries.into_iter().map(|entry| Decision {
@@ -95,6 +138,6 @@ pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result
         at_us: entry.at_us,
         details: entry.details,
     });
-    add_decisions(&mut tx, node, &Packer::from_decisions(decisions)).await?;
-    tx.commit().await
+    add_decisions(tx, node, &Packer::from_decisions(decisions), &log).await?;
+    Ok(())
 }

@@ -51,7 +51,7 @@ fn served(key: u8, ms: u64) -> Decision {
 }
 
 fn pack(decisions: &[Decision]) -> Vec<u8> {
-    Packer::from_decisions(decisions.iter().cloned()).pages().remove(0).bytes
+    Packer::from_decisions(decisions.iter().cloned()).pages(&RequestLog::default()).remove(0).bytes
 }
 
 fn as_decisions(slot: &Slot) -> Vec<Decision> {
@@ -113,7 +113,8 @@ fn repeated_heads_are_distinguished_from_heads_with_the_same_prefix() {
         packer.clear();
         packer.add(vec![0xff; 40]);
         all.iter().for_each(|decision| packer.add(bincode::encode_to_vec(decision, BINCODE_CONFIG).unwrap()));
-        let [page] = &packer.pages()[..] else { panic!("{:?}", packer.pages()) };
+        let pages = packer.pages(&RequestLog::default());
+        let [page] = &pages[..] else { panic!("{pages:?}") };
         let slot = Slot::from_pages(page.slot, [(1, &page.bytes[..])]).unwrap();
         assert_eq!((as_decisions(&slot), slot.heads.len(), page.entries), (all, 4, 200));
     }
@@ -144,7 +145,7 @@ async fn decisions_survive_a_restart_and_an_idle_slot_is_one_page() {
         let journal = open();
         let mut shipper = Shipper::new(journal.clone(), database.clone());
         for ms in 1..=5 {
-            journal.record_decision(refused(2, ms)).unwrap();
+            journal.record_request(Some(refused(2, ms)), None).unwrap();
             shipper.ship().await.unwrap();
         }
         let number = NOON_MS * 1_000 / SLOT_US;
@@ -169,7 +170,8 @@ async fn the_latest_decisions_are_retained_within_age_and_size_limits() {
         // Fill three slots on each of twenty days.
         let times = (0..20).flat_map(|day| [0, 10_000, 20_000].map(|ms| day * DAY_MS + ms));
         let mut change = database.begin().await.unwrap();
-        add_decisions(&mut change, 1, &Packer::from_decisions(times.map(|ms| refused(1, ms)))).await.unwrap();
+        let packer = Packer::from_decisions(times.map(|ms| refused(1, ms)));
+        add_decisions(&mut change, 1, &packer, &RequestLog::default()).await.unwrap();
         change.commit().await.unwrap();
         let now_us = (NOON_MS + 19 * DAY_MS + 60_000) * 1_000;
         let left = async |days, bytes| {
