@@ -1,15 +1,17 @@
-//! Liveness, readiness and metrics endpoints for monitoring systems. They require no API key.
+//! Liveness, readiness and metrics endpoints for monitoring systems. They require no API key. The team
+//! metrics require the metrics token.
 
 use crate::response_headers::json_response;
 use axum::body::Body;
 use engine::app::App;
 use engine::limit_status::{Health, mode_name};
-use engine::metrics::{findings, replicas, targets};
+use engine::metrics::{ScrapeAccess, findings, replicas, targets};
 use gateway_config::KeyMode;
-use http::header::{CONTENT_TYPE, HeaderValue};
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use http::{Response, StatusCode};
 use ledger::model::DegradedMode;
 use serde_json::json;
+use std::collections::HashSet;
 
 /// Reports that the process is running.
 pub(crate) fn live() -> Response<Body> {
@@ -45,7 +47,16 @@ pub(crate) fn health(app: &App) -> Response<Body> {
 }
 
 /// Returns the metrics in the Prometheus text format.
-pub(crate) async fn metrics(app: &App) -> Response<Body> {
+pub(crate) async fn metrics(app: &App, headers: &HeaderMap) -> Response<Body> {
+    let access = match app.metrics.models.authorize(headers).await {
+        Ok(ScrapeAccess::Denied) => return invalid_token_response(),
+        Ok(access) => access,
+        Err(cause) => {
+            tracing::warn!(%cause, "failed to read `metrics.token`");
+            let message = "The gateway cannot read its metrics token. Check the server log for the cause.";
+            return json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({ "error": message }));
+        }
+    };
     app.limit_status.refresh().await;
     app.metrics.body_bytes.set(app.body_limits.memory.reserved_bytes() as f64);
     match app.metrics.render(&*app.limit_status, &app.identity) {
@@ -53,6 +64,10 @@ pub(crate) async fn metrics(app: &App) -> Response<Body> {
             targets::write(&mut text, &app.pools, &app.routing_policy.circuits);
             replicas::write(&mut text, &app.replicas);
             findings::write(&mut text, &app.findings.kinds(), &app.journal);
+            let pools = app.pools.all();
+            let models: HashSet<&str> = pools.iter().map(|pool| &*pool.label).collect();
+            app.metrics.models.remove_deleted_models(|model| models.contains(model));
+            app.metrics.models.write(&mut text, access);
             let mut response = Response::new(Body::from(text));
             let text_form = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
             response.headers_mut().insert(CONTENT_TYPE, text_form);
@@ -63,6 +78,14 @@ pub(crate) async fn metrics(app: &App) -> Response<Body> {
             json_response(StatusCode::INTERNAL_SERVER_ERROR, &json!({"error": "Failed to encode metrics."}))
         }
     }
+}
+
+fn invalid_token_response() -> Response<Body> {
+    let message = "The metrics token is invalid. Send the value of `metrics.token` as a bearer token, or omit the \
+                   Authorization header to get the metrics without team and spend data.";
+    let mut response = json_response(StatusCode::UNAUTHORIZED, &json!({ "error": message }));
+    response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    response
 }
 
 /// Returns the name of the degraded mode for the health report, or `None` if no model is degraded. A model is degraded

@@ -59,7 +59,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/health", get(|State(app): AppState| async move { health::health(&app) }))
         .route("/health/live", get(|| async { health::live() }))
         .route("/health/ready", get(|State(app): AppState| async move { health::ready(&app) }))
-        .route("/metrics", get(|State(app): AppState| async move { health::metrics(&app).await }))
+        .route("/metrics", get(scrape_metrics))
         .route(
             scaler::PATH,
             post(|State(app): AppState, Path(call): Path<String>, body: Body| async move {
@@ -159,6 +159,10 @@ pub(crate) fn close_if_draining(app: &App, version: Version, response: &mut Resp
 fn inference_handler(app: Arc<App>, route: Route) -> MethodRouter<Arc<App>> {
     let serve = move |request| infer(app.clone(), route.clone(), Box::new(request)).map(Ok::<_, Infallible>);
     post_service(tower::service_fn(serve))
+}
+
+async fn scrape_metrics(State(app): AppState, headers: http::HeaderMap) -> Response<Body> {
+    health::metrics(&app, &headers).await
 }
 
 async fn realtime_socket(State(app): AppState, request: Request) -> Response<Body> {

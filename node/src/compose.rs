@@ -30,6 +30,7 @@ use std::time::Duration;
 use store::identity::{self, Identity};
 use store::price_book::PriceBook;
 use store::usage::decisions::{DecisionRetention, start_decision_cleanup};
+use store::usage::stats::{self, StatsRetention};
 use store::usage::{Journal, JournalOptions, RetentionDays, Shipper, start_retention};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -55,7 +56,7 @@ pub(crate) struct Node {
     journal: Journal,
     listener: TcpListener,
     http: Http,
-    retention: (RetentionDays, DecisionRetention),
+    retention: (RetentionDays, DecisionRetention, StatsRetention),
     response_retention_hours: u64,
     data: DataDir,
 }
@@ -86,7 +87,7 @@ impl Node {
         let listener = bind_listener(&api.http.listen)?;
         let identity = start_identity(&api, &data, &jobs).await?;
         let journal = open_journal(&api.usage, NodeId(raft.node.id), &data)?;
-        let metrics = Metrics::new(api.scheduling.priority_levels)?;
+        let metrics = Metrics::new(api.scheduling.priority_levels)?.with_config(&api.metrics);
         let disk = raft::metrics::DiskHistograms::new(metrics.registry())?;
         engine::metrics::job_status::register(metrics.registry(), jobs.clone())?;
         let webhook = Webhook::from_config(&api.quotas).map_err(anyhow::Error::msg)?;
@@ -192,6 +193,8 @@ impl Node {
         app.rejections.clone().start(jobs, database.clone());
         start_retention(jobs, database.clone(), kept.0);
         start_decision_cleanup(jobs, database.clone(), kept.1);
+        stats::start_compaction(jobs, database.clone());
+        stats::start_cleanup(jobs, database.clone(), kept.2);
         store::conversations::start_response_cleanup(jobs, database.clone(), responses_hours);
         let stop_accepting = CancellationToken::new();
         let stopped = Box::pin(stop_accepting.clone().cancelled_owned());
@@ -369,10 +372,11 @@ fn start_limit_jobs(capacity: &Capacity, identity: &Identity) {
 
 /// Returns the configured retention limits as `(limits for usage records and their totals, limits for recorded
 /// admission decisions)`.
-fn retention(usage: &Usage) -> (RetentionDays, DecisionRetention) {
+fn retention(usage: &Usage) -> (RetentionDays, DecisionRetention, StatsRetention) {
     (
         RetentionDays { records: usage.retention_days, totals: usage.sums_retention_days },
         DecisionRetention { days: usage.decisions_days, bytes: usage.decisions_max_mb.saturating_mul(1 << 20) },
+        StatsRetention { days: usage.sums_retention_days, bytes: usage.stats_max_mb.saturating_mul(1 << 20) },
     )
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod quota_history;
 pub(crate) mod quotas;
 pub(crate) mod revocations;
 pub(crate) mod sessions;
+pub(crate) mod team_metrics;
 pub(crate) mod tenant_cache;
 pub(crate) mod time_rule_subjects;
 pub(crate) mod time_rule_views;

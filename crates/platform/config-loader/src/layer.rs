@@ -376,6 +376,7 @@ fn variable_names(
         let names = lower_layers.iter().filter(|setting| setting.path.starts_with(table)).filter_map(|setting| {
             let name = setting.path.get(table.len())?;
             let free = table.first().is_some_and(|first| first == "aliases" || first == "secrets")
+                || table == ["traces", "headers"]
                 || setting.path.len() > table.len() + 1
                 || setting.value.is_table();
             free.then_some(name)

@@ -40,6 +40,7 @@ impl Schema {
         root.child_mut("issuers").set_wildcard(issuer);
         root.child_mut("aliases").set_wildcard(Schema::Leaf(Value::String(String::new())));
         root.child_mut("secrets").set_wildcard(Schema::Leaf(Value::String(String::new())));
+        root.child_mut("traces").child_mut("headers").set_wildcard(Schema::Leaf(Value::String(String::new())));
         root
     }
 

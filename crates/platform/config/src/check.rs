@@ -2,7 +2,7 @@
 
 use super::{
     Auth, Config, Dialect, Encryption, Http, Identity, Pool, Problem, Quotas, RedisServers, Scheduling, Secret, Target,
-    Traces, Upstream, Usage, address, cloud_check, issuer, marketplace,
+    Upstream, Usage, address, cloud_check, issuer, marketplace,
 };
 use crate::calendar::Calendar;
 use crate::postgres_hosts;
@@ -46,7 +46,8 @@ pub(super) fn check_config(config: &Config) -> Vec<Problem> {
     marketplace::check(config, &mut found);
     issuer::check(&config.issuers, &mut found);
     check_quotas(&config.quotas, &mut found);
-    check_traces(&config.traces, &mut found);
+    config.metrics.check(&mut found);
+    config.traces.check(&mut found);
     for (model, price) in &config.prices {
         if let Some((field, problem)) = price.problem() {
             found.push(Problem::new(format!("prices.{}.{field}", quote_toml_key(model)), problem));
@@ -90,20 +91,6 @@ fn check_usage(usage: &Usage, found: &mut Vec<Problem>) {
         let problem = "must be 0 (keep permanently) or at least `usage.retention_days`, because reports need the \
              usage totals for as long as the usage records are kept";
         found.push(Problem::new("usage.sums_retention_days", problem));
-    }
-}
-
-fn check_traces(traces: &Traces, found: &mut Vec<Problem>) {
-    if traces.sample_percent > 100 {
-        found.push(Problem::new("traces.sample_percent", "must be at most 100"));
-    }
-    match traces.endpoint.reveal() {
-        Ok(url) if url.is_empty() || ["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) => {}
-        Ok(_) => found.push(Problem::new("traces.endpoint", "must be empty or an http:// or https:// URL")),
-        Err(error) => found.push(Problem::new("traces.endpoint", error.to_string())),
-    }
-    if let Err(error) = traces.authorization.reveal() {
-        found.push(Problem::new("traces.authorization", error.to_string()));
     }
 }
 

@@ -22,6 +22,7 @@ mod issuer;
 pub mod list_prices;
 mod listener;
 mod marketplace;
+mod metrics;
 mod monthly_report;
 mod pool;
 mod postgres_url;
@@ -37,6 +38,7 @@ mod secret_cache;
 mod secret_command;
 mod suggestions;
 mod time_rule;
+mod traces;
 mod upstream;
 mod usage;
 mod variable_reference;
@@ -61,6 +63,7 @@ use ledger::model::PoolLimits;
 pub use ledger::model::{DegradedMode, NodeId};
 pub use listener::Http;
 pub use marketplace::{Marketplace, MarketplaceMode, Privacy, Publication};
+pub use metrics::Metrics;
 pub use monthly_report::MonthlyReport;
 pub use pool::{Api, Cache, Dialect, MaxTokensField, Pool, PoolMode, Target};
 pub use postgres_url::postgres_hosts;
@@ -73,6 +76,7 @@ pub use secret::{Secret, SecretError};
 pub use suggestions::nearest;
 pub use time_rule::pool_limits;
 pub use time_rule::{TimeRule, TimedSetting};
+pub use traces::{TraceProtocol, TraceUser, Traces};
 pub use upstream::Upstream;
 pub use usage::Usage;
 pub use variable_reference::foreign_variable;
@@ -107,6 +111,8 @@ pub struct Config {
     pub batches: Batches,
     /// The settings for detecting repeated tool calls.
     pub tool_loops: ToolLoops,
+    /// The settings for the Prometheus metrics by model and team.
+    pub metrics: Metrics,
     /// The settings for exporting request traces.
     pub traces: Traces,
     /// The settings for telemetry reports to the gateway's developers.
@@ -136,26 +142,6 @@ pub struct Config {
     /// The cloud providers' environment variables. They cannot be set in a configuration file.
     #[serde(skip)]
     pub cloud_variables: CloudVariables,
-}
-
-/// The `[traces]` section, which configures the export of request traces over OTLP.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Traces {
-    /// The collector's OTLP/HTTP endpoint. An empty value disables the export.
-    pub endpoint: Secret,
-    /// The optional `Authorization` header value for the collector.
-    pub authorization: Secret,
-    /// The percentage of requests to trace, among the requests that arrive without a trace context.
-    pub sample_percent: u8,
-    /// Whether traces include the content of requests and responses.
-    pub content: bool,
-}
-
-impl Default for Traces {
-    fn default() -> Self {
-        Self { endpoint: Secret::default(), authorization: Secret::default(), sample_percent: 100, content: false }
-    }
 }
 
 /// The `[seal]` section, which configures the encryption of secrets on disk and in the database. It must be the same on

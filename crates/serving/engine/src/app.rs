@@ -190,6 +190,7 @@ impl App {
         let jobs = parts.identity.jobs().clone();
         let client = Client::new(&config.upstream, config.provider.marketplace.networks(), jobs.clone());
         let client = client.map_err(StartError::Client)?;
+        let traces = Traces::start(&config.traces, &parts.identity).map_err(StartError::Client)?;
         Ok(Arc::new(Self {
             node: HeaderValue::from(parts.node.0),
             admission: parts.admission,
@@ -230,7 +231,7 @@ impl App {
             queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
             body_limits: BodyLimits::new(&config.http, parts.upload_dir),
             firewall,
-            traces: Traces::start(&config.traces, &jobs).map_err(StartError::Client)?,
+            traces,
             rejected_requests: RejectedRequests::default(),
             rejections: store::usage::Rejections::default(),
             running_calls: RunningCalls::default(),

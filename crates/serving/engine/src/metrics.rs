@@ -3,13 +3,20 @@
 //! Labeled children are resolved once at startup, so that the hot path does no hashing. Per-pool and per-target series
 //! are rendered from the state of the limits and the targets.
 
+mod access;
 mod capacity;
 pub mod findings;
+mod histogram;
 pub mod job_status;
+mod models;
 pub mod replicas;
 pub mod targets;
+pub mod teams;
 pub(crate) mod text;
 mod token_accuracy;
+
+pub use access::ScrapeAccess;
+pub use models::ModelMetrics;
 
 use crate::admission::AdmissionPath;
 use crate::limit_status::LimitStatus;
@@ -72,6 +79,7 @@ pub struct Metrics {
     dropped_fields: IntCounterVec,
     pub in_flight: Gauge,
     pub body_bytes: Gauge,
+    pub models: ModelMetrics,
 }
 
 impl Metrics {
@@ -231,8 +239,15 @@ impl Metrics {
             inversion,
             in_flight,
             body_bytes,
+            models: ModelMetrics::default(),
             registry,
         })
+    }
+
+    /// Applies the `[metrics]` section of the configuration.
+    #[must_use]
+    pub fn with_config(self, config: &gateway_config::Metrics) -> Self {
+        Self { models: ModelMetrics::new(config), ..self }
     }
 
     /// Counts a request in which the same tool call repeats in a loop. `is_rejected` is whether the request was
@@ -294,7 +309,7 @@ impl Metrics {
         self.overrun_tokens.inc_by(prompt.saturating_add(completion).saturating_sub(reserved));
     }
 
-    /// Renders all metrics except the per-target metrics in the Prometheus text format.
+    /// Renders all metrics except those by target, model and team in the Prometheus text format.
     ///
     /// # Errors
     ///

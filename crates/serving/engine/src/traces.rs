@@ -4,46 +4,42 @@
 //! Tracing is disabled unless a collector is configured, and requests never wait for the collector. Spans include
 //! prompts and responses only if the configuration enables that.
 //!
-//! Attribute names follow <https://opentelemetry.io/docs/specs/semconv/gen-ai/gen-ai-spans/>. Context propagation
+//! A request's spans are exported together when it ends, because its team, session and content are known only then.
+//!
+//! Attribute names follow <https://github.com/open-telemetry/semantic-conventions-genai>. Context propagation
 //! follows <https://www.w3.org/TR/trace-context/>.
 
+mod attributes;
 mod content;
 mod current;
+mod names;
 mod otlp;
+mod protobuf;
+mod request_span;
 
+pub use attributes::{Attribute, AttributeValue};
 pub use current::TracedFuture;
 pub use current::current;
 
+use crate::session_names::RequestedSession;
 use axum::body::Body;
 use base::clock::boot_us;
 use bytes::Bytes;
-use content::{CapturingBody, Content, ContentBudget};
+use content::{CapturingBody, ContentBudget};
 use dialects::Wire;
+use gateway_config::TraceUser;
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use store::usage::RequestId;
+use store::identity::Identity;
+use store::usage::decisions::LogRecord;
 use tokio::sync::{mpsc, oneshot};
 
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// The maximum number of spans that are queued for the collector. Further spans are dropped.
 const QUEUED_SPANS_MAX: usize = 8_192;
-
-/// The value of a span attribute.
-#[derive(Clone, Debug)]
-pub enum AttributeValue {
-    Text(Arc<str>),
-    StaticText(&'static str),
-    Request(RequestId),
-    Number(u64),
-    /// A captured request or response body. When the span is exported, the body is converted to `gen_ai.*` attributes,
-    /// so the attribute name stored with this value is ignored.
-    Content(Arc<Content>),
-}
-
-pub(crate) type Attribute = (&'static str, AttributeValue);
 
 /// The two parts of a span's name: the operation and an optional subject, such as the model. They are joined with a
 /// space on export.
@@ -69,10 +65,16 @@ pub(crate) struct Span {
     started_us: u64,
     ended_us: u64,
     attributes: Vec<Attribute>,
+    /// The attributes that all spans of the request have.
+    shared: Arc<[Attribute]>,
     is_error: bool,
 }
 
 impl Span {
+    fn all_attributes(&self) -> impl Iterator<Item = &Attribute> {
+        self.attributes.iter().chain(self.shared.iter())
+    }
+
     /// Returns the size of the prompt and response content in this span, in bytes.
     fn content_bytes(&self) -> usize {
         let content_len =
@@ -94,6 +96,7 @@ pub struct Traces(Option<Arc<Exporter>>);
 struct Exporter {
     messages: mpsc::Sender<Message>,
     sample_percent: u64,
+    user: TraceUser,
     /// The memory budget for prompt and response bodies that are waiting to be exported, or `None` if capturing them is
     /// disabled.
     content: Option<ContentBudget>,
@@ -107,11 +110,11 @@ impl Traces {
     /// # Errors
     ///
     /// Returns an error if a secret cannot be read.
-    pub(crate) fn start(config: &gateway_config::Traces, jobs: &jobs::Jobs) -> Result<Self, String> {
-        let Some(collector) = otlp::Collector::from_config(config)? else { return Ok(Self::default()) };
+    pub(crate) fn start(config: &gateway_config::Traces, identity: &Identity) -> Result<Self, String> {
+        let Some(collector) = otlp::Collector::from_config(config, identity)? else { return Ok(Self::default()) };
         let (messages, waiting) = mpsc::channel(QUEUED_SPANS_MAX);
         let job = jobs::Job::new("trace-export");
-        jobs.supervise(job, (collector, waiting), |(collector, waiting), reporter| {
+        identity.jobs().supervise(job, (collector, waiting), |(collector, waiting), reporter| {
             Box::pin(collector.run(waiting, reporter))
         });
         let mut seed = [0; 8];
@@ -119,7 +122,7 @@ impl Traces {
         let sample_percent = config.sample_percent.into();
         let next = AtomicU64::new(u64::from_le_bytes(seed));
         let content = config.content.then(ContentBudget::new);
-        Ok(Self(Some(Arc::new(Exporter { messages, sample_percent, content, next }))))
+        Ok(Self(Some(Arc::new(Exporter { messages, sample_percent, user: config.user, content, next }))))
     }
 
     /// Starts a request's trace, or continues the client's trace. Returns `None` if the request is not sampled.
@@ -134,7 +137,8 @@ impl Traces {
         };
         is_sampled.then(|| {
             let exporter = exporter.clone();
-            Arc::new(RequestTrace { exporter, trace, id, parent, started_us, data: Mutex::default() })
+            let session = RequestedSession::read(headers, || None).ok().and_then(|session| session.name);
+            Arc::new(RequestTrace { exporter, trace, id, parent, started_us, session, data: Mutex::default() })
         })
     }
 
@@ -175,6 +179,10 @@ struct RequestSpanData {
     /// not be captured.
     response_wire: Option<Wire>,
     content: Vec<Attribute>,
+    /// The attributes for all spans of the request.
+    shared: Arc<[Attribute]>,
+    /// The child spans that have ended.
+    children: Vec<Span>,
 }
 
 /// The trace of a running request. Its span ends when the last reference is dropped, which for a stream is after the
@@ -186,6 +194,8 @@ pub struct RequestTrace {
     id: u64,
     parent: Option<u64>,
     started_us: u64,
+    /// The session name from the request's headers.
+    session: Option<Arc<str>>,
     data: Mutex<RequestSpanData>,
 }
 
@@ -194,10 +204,20 @@ impl RequestTrace {
         self.trace
     }
 
-    /// Sets the name, attributes and error status of the request's span.
+    /// Sets the name of the request's span, and adds attributes and the error status to it.
     pub fn annotate(&self, name: SpanName, attributes: Vec<Attribute>, is_error: bool) {
-        let mut known = self.data.lock();
-        (known.name, known.attributes, known.is_error) = (Some(name), attributes, is_error);
+        let mut data = self.data.lock();
+        data.name = Some(name);
+        data.attributes.extend(attributes);
+        data.is_error |= is_error;
+    }
+
+    /// Adds the source and the result of the finished request to its spans.
+    pub fn record_result(&self, record: &LogRecord) {
+        let shared = request_span::source_attributes(record, self.session.as_ref(), self.exporter.user);
+        self.data.lock().shared = shared.into();
+        let attributes = request_span::result_attributes(record);
+        self.annotate(("request", record.head.pool.clone()), attributes, request_span::is_error(record));
     }
 
     /// Captures the request body if content capture is enabled.
@@ -224,29 +244,43 @@ impl RequestTrace {
         self.data.lock().content.extend(reserved.map(|content| ("", AttributeValue::Content(Arc::new(content)))));
     }
 
-    /// Exports a child span that runs from `started_us` until now.
+    /// Adds a child span that runs from `started_us` until now.
     pub fn record_span(&self, name: &'static str, started_us: u64) {
-        self.exporter.send(Span {
-            id: self.exporter.next_span_id(),
-            parent: Some(self.id),
-            ..self.span((name, None), SpanKind::Internal, started_us)
-        });
+        let span = self.span((name, None), SpanKind::Internal, started_us);
+        self.data.lock().children.push(Span { id: self.exporter.next_span_id(), parent: Some(self.id), ..span });
     }
 
     fn span(&self, name: SpanName, kind: SpanKind, started_us: u64) -> Span {
-        let trace = self.trace;
-        let id = self.id;
-        let parent = self.parent;
-        Span { trace, id, parent, name, kind, started_us, ended_us: boot_us(), attributes: Vec::new(), is_error: false }
+        Span {
+            trace: self.trace,
+            id: self.id,
+            parent: self.parent,
+            name,
+            kind,
+            started_us,
+            ended_us: boot_us(),
+            attributes: Vec::new(),
+            shared: Arc::default(),
+            is_error: false,
+        }
     }
 }
 
 impl Drop for RequestTrace {
     fn drop(&mut self) {
-        let RequestSpanData { name, mut attributes, is_error, content, .. } = std::mem::take(&mut *self.data.lock());
+        let RequestSpanData { name, mut attributes, is_error, content, shared, mut children, .. } =
+            std::mem::take(self.data.get_mut());
+        // The conventions put the messages on the span of the model call, which is where tools display them.
+        if let Some(last_attempt) = children.iter_mut().rfind(|span| span.kind == SpanKind::Client) {
+            last_attempt.attributes.extend(content.iter().cloned());
+        }
         attributes.extend(content);
+        // Langfuse would otherwise count every span that has a model as a model call.
+        attributes.push(("langfuse.observation.type", AttributeValue::StaticText("span")));
         let span = self.span(name.unwrap_or(("request", None)), SpanKind::Server, self.started_us);
-        self.exporter.send(Span { attributes, is_error, ..span });
+        for span in children.into_iter().chain([Span { attributes, is_error, ..span }]) {
+            self.exporter.send(Span { shared: shared.clone(), ..span });
+        }
     }
 }
 
@@ -279,20 +313,26 @@ impl CallTrace {
         self.first_byte_us = Some(boot_us());
     }
 
+    /// Returns the boot clock time at which the call started, in microseconds.
+    pub fn started_us(&self) -> u64 {
+        self.started_us
+    }
+
     pub fn operation(&self) -> &'static str {
         self.operation
     }
 
-    /// Ends and exports the span of the upstream call. For a streamed response, also exports a `stream` child span that
+    /// Ends the span of the upstream call. For a streamed response, also adds a `stream` child span that
     /// covers the time from the first byte to the end.
     pub fn end(self, model: Arc<str>, attributes: Vec<Attribute>, is_stream: bool, is_error: bool) {
         let Self { request, id, started_us: began_us, operation, first_byte_us } = self;
         let span = request.span((operation, Some(model)), SpanKind::Client, began_us);
+        let children = &mut request.data.lock().children;
         if let Some(first) = first_byte_us.filter(|_| is_stream) {
             let stream = request.span(("stream", None), SpanKind::Internal, first);
-            request.exporter.send(Span { id: request.exporter.next_span_id(), parent: Some(id), ..stream });
+            children.push(Span { id: request.exporter.next_span_id(), parent: Some(id), ..stream });
         }
-        request.exporter.send(Span { id, parent: Some(request.id), attributes, is_error, ..span });
+        children.push(Span { id, parent: Some(request.id), attributes, is_error, ..span });
     }
 }
 

@@ -58,6 +58,7 @@ mod route_table;
 mod routing;
 mod sessions;
 mod sign_in;
+mod stats;
 mod target_keys;
 mod time_rules;
 mod unpriced;
@@ -150,6 +151,7 @@ impl Admin {
         config_drift::start(&app, leader.clone());
         database_check::start(&app, capacity.quotas());
         burn_rate::start(&app, capacity.quotas());
+        crate::limits::team_metrics::start(&app, capacity.quotas());
         let settings = SharedSettings::start(app.clone(), &capacity, prices.clone(), data_dir).await;
         let models = settings.models.clone();
         app.set_model_loader(Box::new(move || {

@@ -25,13 +25,23 @@ impl<'a> Family<'a> {
         Self { out, name, help, kind: "counter", is_header_written: false }
     }
 
+    pub(crate) fn histogram(out: &'a mut Vec<u8>, name: &'static str, help: &'static str) -> Self {
+        Self { out, name, help, kind: "histogram", is_header_written: false }
+    }
+
     /// Writes one sample line with the given labels and value.
     pub(crate) fn write_series(&mut self, labels: &[(&str, &str)], value: impl Display) {
+        self.write_part("", labels, value);
+    }
+
+    /// Writes one sample line whose name has a suffix, such as the `_bucket` of a histogram.
+    pub(crate) fn write_part(&mut self, suffix: &str, labels: &[(&str, &str)], value: impl Display) {
         let Self { name, help, kind, .. } = *self;
         if !std::mem::replace(&mut self.is_header_written, true) {
             self.append(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
         }
         self.out.extend_from_slice(name.as_bytes());
+        self.out.extend_from_slice(suffix.as_bytes());
         let mut before = b'{';
         for (label, text) in labels {
             self.out.push(std::mem::replace(&mut before, b','));

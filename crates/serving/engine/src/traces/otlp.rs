@@ -1,13 +1,19 @@
-//! Exports spans to a collector in batches, using OTLP over HTTP with JSON encoding.
+//! Exports spans to a collector in batches, using OTLP over HTTP, and encodes batches as JSON.
 //!
 //! Source: <https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>. IDs are hexadecimal, and 64-bit numbers
 //! are strings.
 
-use super::{Attribute, AttributeValue, Message, Span};
+use super::attributes::{ExportContext, OtlpValue, RESOURCE};
+use super::names::NameCache;
+use super::{Attribute, AttributeValue, Message, Span, protobuf};
 use crate::server_time::retry_after;
 use base::clock::{boot_us, wall_us};
 use bytes::Bytes;
+use gateway_config::TraceProtocol;
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::redirect::Policy;
 use std::time::Duration;
+use store::identity::Identity;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 
@@ -28,13 +34,14 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Collector {
     http: reqwest::Client,
     url: String,
-    authorization: String,
+    headers: HeaderMap,
+    protocol: TraceProtocol,
+    identity: Identity,
 }
 
 impl Collector {
-    pub(super) fn from_config(config: &gateway_config::Traces) -> Result<Option<Self>, String> {
+    pub(super) fn from_config(config: &gateway_config::Traces, identity: &Identity) -> Result<Option<Self>, String> {
         let url = config.endpoint.reveal().map_err(|error| format!("traces.endpoint: {error}"))?;
-        let authorization = config.authorization.reveal().map_err(|error| format!("traces.authorization: {error}"))?;
         if url.is_empty() {
             return Ok(None);
         }
@@ -42,14 +49,23 @@ impl Collector {
         let url = if base.ends_with("/v1/traces") { base.to_owned() } else { format!("{base}/v1/traces") };
         let tls = net::tls::config().map_err(|error| error.to_string())?;
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(RESPONSE_TIMEOUT);
+        // A redirect to another host removes only the `Authorization` header, and would reveal the other headers.
+        let http = http.redirect(if config.headers.is_empty() { Policy::default() } else { Policy::none() });
         let http = http.build().map_err(|error| error.to_string())?;
-        Ok(Some(Self { http, url, authorization }))
+        let mut headers = config.export_headers().map_err(|found| format!("{}: {}", found[0].key, found[0].message))?;
+        let content_type = match config.protocol {
+            TraceProtocol::Json => "application/json",
+            TraceProtocol::Protobuf => "application/x-protobuf",
+        };
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+        Ok(Some(Self { http, url, headers, protocol: config.protocol, identity: identity.clone() }))
     }
 
     /// Receives spans from the channel `waiting` and exports them to the trace collector as they arrive.
     pub(super) async fn run(&self, waiting: &mut Receiver<Message>, reporter: &jobs::Reporter) {
         let mut messages = Vec::with_capacity(BATCH_SPANS_MAX);
         let mut spans = Vec::new();
+        let mut names = NameCache::new();
         loop {
             let count = waiting.recv_many(&mut messages, BATCH_SPANS_MAX).await;
             if count == 0 {
@@ -62,8 +78,12 @@ impl Collector {
                     Message::Flush(done) => flushed.push(done),
                 }
             }
+            let scope =
+                |(_, value): &Attribute| if let AttributeValue::Name(scope) = value { Some(*scope) } else { None };
+            let scopes = spans.iter().flat_map(|span| span.shared.iter()).filter_map(scope).collect();
+            names.refresh(&self.identity, scopes).await;
             for batch in split_batches(&spans) {
-                reporter.report(&self.send(batch).await);
+                reporter.report(&self.send(self.encode(batch, &names)).await);
             }
             spans.clear();
             if flushed.is_empty() && count < BATCH_SPANS_MAX {
@@ -74,8 +94,15 @@ impl Collector {
         }
     }
 
-    async fn send(&self, spans: &[Span]) -> Result<(), String> {
-        let batch = Bytes::from(encode_batch(spans));
+    fn encode(&self, spans: &[Span], names: &NameCache) -> Bytes {
+        let context = ExportContext { epoch_us: wall_us().saturating_sub(boot_us()), names };
+        Bytes::from(match self.protocol {
+            TraceProtocol::Json => encode_batch(spans, &context),
+            TraceProtocol::Protobuf => protobuf::encode_batch(spans, &context),
+        })
+    }
+
+    async fn send(&self, batch: Bytes) -> Result<(), String> {
         let mut tries = 1;
         let mut waited = Duration::ZERO;
         let failed = loop {
@@ -100,10 +127,7 @@ impl Collector {
     ///
     /// Source: <https://opentelemetry.io/docs/specs/otlp/#otlphttp-response>.
     async fn send_once(&self, batch: Bytes) -> Result<(), ExportError> {
-        let mut request = self.http.post(&self.url).header("content-type", "application/json");
-        if !self.authorization.is_empty() {
-            request = request.header("authorization", &self.authorization);
-        }
+        let request = self.http.post(&self.url).headers(self.headers.clone());
         let response =
             request.body(batch).send().await.map_err(|error| (error.without_url().to_string(), Some(None)))?;
         let status = response.status().as_u16();
@@ -111,7 +135,13 @@ impl Collector {
             return Ok(());
         }
         let wait = matches!(status, 429 | 502..=504).then(|| retry_after(response.headers(), wall_us()));
-        Err((format!("the collector returned HTTP status {status}"), wait))
+        let advice = match (status, self.protocol) {
+            (415, TraceProtocol::Json) => "; set `traces.protocol` to \"http/protobuf\"",
+            (300..=399, _) => "; set `traces.endpoint` to the URL that the collector redirects to",
+            (401 | 403, _) => "; check `traces.authorization` and `traces.headers`",
+            _ => "",
+        };
+        Err((format!("the collector returned HTTP status {status}{advice}"), wait))
     }
 }
 
@@ -136,28 +166,22 @@ fn split_batches(spans: &[Span]) -> impl Iterator<Item = &[Span]> {
 
 /// Serializes a batch. The JSON is written directly, because building a value tree would cost more than all other work
 /// for a span.
-fn encode_batch(spans: &[Span]) -> Vec<u8> {
-    // This offset converts boot clock times to wall-clock times.
-    let epoch_us = wall_us().saturating_sub(boot_us());
-    let service = [
-        ("service.name", AttributeValue::StaticText("tokligence-gateway")),
-        ("service.version", AttributeValue::StaticText(env!("CARGO_PKG_VERSION"))),
-    ];
+fn encode_batch(spans: &[Span], context: &ExportContext<'_>) -> Vec<u8> {
     let mut text = Vec::with_capacity(200 + spans.len() * 800);
-    text.extend_from_slice(br#"{"resourceSpans":[{"resource":{"attributes":"#);
-    put_attributes(&mut text, &service);
-    text.extend_from_slice(br#"},"scopeSpans":[{"scope":{"name":"tokligence"},"spans":["#);
+    text.extend_from_slice(br#"{"resourceSpans":[{"resource":{"attributes":["#);
+    RESOURCE.into_iter().for_each(|(name, value)| put_attribute(&mut text, name, value));
+    text.extend_from_slice(br#"]},"scopeSpans":[{"scope":{"name":"tokligence"},"spans":["#);
     for (at, span) in spans.iter().enumerate() {
         if at > 0 {
             text.push(b',');
         }
-        put_span(&mut text, span, epoch_us);
+        put_span(&mut text, span, context);
     }
     text.extend_from_slice(b"]}]}]}");
     text
 }
 
-fn put_span(text: &mut Vec<u8>, span: &Span, epoch_us: u64) {
+fn put_span(text: &mut Vec<u8>, span: &Span, context: &ExportContext<'_>) {
     text.extend_from_slice(br#"{"traceId":""#);
     put_id(text, span.trace);
     text.extend_from_slice(br#"","spanId":""#);
@@ -184,52 +208,39 @@ fn put_span(text: &mut Vec<u8>, span: &Span, epoch_us: u64) {
         [(&br#","startTimeUnixNano":""#[..], span.started_us), (&br#"","endTimeUnixNano":""#[..], span.ended_us)]
     {
         text.extend_from_slice(name);
-        put_number(text, (epoch_us + us) * 1_000);
+        put_number(text, context.unix_ns(us));
     }
-    text.extend_from_slice(br#"","attributes":"#);
-    put_attributes(text, &span.attributes);
-    text.extend_from_slice(if span.is_error { br#","status":{"code":2}}"# } else { b"}" });
-}
-
-fn put_attributes(text: &mut Vec<u8>, attributes: &[Attribute]) {
-    text.push(b'[');
-    for (name, value) in attributes {
-        match value {
-            AttributeValue::Text(word) => put_string_attribute(text, name, word),
-            AttributeValue::StaticText(word) => put_string_attribute(text, name, word),
-            AttributeValue::Content(content) => {
-                content.attributes().iter().for_each(|(name, value)| put_string_attribute(text, name, value))
-            }
-            AttributeValue::Request(id) => {
-                put_attribute_key(text, name);
-                text.extend_from_slice(br#"stringValue":"req_"#);
-                put_id(text, id.0);
-                text.extend_from_slice(br#""}}"#);
-            }
-            AttributeValue::Number(number) => {
-                put_attribute_key(text, name);
-                text.extend_from_slice(br#"intValue":""#);
-                put_number(text, *number);
-                text.extend_from_slice(br#""}}"#);
-            }
-        }
+    text.extend_from_slice(br#"","attributes":["#);
+    for attribute in span.all_attributes() {
+        context.convert(attribute, |name, value| put_attribute(text, name, value));
     }
-    text.push(b']');
+    text.extend_from_slice(if span.is_error { br#"],"status":{"code":2}}"# } else { b"]}" });
 }
 
-fn put_string_attribute(text: &mut Vec<u8>, name: &str, word: &str) {
-    put_attribute_key(text, name);
-    text.extend_from_slice(br#"stringValue":"#);
-    put_json_string(text, word);
-    text.extend_from_slice(b"}}");
-}
-
-/// Writes the JSON of an attribute's key and opens its value object: `{"key":"NAME","value":{"`. The caller continues
-/// with the value's type, e.g. `stringValue`.
-fn put_attribute_key(text: &mut Vec<u8>, name: &str) {
+/// Appends an attribute to an open JSON array.
+fn put_attribute(text: &mut Vec<u8>, name: &str, value: OtlpValue<'_>) {
     text.extend_from_slice(if text.ends_with(b"[") { br#"{"key":""# } else { br#",{"key":""# });
     text.extend_from_slice(name.as_bytes());
     text.extend_from_slice(br#"","value":{""#);
+    match value {
+        OtlpValue::String(word) => {
+            text.extend_from_slice(br#"stringValue":"#);
+            put_json_string(text, word);
+        }
+        OtlpValue::Bool(flag) => {
+            text.extend_from_slice(if flag { br#"boolValue":true"# } else { br#"boolValue":false"# });
+        }
+        OtlpValue::Int(number) => {
+            text.extend_from_slice(br#"intValue":""#);
+            put_number(text, number);
+            text.push(b'"');
+        }
+        OtlpValue::Double(number) => {
+            text.extend_from_slice(br#"doubleValue":"#);
+            serde_json::to_writer(&mut *text, &number).expect("writing to memory cannot fail");
+        }
+    }
+    text.extend_from_slice(b"}}");
 }
 
 /// Writes a quoted and escaped JSON string.
@@ -270,11 +281,16 @@ mod tests {
                 ("b", AttributeValue::StaticText("w")),
                 ("c", AttributeValue::Number(7)),
                 ("d", AttributeValue::Request(id)),
+                ("e", AttributeValue::Flag(true)),
+                ("f", AttributeValue::DurationUs(1_500)),
+                ("g", AttributeValue::TimeUs(250_000)),
             ],
+            shared: std::sync::Arc::default(),
             is_error: true,
         };
         let inner = Span { parent: Some(0xab), attributes: Vec::new(), is_error: false, ..span.clone() };
-        let said: Value = serde_json::from_slice(&encode_batch(&[span, inner])).unwrap();
+        let context = ExportContext { epoch_us: 1_800_000_000_000_000, names: &NameCache::new() };
+        let said: Value = serde_json::from_slice(&encode_batch(&[span, inner], &context)).unwrap();
         let spans = &said["resourceSpans"][0]["scopeSpans"][0]["spans"];
         let time = |at: usize, field: &str| spans[at][field].as_str().unwrap().parse::<u64>().unwrap();
         assert_eq!(time(0, "endTimeUnixNano") - time(0, "startTimeUnixNano"), 1_000_000);
@@ -283,6 +299,8 @@ mod tests {
         let attributes = json!([
             { "key": "a", "value": { "stringValue": "t\\" } }, { "key": "b", "value": { "stringValue": "w" } },
             { "key": "c", "value": { "intValue": "7" } }, { "key": "d", "value": { "stringValue": id.to_string() } },
+            { "key": "e", "value": { "boolValue": true } }, { "key": "f", "value": { "doubleValue": 0.0015 } },
+            { "key": "g", "value": { "stringValue": "2027-01-15T08:00:00.250000Z" } },
         ]);
         let expected = json!({
             "traceId": "4b".repeat(16), "spanId": "00000000000000ab", "name": "chat \"x\"\n", "kind": 3, "attributes": attributes,
