@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden admin-client monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring manifests ci clean
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -274,6 +274,14 @@ bench-distance: ## Measure decision time, usable concurrency and failover with n
 bench-reports: services ## Measure monthly reports over ROWS (10000000) records in SQLite and PostgreSQL (needs 15 GB in TMPDIR)
 	REPORT_ROWS=$(or $(ROWS),10000000) $(CARGO) test --config 'profile.dev.package.libsqlite3-sys.opt-level=3' -p tokligence-store --lib -- \
 		usage::tests::volume --nocapture
+
+bench-stats: services ## Measure statistics queries over REQUESTS (10000000) in DAYS (30), in SQLite and PostgreSQL
+	STATS_REQUESTS=$(or $(REQUESTS),10000000) STATS_DAYS=$(or $(DAYS),30) $(CARGO) test --config profile.dev.opt-level=3 \
+		--config profile.dev.debug-assertions=false --config 'profile.dev.package.libsqlite3-sys.opt-level=3' \
+		-p tokligence-store --lib -- usage::stats::tests::volume --nocapture
+
+stats-load: ## Compare `gateway stats` with a load generator while a provider fails 25% and is slow for MINUTES (10)
+	STATS_SLOW_SECONDS=$$((60 * $(or $(MINUTES),10))) $(CARGO) test --workspace --test it -- stats::load --nocapture
 
 growth: ## Measure how costs scale at 10 and 100 times the input size (ONLY="name ...", SMALL=1)
 	@CARGO="$(CARGO)" ONLY="$(ONLY)" SMALL="$(SMALL)" sh tests/growth/run.sh

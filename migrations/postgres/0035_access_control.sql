@@ -428,3 +428,35 @@ ALTER TABLE batch_files ADD COLUMN media_type TEXT NOT NULL DEFAULT '';
 ALTER TABLE batch_files ADD COLUMN upload_token BYTEA;
 ALTER TABLE batch_files ADD COLUMN upload_size BIGINT;
 ALTER TABLE batch_files ADD COLUMN upload_received BIGINT;
+
+-- Statistics over time (decision 0059). Nodes add pages to the inbox, and a background job moves them to `stats_pages`.
+CREATE TABLE stats_inbox (
+    id    BYTEA PRIMARY KEY NOT NULL,
+    bytes BIGINT NOT NULL,
+    page  BYTEA NOT NULL
+);
+-- `tier` is the level of time resolution, plus 8 while the page is pending. `minute` is the start of the period.
+CREATE TABLE stats_pages (
+    tier   BIGINT NOT NULL,
+    layout BIGINT NOT NULL,
+    minute BIGINT NOT NULL,
+    shard  BIGINT NOT NULL,
+    bytes  BIGINT NOT NULL,
+    page   BYTEA NOT NULL,
+    PRIMARY KEY (tier, layout, minute, shard)
+);
+CREATE INDEX stats_pages_sizes ON stats_pages (tier, minute, bytes);
+-- Pages are already compact, and compressing them would slow down every query.
+ALTER TABLE stats_inbox ALTER COLUMN page SET STORAGE EXTERNAL;
+ALTER TABLE stats_pages ALTER COLUMN page SET STORAGE EXTERNAL;
+-- The first minute that is still stored at each level.
+CREATE TABLE stats_levels (
+    level        BIGINT PRIMARY KEY NOT NULL,
+    first_minute BIGINT NOT NULL
+);
+INSERT INTO stats_levels VALUES (0, 0), (1, 0), (2, 0), (3, 0), (4, 0);
+-- Usage records that started before this time are not in the statistics.
+CREATE TABLE stats_start (
+    started_at BIGINT PRIMARY KEY NOT NULL
+);
+INSERT INTO stats_start SELECT coalesce(max(started_at) + 1, 0) FROM usage_entries;

@@ -408,3 +408,32 @@ ALTER TABLE batch_files ADD COLUMN media_type TEXT NOT NULL DEFAULT '';
 ALTER TABLE batch_files ADD COLUMN upload_token BLOB;
 ALTER TABLE batch_files ADD COLUMN upload_size INTEGER;
 ALTER TABLE batch_files ADD COLUMN upload_received INTEGER;
+
+-- Statistics over time (decision 0059). Nodes add pages to the inbox, and a background job moves them to `stats_pages`.
+CREATE TABLE stats_inbox (
+    id    BLOB PRIMARY KEY NOT NULL,
+    bytes INTEGER NOT NULL,
+    page  BLOB NOT NULL
+);
+-- `tier` is the level of time resolution, plus 8 while the page is pending. `minute` is the start of the period.
+CREATE TABLE stats_pages (
+    tier   INTEGER NOT NULL,
+    layout INTEGER NOT NULL,
+    minute INTEGER NOT NULL,
+    shard  INTEGER NOT NULL,
+    bytes  INTEGER NOT NULL,
+    page   BLOB NOT NULL,
+    PRIMARY KEY (tier, layout, minute, shard)
+);
+CREATE INDEX stats_pages_sizes ON stats_pages (tier, minute, bytes);
+-- The first minute that is still stored at each level.
+CREATE TABLE stats_levels (
+    level        INTEGER PRIMARY KEY NOT NULL,
+    first_minute INTEGER NOT NULL
+);
+INSERT INTO stats_levels VALUES (0, 0), (1, 0), (2, 0), (3, 0), (4, 0);
+-- Usage records that started before this time are not in the statistics.
+CREATE TABLE stats_start (
+    started_at INTEGER PRIMARY KEY NOT NULL
+);
+INSERT INTO stats_start SELECT coalesce(max(started_at) + 1, 0) FROM usage_entries;

@@ -121,6 +121,7 @@ mod sign_in;
 mod slices;
 mod soak;
 mod start;
+mod stats;
 mod stop;
 mod storage_compat;
 mod stores;

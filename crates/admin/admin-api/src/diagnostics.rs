@@ -9,6 +9,7 @@ pub mod impact;
 pub mod limit_description;
 pub mod preview;
 pub mod rejections;
+pub mod stats;
 
 use crate::Tag;
 

@@ -85,6 +85,8 @@ pub const DATA_STORES: &[DataStore] = &[
             "roles",
             "spent_elsewhere",
             "state_origins",
+            "stats_levels",
+            "stats_start",
             "teams",
             "tenant_limits",
             "token_metadata",
@@ -111,7 +113,15 @@ pub const DATA_STORES: &[DataStore] = &[
         treatment: Treatment::Anonymous,
     },
     DataStore {
-        tables: &["usage_days", "usage_months", "usage_quarters", "usage_sessions", "usage_years"],
+        tables: &[
+            "stats_inbox",
+            "stats_pages",
+            "usage_days",
+            "usage_months",
+            "usage_quarters",
+            "usage_sessions",
+            "usage_years",
+        ],
         entries: &[],
         treatment: Treatment::Remains {
             store: "usage_and_ids",

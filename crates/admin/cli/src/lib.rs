@@ -42,6 +42,7 @@ mod required_roles;
 mod schedule;
 mod session;
 mod sheet;
+mod stats;
 mod status;
 mod target;
 mod telemetry;
@@ -271,6 +272,8 @@ enum TopLevelCommand {
     /// List recently rejected requests and the reason for each.
     #[command(alias = "refusals")]
     Rejections(doctor::RejectionsArgs),
+    /// Show error rate, latency, throughput, spend and usage against limits over time.
+    Stats(stats::StatsArgs),
     /// Explain why a request was rejected or queued.
     Why(why::WhyArgs),
     /// Preview how a limit change would have affected past requests.
@@ -513,6 +516,7 @@ async fn run(command: Command) -> Result<(), Failure> {
             args.run(&context, own_key.is_some()).await
         }
         TopLevelCommand::Preview(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Stats(args) => args.run(&context(endpoints)?).await,
         TopLevelCommand::Advise(time) => advise::run(&context(endpoints)?, &time).await,
         TopLevelCommand::Impact(args) => args.run(&context(endpoints)?).await,
         TopLevelCommand::Audit(args) => args.run(&context(endpoints)?).await,

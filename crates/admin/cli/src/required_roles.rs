@@ -102,6 +102,7 @@ const ROUTES: &[(&str, &str)] = &[
     ("marketplace deny", "put /marketplace/access/{scope}"),
     ("marketplace spend", "get /marketplace/spend"),
     ("top", "get /activity"),
+    ("stats", "get /stats"),
     ("me", NO_ROLE_NOTE),
     ("login", NO_ROLE_NOTE),
     ("logout", NO_ROLE_NOTE),

@@ -22,6 +22,9 @@ pub struct Usage {
     /// The maximum total size of the decision records in the database, in MiB. Beyond this size, the oldest records are
     /// deleted.
     pub decisions_max_mb: u64,
+    /// The maximum total size of the statistics in the database, in MiB. Beyond this size, they are kept for a shorter
+    /// time.
+    pub stats_max_mb: u64,
     /// `gateway doctor` warns when less than this percentage of the disk that contains the usage journal is free. 0
     /// disables the warning.
     pub low_disk_percent: u64,
@@ -36,6 +39,7 @@ impl Default for Usage {
             journal_keep_mb: 128,
             decisions_days: 14,
             decisions_max_mb: 10_240,
+            stats_max_mb: 4_096,
             low_disk_percent: 5,
         }
     }

@@ -72,6 +72,8 @@ fn describe_impact(job: &str) -> &'static str {
         "batch-finalization" => "A batch stays in `finalizing`, and its results are unavailable",
         "batch-scheduler" | "batch-worker" | "batch-progress" => "Batches can start or complete late",
         "usage-records" | "rejection-counts" | "guardrail-counts" => "Reports do not include recent requests",
+        "stats-compaction" => "Queries for statistics become slower",
+        "stats-retention" => "Old statistics are not deleted",
         "price-refresh" | "price-catalog" | "price-corrections" => "Costs can be based on outdated prices",
         "quota-alerts" | "usage-alerts" | "guardrail-alerts" | "finding-alerts" => "Alerts are delayed",
         "marketplace" | "marketplace-reports" => "Marketplace offers and payments are delayed",

@@ -20,6 +20,7 @@ fn user_routes() -> Vec<Route> {
         user_route(AnyKey, "get", "/me", "Show the caller's limits, usage and models", get(me::me)),
         serve(api::me::GET, me::me).for_users(AnyKey),
         serve(admin_api::diagnostics::explanations::EXPLAIN_OWN, explain_request::explain_own).for_users(AnyKey),
+        serve(admin_api::diagnostics::stats::GET_OWN, super::stats::show_own).for_users(AnyKey),
         user_route(AnyKey, "get", "/key/info", "Show a key's budget in LiteLLM's format", get(litellm::key_info)),
         user_route(AnyKey, "get", "/spend/logs", "Show daily spend in LiteLLM's format", get(litellm::spend_logs)),
         serve(api::me::LIST_KEYS, own_keys::list).for_users(OwnScope),

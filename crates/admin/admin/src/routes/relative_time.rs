@@ -87,6 +87,15 @@ pub(super) fn read_range(
         return Err(AdminError::Conflict { field: "usage.decisions_days".to_owned(), problem });
     }
     admin.require_upgrade("request history")?;
+    parse_range(admin, range, days)
+}
+
+/// Parses a time range like [`read_range`], for data that does not depend on the request history.
+pub(super) fn parse_range(
+    admin: &Admin,
+    range: &admin_api::TimeRange,
+    days: Option<u64>,
+) -> Result<Range<u64>, AdminError> {
     let last_s = range.last_s;
     let from = read_instant(admin, range.from.as_deref(), "from")?;
     let to = read_instant(admin, range.to.as_deref(), "to")?;

@@ -213,6 +213,8 @@ pub(super) async fn write_page(
         added.entry(id).or_insert([0, is_new.into(), 0])[0] += delta;
     }
     apply_deltas(&mut tx, &added).await?;
+    let cost_changes = added.iter().map(|(id, [delta, ..])| (id.as_str(), *delta)).collect();
+    crate::usage::stats::add_cost_changes(&mut tx, cost_changes).await?;
     for ((month, booked_in), sum) in &changes.months {
         let note = sql(
             "INSERT INTO corrected_months AS m VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT (correction, month, booked_in) \

@@ -79,6 +79,11 @@ async fn total(database: &Database, period: Period, calendar: &Calendar) -> i64 
             .fold((0, 0, 0), |all, sum| (all.0 + sum.cost_nano_usd, all.1 + sum.calls, all.2 + sum.incomplete));
         assert_eq!(found, expected, "report {place} of {period:?}");
     }
+    if period.to == Period::default().to && period.from == Period::default().from {
+        let all_time = crate::usage::stats::StatsQuery { to_us: u64::MAX, ..Default::default() };
+        let total = crate::usage::stats::query(database, &all_time).await.unwrap().total.total;
+        assert_eq!((total.cost_nano_usd, total.counts.usage_records), (expected.0, expected.1), "statistics");
+    }
     cost
 }
 

@@ -445,7 +445,7 @@ impl Database {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub(super) fn begin_reading(&self) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
+    pub(crate) fn begin_reading(&self) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
         Box::pin(async move {
             let mut reading = match self.pool() {
                 Pool::Sqlite(pool) => pool.begin_with("BEGIN DEFERRED").await.map(DbTransaction::Sqlite)?,

@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-const TABLES: [&str; 43] = [
+const TABLES: [&str; 47] = [
     "teams",
     "users",
     "more_teams",
@@ -56,6 +56,10 @@ const TABLES: [&str; 43] = [
     "usage_days",
     "usage_sessions",
     "usage_gaps",
+    "stats_inbox",
+    "stats_pages",
+    "stats_levels",
+    "stats_start",
     "price_corrections",
     "corrected_months",
     "budget_corrections",

@@ -34,6 +34,7 @@ mod rows;
 mod segment;
 mod shipped_batch;
 mod shipper;
+pub mod stats;
 mod summary;
 mod tags;
 mod verify;

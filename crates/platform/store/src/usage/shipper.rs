@@ -219,6 +219,7 @@ impl Shipper {
     /// is counted exactly once.
     async fn write_derived(&mut self, tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
         let batch = ShippedBatch { node: self.journal.id().node, attempts: &self.batch, log: &self.requests.log };
+        super::stats::add_batch(tx, batch.attempts, batch.log).await?;
         let _ = (tx, batch.node, batch.attempts, batch.log);
         Ok(())
     }

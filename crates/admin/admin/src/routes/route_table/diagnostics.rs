@@ -12,6 +12,8 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::activity::GET, doctor::activity),
         serve(api::explanations::EXPLAIN, explain_request::explain_any).for_lead(),
         serve(api::preview::RUN, preview::preview).for_lead().read_only(),
+        serve(api::stats::GET, crate::routes::stats::show).for_lead_and_finance(),
+        serve(api::stats::GET_LIMITS, crate::routes::stats::limits::show).for_lead(),
         serve(api::advice::GET, advice::advice),
         serve(api::impact::GET, limit_impact::show),
         serve(api::impact::REFUND, limit_impact::refund).self_audited(),

@@ -1,0 +1,116 @@
+//! Moves statistics from the inbox into pages of one minute, and from each finished period into the next level.
+//!
+//! A request therefore changes only small pages. The large pages of a day are rewritten once per hour.
+
+use super::layout::Layout;
+use super::page::Cells;
+use super::table::{self, Pages, Place, corrupt_page};
+use super::timeline::{Horizons, LENGTHS, LEVELS, MINUTE_US, period_start};
+use crate::db::{Database, DbTransaction};
+use jobs::{Job, Jobs, Schedule, blocking};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(30);
+/// The size of the inbox pages that one transaction moves, which limits its duration and memory.
+const INBOX_BYTES_MAX: u64 = 1 << 20;
+/// The number of minutes for which a finished period stays pending, because its last requests are still running.
+const GRACE_MINUTES: u64 = 5;
+
+/// Starts the job that compacts the statistics. It is safe to run on every node.
+pub fn start_compaction(jobs: &Jobs, database: Database) {
+    let schedule = Schedule::every(INTERVAL).first_after(INTERVAL);
+    jobs.schedule(Job::new("stats-compaction").needs_database(), schedule, database, |database| {
+        Box::pin(async move { Ok(compact(database, base::clock::wall_us() / MINUTE_US).await?) })
+    });
+}
+
+/// Empties the inbox, and settles the periods that have finished at the minute `now`.
+pub(super) async fn compact(database: &Database, now: u64) -> Result<(), sqlx::Error> {
+    while drain_inbox(database).await? {}
+    for (level, length) in LENGTHS.into_iter().enumerate().skip(1) {
+        let end = (now + 1).saturating_sub(length + GRACE_MINUTES);
+        let due = table::pending(&mut database.begin_reading().await?, level, end).await?;
+        for place in due {
+            settle(database, place).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Moves a part of the inbox into pages. Returns whether the inbox may have more.
+async fn drain_inbox(database: &Database) -> Result<bool, sqlx::Error> {
+    let mut tx = database.begin().await?;
+    let horizons = table::lock(&mut tx).await?;
+    let inbox = table::take_inbox(&mut tx, INBOX_BYTES_MAX).await?;
+    let is_full = inbox.iter().map(|page| page.len() as u64).sum::<u64>() >= INBOX_BYTES_MAX;
+    for (place, pages) in blocking::run(move || distribute(&inbox, horizons)).await.ok_or_else(corrupt_page)? {
+        add(&mut tx, place, pages).await?;
+    }
+    tx.commit().await.map(|()| is_full)
+}
+
+/// Splits pages of the inbox into the settled pages of level 0 and the pending pages of level 1, in every layout.
+fn distribute(inbox: &[Vec<u8>], horizons: Horizons) -> Option<Vec<(Place, Pages)>> {
+    let mut cells = Cells::default();
+    inbox.iter().try_for_each(|page| cells.add_page(page))?;
+    let mut encoded = Vec::new();
+    for layout in Layout::ALL {
+        let mut places: BTreeMap<Place, BTreeMap<u64, Cells>> = BTreeMap::new();
+        for (labels, measures) in cells.iter() {
+            let (shard, projection) = layout.project(labels);
+            for place in destinations(0, layout, labels.minute, horizons) {
+                places.entry(place).or_default().entry(shard).or_default().add(projection.clone(), measures);
+            }
+        }
+        for (place, shards) in places {
+            encoded.push((place, shards.into_iter().map(|(shard, cells)| (shard, cells.encode())).collect()));
+        }
+    }
+    Some(encoded)
+}
+
+/// Returns where the data of a period at `level` goes: to the level's settled pages unless they have expired, and to
+/// the pending pages of the next level.
+fn destinations(level: usize, layout: Layout, minute: u64, horizons: Horizons) -> impl Iterator<Item = Place> {
+    let settled = (minute >= horizons.0[level]).then_some(Place { level, is_pending: false, layout, minute });
+    let next = (level + 1 < LEVELS).then(|| Place {
+        level: level + 1,
+        is_pending: true,
+        layout,
+        minute: period_start(level + 1, minute),
+    });
+    settled.into_iter().chain(next)
+}
+
+/// Moves the pending pages at `place` to their destinations. Another node may have moved them already.
+async fn settle(database: &Database, place: Place) -> Result<(), sqlx::Error> {
+    let mut tx = database.begin().await?;
+    let horizons = table::lock(&mut tx).await?;
+    let pages = table::take(&mut tx, place).await?;
+    for destination in destinations(place.level, place.layout, place.minute, horizons) {
+        add(&mut tx, destination, pages.clone()).await?;
+    }
+    tx.commit().await
+}
+
+/// Adds `pages` to the pages that are stored at `place`.
+async fn add(tx: &mut DbTransaction, place: Place, mut pages: Pages) -> Result<(), sqlx::Error> {
+    let stored = table::read(tx, place, pages.keys().copied().collect()).await?;
+    if !stored.is_empty() {
+        pages = blocking::run(move || merge(pages, &stored)).await.ok_or_else(corrupt_page)?;
+    }
+    table::write(tx, place, pages).await
+}
+
+fn merge(mut pages: Pages, stored: &Pages) -> Option<Pages> {
+    for (shard, page) in &mut pages {
+        if let Some(stored) = stored.get(shard) {
+            let mut cells = Cells::default();
+            cells.add_page(stored)?;
+            cells.add_page(page)?;
+            *page = cells.encode();
+        }
+    }
+    Some(pages)
+}
