@@ -73,7 +73,11 @@ pub(crate) async fn serve_idempotent(
     let claim = match claim_key(&app.response_store, KeyedRequest { owner: caller.key_id, key, request_hash }, context)
         .await?
     {
-        KeyClaim::Replay(stored) => return Ok(stored.into_response()),
+        KeyClaim::Replay(stored) => {
+            let response = stored.into_response();
+            engine::request_end::record_replay(app, context, response.status().as_u16());
+            return Ok(response);
+        }
         KeyClaim::Acquired(claim) => claim,
     };
     context.body = Some(body);

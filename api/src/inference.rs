@@ -14,6 +14,7 @@ use engine::error::Error;
 use engine::marketplace;
 use engine::metrics::RequestOutcome;
 use engine::request_context::{Arrival, RequestContext};
+use engine::request_log::LogFields;
 use engine::traces::TracedFuture;
 use futures_util::future::BoxFuture;
 use http::{HeaderName, Response};
@@ -26,6 +27,7 @@ pub(crate) struct CountedBody(pub(crate) bytes::Bytes);
 
 pub(crate) fn infer(app: Arc<App>, route: Route, mut request: Box<Request>) -> KeepaliveFuture {
     let mut context = new_context(&app, &request, route.wire.family());
+    context.log.set_route(Some(&route));
     context.body = request.extensions_mut().remove().map(|CountedBody(body)| body);
     context.is_codex = route.wire == Wire::Responses && request.headers().contains_key("x-codex-turn-metadata");
     context.is_compaction = route.wire == Wire::Responses && request.uri().path().ends_with(COMPACT_PATH);
@@ -92,5 +94,10 @@ pub(crate) fn new_context(app: &App, request: &Request, family: Family) -> Reque
     let arrival = request.extensions().get::<Arrival>().copied();
     let arrival =
         arrival.unwrap_or_else(|| Arrival { id: app.request_ids.next(), at_us: base::clock::boot_us(), client: None });
-    RequestContext { tag: request_rules::tag(request.headers()), ..RequestContext::new(arrival, family) }
+    let headers = request.headers();
+    RequestContext {
+        tag: request_rules::tag(headers),
+        log: LogFields::from_headers(headers),
+        ..RequestContext::new(arrival, family)
+    }
 }

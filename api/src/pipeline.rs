@@ -22,6 +22,7 @@ mod policy;
 mod read;
 mod recheck;
 mod replicas;
+mod request_guard;
 mod reserve;
 mod route;
 mod verdict;
@@ -59,6 +60,7 @@ use ledger::model::Priority;
 use policy::{AppliedPolicy, OriginalRequest};
 use read::read;
 use recheck::PresentedCredentials;
+use request_guard::RequestGuard;
 use route::route;
 use std::sync::Arc;
 use std::time::Duration;
@@ -227,10 +229,23 @@ pub(crate) async fn infer(
     request: Box<Request<Body>>,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    let identified = Box::pin(identify(app, route, origin, request, context)).await?;
+    let guard = RequestGuard::new(app, context);
+    let result = match Box::pin(identify(app, route, origin, request, guard.context)).await {
+        Ok(identified) => serve(app, identified, guard.context).await,
+        Err(error) => Err(error),
+    };
+    guard.finish(&result);
+    result
+}
+
+async fn serve(
+    app: &App,
+    identified: Box<IdentifiedRequest>,
+    context: &mut RequestContext,
+) -> Result<Response<Body>, Error> {
     let mut read = Box::pin(read(app, identified, context)).await?;
     loop {
-        let routed = match Box::pin(self::route(app, read, context)).await {
+        let routed = match Box::pin(route(app, read, context)).await {
             Ok(routed) => routed,
             Err(failed) => return respond_with_failure(app, *failed, context),
         };
@@ -243,8 +258,11 @@ pub(crate) async fn infer(
             };
             match Box::pin(call(app, ready, context)).await? {
                 CallOutcome::Responding(called) => {
-                    let RunningCall { call, response: answer, relay_options: terms } = *called;
+                    let RunningCall { mut call, response: answer, relay_options: terms } = *called;
                     let compaction = terms.conversation.clone().filter(|conversation| conversation.is_compaction());
+                    if compaction.is_some() {
+                        call.keep_request_open();
+                    }
                     // The response body settles the call before its last byte.
                     let relayed = Box::pin(relay::relay(&app.client, call, answer, terms));
                     let outcome = match compaction {

@@ -64,6 +64,8 @@ pub(crate) struct RelayOptions {
     pub(crate) limit_status: Option<Arc<dyn LimitStatus>>,
     /// The response chunks that have already been read.
     pub(crate) first_chunks: Vec<Bytes>,
+    /// The request body, which must not appear in the stored form of a provider's error.
+    pub(crate) request: Bytes,
     /// The guardrail rules for the response.
     pub(crate) screening: Option<Arc<ResponseRules>>,
     /// The special endpoint type of the request, such as images or audio. `None` for chat and embeddings requests.
@@ -221,6 +223,9 @@ async fn relay_buffered(
         },
         (written, _) => written,
     };
+    if written.is_err() {
+        call.keep_request_open();
+    }
     call.end(CallEnding::Completed { http_status, usage });
     let mut written = written?;
     if let Some(conversation) = terms.conversation {
@@ -302,7 +307,9 @@ pub(crate) async fn relay_error(
             CallEnding::Interrupted { http_status, usage: Usage::default(), by: InterruptSource::from_error(error) }
         }
     };
-    call.end(ending);
+    // Guardrails have not restored any redacted text yet, so the message can only repeat what the provider received.
+    let failure = dialects::parse_error(terms.upstream.family(), http_status, bytes.as_deref().unwrap_or_default());
+    call.end_with_failure(ending, &failure, &terms.request).await;
     if !(status.is_client_error() || status.is_server_error()) {
         return Err(Error::UpstreamBroken("contains neither a result nor an error"));
     }

@@ -26,9 +26,7 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
         let subject = context.error_subject(&app.admission, &error);
         if !context.is_probe {
             app.rejected_requests.record(context, &error, &subject);
-            if app.writes_decisions(base::clock::boot_us()) {
-                app.decisions.record_error(context, &error);
-            }
+            engine::request_end::record_error(app, context, &error);
         }
         let spent =
             context.is_codex.then(|| envelope::codex_quota_response(&error, &subject, context.arrival.id)).flatten();

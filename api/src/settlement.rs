@@ -4,10 +4,14 @@
 //! A call owns the reservation and the journal record, and ends both together exactly once, whatever happens to the
 //! request. Its [`SendGate`] decides at the last moment whether the request may be sent upstream.
 
+mod attempt_log;
 mod charge;
 mod span;
 
+pub(crate) use attempt_log::AttemptLog;
+
 use crate::tool_costs::ToolCosts;
+use attempt_log::EndedCall;
 use dialects::chat::{ResponseSummary, Usage, UsageBasis};
 use dialects::endpoints::{EndpointKind, ReportedUsage, UsageEstimate};
 use engine::admission::AdmissionPermit;
@@ -28,7 +32,7 @@ use memchr::memmem;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::usage::OpenAttempt;
-use store::usage::decisions::{AttemptEnd, Decision};
+use store::usage::decisions::{AttemptDetails, AttemptEnd, Decision};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -135,6 +139,8 @@ pub(crate) struct CallTerms {
     pub(crate) deal: Option<Deal>,
     /// The record of the admission decision, which is stored when the call ends. `None` if decisions are not recorded.
     pub(crate) decision: Option<Box<Decision>>,
+    /// The call's part of its request's log entry.
+    pub(crate) log: Option<AttemptLog>,
     /// The line of the batch file that the call executes, or `None` if the call is not part of a batch.
     pub(crate) batch: Option<Arc<dyn BatchLine>>,
 }
@@ -354,6 +360,7 @@ impl Call {
         }
         self.pending = None;
         let was_preempted = self.terms.deal.as_ref().is_some_and(Deal::was_preempted);
+        let outcome = self.outcome(&ending, was_preempted);
         // A preempted response is free. A buyer also pays nothing if the usage is unknown, because there is no receipt.
         let is_bought = || self.terms.deal.as_ref().is_some_and(Deal::is_bought);
         let is_unpaid = self.is_free || matches!(ending, CallEnding::Unknown { .. }) && is_bought();
@@ -376,14 +383,18 @@ impl Call {
         };
         self.metrics.in_flight.dec();
         self.running.end(&open.intent().pool, open.intent().key_id);
-        if let Some(trace) = self.terms.trace.take() {
-            span::end_call_span(trace, open.intent(), &target, &ending, self.terms.streamed);
-        }
         let decision = self.terms.decision.take();
         if passed == GateStatus::Passed {
-            self.settle(*open, admitted, (&ending, &target), decision);
+            self.settle(*open, admitted, (&ending, outcome, &target), decision);
             return;
         }
+        let duration_us = base::clock::boot_us().saturating_sub(self.started_us);
+        let details = AttemptDetails { duration_us, ..AttemptDetails::default() };
+        let intent = open.intent();
+        let ended =
+            EndedCall { intent, target: &target, ending: &ending, gate_status: passed, http_status: 0, details };
+        // A call that was not sent never completes its request.
+        self.report_attempt(ended, outcome);
         // A request that reached its gate too late is admitted again and gets a new decision.
         if let Some(mut decision) = decision.filter(|_| passed == GateStatus::Pending) {
             let has_disconnected = matches!(

@@ -17,6 +17,7 @@ use dialects::Route;
 use dialects::chat::EventAction;
 use dialects::sse::{EventInspector, Scanner};
 use engine::app::App;
+use engine::envelope;
 use engine::error::Error;
 use engine::marketplace;
 use engine::request_context::Arrival;
@@ -221,6 +222,16 @@ impl SocketContext {
         request: Request<Body>,
     ) -> impl Future<Output = Response<Body>> + Send + use<> {
         inference::infer(self.app.clone(), route, Box::new(request))
+    }
+
+    /// Records a request that `error` ended before it reached the pipeline, and returns the error event for the client.
+    async fn reject(&self, route: &Route, error: Error) -> String {
+        let mut context = inference::new_context(&self.app, &self.request(Bytes::new()), route.wire.family());
+        context.log.set_route(Some(route));
+        context.caller = self.authenticate(RouteGroup::for_route(route)).await.ok();
+        let event = envelope::socket_event(&error, context.arrival.id);
+        inference::finish(&self.app, &context, Err(error));
+        event
     }
 
     /// Authenticates the socket's API key again and returns the current caller.

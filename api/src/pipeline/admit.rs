@@ -1,6 +1,6 @@
 //! Pipeline step 4: reserves the capacity that the request needs from its pool, its target and its caller's limits.
 
-use super::decision_record::PendingAdmission;
+use super::decision_record::{PendingAdmission, reached_limit};
 use super::reserve::request_capacity;
 use super::{AdmissionDenial, ReadyRequest, RoutedRequest, market, replicas};
 use crate::quota_shortfall::{self, QuotaRequester};
@@ -19,6 +19,7 @@ pub(super) async fn admit(
 ) -> Result<ReadyRequest, AdmissionDenial> {
     let started_us = base::clock::boot_us();
     let pending = PendingAdmission::start(app, &routed.read, context, started_us);
+    context.log.queued_since_us = Some(started_us);
     let admitted = loop {
         let may_preempt = app.marketplace.is_selling() && routed.read.origin.preempts_buyers();
         let result = match may_preempt {
@@ -41,6 +42,10 @@ pub(super) async fn admit(
     };
     let decided_wall_us = base::clock::wall_us();
     let decision = pending.finish(&routed, &admitted, decided_wall_us);
+    context.log.queued_since_us = None;
+    if let Some(limit) = reached_limit(app, &routed, &admitted, decision.as_deref()) {
+        context.log.limit = Some(limit);
+    }
     let renewal = routed.read.renewal.take();
     // The first admission decided the request's turn, so a successful renewal does not replace its record.
     context.decision = context.decision.take().filter(|_| renewal.is_some() && admitted.is_ok()).or(decision);

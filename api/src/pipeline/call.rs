@@ -13,7 +13,7 @@ use super::verdict::{CallFacts, UpstreamResult, Verdict, decide_next_step};
 use super::{CallOutcome, ParsedRequest, ReadyRequest, RoutedRequest, RunningCall, decision_record, market, replicas};
 use crate::relay::{self, CacheStep, RealtimeRoute, RelayOptions, SocketCallInfo};
 use crate::request_encoding::EncodedRequest;
-use crate::settlement::{Call, CallEnding};
+use crate::settlement::{AttemptLog, Call, CallEnding};
 use bytes::Bytes;
 use dialects::chat::Usage;
 use dialects::conversation::StateRejection;
@@ -27,6 +27,7 @@ use engine::error::Error;
 use engine::marketplace::Purchase;
 use engine::metrics::RequestOutcome;
 use engine::request_context::RequestContext;
+use engine::request_end;
 use engine::routing::Target;
 use engine::send_gate::GateStatus;
 use engine::traces::TRACEPARENT;
@@ -161,6 +162,7 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
             }
             let response = if facts.is_key_rejected {
                 log_rejected_key(&read, &chosen);
+                call.set_error(&Error::UpstreamKey);
                 call.end(error_ending);
                 Err(Error::UpstreamKey)
             } else {
@@ -169,13 +171,19 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
             };
             FinalFailure { response, outcome: Some(RequestOutcome::Rejected) }
         }
-        Err(FailedCall { ending, failure: failed, .. }) => {
+        Err(FailedCall { ending, failure: failed, provider_error, .. }) => {
             call.mark_not_final();
+            if let Err(error) = &failed.response {
+                call.set_error(error);
+            }
             if let Verdict::Resend(reason) = verdict {
                 return prepare_resend(RoutedRequest { read, chosen }, call, reason);
             }
             call.gate().give_up_resending();
-            call.end(ending);
+            match provider_error {
+                Some(error) => Box::pin(call.end_with_failure(ending, &error, &read.body)).await,
+                None => call.end(ending),
+            }
             context.was_charged |= context.was_sent && failed.response.is_err();
             if verdict == Verdict::Deliver {
                 return CallOutcome::Failed(Box::new(failed));
@@ -317,6 +325,7 @@ async fn send(
         tracing::error!(request_id = %context.arrival.id, %cause, "failed to write to the usage journal");
         Error::JournalUnavailable
     })?;
+    call_terms.log = Some(start_attempt_log(app, read, context));
     let mut call = Call::new(*admitted, open, app, (target, probe), call_terms);
     if read.outline.params.stream && !read.is_array {
         context.called.set();
@@ -378,6 +387,11 @@ async fn attach_pass(
         headers.extend(pass_headers);
         context.deal = Some(deal);
     }
+}
+
+fn start_attempt_log(app: &App, read: &ParsedRequest, context: &mut RequestContext) -> AttemptLog {
+    let is_fallback = !Arc::ptr_eq(&read.estimate.resolved.pool, &read.original.requested.pool);
+    AttemptLog::new(request_end::start_attempt(app, context), is_fallback)
 }
 
 /// Takes the record of the request's admission decision out of `context`, and adds the call's target and price to the

@@ -36,6 +36,8 @@ pub(super) struct FailedCall {
     pub(super) ending: CallEnding,
     /// The failure that the client receives if no other attempt succeeds.
     pub(super) failure: FinalFailure,
+    /// The error that the provider sent, if any.
+    pub(super) provider_error: Option<Box<Failure>>,
 }
 
 impl FailedCall {
@@ -58,7 +60,7 @@ impl FailedCall {
             GateStatus::Expired => (Error::NodeOverloaded, None),
             GateStatus::CircuitOpen => (Error::CircuitOpen { retry_after: Duration::from_secs(1) }, None),
         };
-        Self { result, ending, failure: FinalFailure { response: Err(error), outcome } }
+        Self { result, ending, failure: FinalFailure { response: Err(error), outcome }, provider_error: None }
     }
 }
 
@@ -102,7 +104,12 @@ pub(super) async fn await_first_token(
     let http_status = upstream_response.status().as_u16();
     let broken = |ending, response, outcome| {
         let failed = FinalFailure { response, outcome: Some(outcome) };
-        Some(FailedCall { result: UpstreamResult::Failed { status: StatusCode::BAD_GATEWAY }, ending, failure: failed })
+        Some(FailedCall {
+            result: UpstreamResult::Failed { status: StatusCode::BAD_GATEWAY },
+            ending,
+            failure: failed,
+            provider_error: None,
+        })
     };
     let is_late = first_token_by < terms.deadline && first.chunks.is_empty() && Instant::now() >= first_token_by;
     if first.is_interrupted || is_late {
@@ -127,7 +134,8 @@ pub(super) async fn await_first_token(
         (Some(failure), Some(status)) if is_retryable(status) => {
             let ending = CallEnding::Completed { http_status: status.as_u16(), usage: Usage::default() };
             let response = envelope::respond_failure(&failure, terms.client.family(), terms.id);
-            broken(ending, Ok(response), RequestOutcome::Rejected)
+            let failed = broken(ending, Ok(response), RequestOutcome::Rejected)?;
+            Some(FailedCall { provider_error: Some(Box::new(failure)), ..failed })
         }
         _ => {
             terms.first_chunks = first.chunks;
@@ -165,6 +173,7 @@ pub(super) async fn buffer_response(
         result: UpstreamResult::Failed { status },
         ending: CallEnding::Completed { http_status: status.as_u16(), usage },
         failure: FinalFailure { response: Ok(response), outcome: Some(RequestOutcome::Rejected) },
+        provider_error: Some(Box::new(failure)),
     })
 }
 
@@ -215,6 +224,7 @@ pub(super) fn call_terms(
         trace: context.trace.as_ref().map(|request| CallTrace::start(request, read.outline.operation())),
         deal: context.deal.clone(),
         decision: None,
+        log: None,
         batch: read.origin.batch_line().cloned(),
     }
 }
@@ -253,6 +263,7 @@ pub(super) fn relay_options(
         deadline: deadline.min(Instant::now() + read.estimate.resolved.pool.request_max),
         limit_status: None,
         first_chunks: Vec::new(),
+        request: read.body.clone(),
         screening: read.screening.clone(),
         kind: read.outline.kind,
         cache: None,

@@ -14,7 +14,7 @@ use ledger::model::{QuotaWindow, Spend};
 use std::sync::Arc;
 use std::time::Duration;
 use store::usage::decisions::{
-    AttemptEnd, Decision, DecisionDetails, DecisionParams, Head, RequestSize, Wait, WaitCause,
+    AttemptEnd, Decision, DecisionDetails, DecisionParams, Head, ReachedLimit, RequestSize, Wait, WaitCause,
 };
 
 /// The admission time, in microseconds, above which a decision record reports a request as queued. A shorter time is
@@ -81,12 +81,7 @@ impl<'a> PendingAdmission<'a> {
             return Some(decision);
         }
         let us = base::clock::boot_us().saturating_sub(self.started_us);
-        let pools = || -> Vec<Arc<str>> {
-            [routed.read.estimate.resolved.pool.label.clone()]
-                .into_iter()
-                .chain(routed.chosen.own_pool(admission))
-                .collect()
-        };
+        let pools = || limited_pools(admission, routed);
         let round_us_max = UNQUEUED_US_MAX + micros(admission.leader_decision_time());
         let mut cause = WaitCause::Leader;
         let mut position = 0;
@@ -125,6 +120,27 @@ impl Drop for PendingAdmission<'_> {
             self.app.admission.binding_pool_limit(decision.head.params.pool.as_slice(), None).map(Box::new);
         self.app.decisions.record_disconnect(*decision);
     }
+}
+
+/// Returns the limit that rejected or delayed an admission with `outcome`, for the request log. `decision` is `None` if
+/// decisions are not recorded.
+pub(super) fn reached_limit(
+    app: &App,
+    routed: &RoutedRequest,
+    outcome: &Result<Box<AdmissionPermit>, Rejection>,
+    decision: Option<&Decision>,
+) -> Option<Box<ReachedLimit>> {
+    if let Some(decision) = decision {
+        return decision.head.limit.clone();
+    }
+    let rejection = outcome.as_ref().err()?;
+    let pools = limited_pools(&app.admission, routed);
+    Some(Box::new(app.admission.limit_for_rejection(rejection, &pools, &routed.read.estimate.tenants)?.0))
+}
+
+/// Returns the names under which the limits of the request's model and target are tracked.
+fn limited_pools(admission: &Admission, routed: &RoutedRequest) -> Vec<Arc<str>> {
+    [routed.read.estimate.resolved.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(admission)).collect()
 }
 
 /// Returns the tokens and cost that admission must reserve for the request, based on its current estimate.

@@ -193,6 +193,7 @@ impl ParsedRequest {
         if !Arc::ptr_eq(&screened.outline, &self.outline) {
             self.prepared = PreparedRequest::default();
         }
+        context.log.requested_pool.get_or_insert_with(|| self.original.requested.pool.label.clone());
         context.pool = Some(estimate.resolved.pool.label.clone());
         ScreenedRequest { outline: self.outline, body: self.body, screening: self.screening, policy: self.policy } =
             screened;

@@ -51,6 +51,7 @@ pub(super) async fn read(
         responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
     let (body, files) = inline_files(app, &route, file_owner, body, &mut parsing).await?;
     let (outline, body) = parse(&route, &headers, &body, context).await?;
+    context.log.is_stream = outline.params.stream;
     request_rules::check(app, &outline, &body, context).await?;
     let priority = choose_priority(app, &origin, &caller, &headers, &outline)?;
     let mut max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
@@ -74,6 +75,9 @@ pub(super) async fn read(
     let request = (&original, attachments(upload.as_deref(), &origin));
     let (ScreenedRequest { outline, body, screening, policy }, estimate) =
         screened.estimate(app, payer, request, (model, found), context).await?;
+    if !Arc::ptr_eq(&estimate.resolved.pool, &original.requested.pool) {
+        context.log.requested_pool = Some(original.requested.pool.label.clone());
+    }
     context.pool = Some(estimate.resolved.pool.label.clone());
     if estimate.resolved.pool.replicas.is_some() && !app.replicas.has_ready(&estimate.resolved.pool.label, &[]) {
         // A replica must start first, so a request that sets no wait time gets the maximum.

@@ -66,11 +66,15 @@ impl Drop for CacheWriter {
 
 /// Returns the cached response `stored`, and ends `call` with the cached `usage`. A cached stream is replayed event by
 /// event.
-pub(super) fn serve_hit(call: Call, mut stored: SavedResponse, usage: Usage) -> Response<Body> {
+pub(super) fn serve_hit(mut call: Call, mut stored: SavedResponse, usage: Usage) -> Response<Body> {
     let mut rest = stored.take_body();
     let mut response = stored.into_response();
+    let is_stream = is_event_stream(response.headers());
+    if is_stream {
+        call.mark_output();
+    }
     call.end(CallEnding::Completed { http_status: response.status().as_u16(), usage });
-    if !is_event_stream(response.headers()) {
+    if !is_stream {
         return response.map(|_| Body::from(rest));
     }
     response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));

@@ -49,6 +49,7 @@ pub(super) fn relay_audio(
         match frame {
             Ok(Some(frame)) => {
                 call.mark_first_token();
+                call.mark_output();
                 Ok(Some((frame.into_data().unwrap_or_default(), (call, body))))
             }
             Ok(None) => {
@@ -56,6 +57,7 @@ pub(super) fn relay_audio(
                 Ok(None)
             }
             Err(error) => {
+                call.set_error(&error);
                 call.end(CallEnding::Interrupted { http_status, usage, by: InterruptSource::from_error(&error) });
                 Err(error)
             }
@@ -128,6 +130,7 @@ pub(super) async fn relay_translated_images(
         Ok(ImageResponse::Images { body, is_stream, usage }) => (body.into(), is_stream, call.endpoint_usage(&usage)),
         Ok(ImageResponse::NoImage { error, usage }) => {
             let usage = call.clamp_usage(usage);
+            call.keep_request_open();
             call.end(CallEnding::Completed { http_status, usage });
             return Err(error.into());
         }

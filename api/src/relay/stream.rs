@@ -8,12 +8,13 @@ use super::{LINGER, MALFORMED_TOOL_CALL, RelayOptions};
 use crate::responses::StoredConversation;
 use crate::settlement::{Call, CallEnding, InterruptSource};
 use bytes::Bytes;
-use dialects::chat::{Event, EventAction, ResponseSummary, StopReason};
+use dialects::chat::{Event, EventAction, Failure, ResponseSummary, StopReason};
 use dialects::endpoints::{self, EndpointKind};
 use dialects::gemini::reply::Framing;
 use dialects::openai::summary;
 use dialects::responses::reply::error_event;
 use dialects::sse::{EventInspector, Scanner};
+use dialects::tokens::INLINE_BYTES_MAX;
 use dialects::{Family, Wire, Writer};
 use engine::envelope;
 use engine::error::Error;
@@ -41,6 +42,8 @@ pub(super) struct Relay {
     conversation: Option<Arc<StoredConversation>>,
     /// Whether the upstream has sent any data.
     has_started: bool,
+    /// The request body, if it is small, until the first output. It lets the request log keep more of a provider's error.
+    request: Option<Bytes>,
     /// A future that saves the response to its stored conversation and then yields the stream's final bytes. `None` if
     /// no save is in progress.
     delayed_end: Option<BoxFuture<'static, Bytes>>,
@@ -85,6 +88,10 @@ struct Reader {
     invalid_reason: Option<&'static str>,
     /// Whether the upstream sent an error event.
     failed: bool,
+    /// The first error event that the upstream sent.
+    provider_error: Option<Box<Failure>>,
+    /// The part of the response that was lost in translation, if any.
+    untranslatable_part: Option<&'static str>,
 }
 
 /// The way in which upstream events are forwarded.
@@ -119,6 +126,8 @@ impl Reader {
             out: Vec::new(),
             invalid_reason: None,
             failed: false,
+            provider_error: None,
+            untranslatable_part: None,
         }
     }
 
@@ -131,6 +140,7 @@ impl Reader {
         if matches!(self.mode, ForwardMode::Translated(_))
             && let Some(part) = self.reader.as_mut().and_then(dialects::Reader::untranslatable_part)
         {
+            self.untranslatable_part = Some(part);
             return self.write_interruption(&Error::UntranslatableResponse(part));
         }
         match &mut self.mode {
@@ -150,6 +160,7 @@ impl Reader {
         }
         if let Event::Failed(failure) = &event {
             self.failed = true;
+            self.provider_error.get_or_insert_with(|| Box::new(failure.clone()));
             match &mut self.mode {
                 ForwardMode::Translated(writer) if self.client == Wire::Responses => {
                     writer.fail(&envelope::with_openai_code(failure, self.id), &mut self.out);
@@ -221,6 +232,11 @@ impl EventInspector for Reader {
         if self.failed || self.invalid_reason.is_some() {
             return EventAction::Forward;
         }
+        // The events of these streams are not parsed in full.
+        if (self.kind.is_some() || self.reader.is_none()) && is_error_object(data) {
+            let parse = || Box::new(dialects::parse_error(Family::Openai, StatusCode::BAD_GATEWAY.as_u16(), data));
+            self.provider_error.get_or_insert_with(parse);
+        }
         if let Some(kind) = self.kind {
             return endpoints::read_event(kind, data, &mut self.summary);
         }
@@ -249,6 +265,11 @@ impl EventInspector for Reader {
     }
 }
 
+/// Returns whether the event `data` starts with a field `error` that is an object or a string.
+fn is_error_object(data: &[u8]) -> bool {
+    data.strip_prefix(b"{\"error\":").is_some_and(|value| matches!(value.trim_ascii_start(), [b'{' | b'"', ..]))
+}
+
 impl Relay {
     pub(super) fn new(
         client: &Client,
@@ -265,6 +286,7 @@ impl Relay {
             first_chunks: std::mem::take(&mut terms.first_chunks).into_iter(),
             conversation: terms.conversation.clone(),
             has_started: false,
+            request: Some(std::mem::take(&mut terms.request)).filter(|body| body.len() <= INLINE_BYTES_MAX),
             delayed_end: None,
             scanner: Scanner::new(client.event_bytes_max),
             id: terms.id,
@@ -288,6 +310,7 @@ impl Relay {
         match self.scanner.push(chunk, &mut self.reader) {
             Err(_) => Some(self.fail(&Error::UpstreamBroken("contains a stream event that is too large"))),
             Ok(passed) => {
+                self.record_progress();
                 if let Some(final_bytes) = self.abort_on_error() {
                     return Some(final_bytes);
                 }
@@ -310,6 +333,20 @@ impl Relay {
                 self.drain_upstream();
                 self.defer_until_stored(out)
             }
+        }
+    }
+
+    /// Records the provider's error or the first output for the request log, as soon as either has been read.
+    fn record_progress(&mut self) {
+        let Some(call) = &mut self.call else { return };
+        if let Some(failure) = self.reader.provider_error.take() {
+            call.set_provider_error(&failure, self.request.as_ref());
+        } else if self.reader.kind.is_some() {
+            call.mark_output();
+        }
+        if !self.reader.summary.output_meter.is_empty() {
+            self.request = None;
+            call.mark_output();
         }
     }
 
@@ -361,6 +398,7 @@ impl Relay {
     fn close(&mut self) -> Option<Bytes> {
         self.upstream = None;
         let rest = self.scanner.finish(&mut self.reader);
+        self.record_progress();
         if let Some(final_bytes) = self.abort_on_error() {
             return Some(final_bytes);
         }
@@ -416,6 +454,7 @@ impl Relay {
         // Flush buffered text first, unless a rule blocks it.
         let rest = self.screening.as_mut().and_then(|screening| screening.finish().ok()).unwrap_or_default();
         self.reader.out.extend_from_slice(rest.as_bytes());
+        self.call.iter_mut().for_each(|call| call.set_error(error));
         self.settle(Some(InterruptSource::from_error(error)));
         self.reader.write_interruption(error);
         Bytes::from(std::mem::take(&mut self.reader.out))
@@ -425,6 +464,9 @@ impl Relay {
         let Some(mut call) = self.call.take() else { return };
         if let (Some(screening), Some(findings)) = (&mut self.screening, call.findings()) {
             findings.response.extend(std::mem::take(&mut screening.findings));
+        }
+        if let Some(part) = self.reader.untranslatable_part {
+            call.set_error(&Error::UntranslatableResponse(part));
         }
         call.compare_token_counts(&self.reader.summary);
         let usage = call.usage(&mut self.reader.summary);

@@ -56,8 +56,12 @@ pub(super) async fn wait(
     request.extensions_mut().insert(arrival);
     let mut context = inference::new_context(app, &request, routes::detect_family(&request));
     context.caller = caller;
-    let finish = if is_model_call(&request) { inference::finish } else { response_headers::finish };
-    let mut response = finish(app, &context, Err(Error::Shed));
+    let mut response = if is_model_call(&request) {
+        context.log.set_route(None);
+        inference::finish(app, &context, Err(Error::Shed))
+    } else {
+        response_headers::finish(app, &context, Err(Error::Shed))
+    };
     routes::close_if_draining(app, request.version(), &mut response);
     Err(Box::new(response))
 }

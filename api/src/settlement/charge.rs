@@ -1,5 +1,6 @@
 //! Charges a call that was sent upstream: computes its cost, writes its usage record and settles its reservation.
 
+use super::attempt_log::EndedCall;
 use super::{Call, CallEnding, CallTerms, InterruptSource, settle_after_grace};
 use crate::billing::Biller;
 use crate::rate_limit_tokens;
@@ -10,20 +11,21 @@ use engine::batch_line::RecordedUsage;
 use engine::marketplace::Deal;
 use engine::metrics::RequestOutcome;
 use engine::routing::Target;
+use engine::send_gate::GateStatus;
 use gateway_config::prices::{BillingTerms, Charge};
 use ledger::model::Spend;
 use std::time::Duration;
-use store::usage::decisions::{AttemptEnd, CallDetails, Decision};
+use store::usage::decisions::{AttemptDetails, AttemptEnd, CallDetails, Decision, LogUsage, Outcome};
 use store::usage::{BillingDetails, IncompleteReason, Intent, OpenAttempt, SettledAttempt, Status};
 
 impl Call {
     /// Charges a call that was sent upstream. Writes its usage record, settles its reservation, and updates the metrics
     /// and any batch or marketplace deal that it belongs to.
     pub(super) fn settle(
-        &self,
+        &mut self,
         mut open: OpenAttempt,
         admitted: Option<AdmissionPermit>,
-        (ending, target): (&CallEnding, &Target),
+        (ending, outcome, target): (&CallEnding, Outcome, &Target),
         decision: Option<Box<Decision>>,
     ) {
         let terms = &self.terms;
@@ -73,7 +75,12 @@ impl Call {
             decision.details.end = decision_outcome(&settled, used, open.intent());
             open.set_decision(decision);
         }
-        if let Err(cause) = open.settle(&settled) {
+        let details = attempt_details(&settled, &usage);
+        let gate_status = GateStatus::Passed;
+        let ended = EndedCall { intent: open.intent(), target, ending, gate_status, http_status, details };
+        let mut finished = self.report_attempt(ended, outcome);
+        let entry = self.terms.log.as_ref().and_then(|log| log.tracker.journal_entry(finished.as_mut()?));
+        if let Err(cause) = open.settle_request(&settled, entry) {
             tracing::error!(request_id = %call.request, %cause, "failed to write to the usage journal; after a restart, this request will be charged its full \
                 reservation");
         }
@@ -181,6 +188,17 @@ fn incomplete_reason(ending: &CallEnding, usage: &Usage, is_unpriced: bool) -> O
         _ if is_unpriced || usage.is_incomplete => Some(IncompleteReason::Unpriced),
         _ => (!is_reported).then_some(IncompleteReason::Estimated),
     }
+}
+
+/// Returns the duration and usage of a call for the request log, which match its usage record.
+fn attempt_details(settled: &SettledAttempt, usage: &Usage) -> AttemptDetails {
+    let usage = LogUsage {
+        input_tokens: settled.prompt_tokens,
+        output_tokens: settled.completion_tokens,
+        cached_tokens: usage.cached,
+        cost_nano_usd: settled.cost_nano_usd,
+    };
+    AttemptDetails { start_us: 0, duration_us: settled.latency_us, usage }
 }
 
 /// Builds the part of the admission decision record that describes how the call ended: its status, tokens, charge and

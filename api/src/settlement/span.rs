@@ -1,12 +1,20 @@
 //! Ends the trace span of an upstream call.
 
 use super::{CallEnding, InterruptSource};
+use engine::request_log::AttemptSummary;
 use engine::routing::Target;
 use engine::traces::{AttributeValue, CallTrace};
 use store::usage::Intent;
 
 /// Ends the call's trace span and records its attributes.
-pub(super) fn end_call_span(trace: CallTrace, intent: &Intent, target: &Target, ending: &CallEnding, is_stream: bool) {
+pub(super) fn end_call_span(
+    trace: CallTrace,
+    intent: &Intent,
+    target: &Target,
+    ending: &CallEnding,
+    is_stream: bool,
+    _attempt: AttemptSummary<'_>,
+) {
     let provider = target.dialect.vendor().map_or(target.dialect.name(), |vendor| vendor.name_in_traces);
     let model = target.upstream_model(&intent.model);
     let mut attributes = vec![

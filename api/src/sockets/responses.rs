@@ -112,7 +112,9 @@ async fn serve(context: SocketContext, mut client: ClientSocket) {
         } else if connection.running.is_empty() {
             // Clients recognize this error code and retry on a new connection.
             for (create, _) in std::mem::take(&mut connection.waiting) {
-                client.send(connection.rejection_event(&Error::SocketClosing, create.stream_id.as_deref())).await;
+                client
+                    .send(reject_turn(&connection.context, Error::SocketClosing, create.stream_id.as_deref()).await)
+                    .await;
             }
             break (CloseCode::Restart, "Open a new connection to continue.");
         }
@@ -128,17 +130,17 @@ async fn serve(context: SocketContext, mut client: ClientSocket) {
             heard = client.next(connection.waiting.len() < WAITING_MAX) => match heard {
                 SocketEvent::Text(event) => match connection.on_client_event(event).await {
                     Ok(()) => true,
-                    Err((error, lane)) => client.send(connection.rejection_event(&error, lane.as_deref())).await,
+                    Err((error, lane)) => client.send(reject_turn(&connection.context, error, lane.as_deref()).await).await,
                 },
                 SocketEvent::CheckDue => match connection.context.invalid_key_error(RouteGroup::Chat).await {
                     Some(error) => {
-                        client.send(connection.rejection_event(&error, None)).await;
+                        client.send(envelope::socket_event(&error, connection.context.app.request_ids.next())).await;
                         break (CloseCode::Policy, "The API key is no longer valid.");
                     }
                     None => client.ping_if_idle().await,
                 },
                 SocketEvent::TooLarge(error) => {
-                    client.send(connection.rejection_event(&error, None)).await;
+                    client.send(reject_turn(&connection.context, error, None).await).await;
                     break (CloseCode::Size, "The event is too large.");
                 }
                 SocketEvent::Closed => false,
@@ -200,10 +202,11 @@ impl Connection {
             TurnOutcome::Completed(None) | TurnOutcome::Failed(None) => {}
         }
     }
+}
 
-    fn rejection_event(&self, error: &Error, lane: Option<&str>) -> String {
-        socket::with_stream_id(envelope::socket_event(error, self.context.app.request_ids.next()), lane)
-    }
+/// Records a turn that was rejected before it reached the pipeline, and returns the error event for its lane.
+async fn reject_turn(context: &SocketContext, error: Error, lane: Option<&str>) -> String {
+    socket::with_stream_id(context.reject(&Route::from_wire(Wire::Responses), error).await, lane)
 }
 
 /// The task that serves one `response.create` request and sends its events to the WebSocket connection.
@@ -220,7 +223,7 @@ impl ResponseTask {
         let outcome = match self.respond(create, body, before).await {
             Ok(completed) => completed.unwrap_or(failed),
             Err(error) => {
-                self.send_event(envelope::socket_event(&error, self.context.app.request_ids.next())).await;
+                self.send_event(reject_turn(&self.context, error, None).await).await;
                 failed
             }
         };

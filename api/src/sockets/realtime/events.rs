@@ -192,7 +192,7 @@ impl Conversation {
             return Ok(());
         };
         let Ok(mut screened) = serde_json::from_slice::<Value>(&held.info.body) else {
-            RunningResponse::new(held).end_rejected();
+            RunningResponse::new(held).end_rejected(None);
             self.reject(&Error::NotScreened, &event["event_id"]).await;
             return Ok(());
         };
@@ -300,7 +300,7 @@ impl Conversation {
             }
             let rejected =
                 self.requested.iter().position(|(id, _)| id == about).and_then(|at| self.requested.remove(at));
-            rejected.into_iter().for_each(|(_, running)| running.end_rejected());
+            rejected.into_iter().for_each(|(_, running)| running.end_rejected(Some(text)));
         } else if !std::mem::replace(&mut self.has_started, true) {
             if let Some(update) = self.settings.initialize(&event["session"]) {
                 self.awaits_update = true;

@@ -4,10 +4,10 @@
 use super::super::SseDataParser;
 use crate::relay::HeldCall;
 use crate::settlement::{Call, CallEnding, InterruptSource};
-use dialects::Wire;
 use dialects::chat::{MediaTokens, Usage, UsageBasis};
 use dialects::endpoints::{REALTIME, ReportedUsage};
 use dialects::tokens::{Meter, TokenSource};
+use dialects::{Family, Wire};
 use engine::error::Error;
 use engine::screening::StreamScreener;
 use tokio::time::Instant;
@@ -53,10 +53,12 @@ impl RunningResponse {
     }
 
     pub(super) fn record_text(&mut self, text: &str) {
+        self.call.mark_output();
         self.text_meter.add(TokenSource::Escaped(text));
     }
 
     pub(super) fn record_audio(&mut self, milliseconds: u64) {
+        self.call.mark_output();
         self.audio_ms += milliseconds;
     }
 
@@ -108,8 +110,13 @@ impl RunningResponse {
         tokens
     }
 
-    /// Ends the call after the provider rejected it.
-    pub(super) fn end_rejected(self) {
+    /// Ends the call after it was rejected. `event` is the provider's error event, or `None` if the gateway could not
+    /// send the request.
+    pub(super) fn end_rejected(mut self, event: Option<&str>) {
+        match event.map(|event| dialects::parse_error(Family::Openai, 400, event.as_bytes())) {
+            Some(failure) => self.call.set_provider_error(&failure, None),
+            None => self.call.set_error(&Error::NotScreened),
+        }
         self.end(CallEnding::Completed { http_status: 400, usage: Usage::default() });
     }
 

@@ -216,6 +216,11 @@ impl Meter {
         self.remaining_bytes.is_some()
     }
 
+    /// Returns whether nothing has been added to the meter. Unlike [`Self::tokens`], it does not tokenize.
+    pub fn is_empty(&self) -> bool {
+        self.counted == 0 && self.buffer.is_empty()
+    }
+
     /// Returns the tokenizer that the meter uses.
     pub fn tokenizer(&self) -> Tokenizer {
         self.tokenizer

@@ -129,7 +129,11 @@ async fn retry_until_result(slot: &Arc<LineSlot>, submitter: &Arc<BatchSubmitter
 fn new_request_context(slot: &LineSlot, route: Option<&Route>) -> RequestContext {
     let arrival = Arrival { id: slot.work.shared.app.request_ids.next(), at_us: base::clock::boot_us(), client: None };
     let route = route.cloned().or_else(|| input::route_for_endpoint(&slot.work.batch.params.endpoint));
-    RequestContext::new(arrival, route.map_or(dialects::Family::Openai, |route| route.wire.family()))
+    let family = route.as_ref().map_or(dialects::Family::Openai, |route| route.wire.family());
+    let mut context = RequestContext::new(arrival, family);
+    context.log.set_route(route.as_ref());
+    context.log.is_batch = true;
+    context
 }
 
 async fn run_attempt(

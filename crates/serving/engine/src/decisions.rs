@@ -1,13 +1,13 @@
-//! Records admission decisions for requests that were never sent upstream. The decision for an upstream request is
-//! recorded with its outcome.
+//! Writes the decisions and request log entries of requests that end without a running upstream attempt. An attempt
+//! writes them with its usage record.
 //!
 //! Recording never causes a request to be rejected. A flood of rejections is only counted, and nothing is written when
 //! the disk is nearly full.
 
 use crate::envelope;
 use crate::error::{Error, truncate_input};
-use crate::rejection::Rejection;
 use crate::request_context::RequestContext;
+use crate::request_log::{EntryWindow, is_within_limits};
 use base::clock::{boot_us, wall_us};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -15,22 +15,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use store::identity::Caller;
-use store::usage::Journal;
 use store::usage::decisions::{
-    self, AttemptEnd, CallerIds, Decision, DecisionDetails, DecisionParams, FINAL_ATTEMPT, Head, ReachedLimit,
-    RejectionDetails, Wait,
+    self, AttemptEnd, CallerIds, Decision, DecisionDetails, DecisionParams, FINAL_ATTEMPT, Head, LogRecord,
+    ReachedLimit, RejectionDetails, Wait,
 };
+use store::usage::{Journal, LogWrite};
 
 const SECOND_US: u64 = 1_000_000;
-
-/// The maximum number of identical rejections per second that are recorded individually in the journal. Further
-/// rejections are only counted.
-///
-/// Rejections without a known API key use `ANONYMOUS_REJECTIONS_MAX` instead. `TOTAL_REJECTIONS_MAX` limits all kinds
-/// of rejections combined.
-const IDENTICAL_REJECTIONS_MAX: u64 = 1_000;
-const ANONYMOUS_REJECTIONS_MAX: u64 = 100;
-const TOTAL_REJECTIONS_MAX: u64 = 3_000;
 
 /// The minimum free disk space, in bytes, that is required to record admission decisions. Recording also pauses when
 /// the journal data not yet sent to the database exceeds `BACKLOG_BYTES_MAX`.
@@ -50,7 +41,7 @@ struct Inner {
     has_disk_space: AtomicBool,
     /// The boot clock time of the next disk space check.
     next_disk_check_us: AtomicU64,
-    window: Mutex<RejectionWindow>,
+    windows: Mutex<(RejectionWindow, EntryWindow)>,
 }
 
 /// The key that groups identical rejections: the caller, the reason code, the model and the limit that was reached. It
@@ -77,7 +68,7 @@ impl DecisionRecorder {
             is_enabled,
             has_disk_space: has_room,
             next_disk_check_us: look_us,
-            window: Mutex::default(),
+            windows: Mutex::default(),
         }))
     }
 
@@ -89,52 +80,48 @@ impl DecisionRecorder {
     /// Returns whether admission decisions should be recorded at the boot clock time `now_us`. Recording must be
     /// enabled, and it pauses while the disk is nearly full or the database is far behind.
     pub(crate) fn is_recording(&self, now_us: u64) -> bool {
-        let Inner { journal, is_enabled: is_wanted, has_disk_space: has_room, next_disk_check_us: look_us, .. } =
-            &*self.0;
-        if *is_wanted && now_us >= look_us.load(Ordering::Relaxed) {
+        self.0.is_enabled && self.has_disk_space(now_us)
+    }
+
+    /// Returns whether the journal has space for records other than usage records at the boot clock time `now_us`.
+    pub(crate) fn has_disk_space(&self, now_us: u64) -> bool {
+        let Inner { journal, has_disk_space: has_room, next_disk_check_us: look_us, .. } = &*self.0;
+        if now_us >= look_us.load(Ordering::Relaxed) {
             look_us.store(now_us + SECOND_US, Ordering::Relaxed);
             let has_space = journal.disk_free_and_total().is_none_or(|(free_bytes, _)| free_bytes >= FREE_DISK_MIN)
                 && journal.unshipped_bytes() <= BACKLOG_BYTES_MAX;
             if has_room.swap(has_space, Ordering::Relaxed) && !has_space {
                 tracing::warn!(
-                    "paused recording admission decisions because the disk is nearly full or the database is \
-                     far behind"
+                    "paused recording admission decisions and the request log because the disk is nearly full or \
+                     the database is far behind"
                 );
             }
         }
-        *is_wanted && has_room.load(Ordering::Relaxed)
+        has_room.load(Ordering::Relaxed)
     }
 
     /// Records that a client disconnected while its request was queued.
     pub fn record_disconnect(&self, decision: Decision) {
-        self.record_rejection(Decision { attempt: FINAL_ATTEMPT, ..decision }, "left");
+        self.write(Some(Decision { attempt: FINAL_ATTEMPT, ..decision }), None);
     }
 
-    /// Records the final decision for a request that failed with `error`, an error that the gateway generated itself.
-    pub fn record_error(&self, context: &RequestContext, error: &Error) {
-        let mut decision =
-            context.decision.as_deref().cloned().unwrap_or_else(|| pre_admission_decision(context, error));
-        let (status, reason) = envelope::status_and_reason(error);
-        let rejection =
-            decisions::RecordedError { status, reason: reason.into(), message: sanitized_message(error).into() };
-        decision.head.rejection = Some(Box::new(rejection));
-        // The request might have waited for a limit and then been rejected for another reason.
-        decision.head.limit.take_if(|_| !matches!(error, Error::Rejected(_)));
-        let known =
-            if let AttemptEnd::Rejected(known) = decision.details.end { known } else { RejectionDetails::default() };
-        let retry_ms = error.retry_after().map_or(0, |after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
-        (decision.attempt, decision.details.end) =
-            (FINAL_ATTEMPT, AttemptEnd::Rejected(RejectionDetails { retry_ms, ..known }));
-        self.record_rejection(decision, reason);
-    }
-
-    fn record_rejection(&self, decision: Decision, reason: &'static str) {
-        let mut window = self.0.window.lock();
-        let was_empty = window.counted.is_empty();
-        let single = window.keep_or_count(boot_us() / SECOND_US, decision, reason);
-        let starts_counting = was_empty && !window.counted.is_empty();
-        drop(window);
-        single.into_iter().for_each(|decision| self.write(decision));
+    /// Records the final decision and the log entry of a request, unless they are part of a flood. `error` is the
+    /// gateway's own error, if the request ended with one.
+    pub(crate) fn record_rejection(&self, decision: Option<Decision>, entry: Option<LogRecord>, error: Option<&Error>) {
+        if decision.is_none() && entry.is_none() {
+            return;
+        }
+        let second = boot_us() / SECOND_US;
+        let reason = error.map_or("", |error| envelope::status_and_reason(error).1);
+        let is_shed = matches!(error, Some(Error::Shed));
+        let mut windows = self.0.windows.lock();
+        let (rejections, entries) = &mut *windows;
+        let was_counting = !rejections.counted.is_empty() || entries.has_counts();
+        let decision = decision.and_then(|decision| rejections.keep_or_count(second, decision, reason, is_shed));
+        let entry = entry.and_then(|entry| entries.keep_or_count(second, entry, is_shed));
+        let starts_counting = !was_counting && (!rejections.counted.is_empty() || entries.has_counts());
+        drop(windows);
+        self.write(decision, entry);
         if starts_counting && let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let this = self.clone();
             runtime.spawn(async move {
@@ -144,16 +131,24 @@ impl DecisionRecorder {
         }
     }
 
-    /// Writes one summary decision to the journal for each group of identical rejections that were too frequent to
-    /// record individually.
+    /// Writes one summary decision and one log entry to the journal for each group of identical rejections that were
+    /// too frequent to record individually.
     pub fn write_rejection_summaries(&self) {
-        let counted = std::mem::take(&mut self.0.window.lock().counted);
-        counted.into_values().for_each(|decision| self.write(decision));
+        let mut windows = self.0.windows.lock();
+        let decisions = std::mem::take(&mut windows.0.counted);
+        let entries = windows.1.take_counts();
+        drop(windows);
+        decisions.into_values().for_each(|decision| self.write(Some(decision), None));
+        entries.for_each(|entry| self.write(None, Some(entry)));
     }
 
-    fn write(&self, decision: Decision) {
-        if let Err(cause) = self.0.journal.record_request(Some(decision), None) {
-            tracing::debug!(%cause, "failed to record an admission decision");
+    fn write(&self, decision: Option<Decision>, mut entry: Option<LogRecord>) {
+        if decision.is_none() && entry.is_none() {
+            return;
+        }
+        let entry = entry.as_mut().map(|entry| LogWrite::new(entry, self.0.is_enabled));
+        if let Err(cause) = self.0.journal.record_request(decision, entry) {
+            tracing::debug!(%cause, "failed to record an admission decision or a request log entry");
         }
     }
 }
@@ -161,7 +156,13 @@ impl DecisionRecorder {
 impl RejectionWindow {
     /// Returns `decision` if it should be recorded individually. If it is a rejection beyond the per-second recording
     /// limits, adds it to the count of identical rejections and returns `None`.
-    fn keep_or_count(&mut self, second: u64, decision: Decision, reason: &'static str) -> Option<Decision> {
+    fn keep_or_count(
+        &mut self,
+        second: u64,
+        decision: Decision,
+        reason: &'static str,
+        is_shed: bool,
+    ) -> Option<Decision> {
         if self.second != second {
             (self.second, self.total) = (second, 0);
             self.written.clear();
@@ -169,11 +170,7 @@ impl RejectionWindow {
         let Head { caller: who, params: terms, limit, .. } = &decision.head;
         let group = (*who, reason, terms.pool.clone(), limit.clone());
         let written = self.written.entry(group.clone()).or_default();
-        // The first rejection of each group is always recorded, so one caller's flood cannot hide another caller's
-        // occasional rejections.
-        let maximum = if who.key.is_some() { IDENTICAL_REJECTIONS_MAX } else { ANONYMOUS_REJECTIONS_MAX };
-        let is_rejection = matches!(decision.details.end, AttemptEnd::Rejected(_));
-        if !is_rejection || *written == 0 || *written < maximum && self.total < TOTAL_REJECTIONS_MAX {
+        if is_within_limits(*who, is_shed, *written, self.total) {
             (*written, self.total) = (*written + 1, self.total + 1);
             return Some(decision);
         }
@@ -193,13 +190,33 @@ pub fn caller_ids(caller: &Caller) -> CallerIds {
     CallerIds { key: Some(caller.key_id), user: caller.user, team: caller.team }
 }
 
+/// Builds the final decision for a request that failed with `error`, whose stored text is `message`.
+pub(crate) fn error_decision(context: &RequestContext, error: &Error, message: Arc<str>) -> Decision {
+    let mut decision = context.decision.as_deref().cloned().unwrap_or_else(|| pre_admission_decision(context, error));
+    let (status, reason) = envelope::status_and_reason(error);
+    decision.head.rejection = Some(Box::new(decisions::RecordedError { status, reason: reason.into(), message }));
+    // The request might have waited for a limit and then been rejected for another reason.
+    decision.head.limit.take_if(|_| !matches!(error, Error::Rejected(_)));
+    let known =
+        if let AttemptEnd::Rejected(known) = decision.details.end { known } else { RejectionDetails::default() };
+    let retry_ms = error.retry_after().map_or(0, |after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
+    decision.attempt = FINAL_ATTEMPT;
+    decision.details.end = AttemptEnd::Rejected(RejectionDetails { retry_ms, ..known });
+    decision
+}
+
+/// Returns the model name that `error` is about, if the request ended before its model was accepted.
+pub(crate) fn requested_model(error: &Error) -> Option<Arc<str>> {
+    match error {
+        Error::UnknownModel { model } | Error::ModelNotAllowed { model } => Some(truncate_input(model).into()),
+        _ => None,
+    }
+}
+
 /// Builds an admission decision to record for a failed request that has no decision in its context. The decision is
 /// missing if the request failed before admission, or if the decision was recorded separately with an upstream attempt.
 fn pre_admission_decision(context: &RequestContext, error: &Error) -> Decision {
-    let model = match error {
-        Error::UnknownModel { model } | Error::ModelNotAllowed { model } => Some(truncate_input(model).into()),
-        _ => context.pool.clone(),
-    };
+    let model = requested_model(error).or_else(|| context.pool.clone());
     let terms = DecisionParams { model, pool: context.pool.clone(), ..DecisionParams::default() };
     Decision {
         head: Head {
@@ -212,27 +229,6 @@ fn pre_admission_decision(context: &RequestContext, error: &Error) -> Decision {
         at_us: wall_us(),
         details: DecisionDetails { size: None, wait: Wait::default(), end: AttemptEnd::ClientDisconnected },
     }
-}
-
-/// Returns an error's message without any content from the request body and without retry delays.
-fn sanitized_message(error: &Error) -> String {
-    let text = match error {
-        Error::Invalid { param: Some(param), .. } => return format!("`{}` is invalid", truncate_input(param)),
-        Error::Invalid { param: None, .. } => "the request is invalid",
-        Error::Rule { .. } => "a guardrail or request policy blocked the request",
-        Error::Rejected(Rejection::SessionEnded { .. }) => "the request's session has ended",
-        Error::Rejected(Rejection::QueueFull { .. }) => "the queue was full",
-        Error::Rejected(Rejection::QueueTimeout { .. }) => "the request timed out in the queue",
-        Error::Rejected(Rejection::NeverFits { .. }) => "the request is larger than the limit allows",
-        Error::Rejected(Rejection::QuotaReserved { .. }) => "the remaining quota was reserved by requests in progress",
-        Error::Rejected(Rejection::Tenant { .. }) => "the limit was reached",
-        other => {
-            let message = other.to_string();
-            let cause = message.split(" Try again").next().unwrap_or_default();
-            return cause.trim_end_matches('.').to_owned();
-        }
-    };
-    text.to_owned()
 }
 
 #[cfg(test)]
@@ -259,28 +255,15 @@ mod tests {
     fn a_rejection_flood_is_counted_and_does_not_hide_other_callers() {
         let mut flood = RejectionWindow::default();
         let mut written = |second, key, times: u64| {
-            (0..times).filter(|&at| flood.keep_or_count(second, refusal(key, at), "any").is_some()).count() as u64
+            (0..times).filter(|&at| flood.keep_or_count(second, refusal(key, at), "any", false).is_some()).count()
+                as u64
         };
-        assert_eq!(written(1, None, 500), ANONYMOUS_REJECTIONS_MAX);
+        assert_eq!(written(1, None, 500), 100);
         assert_eq!([1, 2, 3].map(|key| written(1, Some(key), 5_000)), [1_000, 1_000, 900]);
         assert_eq!(written(1, Some(4), 2), 1, "the first of each is written");
         assert_eq!(written(2, Some(1), 10), 10);
         let mut counts: Vec<u64> = flood.counted.values().map(|decision| decision.details.request_count()).collect();
         counts.sort_unstable();
         assert_eq!(counts, [1, 400, 4_000, 4_000, 4_100]);
-    }
-
-    #[test]
-    fn a_message_quotes_no_body_and_is_the_same_for_equal_rejections() {
-        let invalid = Error::invalid("messages[0].role", "unknown variant `my secret`");
-        assert_eq!(sanitized_message(&invalid), "`messages[0].role` is invalid");
-        assert!(
-            !sanitized_message(&Error::Rule { code: "tool_loop", problem: "my secret".to_owned() }).contains("secret")
-        );
-        let open = Error::CircuitOpen { retry_after: Duration::from_millis(1_234) };
-        assert_eq!(
-            sanitized_message(&open),
-            "This model is unavailable after repeated provider errors (circuit breaker open)"
-        );
     }
 }

@@ -32,6 +32,7 @@ pub mod rejection;
 pub mod replica_watch;
 pub mod replicas;
 pub mod request_context;
+pub mod request_end;
 pub mod request_log;
 pub mod response_store;
 pub mod routing;

@@ -19,7 +19,7 @@ mod table;
 pub use limit::{ReachedLimit, ReachedLimitOwner, dimension_from_number, dimension_number};
 pub use log_record::{
     AttemptDetails, AttemptHead, CacheStatus, ERROR_MESSAGE_MAX, LogDetails, LogEntry, LogError, LogHead, LogRecord,
-    LogUsage, Outcome, RequestLog, STATUS_CLIENT_CLOSED,
+    LogUsage, Outcome, RequestLog, STATUS_CLIENT_CLOSED, UNKNOWN_ENDPOINT,
 };
 pub use maintenance::{DecisionRetention, start_decision_cleanup};
 pub use page::{Entry, SLOT_US, Slot, slot_for_request};

@@ -19,7 +19,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use store::usage::{Journal, PreviousRun};
+use store::usage::decisions::LogRecord;
+use store::usage::{Journal, LogWrite, PreviousRun};
 
 /// The delay between retries of a ledger proposal during startup, while the cluster has no leader. The delay starts
 /// only after a proposal has failed, so it does not need to allow for network latency.
@@ -51,6 +52,8 @@ pub struct Options {
     pub pools: Vec<PoolSeed>,
     /// The calendar that defines quota windows.
     pub calendar: Calendar,
+    /// Whether request log entries are stored, instead of only counting toward statistics.
+    pub stores_requests: bool,
 }
 
 impl Options {
@@ -80,6 +83,7 @@ impl Options {
             pools: pool_seeds(config).collect(),
             // Configuration validation reports an unknown time zone before anything starts.
             calendar: Calendar::for_zone(&config.quotas.time_zone).unwrap_or_else(|_| Calendar::utc()),
+            stores_requests: config.usage.decisions_days > 0,
         }
     }
 }
@@ -259,8 +263,11 @@ async fn settle_past_incarnations(leader: &Leader, options: &Options, journal: &
     for ops in corrections.chunks(500) {
         propose(leader, ops.to_vec()).await?;
     }
+    let logs_requests = leader.with_state(|state| state.has_release(4));
     for left in &recovered.open {
-        journal.write_off(&left.intent).map_err(failed)?;
+        let mut record = LogRecord::lost(&left.intent);
+        let entry = logs_requests.then(|| LogWrite::new(&mut record, options.stores_requests));
+        journal.write_off_request(&left.intent, entry).map_err(failed)?;
     }
     if recovered.previous_run != PreviousRun::SameBoot {
         for ((incarnation, pool), tokens) in past.unaccounted_tokens(&losses) {

@@ -3,6 +3,7 @@
 use super::counts::{Counts, ResponseCounts};
 use super::findings::Findings;
 use super::requests::BlockReason;
+use crate::error::Error;
 use std::sync::Arc;
 
 /// The guardrail matches in the request and the response of one attempt.
@@ -33,6 +34,11 @@ impl CallFindings {
     /// Records that a rule blocked the response.
     pub fn record_block(&self, by: &BlockReason) {
         self.counts.record_block(&by.rule, self.team);
+    }
+
+    /// Takes the reason why guardrails stopped the response. Returns `None` if they did not stop it.
+    pub fn stop_reason(&self) -> Option<Error> {
+        self.counts.stop_reason.lock().take()
     }
 
     /// Adds the response's guardrail matches to the counters. Returns the matches in both the request and the response

@@ -4,6 +4,7 @@
 //! so that a batch with an unknown outcome is not added twice.
 
 use super::findings::Findings;
+use crate::error::Error;
 use firewall::rules::Mode;
 use jobs::{Job, Jobs, Schedule};
 use parking_lot::Mutex;
@@ -104,13 +105,15 @@ impl Counts {
 pub struct ResponseCounts {
     counts: Arc<Counts>,
     seen: Mutex<BTreeSet<(Arc<str>, Mode)>>,
+    /// The reason why guardrails stopped the response, if they did.
+    pub(super) stop_reason: Mutex<Option<Error>>,
 }
 
 impl ResponseCounts {
     /// Creates the counter for a response. The matches in `request_findings` have already been counted.
     pub(crate) fn new(counts: Arc<Counts>, request_findings: &Findings) -> Self {
         let known = request_findings.iter().map(|(rule, mode, _)| (rule.clone(), mode)).collect();
-        Self { counts, seen: Mutex::new(known) }
+        Self { counts, seen: Mutex::new(known), stop_reason: Mutex::default() }
     }
 
     /// Records the matches in a chunk of the response or in the whole response.
@@ -124,6 +127,7 @@ impl ResponseCounts {
     /// Records a blocked response. See [`Counts::record_block`].
     pub(crate) fn record_block(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
         self.counts.record_block(rule, team);
+        *self.stop_reason.lock() = Some(Error::Rule { code: "firewall_blocked", problem: String::new() });
     }
 }
 

@@ -204,7 +204,11 @@ impl ExternalFilterStream {
                 }
                 self.end_tracker.finish_blocked(&blocked, 0).into()
             }
-            Err(error) => self.end_tracker.finish_failed(&error, self.id).into(),
+            Err(error) => {
+                let end = self.end_tracker.finish_failed(&error, self.id);
+                *self.counts.stop_reason.lock() = Some(error);
+                end.into()
+            }
         }
     }
 }

@@ -6,11 +6,15 @@ use super::limit::ReachedLimit;
 use super::page::arrival_ms;
 use super::record::CallerIds;
 use super::short_text::ShortText;
+use crate::usage::record::Intent;
 use bincode::{Decode, Encode};
 use std::sync::Arc;
 
 /// The status of a request whose client disconnected before the response started, as in nginx's access log.
 pub const STATUS_CLIENT_CLOSED: u16 = 499;
+
+/// The endpoint type of a model request whose route is not known, because it was shed or lost.
+pub const UNKNOWN_ENDPOINT: &str = "unknown";
 
 /// The maximum stored length of an error message, in bytes.
 pub const ERROR_MESSAGE_MAX: usize = 400;
@@ -270,7 +274,7 @@ impl LogHead {
 
     /// Returns the number of attempts after the first.
     pub fn retries(&self) -> u64 {
-        self.last.as_ref().map_or(0, |last| last.number.into())
+        self.earlier.len() as u64
     }
 
     /// Returns whether the last attempt called a fallback model.
@@ -303,6 +307,35 @@ impl LogUsage {
 }
 
 impl LogRecord {
+    /// Builds the entry of a request whose attempt `intent` was in flight when its node's process exited. The usage
+    /// equals that of the attempt's usage record, which charges the reserved cost.
+    pub fn lost(intent: &Intent) -> Self {
+        let attempt = AttemptHead {
+            number: intent.call.attempt,
+            model: intent.model.clone(),
+            target: intent.target.clone(),
+            outcome: Outcome::Lost,
+            was_sent: true,
+            ..AttemptHead::default()
+        };
+        let usage = LogUsage { cost_nano_usd: intent.cost_reserved_nano_usd, ..LogUsage::default() };
+        let last = AttemptDetails { usage, ..AttemptDetails::default() };
+        Self {
+            request: intent.call.request.0,
+            caller: CallerIds { key: Some(intent.key_id), user: intent.user, team: intent.team },
+            tag: intent.tag.clone(),
+            head: LogHead {
+                outcome: Outcome::Lost,
+                endpoint: ShortText::new(UNKNOWN_ENDPOINT),
+                model: Some(intent.model.clone()),
+                pool: Some(intent.pool.clone()),
+                last: Some(attempt),
+                ..LogHead::default()
+            },
+            details: LogDetails { session: intent.session, last, ..LogDetails::default() },
+        }
+    }
+
     /// Adds the request's next attempt.
     pub fn push_attempt(&mut self, head: AttemptHead, details: AttemptDetails) {
         let before = std::mem::replace(&mut self.details.last, details);
