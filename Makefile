@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring tracing manifests ci clean
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -302,6 +302,9 @@ monitoring: ## Run the dashboard and alert queries against three busy nodes (nee
 		echo "make monitoring needs prometheus and promtool in PATH (Debian: the package prometheus)"; exit 1; }
 	$(CARGO) build -p tokligence-node
 	python3 deploy/monitoring/check.py --bin "$${CARGO_TARGET_DIR:-target}/debug"
+
+tracing: ## Send traces to Arize Phoenix in both OTLP encodings, and check what it stored (needs pip)
+	@CARGO="$(CARGO)" sh tests/tracing/run.sh
 
 manifests: ## Generate deploy/kubernetes/gateway.yaml from the Helm chart, and validate both (needs pip)
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && python3 -m venv "$$dir" && \

@@ -23,6 +23,7 @@ import urllib.parse
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 ADMIN = "adm_a-key-that-only-this-check-knows"
+TOKEN = "a-token-for-the-team-metrics"
 SECRET = "AKIA" + "Z7Q2M4XK9P3LTB5N"
 SERIES = re.compile(r"\b(?:up|tokligence_[a-z_]+)\b(?:\{[^}]*\})?")
 PATIENCE = 60
@@ -97,6 +98,11 @@ initial_members = [{members}]
 [identity]
 database_url = "sqlite:{folder}/identity.db"
 admin_key = "{ADMIN}"
+[metrics]
+token = "{TOKEN}"
+[prices.small]
+input_nano_usd_per_1k = 1000000
+output_nano_usd_per_1k = 4000000
 [provider.local.small]
 dialect = "loopback"
 max_rps = 10
@@ -120,6 +126,7 @@ def load(ports: list[int], key: str, stop: threading.Event) -> None:
             count += 1
             message = {"role": "user", "content": texts[count % len(texts)]}
             body = {"model": ["small", "shaky"][count % 2], "max_tokens": 20, "messages": [message]}
+            body["stream"] = count % 5 < 2
             ask(ports[count % len(ports)], "POST", "/v1/chat/completions", body, key)
             stop.wait(0.1)
 
@@ -129,9 +136,9 @@ def load(ports: list[int], key: str, stop: threading.Event) -> None:
 
 
 def queries() -> list[tuple[str, str]]:
-    """Each query with the name of its panel or alert; of alerts, the series that they read."""
+    """Each query with the name of its panel or alert; of alerts, the series that they read. Also the manual's examples."""
     dashboard = json.loads((HERE / "dashboard.json").read_text())
-    values = {"$job": "tokligence", "$node": ".*", "$__rate_interval": "10s"}
+    values = {"$job": "tokligence", "$node": ".*", "$__rate_interval": "10s", "$__range": "1m"}
     found = []
     for panel in dashboard["panels"]:
         for target in panel.get("targets", []):
@@ -139,6 +146,9 @@ def queries() -> list[tuple[str, str]]:
             for name, value in values.items():
                 expression = expression.replace(name, value)
             found.append((f"panel {panel['title']!r}", expression))
+    manual = (ROOT / "docs/observability/metrics.md").read_text()
+    for block in re.findall(r"```promql\n(.*?)```", manual, re.DOTALL):
+        found += [("an example in the manual", example) for example in block.split("\n\n")]
     alert = ""
     for line in (HERE / "alerts.yml").read_text().splitlines():
         if "- alert:" in line:
@@ -178,7 +188,8 @@ def check(programs: pathlib.Path, folder: pathlib.Path, running: list[subprocess
     targets = ", ".join(f'"127.0.0.1:{port}"' for port in nodes)
     (folder / "prometheus.yml").write_text(
         f"global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: ['{HERE}/alerts.yml']\n"
-        f"scrape_configs: [{{job_name: tokligence, static_configs: [{{targets: [{targets}]}}]}}]\n")
+        f"scrape_configs: [{{job_name: tokligence, authorization: {{credentials: {TOKEN}}},\n"
+        f"  static_configs: [{{targets: [{targets}]}}]}}]\n")
     start("prometheus", ["prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/prometheus",
                          f"--web.listen-address=127.0.0.1:{prometheus}"])
     for port in nodes:
@@ -188,7 +199,11 @@ def check(programs: pathlib.Path, folder: pathlib.Path, running: list[subprocess
     command = [str(programs / "gateway"), "--endpoint", f"http://127.0.0.1:{nodes[0]}", "--admin-key", ADMIN]
     for words in (["firewall", "set", "all", "monitor"], ["firewall", "set", "api_key", "enforce", "--unreadable", "pass"]):
         subprocess.run(command + words, check=True, capture_output=True)
-    made = subprocess.run(command + ["key", "create", "--name", "check", "--output", "json"], check=True, capture_output=True)
+    for words in (["team", "create", "search", "--budget-usd", "500"],
+                  ["quota", "set", "team:search", "--models", "small", "--budget-usd", "100"]):
+        subprocess.run(command + words, check=True, capture_output=True)
+    create = ["key", "create", "--name", "check", "--team", "search", "--output", "json"]
+    made = subprocess.run(command + create, check=True, capture_output=True)
     stop = threading.Event()
     busy = threading.Thread(target=load, args=(nodes, json.loads(made.stdout)["key"], stop))
     busy.start()
