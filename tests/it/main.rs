@@ -140,6 +140,7 @@ mod uncontended;
 mod unresponsive_targets;
 mod upstream_http2;
 mod usage_durability;
+mod usage_metrics;
 mod user_management;
 mod utilization;
 mod websockets;

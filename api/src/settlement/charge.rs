@@ -76,6 +76,7 @@ impl Call {
             open.set_decision(decision);
         }
         let details = attempt_details(&settled, &usage);
+        self.metrics.models.record_usage(&open.intent().pool, open.intent().team, details.usage);
         let gate_status = GateStatus::Passed;
         let ended = EndedCall { intent: open.intent(), target, ending, gate_status, http_status, details };
         let mut finished = self.report_attempt(ended, outcome);

@@ -1,9 +1,13 @@
 //! Ends the trace span of an upstream call.
+//!
+//! Source of the `langfuse.*` names and of `gen_ai.usage.cost`: `OtelIngestionProcessor.ts` in
+//! <https://github.com/langfuse/langfuse>.
 
 use super::{CallEnding, InterruptSource};
+use dialects::chat::Usage;
 use engine::request_log::AttemptSummary;
 use engine::routing::Target;
-use engine::traces::{AttributeValue, CallTrace};
+use engine::traces::{Attribute, AttributeValue, CallTrace};
 use store::usage::Intent;
 
 /// Ends the call's trace span and records its attributes.
@@ -13,7 +17,7 @@ pub(super) fn end_call_span(
     target: &Target,
     ending: &CallEnding,
     is_stream: bool,
-    _attempt: AttemptSummary<'_>,
+    attempt: AttemptSummary<'_>,
 ) {
     let provider = target.dialect.vendor().map_or(target.dialect.name(), |vendor| vendor.name_in_traces);
     let model = target.upstream_model(&intent.model);
@@ -34,10 +38,18 @@ pub(super) fn end_call_span(
     if status > 0 {
         attributes.push(("http.response.status_code", AttributeValue::Number(status.into())));
     }
-    if let Some(usage) = usage {
-        attributes.push(("gen_ai.usage.input_tokens", AttributeValue::Number(usage.prompt)));
-        attributes.push(("gen_ai.usage.output_tokens", AttributeValue::Number(usage.completion)));
+    if is_stream {
+        attributes.push(("gen_ai.request.stream", AttributeValue::Flag(true)));
     }
+    if let Some(ttft_us) = attempt.ttft_us {
+        attributes.push(("gen_ai.response.time_to_first_chunk", AttributeValue::DurationUs(ttft_us)));
+        let first_token = AttributeValue::TimeUs(trace.started_us() + ttft_us);
+        attributes.push(("langfuse.observation.completion_start_time", first_token));
+    }
+    if let Some(usage) = usage {
+        add_usage(&mut attributes, usage);
+    }
+    attributes.push(("gen_ai.usage.cost", AttributeValue::NanoUsd(attempt.details.usage.cost_nano_usd)));
     if is_error {
         attributes.push((
             "error.type",
@@ -49,4 +61,32 @@ pub(super) fn end_call_span(
         ));
     }
     trace.end(model, attributes, is_stream, is_error);
+}
+
+fn add_usage(attributes: &mut Vec<Attribute>, usage: &Usage) {
+    attributes.push(("gen_ai.usage.input_tokens", AttributeValue::Number(usage.prompt)));
+    attributes.push(("gen_ai.usage.output_tokens", AttributeValue::Number(usage.completion)));
+    let parts = [
+        ("gen_ai.usage.cache_read.input_tokens", usage.cached),
+        ("gen_ai.usage.cache_write.input_tokens", usage.cache_written),
+        // This is the former name in the conventions, and the only name that Langfuse and Phoenix read.
+        ("gen_ai.usage.cache_creation.input_tokens", usage.cache_written),
+        ("gen_ai.usage.reasoning.output_tokens", usage.reasoning),
+    ];
+    let parts = parts.into_iter().filter(|&(_, tokens)| tokens > 0);
+    attributes.extend(parts.map(|(name, tokens)| (name, AttributeValue::Number(tokens))));
+    if usage.cache_written > 0 {
+        // Langfuse would add the tokens under the newer name to its total, unless it gets its own breakdown.
+        let details = serde_json::json!({
+            "input": usage.prompt.saturating_sub(usage.cached).saturating_sub(usage.cache_written),
+            "input_cached_tokens": usage.cached,
+            "input_cache_creation": usage.cache_written,
+            "output": usage.completion.saturating_sub(usage.reasoning),
+            "output_reasoning_tokens": usage.reasoning,
+        });
+        attributes.push(("langfuse.observation.usage_details", AttributeValue::Text(details.to_string().into())));
+    }
+    if let Some(model) = usage.served_by.as_deref() {
+        attributes.push(("gen_ai.response.model", AttributeValue::Text(model.into())));
+    }
 }

@@ -89,6 +89,9 @@ impl RequestLogger {
 
     /// Shows a finished request to the in-process observers. It runs on the request's thread, so it must not block.
     pub(crate) fn observe(&self, request: &FinishedRequest<'_>) {
-        let _ = (&self.metrics, request);
+        self.metrics.models.record_request(request.record);
+        if let Some(trace) = request.trace {
+            trace.record_result(request.record);
+        }
     }
 }

@@ -215,9 +215,12 @@ impl RequestTrace {
     /// Adds the source and the result of the finished request to its spans.
     pub fn record_result(&self, record: &LogRecord) {
         let shared = request_span::source_attributes(record, self.session.as_ref(), self.exporter.user);
-        self.data.lock().shared = shared.into();
-        let attributes = request_span::result_attributes(record);
-        self.annotate(("request", record.head.pool.clone()), attributes, request_span::is_error(record));
+        let mut data = self.data.lock();
+        data.shared = shared.into();
+        // The span has no name yet if the client disconnected before the response started.
+        data.name.get_or_insert_with(|| ("request", record.head.pool.clone()));
+        data.attributes.extend(request_span::result_attributes(record));
+        data.is_error |= request_span::is_error(record);
     }
 
     /// Captures the request body if content capture is enabled.
