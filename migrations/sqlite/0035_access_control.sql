@@ -398,6 +398,28 @@ CREATE TABLE import_baselines (
     settings TEXT NOT NULL
 ) STRICT;
 
+-- The receivers of alerts (decision 0061). `secrets` is encrypted, and is empty until a URL or key is set.
+CREATE TABLE alert_destinations (
+    name         TEXT PRIMARY KEY NOT NULL,
+    kind         TEXT NOT NULL,
+    secrets      TEXT NOT NULL,
+    version      INTEGER NOT NULL,
+    delivered_at INTEGER,
+    last_error   TEXT
+) STRICT;
+
+-- The rules that send events to destinations, as JSON. A rule refers to its team by ID.
+CREATE TABLE alert_rules (
+    name     TEXT PRIMARY KEY NOT NULL,
+    settings TEXT NOT NULL
+) STRICT;
+
+-- The findings and model alerts that the next leader must resolve, as JSON without personal data.
+CREATE TABLE open_alerts (
+    source TEXT PRIMARY KEY NOT NULL,
+    alerts TEXT NOT NULL
+) STRICT;
+
 -- Find the uses of a profile before it is deleted.
 CREATE INDEX teams_member_profile ON teams (member_profile) WHERE member_profile IS NOT NULL;
 CREATE INDEX api_keys_people_profile ON api_keys (people_profile) WHERE people_profile IS NOT NULL;

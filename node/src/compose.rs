@@ -5,7 +5,7 @@
 //! Components are closed in the reverse order of opening.
 
 use crate::daemon::DataDir;
-use admin::background::alerts;
+use admin::background::alerts::AlertSources;
 use admin::oidc::Issuers;
 use admin::{Admin, AdminKey, Capacity};
 use anyhow::Context;
@@ -109,8 +109,7 @@ impl Node {
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await?;
         let capacity = Arc::new(Capacity::new(ledger));
         start_limit_jobs(&capacity, &identity);
-        let leader = capacity.leader().clone();
-        alerts::start(effects, journal.subscribe_implausible(), leader, identity.clone(), webhook.clone());
+        let alert_sources = AlertSources { effects, implausible_attempts: journal.subscribe_implausible() };
         let marketplace = Marketplace::new(&api, identity.clone(), capacity.leader().clone(), data.path());
         let marketplace = marketplace.map_err(anyhow::Error::msg)?;
         marketplace.start(&jobs);
@@ -137,6 +136,7 @@ impl Node {
         let admin_key = reveal_secret("admin_key", &api.identity.admin_key)?;
         let key = AdminKey::new(&admin_key);
         let admin = Admin::start(key, &api, app.clone(), capacity, prices, data.path()).await;
+        admin.start_alerts(alert_sources);
         let admin = admin.with_file_only_models(raft.node.models == ModelSource::File).with_issuers(issuers);
         Ok(Self {
             app,

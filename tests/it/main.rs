@@ -5,6 +5,7 @@
 
 mod access;
 mod accounts;
+mod alert_rules;
 mod alerts;
 mod async_rules;
 mod azure_clients;

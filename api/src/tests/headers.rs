@@ -153,7 +153,7 @@ const SECTIONS: &[Section] = &[
         "Webhook headers",
         &[(
             "X-Tokligence-Signature",
-            "`t=SECONDS,v1=HEX`, the HMAC-SHA256 of `SECONDS.BODY`. Sent if `quotas.alert_secret` is set.",
+            "`t=SECONDS,v1=HEX`, the HMAC-SHA256 of `SECONDS.BODY`. Sent if the webhook has a signing secret.",
         )],
     ),
     (

@@ -2,6 +2,8 @@
 
 pub mod activity;
 pub mod advice;
+pub mod alert_destinations;
+pub mod alert_rules;
 pub mod alerts;
 pub mod doctor;
 pub mod explanations;

@@ -1,6 +1,7 @@
 //! The operator interface: the admin API routes, and the logic behind them on this node, in the ledger and across the
 //! cluster.
 
+mod alerting;
 pub mod background;
 mod cluster;
 mod doctor;

@@ -61,6 +61,8 @@ pub const DATA_STORES: &[DataStore] = &[
     DataStore {
         tables: &[
             "_sqlx_migrations",
+            "alert_destinations",
+            "alert_rules",
             "answer_caches",
             "budget_corrections",
             "closed_months",
@@ -79,6 +81,7 @@ pub const DATA_STORES: &[DataStore] = &[
             "limit_profiles",
             "monthly_reports",
             "more_teams",
+            "open_alerts",
             "outbox",
             "prices",
             "quota_repairs",
@@ -95,6 +98,7 @@ pub const DATA_STORES: &[DataStore] = &[
         ],
         entries: &[
             "admin-key",
+            "alerts.json",
             "clock",
             "file-limits.json",
             "gatewayd.lock",

@@ -257,7 +257,7 @@ enum TopLevelCommand {
         #[arg(long)]
         jobs: bool,
     },
-    /// Test alert delivery.
+    /// Manage alert destinations and rules, and test alert delivery.
     #[command(alias = "alerts")]
     Alert {
         #[command(subcommand)]

@@ -218,9 +218,14 @@ impl TargetKeyCommand {
     }
 }
 
-/// Reads the provider API key for `target` from `file`, or from standard input if `file` is `None`. The key is not
-/// accepted as a command-line argument, because other users of the machine can see a process's arguments.
+/// Reads the provider API key for `target` from `file`, or from standard input if `file` is `None`.
 pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Failure> {
+    read_secret(file, &format!("Provider API key for \"{target}\""), "provider API key")
+}
+
+/// Reads a secret from `file`, or from standard input if `file` is `None`. A secret is not accepted as a command-line
+/// argument, because other users of the machine can see a process's arguments. `noun` identifies it in an error.
+pub(super) fn read_secret(file: Option<&Path>, prompt: &str, noun: &str) -> Result<String, Failure> {
     let mut text = String::new();
     match file {
         Some(path) => {
@@ -228,7 +233,7 @@ pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Fail
             text = read.map_err(|error| Failure::file("read", path, &error))?;
         }
         None if stdin().is_terminal() => {
-            let prompted = write!(stderr(), "Provider API key for \"{target}\": ").and_then(|()| stderr().flush());
+            let prompted = write!(stderr(), "{prompt}: ").and_then(|()| stderr().flush());
             let _silence = EchoGuard::disable_echo();
             prompted.and_then(|()| stdin().read_line(&mut text)).map_err(Failure::io)?;
         }
@@ -236,7 +241,7 @@ pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Fail
     }
     let key = text.trim();
     if key.is_empty() {
-        return Err(Failure::Rejected("The provider API key is empty. Nothing was changed.".to_owned()));
+        return Err(Failure::Rejected(format!("The {noun} is empty. Nothing was changed.")));
     }
     Ok(key.to_owned())
 }

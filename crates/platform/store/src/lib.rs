@@ -1,5 +1,6 @@
 //! A node's persistent data: keys and their limits, prices, usage, and the database that stores them.
 
+pub mod alerts;
 pub mod batches;
 pub mod cache_settings;
 pub mod conversations;

@@ -1,11 +1,14 @@
-//! Sends alerts to the operator's webhook, and sends a heartbeat once a minute while the cluster is working.
+//! Sends alerts to a webhook, Slack or PagerDuty, and sends the heartbeat that shows that the cluster is working.
 
+mod description;
+mod pagerduty;
 mod signature;
 mod slack;
 
 use base::clock;
 use gateway_config::{AlertFormat, Quotas, SecretError};
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use signature::hmac;
 use std::time::Duration;
 
@@ -13,14 +16,77 @@ use std::time::Duration;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client for the alert webhook and the heartbeat URL. The URLs can contain secrets and are never displayed.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Webhook {
     http: reqwest::Client,
     url: String,
     secret: String,
-    /// Whether the webhook expects chat messages instead of structured alerts.
-    is_chat: bool,
+    format: PayloadFormat,
+    routing_key: String,
     heartbeat_url: String,
+}
+
+impl std::fmt::Debug for Webhook {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Webhook").field("format", &self.format).finish_non_exhaustive()
+    }
+}
+
+/// The format in which a receiver expects alerts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PayloadFormat {
+    /// The alert itself, as a JSON object.
+    Json,
+    /// A message for a Slack or Mattermost incoming webhook.
+    Slack,
+    /// An event for PagerDuty's Events API v2.
+    PagerDuty,
+}
+
+/// The secrets of an alert destination. An empty string means that a secret is not set.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DestinationSecrets {
+    /// The URL that receives alerts. For PagerDuty, the default is the endpoint of its US service region.
+    pub url: String,
+    /// The PagerDuty integration key.
+    pub routing_key: String,
+    /// The secret that signs each request.
+    pub signing_secret: String,
+}
+
+/// The HTTP client that all alert destinations share.
+#[derive(Clone, Debug)]
+pub struct DestinationClient(reqwest::Client);
+
+impl DestinationClient {
+    /// Creates the client. It does not follow redirects, which would turn an alert into a GET request or send a routing
+    /// key to another host.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the HTTP client cannot be created.
+    pub fn new() -> Result<Self, WebhookConfigError> {
+        client_builder()?
+            .redirect(reqwest::redirect::Policy::none())
+            .build()
+            .map(Self)
+            .map_err(WebhookConfigError::Client)
+    }
+
+    /// Returns the webhook that sends alerts to one destination.
+    pub fn webhook(&self, format: PayloadFormat, secrets: DestinationSecrets) -> Webhook {
+        let DestinationSecrets { mut url, routing_key, signing_secret } = secrets;
+        if url.is_empty() && format == PayloadFormat::PagerDuty {
+            pagerduty::DEFAULT_URL.clone_into(&mut url);
+        }
+        Webhook { http: self.0.clone(), url, secret: signing_secret, format, routing_key, heartbeat_url: String::new() }
+    }
+}
+
+fn client_builder() -> Result<reqwest::ClientBuilder, WebhookConfigError> {
+    let tls = net::tls::config().map_err(WebhookConfigError::Tls)?;
+    Ok(reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(RESPONSE_TIMEOUT))
 }
 
 /// The reason that the webhook client could not be created.
@@ -64,12 +130,17 @@ impl Webhook {
         if url.is_empty() && heartbeat_url.is_empty() {
             return Ok(None);
         }
-        let tls = net::tls::config().map_err(WebhookConfigError::Tls)?;
-        let http = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(RESPONSE_TIMEOUT).build();
-        let http = http.map_err(WebhookConfigError::Client)?;
+        let http = client_builder()?.build().map_err(WebhookConfigError::Client)?;
         let form = config.alert_form;
         let is_chat = form == AlertFormat::Slack || form == AlertFormat::Auto && slack::is_slack_url(&url);
-        Ok(Some(Self { http, url, secret, is_chat, heartbeat_url }))
+        let format = if is_chat { PayloadFormat::Slack } else { PayloadFormat::Json };
+        Ok(Some(Self { http, url, secret, format, routing_key: String::new(), heartbeat_url }))
+    }
+
+    /// Returns whether an alert that failed with `error` must not be sent again. PagerDuty documents this for status
+    /// 400.
+    pub fn is_permanent(&self, error: &DeliveryError) -> bool {
+        self.format == PayloadFormat::PagerDuty && *error == DeliveryError::Status(400)
     }
 
     /// Returns whether an alert URL is configured.
@@ -91,10 +162,11 @@ impl Webhook {
         if !self.has_alert_url() {
             return Ok(());
         }
-        let mut body = if self.is_chat { slack::message(alert) } else { alert.clone() };
-        if !self.is_chat && body.get("what").is_none() {
-            body["what"] = slack::describe_alert(alert).into();
-        }
+        let body = match self.format {
+            PayloadFormat::Json => description::with_description(alert),
+            PayloadFormat::Slack => slack::message(alert),
+            PayloadFormat::PagerDuty => pagerduty::event(alert, &self.routing_key),
+        };
         let body = body.to_string();
         let mut request = self.http.post(&self.url).header("content-type", "application/json");
         if !self.secret.is_empty() {
@@ -103,6 +175,21 @@ impl Webhook {
             request = request.header("x-tokligence-signature", format!("t={seconds},v1={code}"));
         }
         send_checked(request.body(body)).await
+    }
+
+    /// Sends a test alert with the given `id`. In PagerDuty, the alert is resolved immediately.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Webhook::send`].
+    pub async fn send_test(&self, id: &str) -> Result<(), DeliveryError> {
+        let mut alert = json!({ "id": id, "type": "test", "what": "Test alert: your webhook is working." });
+        self.send(&alert).await?;
+        if self.format == PayloadFormat::PagerDuty {
+            alert["state"] = "over".into();
+            self.send(&alert).await?;
+        }
+        Ok(())
     }
 
     /// Sends a heartbeat that indicates that the cluster is working.
@@ -119,6 +206,8 @@ async fn send_checked(request: reqwest::RequestBuilder) -> Result<(), DeliveryEr
     match request.send().await {
         Ok(response) if response.status().is_success() => Ok(()),
         Ok(response) => Err(DeliveryError::Status(response.status().as_u16())),
+        Err(error) if error.is_timeout() => Err(DeliveryError::Request("the request timed out".to_owned())),
+        Err(error) if error.is_connect() => Err(DeliveryError::Request("failed to connect to the server".to_owned())),
         Err(error) => Err(DeliveryError::Request(error.without_url().to_string())),
     }
 }

@@ -4,12 +4,14 @@ use crate::{Endpoint, NoBody, NoQuery, Tag};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-const TAG: Tag = Tag { name: "Alerts", description: "Check that alerts reach your webhook." };
+pub(super) const TAG: Tag =
+    Tag { name: "Alerts", description: "Manage alert destinations and alert rules, and test the delivery of alerts." };
 
 /// `POST /alerts/test`
 pub const TEST: Endpoint<NoQuery, NoBody, AlertTest> =
-    Endpoint::new("post", "/alerts/test", TAG, "test_alerts", "Send a test alert and a test heartbeat")
-        .description("The node that receives this request sends both messages.");
+    Endpoint::new("post", "/alerts/test", TAG, "test_alerts", "Send a test alert and a test heartbeat").description(
+        "The node that receives this request sends them to `quotas.alert_url` and `quotas.heartbeat_url`.",
+    );
 
 /// The result of sending a test alert and a test heartbeat, the periodic signal that confirms that the gateway is
 /// running.

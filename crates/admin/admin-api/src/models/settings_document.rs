@@ -6,6 +6,8 @@ use crate::access::keys::KeySettings;
 use crate::access::profiles::SetProfileRequest;
 use crate::access::teams::TeamSettings;
 use crate::access::users::{Role, UserSettings};
+use crate::diagnostics::alert_destinations::AlertDestinationSettings;
+use crate::diagnostics::alert_rules::AlertRuleSettings;
 use crate::guardrails::changes::GuardrailUpdate;
 use crate::limits::caches::SetCacheRequest;
 use crate::limits::pools::ModelLimitValues;
@@ -67,6 +69,12 @@ pub struct SettingsDocument {
     /// The schedules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_rules: Option<Entries<SetScheduleRequest>>,
+    /// The alert destinations, without their URLs and keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert_destinations: Option<Entries<AlertDestinationSettings>>,
+    /// The alert rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert_rules: Option<Entries<AlertRuleSettings>>,
     /// The guardrails.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub firewall: Option<Entries<GuardrailEntry>>,

@@ -1,24 +1,25 @@
-//! Sends the findings of `gateway doctor` to the alert webhook: once when a finding has persisted, and once when it is
-//! resolved.
+//! Sends the findings of `gateway doctor` as alerts: once when a finding has persisted, and once when it is resolved.
 //!
 //! The leader sends alerts for all nodes. A node that cannot reach a majority sends its own alerts. The leader also
 //! sends a heartbeat once a minute, to show that the cluster is healthy enough to send one.
 
+use crate::alerting::{Dispatcher, Event, OpenAlerts, alert_id};
 use crate::doctor::cluster_findings;
 use crate::doctor::findings::merge;
 use crate::doctor::monitor::local_findings;
+use crate::limits::burn_rate;
 use crate::peers::{self, FindingsCall};
 use base::clock;
 use engine::App;
 use engine::active_findings::Finding;
-use engine::webhook::Webhook;
-use jobs::{Job, Reporter};
+use jobs::{Job, Outcome, Schedule};
+use ledger::model::ScopeKind;
 use raft::Leader;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use store::identity::OwnerRef;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
@@ -30,8 +31,9 @@ const WARNING_DELAY: Duration = Duration::from_secs(60);
 const CRITICAL_DELAY: Duration = Duration::from_secs(15);
 /// The time for which a finding must be absent before it counts as resolved.
 const RESOLVED_AFTER: Duration = Duration::from_secs(30);
-/// The maximum number of alerts that are queued while the webhook does not accept them.
-const QUEUED_MAX: usize = 100;
+/// The time for which a new leader waits to observe a finding that an earlier leader alerted, before it resolves the
+/// alert. The slowest check runs once per minute.
+const TAKEOVER_GRACE: Duration = Duration::from_secs(90);
 /// The maximum time that another node can take to report its findings. The measured network round-trip time to that
 /// node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -89,81 +91,148 @@ impl FindingTracker {
         });
         alerts
     }
+
+    fn is_alerted(&self, finding: &Finding) -> bool {
+        self.0.get(&(finding.kind.clone(), finding.about.clone())).is_some_and(|tracked| tracked.is_alerted)
+    }
+}
+
+/// Returns the key that identifies a finding on every leader. `origin` identifies the cluster or the isolated node.
+fn dedup_key(origin: &str, finding: &Finding) -> String {
+    alert_id(&format!("{origin} {} {}", finding.kind, finding.about))
 }
 
 /// Builds the webhook payload for a finding.
-fn alert_payload(cluster: &str, is_resolved: bool, finding: &Finding) -> Value {
+fn alert_payload(origin: &str, is_resolved: bool, finding: &Finding) -> Value {
     let Finding { kind, severity, since, what, hits, next, about, .. } = finding;
-    let id = Sha256::digest(format!("{cluster} {kind} {about} {since}"));
     json!({
-        "id": hex::encode(&id[..16]), "type": "finding", "state": if is_resolved { "over" } else { "began" }, "kind": kind,
-        "severity": severity, "since": since, "what": what, "hits": hits, "next": next,
+        "id": alert_id(&format!("{origin} {kind} {about} {since}")), "dedup_key": dedup_key(origin, finding),
+        "type": "finding", "state": if is_resolved { "over" } else { "began" }, "kind": kind, "severity": severity,
+        "since": since, "what": what, "hits": hits, "next": next,
     })
 }
 
-/// Starts the job that sends alerts about `doctor` findings, as well as periodic heartbeats that show that the gateway
-/// is running. Does nothing unless a webhook is configured.
-pub(crate) fn start(app: &Arc<App>, leader: Leader) {
-    let Some(webhook) = app.webhook.clone() else { return };
-    app.jobs().supervise(
-        Job::new("finding-alerts"),
-        (app.clone(), leader, webhook),
-        |(app, leader, webhook), reporter| Box::pin(run(app, leader, webhook, reporter)),
-    );
+/// A set of findings and the alerts that were raised for them.
+struct FindingAlerts {
+    tracker: FindingTracker,
+    open: OpenAlerts,
 }
 
-async fn run(app: &App, leader: &Leader, webhook: &Webhook, reporter: &Reporter) {
-    let mut tracker = FindingTracker::default();
-    let mut waiting = VecDeque::new();
-    let mut heartbeat_at = Duration::ZERO;
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let is_leader = leader.group().leadership().borrow().is_leader && app.limit_status.is_confirmed();
-        if is_leader && webhook.has_heartbeat_url() && clock::boot() >= heartbeat_at {
-            heartbeat_at = clock::boot() + HEARTBEAT_INTERVAL;
+impl FindingAlerts {
+    fn new(dispatcher: &Dispatcher) -> Self {
+        Self { tracker: FindingTracker::default(), open: OpenAlerts::new(dispatcher.clone(), "findings") }
+    }
+
+    /// Raises and resolves alerts for the current findings.
+    async fn update(&mut self, dispatcher: &Dispatcher, origin: &str, found: Vec<Finding>) {
+        for (is_resolved, finding) in self.tracker.update(found, clock::boot()) {
+            if is_resolved {
+                self.open.resolve(&dedup_key(origin, &finding), json!({}));
+            }
+        }
+        // Raising an open alert again sends it only to the destinations of new rules, unless it has become critical.
+        let settings = dispatcher.settings().active();
+        for TrackedFinding { finding, .. } in self.tracker.0.values().filter(|tracked| tracked.is_alerted) {
+            let body = alert_payload(origin, false, finding);
+            let team = if settings.has_team_rule(&body) { forecast_team(dispatcher, finding).await } else { None };
+            let destinations = settings.route(&body, team);
+            self.open.raise(&dedup_key(origin, finding), body, destinations);
+        }
+    }
+}
+
+/// Returns the team whose budget forecast `finding` is. Other findings belong to no team.
+async fn forecast_team(dispatcher: &Dispatcher, finding: &Finding) -> Option<[u8; 16]> {
+    let name = burn_rate::team_name(&finding.what).filter(|_| finding.kind == burn_rate::FINDING)?;
+    let team = dispatcher.identity().owner(ScopeKind::Team, &OwnerRef::Name(name.to_owned())).await;
+    team.ok().map(|team| team.scope.id)
+}
+
+/// The state of the job that sends alerts about findings.
+struct Watcher {
+    app: Arc<App>,
+    leader: Leader,
+    dispatcher: Dispatcher,
+    /// The alerts for the whole cluster, which the next leader takes over.
+    shared: FindingAlerts,
+    /// The alerts that this node raised while it could not reach a majority. Only this node resolves them.
+    isolated: FindingAlerts,
+    leader_since: Option<Duration>,
+    heartbeat_at: Duration,
+}
+
+/// Starts the job that sends alerts about `doctor` findings, as well as periodic heartbeats that show that the gateway
+/// is running.
+pub(crate) fn start(app: &Arc<App>, leader: Leader, dispatcher: &Dispatcher) {
+    let watcher = Watcher {
+        app: app.clone(),
+        leader,
+        dispatcher: dispatcher.clone(),
+        shared: FindingAlerts::new(dispatcher),
+        isolated: FindingAlerts::new(dispatcher),
+        leader_since: None,
+        heartbeat_at: Duration::ZERO,
+    };
+    let job = Job::new("finding-alerts").uses_database();
+    app.jobs().schedule(job, Schedule::every(POLL_INTERVAL), watcher, |watcher| Box::pin(watcher.poll()));
+}
+
+impl Watcher {
+    async fn poll(&mut self) -> Outcome {
+        let is_isolated = !self.app.limit_status.is_confirmed();
+        let is_leader = self.leader.group().leadership().borrow().is_leader && !is_isolated;
+        let has_subscribers = self.dispatcher.settings().active().has_rule(Event::Finding);
+        let is_needed = (is_leader || is_isolated) && has_subscribers;
+        let has_open_alerts = !self.shared.open.is_empty() || !self.isolated.open.is_empty();
+        let found = if is_needed || has_open_alerts { self.collect().await } else { Vec::new() };
+        let cluster = self.leader.group().cluster_id().map(hex::encode).unwrap_or_default();
+        let node = format!("{cluster} node {}", self.leader.group().identity().node_id);
+        let own = found.iter().filter(|finding| is_isolated || self.isolated.tracker.is_alerted(finding));
+        let own = own.cloned().collect();
+        self.isolated.update(&self.dispatcher, &node, own).await;
+        self.isolated.open.forget_delivered();
+        if !is_leader {
+            self.leader_since = None;
+            self.shared.tracker = FindingTracker::default();
+            self.shared.open.release();
+            return Ok(());
+        }
+        // Alerts must be sent even if the database is down, because that is one of the findings.
+        let taken_over = self.shared.open.take_over().await;
+        self.shared.update(&self.dispatcher, &cluster, found).await;
+        if clock::boot() >= *self.leader_since.get_or_insert_with(clock::boot) + TAKEOVER_GRACE {
+            let tracked = self.shared.tracker.0.values();
+            let tracked: BTreeSet<String> = tracked.map(|tracked| dedup_key(&cluster, &tracked.finding)).collect();
+            for key in self.shared.open.keys().difference(&tracked) {
+                self.shared.open.resolve(key, json!({}));
+            }
+        }
+        self.send_heartbeat().await;
+        let saved = self.shared.open.save().await;
+        Ok(taken_over.and(saved)?)
+    }
+
+    /// Returns the findings of all nodes that this node can reach.
+    async fn collect(&self) -> Vec<Finding> {
+        let (local, others, nodes) = tokio::join!(
+            local_findings(&self.app),
+            peers::query_all(&self.leader, FindingsCall, PEER_TIMEOUT),
+            cluster_findings::collect(&self.leader)
+        );
+        let mut found = merge(local, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
+        found.extend(nodes);
+        found
+    }
+
+    async fn send_heartbeat(&mut self) {
+        let Some(webhook) = self.app.webhook.as_ref().filter(|webhook| webhook.has_heartbeat_url()) else { return };
+        if clock::boot() >= self.heartbeat_at {
+            self.heartbeat_at = clock::boot() + HEARTBEAT_INTERVAL;
             if let Err(cause) = webhook.send_heartbeat().await {
                 tracing::warn!(cause = cause.to_string(), "failed to send the heartbeat");
             }
         }
-        // A follower leaves alerting to the leader.
-        let should_alert = webhook.has_alert_url() && (is_leader || !app.limit_status.is_confirmed());
-        if !should_alert {
-            waiting.clear();
-            tracker = FindingTracker::default();
-            reporter.skip();
-            continue;
-        }
-        send_alerts(app, leader, webhook, &mut tracker, &mut waiting).await;
-        reporter.report(&if waiting.is_empty() { Ok(()) } else { Err("the webhook did not accept an alert") });
     }
-}
-
-async fn send_alerts(
-    app: &App,
-    leader: &Leader,
-    webhook: &Webhook,
-    tracker: &mut FindingTracker,
-    waiting: &mut VecDeque<Value>,
-) {
-    let (local, others, nodes) = tokio::join!(
-        local_findings(app),
-        peers::query_all(leader, FindingsCall, PEER_TIMEOUT),
-        cluster_findings::collect(leader)
-    );
-    let mut found = merge(local, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
-    found.extend(nodes);
-    let cluster = leader.group().cluster_id().map(hex::encode).unwrap_or_default();
-    let alerts = tracker.update(found, clock::boot());
-    waiting.extend(alerts.iter().map(|(is_resolved, finding)| alert_payload(&cluster, *is_resolved, finding)));
-    while let Some(alert) = waiting.front() {
-        if let Err(cause) = webhook.send(alert).await {
-            tracing::warn!(cause = cause.to_string(), %alert, "the webhook did not accept an alert; it will be retried");
-            break;
-        }
-        waiting.pop_front();
-    }
-    // When the queue overflows, drop the oldest alerts, which are the least useful.
-    waiting.drain(..waiting.len().saturating_sub(QUEUED_MAX));
 }
 
 #[cfg(test)]

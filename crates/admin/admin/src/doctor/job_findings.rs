@@ -76,6 +76,7 @@ fn describe_impact(job: &str) -> &'static str {
         "stats-retention" => "Old statistics are not deleted",
         "price-refresh" | "price-catalog" | "price-corrections" => "Costs can be based on outdated prices",
         "quota-alerts" | "usage-alerts" | "guardrail-alerts" | "finding-alerts" => "Alerts are delayed",
+        "model-alerts" | "alert-delivery" | "alert-settings" => "Alerts are delayed",
         "marketplace" | "marketplace-reports" => "Marketplace offers and payments are delayed",
         "trace-export" => "Traces are lost",
         "batch-cleanup" | "cache-cleanup" | "usage-retention" | "decision-retention" | "response-retention" => {

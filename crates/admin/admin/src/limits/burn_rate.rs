@@ -74,11 +74,15 @@ fn format_warning(team: &str, budget_nano_usd: u64, day: &str) -> String {
     format!("{TEAM_PREFIX}{team}{TEAM_SUFFIX}{} budget by {day}", base::format::money(budget_nano_usd))
 }
 
+/// Returns the name of the team that a budget warning is about.
+pub(crate) fn team_name(warning: &str) -> Option<&str> {
+    warning.strip_prefix(TEAM_PREFIX)?.rsplit_once(TEAM_SUFFIX).map(|(team, _)| team)
+}
+
 /// Returns the recommended commands for a budget warning. They include the team's name, which is extracted from the
 /// text of `warning`.
 pub(crate) fn recommended_commands(warning: &str) -> String {
-    let team =
-        warning.strip_prefix(TEAM_PREFIX).and_then(|rest| rest.rsplit_once(TEAM_SUFFIX)).map_or("", |(team, _)| team);
+    let team = team_name(warning).unwrap_or_default();
     format!(
         "Run `gateway usage export --by day,key --team {}` to see which keys are spending the most. To raise the \
          budget temporarily, use `gateway quota extra {}` with `--extra-usd` and `--until`",

@@ -4,6 +4,7 @@
 //! are never shown, and an omitted key keeps its value. [`settings`] builds on them to export and apply all other
 //! settings too (decision 0056).
 
+mod alerts;
 mod capacity;
 mod checks;
 mod coverage;

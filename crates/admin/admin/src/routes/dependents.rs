@@ -45,6 +45,8 @@ enum Dependent {
     CodingAgent,
     /// The permission to use marketplace suppliers.
     MarketplaceAccess,
+    /// The named alert rule.
+    AlertRule(String),
 }
 
 impl fmt::Display for Dependent {
@@ -60,6 +62,7 @@ impl fmt::Display for Dependent {
             Self::Guardrail(name) => write!(f, "the override of guardrail \"{name}\""),
             Self::CodingAgent => f.write_str("the coding agent setting"),
             Self::MarketplaceAccess => f.write_str("the marketplace access"),
+            Self::AlertRule(name) => write!(f, "the alert rule \"{name}\""),
         }
     }
 }
@@ -72,10 +75,15 @@ async fn catch_up(admin: &Admin) {
     admin.settings.rules.documents().catch_up().await;
 }
 
-/// Returns the references in the ledger and in the guardrail rules. This does not need the database.
+/// Returns the references in the ledger, the guardrail rules and the alert rules. This does not need the database.
 fn cluster_references(admin: &Admin) -> References {
     let mut references = admin.capacity.leader().with_state(ledger_references);
     references.extend(guardrail_references(admin));
+    for (name, rule) in &admin.alerts.settings().active().rules {
+        let team = rule.team.map(|id| Subject::Tenant(Scope { kind: ScopeKind::Team, id }));
+        let subjects = rule.settings.models.iter().cloned().map(Subject::ModelName).chain(team);
+        references.extend(subjects.map(|subject| (subject, Dependent::AlertRule(name.clone()))));
+    }
     references
 }
 

@@ -47,7 +47,7 @@ fn gateway_url(admin: &Admin, headers: &HeaderMap, uri: &Uri) -> Result<String, 
 }
 
 fn code_cipher(admin: &Admin) -> Cipher {
-    Cipher::derive("devices", &hex::encode(admin.key.0.0))
+    Cipher::derive("devices", &hex::encode(admin.key.hash.0))
 }
 
 /// Returns the short code that a user confirms in the browser during a device login. It is derived from `device_code`,

@@ -26,14 +26,15 @@ const DEFAULT_REJECTIONS: u64 = 50;
 pub(super) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<DoctorReport> {
     let local = local_findings(&admin.app).await;
     let leader = admin.capacity.leader();
-    let (access, prices, others, cluster) = tokio::join!(
+    let (alerts, access, prices, others, cluster) = tokio::join!(
+        super::alerts::findings::findings(&admin),
         super::access_findings::findings(&admin),
         super::unpriced::findings(&admin),
         peers::query_all(leader, FindingsCall, PEER_TIMEOUT),
         cluster_findings::collect(leader)
     );
     let mut found = merge(local, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
-    found.extend(cluster.into_iter().chain(access).chain(prices));
+    found.extend(cluster.into_iter().chain(access).chain(prices).chain(alerts));
     found.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     Ok(Reply::ok(&DoctorReport {
         node_id: Some(leader.group().identity().node_id),

@@ -71,6 +71,8 @@ mod validation;
 pub use all_routes::{Requirement, RouteRule, paths_without_rule, route_rules, router};
 pub use price_fields::price_input;
 
+use crate::alerting::{Dispatcher, SecretCipher, SettingsCache};
+use crate::background::alerts::AlertSources;
 use crate::background::telemetry::Telemetry;
 use crate::doctor::monitor;
 use crate::error::AdminError;
@@ -117,6 +119,7 @@ pub struct Admin {
     unpriced_search: unpriced::LastSearch,
     settings: SharedSettings,
     time_rules: TimeRules,
+    alerts: Dispatcher,
     telemetry: Telemetry,
     /// The settings for the external price catalog from which model prices are updated automatically.
     price_catalogue: PriceCatalogue,
@@ -147,7 +150,9 @@ impl Admin {
         let identity = app.identity.clone();
         let leader = capacity.leader().clone();
         monitor::start(&app);
-        finding_alerts::start(&app, leader.clone());
+        let alert_settings = SettingsCache::open(identity.clone(), key.cipher.clone(), app.webhook.clone(), data_dir);
+        let alerts = Dispatcher::start(identity.clone(), alert_settings.await);
+        finding_alerts::start(&app, leader.clone(), &alerts);
         config_drift::start(&app, leader.clone());
         database_check::start(&app, capacity.quotas());
         burn_rate::start(&app, capacity.quotas());
@@ -176,6 +181,7 @@ impl Admin {
             unpriced_search: unpriced::LastSearch::default(),
             settings,
             time_rules,
+            alerts,
             telemetry,
             price_catalogue: config.price_catalogue.clone(),
             file_only_models: false,
@@ -196,6 +202,11 @@ impl Admin {
     #[must_use]
     pub fn with_file_only_models(self, file_only_models: bool) -> Self {
         Self { file_only_models, ..self }
+    }
+
+    /// Starts the jobs that raise alerts about quotas, usage, guardrails and models.
+    pub fn start_alerts(&self, sources: AlertSources) {
+        crate::background::alerts::start(sources, self.capacity.leader(), &self.alerts);
     }
 
     /// Sets the identity providers that users sign in with.
@@ -252,19 +263,22 @@ impl std::fmt::Debug for Admin {
     }
 }
 
-/// The admin key. Only its hash is stored.
+/// The admin key. Only its hash and a key that is derived from it are stored.
 #[derive(Clone, Debug)]
-pub struct AdminKey(KeyHash);
+pub struct AdminKey {
+    hash: KeyHash,
+    cipher: SecretCipher,
+}
 
 impl AdminKey {
     /// Creates the admin key by hashing the configured secret.
     pub fn new(secret: &str) -> Self {
-        Self(KeyHash::from_secret(secret))
+        Self { hash: KeyHash::from_secret(secret), cipher: SecretCipher::new(secret) }
     }
 
     /// Returns whether `presented` is the admin key. The comparison runs in constant time.
     pub fn matches(&self, presented: &str) -> bool {
-        self.0 == KeyHash::from_secret(presented)
+        self.hash == KeyHash::from_secret(presented)
     }
 }
 

@@ -54,7 +54,7 @@ const MANUAL: &[(&[&str], &str)] = &[
         &["success_callback", "failure_callback", "callbacks"],
         "Use request logs, traces and metrics instead. See docs/observability/overview.md",
     ),
-    (&["alerting"], "Set `quotas.alert_url` to your webhook. See docs/observability/alerts.md"),
+    (&["alerting"], "Run `gateway alert destination set`. See docs/observability/alerts.md"),
     (
         &["enable_jwt_auth", "litellm_jwtauth", "LiteLLM_JWTKeyMapping", "LiteLLM_SSOConfig"],
         "Add an `[issuers.NAME]` section to the gateway's configuration",

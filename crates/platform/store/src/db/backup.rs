@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// The tables to back up, as `(table, column to sort by)`. They are listed in dependency order, so that each table
 /// references only earlier tables. The `id` column of `outbox` is only used for sorting and is not backed up, because
 /// the database generates it.
-const TABLES: [(&str, &str); 15] = [
+const TABLES: [(&str, &str); 17] = [
     ("teams", "id"),
     ("users", "id"),
     ("api_keys", "id"),
@@ -30,6 +30,8 @@ const TABLES: [(&str, &str); 15] = [
     ("answer_caches", "scope_id"),
     ("spent_elsewhere", "scope"),
     ("import_baselines", "source"),
+    ("alert_destinations", "name"),
+    ("alert_rules", "name"),
     ("outbox", "id"),
 ];
 const GENERATED_COLUMN: (&str, &str) = ("outbox", "id");

@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-const TABLES: [&str; 47] = [
+const TABLES: [&str; 50] = [
     "teams",
     "users",
     "more_teams",
@@ -39,6 +39,9 @@ const TABLES: [&str; 47] = [
     "answer_caches",
     "spent_elsewhere",
     "import_baselines",
+    "alert_destinations",
+    "alert_rules",
+    "open_alerts",
     "state_origins",
     "config_plans",
     "config_plan_steps",

@@ -1,22 +1,19 @@
-//! Alerts the webhook about requests that a guardrail rule blocked.
+//! Raises alerts about requests that a guardrail rule blocked.
 //!
 //! Each rule and team gets at most one alert per hour, with the number of requests since the previous alert. Nodes add
 //! up the counts in the database. A node that finds counts to report marks them as reported and then sends the alerts.
 //! Unsent alerts are lost when that node exits.
 
-use super::{Alert, AlertContext, QUEUED_MAX, RETRY_PERIOD_US, send_oldest};
-use futures_util::future::BoxFuture;
-use jobs::Reporter;
+use crate::alerting::{Alert, Dispatcher};
+use jobs::Outcome;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use std::collections::VecDeque;
 use std::time::Duration;
 use store::db::Database;
 use store::db::sql::{Row, sql};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between two alerts about the same guardrail rule and team, in microseconds.
 const COOLDOWN_US: u64 = 3_600_000_000;
 
@@ -29,37 +26,15 @@ struct BlockedCount {
     requests: u64,
 }
 
-/// Polls the database for blocked requests and sends their alerts. Runs until the process exits.
-pub(super) fn run<'a>(sender: &'a AlertContext, reporter: &'a Reporter) -> BoxFuture<'a, ()> {
-    let AlertContext { leader, identity, webhook } = sender;
-    Box::pin(async move {
-        let (mut waiting, mut pause): (VecDeque<Alert>, _) = (VecDeque::new(), Duration::ZERO);
-        let mut ticker = interval(POLL_INTERVAL);
-        let mut next = Instant::now();
-        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            waiting.retain(|alert| leader.ledger_time().0.saturating_sub(alert.at.0) < RETRY_PERIOD_US);
-            tokio::select! {
-                _ = ticker.tick(), if waiting.len() < QUEUED_MAX => {
-                    let now_us = base::clock::wall_us();
-                    let found = claim_unreported(identity.database(), now_us).await;
-                    // A successful query must not hide a failing webhook.
-                    if waiting.is_empty() {
-                        reporter.report(&found);
-                    }
-                    for refusals in found.unwrap_or_default() {
-                        let alert = Alert { at: leader.ledger_time(), ..build_alert(&refusals, now_us) };
-                        tracing::warn!(id = alert.id, alert = %alert.body, "a guardrail blocked requests");
-                        waiting.push_back(alert);
-                    }
-                }
-                () = sleep_until(next), if !waiting.is_empty() => {
-                    pause = send_oldest(&mut waiting, identity, webhook.as_ref(), pause, reporter).await;
-                    next = Instant::now() + pause;
-                }
-            }
-        }
-    })
+/// Publishes the alerts for the blocked requests that are due.
+pub(super) async fn poll(dispatcher: &Dispatcher) -> Outcome {
+    let now_us = base::clock::wall_us();
+    for blocked in claim_unreported(dispatcher.identity().database(), now_us).await? {
+        let alert = build_alert(&blocked, now_us);
+        tracing::warn!(id = alert.id(), alert = %alert.body, "a guardrail blocked requests");
+        dispatcher.publish(alert).await;
+    }
+    Ok(())
 }
 
 /// Returns the number of blocked requests for each guardrail and team that is due for an alert. Marks these requests as
@@ -83,7 +58,7 @@ fn build_alert(blocked: &BlockedCount, now_us: u64) -> Alert {
     let body = json!({
         "id": id, "type": "firewall_refused", "scope": scope, "name": null, "rule": rule, "refused": refused,
     });
-    Alert { at: Default::default(), scope: team.map(|id| Scope { kind: ScopeKind::Team, id }), id, body }
+    Alert { scope: team.map(|id| Scope { kind: ScopeKind::Team, id }), team: *team, body }
 }
 
 #[cfg(test)]
@@ -91,7 +66,6 @@ mod tests {
     use super::*;
     use engine::webhook::Webhook;
     use gateway_config::{Quotas, Secret};
-    use store::identity::Identity;
 
     async fn refuse(database: &Database, team: &str, count: u64) {
         let add = sql("INSERT INTO firewall_refusals (rule, team, refused) VALUES ('card', $1, $2) \
@@ -129,22 +103,16 @@ mod tests {
     async fn the_alert_contains_the_rule_team_and_count() {
         // In production, the program installs the crypto provider at startup.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let hook = support::WebhookReceiver::start(&[500]).await.unwrap();
+        let hook = support::WebhookReceiver::start(&[]).await.unwrap();
         let webhook =
             Webhook::from_config(&Quotas { alert_url: Secret::new(hook.url()), ..Quotas::default() }).unwrap().unwrap();
-        let dir = tempfile::tempdir().unwrap();
-        let identity = Identity::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
         let blocked = BlockedCount { rule: "card".to_owned(), team: None, requests: 7 };
-        let mut waiting = VecDeque::from([build_alert(&blocked, 1)]);
-        let reporter = identity.jobs().reporter(jobs::Job::new("alerts"));
-        let pause = send_oldest(&mut waiting, &identity, Some(&webhook), Duration::ZERO, &reporter).await;
-        assert_eq!((pause, waiting.len()), (Duration::from_secs(1), 1));
-        assert_eq!(send_oldest(&mut waiting, &identity, Some(&webhook), pause, &reporter).await, Duration::ZERO);
-        assert!(waiting.is_empty());
-        let mut payload: serde_json::Value = serde_json::from_slice(&hook.wait_calls(2).await[1].body).unwrap();
+        webhook.send(&build_alert(&blocked, 1).body).await.unwrap();
+        let mut payload: serde_json::Value = serde_json::from_slice(&hook.wait_calls(1).await[0].body).unwrap();
         assert_eq!(payload["id"].take().as_str().map(str::len), Some(32));
         let message = "Guardrail \"card\" blocked 7 requests from API keys without a team.";
-        let expected = json!({ "id": null, "type": "firewall_refused", "what": message, "scope": null, "name": null, "rule": "card", "refused": 7 });
+        let expected = json!({ "id": null, "type": "firewall_refused", "what": message, "scope": null, "name": null,
+            "rule": "card", "refused": 7 });
         assert_eq!(payload, expected);
     }
 }

@@ -7,7 +7,7 @@
 const NOT_EXPORTED: [(&str, &[&str]); 11] = [
     ("the secrets of API keys", &["post /keys/{key}/rotate"]),
     (
-        "provider API keys, credentials in URLs and guardrail word lists",
+        "provider API keys, credentials in URLs, guardrail word lists and the URLs and keys of alert destinations",
         &["put /target-keys/{*target}", "delete /target-keys/{*target}"],
     ),
     (
@@ -96,6 +96,10 @@ mod tests {
         "put /guarantees/{*model}",
         "put /time-rules/{rule}",
         "delete /time-rules/{rule}",
+        "put /alert-destinations/{destination}",
+        "delete /alert-destinations/{destination}",
+        "put /alert-rules/{rule}",
+        "delete /alert-rules/{rule}",
         "put /aliases/{*alias}",
         "delete /aliases/{*alias}",
         "put /config",

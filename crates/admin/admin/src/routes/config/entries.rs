@@ -23,12 +23,14 @@ pub(super) enum Section {
     BuiltinPrices,
     Reservations,
     Schedules,
+    AlertDestinations,
+    AlertRules,
     Guardrails,
     GuardrailSettings,
 }
 
 impl Section {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 13] = [
         Self::Profiles,
         Self::Teams,
         Self::Users,
@@ -38,6 +40,8 @@ impl Section {
         Self::BuiltinPrices,
         Self::Reservations,
         Self::Schedules,
+        Self::AlertDestinations,
+        Self::AlertRules,
         Self::Guardrails,
         Self::GuardrailSettings,
     ];
@@ -54,6 +58,8 @@ impl Section {
             Self::BuiltinPrices => "builtin_prices",
             Self::Reservations => "reservations",
             Self::Schedules => "time_rules",
+            Self::AlertDestinations => "alert_destinations",
+            Self::AlertRules => "alert_rules",
             Self::Guardrails => "firewall",
             Self::GuardrailSettings => "firewall_settings",
         }
@@ -80,7 +86,7 @@ impl Section {
 
     /// Returns whether deleting an entry destroys more than its settings, such as a secret or a price history.
     pub(super) fn needs_prune(self) -> bool {
-        self.tenant_kind().is_some() || self == Self::Prices
+        self.tenant_kind().is_some() || matches!(self, Self::Prices | Self::AlertDestinations)
     }
 
     pub(super) fn is_guardrail(self) -> bool {

@@ -73,6 +73,7 @@ pub(super) fn plan(
     tenants::drop_profile_limits(current, &mut target.settings);
     check_dependencies(&target.settings)?;
     check_references(&target.settings)?;
+    super::alerts::check_destinations(&target.settings)?;
     guardrails::check_policy(&target.settings)?;
     Ok(target)
 }
@@ -178,6 +179,8 @@ impl Planner<'_> {
             Section::BuiltinPrices => to_object(&parse::<SetBuiltinPricesRequest>(fields)?),
             Section::Reservations => capacity::normalize_reservations(admin, fields)?,
             Section::Schedules => capacity::normalize_schedule(admin, fields, current.filter(|_| !is_complete))?,
+            Section::AlertDestinations => super::alerts::normalize_destination(name, fields, current)?,
+            Section::AlertRules => super::alerts::normalize_rule(name, fields)?,
             Section::Guardrails => return guardrails::normalize_rule(name, fields, current, is_complete),
             Section::GuardrailSettings => guardrails::normalize_settings(fields)?,
         }))
@@ -228,7 +231,7 @@ fn check_references(settings: &Settings) -> Result<(), AdminError> {
     Err(AdminError::invalid("prune", problem))
 }
 
-/// Fails if a reservation, schedule or guardrail refers to one of the `deleted` models, targets and aliases.
+/// Fails if a reservation, schedule, guardrail or alert rule refers to a `deleted` model, target or alias.
 pub(super) fn check_deleted_models(settings: &Settings, deleted: &BTreeSet<String>) -> Result<(), AdminError> {
     for section in REFERRING_SECTIONS {
         for (name, entry) in settings.entries(section) {
@@ -236,9 +239,11 @@ pub(super) fn check_deleted_models(settings: &Settings, deleted: &BTreeSet<Strin
             let overrides = ["modes", "allow_for"].into_iter().filter_map(|name| field(name)?.as_object()).flatten();
             let agents = items(field("coding_agents")).iter().filter_map(Value::as_str);
             let scopes = overrides.map(|(scope, _)| scope.as_str()).chain(agents);
+            let alerted = items(field("models").filter(|_| section == Section::AlertRules));
             let mut models = scopes
                 .filter_map(|scope| scope.strip_prefix("model:"))
                 .chain(items(field("set")).iter().filter_map(|item| item["of"].as_str()))
+                .chain(alerted.iter().filter_map(Value::as_str))
                 .chain((section == Section::Reservations).then_some(name.as_str()));
             if let Some(model) = models.find(|model| deleted.contains(*model)) {
                 let problem =

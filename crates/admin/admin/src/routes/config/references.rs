@@ -9,8 +9,8 @@ use std::collections::{BTreeSet, HashMap};
 pub(super) const TENANT_SECTIONS: [Section; 3] = [Section::Teams, Section::Users, Section::Keys];
 
 /// The other sections whose entries can refer to keys, users, teams and models.
-pub(super) const REFERRING_SECTIONS: [Section; 4] =
-    [Section::Reservations, Section::Schedules, Section::Guardrails, Section::GuardrailSettings];
+pub(super) const REFERRING_SECTIONS: [Section; 5] =
+    [Section::Reservations, Section::Schedules, Section::AlertRules, Section::Guardrails, Section::GuardrailSettings];
 
 /// The names and IDs of keys, users and teams.
 #[derive(Debug, Default)]
@@ -116,6 +116,13 @@ fn rewrite(section: Section, fields: &mut JsonObject, models: &BTreeSet<String>,
                     || rewrite_text(item.get_mut("of"), |scope| rewrite_scope(scope, replace))
             });
         }
+        Section::AlertRules => {
+            // Without its team, the rule would send the alerts of all teams.
+            if !rewrite_text(fields.get_mut("team"), |name| replace(Section::Teams, name)) {
+                fields.clear();
+            }
+        }
+        Section::AlertDestinations => {}
         Section::Guardrails => {
             for field in ["modes", "allow_for"] {
                 let Some(Value::Object(scopes)) = fields.get_mut(field) else { continue };

@@ -14,6 +14,7 @@ pub(super) async fn read(api: &LocalApi) -> Result<Settings, AdminError> {
     tenants::read(&api.admin, &mut settings).await?;
     prices::read(&api.admin, &mut settings).await?;
     capacity::read(api, &mut settings).await?;
+    super::alerts::read(&api.admin, &mut settings).await?;
     guardrails::read(&api.admin, &mut settings).await;
     let directory = Directory::new(&settings);
     for section in Section::ALL {

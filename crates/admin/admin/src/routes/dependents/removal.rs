@@ -150,6 +150,7 @@ async fn remove_leftovers(
                         .await?;
                 }
                 Dependent::Cache => caches.push(*scope),
+                Dependent::AlertRule(name) => _ = crate::routes::alerts::rules::delete(admin, name).await?,
                 Dependent::Guardrail(_) | Dependent::CodingAgent => {
                     let is_team = scope.kind == ScopeKind::Team;
                     guarded.insert(if is_team { RuleScope::Team(scope.id) } else { RuleScope::Key(scope.id) });

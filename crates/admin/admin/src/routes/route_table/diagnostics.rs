@@ -8,6 +8,18 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         serve(api::doctor::LIST_ISSUES, doctor::findings),
         serve(api::alerts::TEST, alerts::test).read_only(),
+        serve(api::alert_destinations::LIST, alerts::destinations::list),
+        serve(api::alert_destinations::SET, alerts::destinations::set)
+            .root_only()
+            .redact_body()
+            .audit_as("alert_destination.set"),
+        serve(api::alert_destinations::DELETE, alerts::destinations::remove)
+            .root_only()
+            .audit_as("alert_destination.delete"),
+        serve(api::alert_destinations::TEST, alerts::destinations::test).read_only(),
+        serve(api::alert_rules::LIST, alerts::rules::list),
+        serve(api::alert_rules::SET, alerts::rules::set).audit_as("alert_rule.set"),
+        serve(api::alert_rules::DELETE, alerts::rules::remove).audit_as("alert_rule.delete"),
         serve(api::rejections::LIST, doctor::list_rejections),
         serve(api::activity::GET, doctor::activity),
         serve(api::explanations::EXPLAIN, explain_request::explain_any).for_lead(),
