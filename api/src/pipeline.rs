@@ -235,7 +235,10 @@ pub(crate) async fn infer(
         Err(error) => Err(error),
     };
     guard.finish(&result);
-    result
+    match context.recording.take() {
+        Some(recording) => recording.finish(result),
+        None => result,
+    }
 }
 
 async fn serve(

@@ -418,6 +418,51 @@ CREATE TABLE import_baselines (
     settings TEXT NOT NULL
 );
 
+-- Content capture (decision 0060). A policy selects the requests of a key or team. A reader is a key or user.
+CREATE TABLE capture_policies (
+    scope_id       BYTEA PRIMARY KEY NOT NULL,
+    scope_kind     TEXT NOT NULL,
+    sample_percent BIGINT NOT NULL,
+    ends_at        BIGINT
+);
+CREATE TABLE capture_readers (
+    scope_id   BYTEA PRIMARY KEY NOT NULL,
+    scope_kind TEXT NOT NULL
+);
+
+-- The location of each captured request's content. `erased_at` is set when the content is due for deletion.
+CREATE TABLE capture_records (
+    request_id  BYTEA PRIMARY KEY NOT NULL,
+    node        BIGINT NOT NULL,
+    in_bucket   BIGINT NOT NULL,
+    key_id      BYTEA NOT NULL,
+    user_id     BYTEA,
+    team_id     BYTEA,
+    model       TEXT NOT NULL,
+    http_status BIGINT,
+    bytes       BIGINT NOT NULL,
+    created_at  BIGINT NOT NULL,
+    is_stored   BIGINT NOT NULL DEFAULT 0,
+    erased_at   BIGINT
+);
+CREATE INDEX capture_records_node ON capture_records (node, request_id, bytes);
+CREATE INDEX capture_records_key ON capture_records (key_id, request_id);
+CREATE INDEX capture_records_user ON capture_records (user_id, request_id) WHERE user_id IS NOT NULL;
+CREATE INDEX capture_records_team ON capture_records (team_id, request_id) WHERE team_id IS NOT NULL;
+CREATE INDEX capture_records_erased ON capture_records (node, in_bucket) WHERE erased_at IS NOT NULL;
+
+-- A reader loses its permission with any change that could hand its credential to someone else.
+CREATE FUNCTION revoke_capture_reader() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    DELETE FROM capture_readers WHERE scope_id = OLD.id;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER capture_reader_key_changed AFTER UPDATE OF key_hash, user_id ON api_keys FOR EACH ROW
+    WHEN (NEW.key_hash IS DISTINCT FROM OLD.key_hash OR NEW.user_id IS DISTINCT FROM OLD.user_id)
+    EXECUTE FUNCTION revoke_capture_reader();
+CREATE TRIGGER capture_reader_user_changed AFTER UPDATE OF email ON users FOR EACH ROW
+    WHEN (NEW.email IS DISTINCT FROM OLD.email) EXECUTE FUNCTION revoke_capture_reader();
+
 -- The receivers of alerts (decision 0061). `secrets` is encrypted, and is empty until a URL or key is set.
 CREATE TABLE alert_destinations (
     name         TEXT PRIMARY KEY NOT NULL,

@@ -398,6 +398,48 @@ CREATE TABLE import_baselines (
     settings TEXT NOT NULL
 ) STRICT;
 
+-- Content capture (decision 0060). A policy selects the requests of a key or team. A reader is a key or user.
+CREATE TABLE capture_policies (
+    scope_id       BLOB PRIMARY KEY NOT NULL,
+    scope_kind     TEXT NOT NULL,
+    sample_percent INTEGER NOT NULL,
+    ends_at        INTEGER
+) STRICT;
+CREATE TABLE capture_readers (
+    scope_id   BLOB PRIMARY KEY NOT NULL,
+    scope_kind TEXT NOT NULL
+) STRICT;
+
+-- The location of each captured request's content. `erased_at` is set when the content is due for deletion.
+CREATE TABLE capture_records (
+    request_id  BLOB PRIMARY KEY NOT NULL,
+    node        INTEGER NOT NULL,
+    in_bucket   INTEGER NOT NULL,
+    key_id      BLOB NOT NULL,
+    user_id     BLOB,
+    team_id     BLOB,
+    model       TEXT NOT NULL,
+    http_status INTEGER,
+    bytes       INTEGER NOT NULL,
+    created_at  INTEGER NOT NULL,
+    is_stored   INTEGER NOT NULL DEFAULT 0,
+    erased_at   INTEGER
+) STRICT, WITHOUT ROWID;
+CREATE INDEX capture_records_node ON capture_records (node, request_id, bytes);
+CREATE INDEX capture_records_key ON capture_records (key_id, request_id);
+CREATE INDEX capture_records_user ON capture_records (user_id, request_id) WHERE user_id IS NOT NULL;
+CREATE INDEX capture_records_team ON capture_records (team_id, request_id) WHERE team_id IS NOT NULL;
+CREATE INDEX capture_records_erased ON capture_records (node, in_bucket) WHERE erased_at IS NOT NULL;
+
+-- A reader loses its permission with any change that could hand its credential to someone else.
+CREATE TRIGGER capture_reader_key_changed AFTER UPDATE OF key_hash, user_id ON api_keys
+WHEN NEW.key_hash IS NOT OLD.key_hash OR NEW.user_id IS NOT OLD.user_id BEGIN
+    DELETE FROM capture_readers WHERE scope_id = OLD.id;
+END;
+CREATE TRIGGER capture_reader_user_changed AFTER UPDATE OF email ON users WHEN NEW.email IS NOT OLD.email BEGIN
+    DELETE FROM capture_readers WHERE scope_id = OLD.id;
+END;
+
 -- The receivers of alerts (decision 0061). `secrets` is encrypted, and is empty until a URL or key is set.
 CREATE TABLE alert_destinations (
     name         TEXT PRIMARY KEY NOT NULL,

@@ -123,6 +123,7 @@ impl Node {
             circuits: capacity.start_circuits(&api.circuit),
             response_store: capacity.start_response_store(data.path().join("answers"), &api.idempotency),
             upload_dir: data.path().to_owned(),
+            capture_dir: data.path().join("captures"),
             prices: prices.clone(),
             metrics: Arc::new(metrics),
             duplicates,
@@ -131,7 +132,7 @@ impl Node {
         let app = App::new(&api, parts)?;
         app.start_token_renewals();
         engine::replica_watch::start(&app, capacity.leader().clone());
-        app.cache_settings.reload().await;
+        tokio::join!(app.cache_settings.reload(), app.capture.start(&identity, journal.clone(), app.low_disk_percent));
         let batches = Batches::new(&api, app.clone(), (*group).clone(), data.path()).map_err(anyhow::Error::msg)?;
         let admin_key = reveal_secret("admin_key", &api.identity.admin_key)?;
         let key = AdminKey::new(&admin_key);

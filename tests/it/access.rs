@@ -1,6 +1,7 @@
 //! Access control where features meet: identities, delegated keys, sign-outs, IP allow-lists and the route table.
 
 mod allow_lists;
+mod captured_content;
 mod company;
 mod delegation;
 mod identity_providers;

@@ -16,6 +16,7 @@ mod billing;
 mod browser;
 mod bursts;
 mod capacity;
+mod capture;
 mod catalogue;
 mod certificates;
 mod circuits;

@@ -97,6 +97,14 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         Some(line) => line.before_call(&outgoing.path, &outgoing.body.body).await?.map(Box::new),
         None => None,
     };
+    context.log.is_captured = app.capture.record_attempt(&mut context.recording, || engine::capture::Attempt {
+        request: context.arrival.id,
+        caller: &read.caller,
+        model: &read.estimate.model,
+        outline: &read.outline,
+        body: &read.body,
+        screening: read.screening.as_ref(),
+    });
     let sent = send(app, &mut read, &chosen, (admitted, probe, checkout), (outgoing, batch_response), context).await?;
     read.attempts.calls = read.attempts.calls.saturating_add(1);
     log_failure(&read, context, &sent.outcome);

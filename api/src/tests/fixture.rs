@@ -67,6 +67,7 @@ impl Gateway {
             limit_status: Arc::new(limit_status::NoLimits),
             circuits: engine::Circuits::disabled(),
             upload_dir: dir.path().to_owned(),
+            capture_dir: dir.path().join("captures"),
             response_store: engine::ResponseStoreHandle::disabled(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
             duplicates: engine::duplicate_instances::DuplicateInstances::default(),

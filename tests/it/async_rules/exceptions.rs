@@ -176,7 +176,7 @@ pub(super) const BLOCKING: &[(&str, &[&str])] = &[
     (
         "Validates the configuration at startup, on reload or in an admin route. `Secret::reveal` uses `blocking::in_place` there.",
         &[
-            "crates/platform/config/src/batches.rs: check",
+            "crates/platform/config/src/bucket.rs: check",
             "crates/platform/config/src/check.rs",
             "crates/platform/config/src/marketplace.rs: check",
             "crates/platform/config/src/secret.rs: reveal_address",

@@ -10,6 +10,7 @@
 //!   earlier and later releases during an upgrade.
 
 pub mod access;
+pub mod capture;
 pub mod cluster;
 pub mod diagnostics;
 pub mod guardrails;

@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod cache_sync;
+pub(crate) mod capture_sync;
 pub(crate) mod config_drift;
 pub(crate) mod database_check;
 pub(crate) mod events;

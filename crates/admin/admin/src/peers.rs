@@ -6,6 +6,7 @@
 use admin_api::diagnostics::activity::Activity;
 use admin_api::diagnostics::rejections::Rejection;
 use engine::active_findings::Finding;
+use engine::capture::CaptureCounts;
 use engine::screening::examples::Example;
 use futures_util::future::join_all;
 use raft::{Leader, SettingsMessage};
@@ -63,6 +64,10 @@ calls_without_arguments! {
     ActivityCall("activity/") -> Activity;
     /// Returns the number of entries and the size in bytes of each of the node's response caches, by cache ID.
     CacheSizesCall("caches/") -> BTreeMap<String, (u64, u64)>;
+    /// Returns the node's content capture statistics.
+    CaptureCountsCall("capture/counts") -> CaptureCounts;
+    /// Makes the node reload the capture policies, and returns whether it succeeded.
+    ReloadCaptureCall("capture/reload") -> bool;
     /// Returns one checksum of all models in the node's configuration file.
     ConfigChecksumCall("file-models/sum") -> String;
     /// Returns a hash of each model in the node's configuration file.
@@ -117,11 +122,29 @@ impl PeerCall for RejectionsCall {
     }
 }
 
+/// A peer call that returns the encrypted content of a captured request from the receiving node's disk, in base64. The
+/// response is `None` if the content does not exist, or a message if it cannot be read.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct CaptureContentCall {
+    pub(crate) request: [u8; 16],
+}
+
+impl PeerCall for CaptureContentCall {
+    type Response = Result<Option<String>, String>;
+
+    fn name(&self) -> String {
+        format!("capture/{}", hex::encode(self.request))
+    }
+}
+
 /// A call that this node has received.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum IncomingCall {
     Activity(ActivityCall),
     CacheSizes(CacheSizesCall),
+    CaptureContent(CaptureContentCall),
+    CaptureCounts(CaptureCountsCall),
+    ReloadCapture(ReloadCaptureCall),
     ConfigChecksum(ConfigChecksumCall),
     ConfigModels(ConfigModelsCall),
     Database(DatabaseCall),
@@ -140,6 +163,8 @@ impl IncomingCall {
         Some(match name {
             ActivityCall::NAME => Self::Activity(ActivityCall),
             CacheSizesCall::NAME => Self::CacheSizes(CacheSizesCall),
+            CaptureCountsCall::NAME => Self::CaptureCounts(CaptureCountsCall),
+            ReloadCaptureCall::NAME => Self::ReloadCapture(ReloadCaptureCall),
             ConfigChecksumCall::NAME => Self::ConfigChecksum(ConfigChecksumCall),
             ConfigModelsCall::NAME => Self::ConfigModels(ConfigModelsCall),
             DatabaseCall::NAME => Self::Database(DatabaseCall),
@@ -149,6 +174,7 @@ impl IncomingCall {
             ReachableNodesCall::NAME => Self::ReachableNodes(ReachableNodesCall),
             _ => match name.split_once('/')? {
                 ("caches", id) => Self::InvalidateCache(InvalidateCacheCall { id: parse_id(id)? }),
+                ("capture", id) => Self::CaptureContent(CaptureContentCall { request: parse_id(id)? }),
                 ("refusals", filter) => Self::Rejections(RejectionsCall { filter_json: filter.to_owned() }),
                 _ => return None,
             },

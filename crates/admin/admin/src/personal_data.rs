@@ -45,6 +45,7 @@ pub const DATA_STORES: &[DataStore] = &[
             "batch_files",
             "batch_lines",
             "batches",
+            "capture_records",
             "config_plan_steps",
             "device_sign_ins",
             "price_corrections",
@@ -65,6 +66,8 @@ pub const DATA_STORES: &[DataStore] = &[
             "alert_rules",
             "answer_caches",
             "budget_corrections",
+            "capture_policies",
+            "capture_readers",
             "closed_months",
             "clusters",
             "config_plans",
@@ -142,6 +145,16 @@ pub const DATA_STORES: &[DataStore] = &[
             data: "The content of uploaded files and batch results",
             reason: "A background job deletes it within a minute, or after the batch ends. A node that is down \
                      deletes its copy when it starts.",
+        },
+    },
+    DataStore {
+        tables: &[],
+        entries: &["captures"],
+        treatment: Treatment::Remains {
+            store: "captured_content",
+            data: "Captured prompts and responses, which can no longer be read",
+            reason: "A background job deletes them from the nodes and the bucket, starting within seconds. A node that \
+                     is down deletes its files when it starts.",
         },
     },
     DataStore {

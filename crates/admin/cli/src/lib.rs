@@ -6,6 +6,7 @@ mod alerts;
 mod batch;
 mod bench;
 mod cache;
+mod capture;
 mod circuit;
 mod client;
 mod cluster;
@@ -215,6 +216,11 @@ enum TopLevelCommand {
     Cache {
         #[command(subcommand)]
         run: cache::CacheCommand,
+    },
+    /// Record, read and export the prompts and responses of API keys and teams (off by default).
+    Capture {
+        #[command(subcommand)]
+        run: capture::CaptureCommand,
     },
     /// Manage agent sessions (single runs of an AI agent) and their budgets.
     Session {
@@ -467,6 +473,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         TopLevelCommand::Schedule { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Replica { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Cache { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Capture { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Session { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Batch(args) if args.needs_admin() => args.run(&context(endpoints)?).await,
         TopLevelCommand::Batch(args) => {

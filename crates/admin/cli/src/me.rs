@@ -156,7 +156,8 @@ fn render(me: &Me) -> String {
         [text_cell(model.name.as_str()), price(&model.input_usd_per_million), price(&model.output_usd_per_million)]
     });
     let models = table(&["MODEL", "INPUT ($ PER 1M TOKENS)", "OUTPUT ($ PER 1M TOKENS)"], models);
-    format!("{identity}\n\n{limits}\n\n{usage}{models}")
+    let notices: String = me.capture.iter().map(|policy| super::capture::render_notice(policy) + "\n\n").collect();
+    format!("{identity}\n\n{notices}{limits}\n\n{usage}{models}")
 }
 
 fn limit_row(limit: &CallerLimit) -> [String; 6] {

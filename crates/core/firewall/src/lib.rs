@@ -5,6 +5,7 @@
 
 pub mod builtin;
 mod clean_cache;
+pub mod concealer;
 pub mod example;
 pub mod json_filter;
 mod pattern;

@@ -229,6 +229,12 @@ impl Placeholders {
         self.values.insert(placeholder.to_owned(), value);
     }
 
+    /// Returns each placeholder with the value that was redacted.
+    pub(crate) fn redacted_values(&self) -> impl Iterator<Item = (&str, &str)> {
+        let redacted = self.values.iter().filter(|(_, value)| value.class.is_some());
+        redacted.map(|(placeholder, value)| (placeholder.as_str(), value.text.as_str()))
+    }
+
     /// Returns the original value that `placeholder` replaces, or `None` if it is not one of this request's
     /// placeholders.
     pub(crate) fn original_value(&self, placeholder: &str) -> Option<&OriginalValue> {

@@ -1,6 +1,6 @@
 //! The `[batches]` section: the location and retention of batch files, and the concurrency of batch requests.
 
-use super::Secret;
+use super::{BucketSettings, Secret};
 use base::Problem;
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,17 @@ impl Default for Batches {
 }
 
 impl Batches {
+    /// Returns the settings of the bucket for batch files.
+    pub fn bucket(&self) -> BucketSettings<'_> {
+        BucketSettings {
+            section: "batches",
+            url: &self.s3_url,
+            region: &self.s3_region,
+            access_key_id: &self.s3_access_key_id,
+            secret_access_key: &self.s3_secret_access_key,
+        }
+    }
+
     pub(super) fn check(&self, found: &mut Vec<Problem>) {
         let mut problem = |key: &str, problem: String| found.push(Problem::new(format!("batches.{key}"), problem));
         if !(1..=3_650).contains(&self.retention_days) {
@@ -61,26 +72,6 @@ impl Batches {
                 problem(key, "must be greater than 0".to_owned());
             }
         }
-        let host_and_path = ["http://", "https://"].iter().find_map(|scheme| self.s3_url.strip_prefix(scheme));
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-._/".contains(letter);
-        let is_address = host_and_path.is_some_and(|host_and_path| {
-            let (host, path) = host_and_path.split_once('/').unwrap_or((host_and_path, ""));
-            !host.is_empty() && !host.contains(['@', '?', '#']) && path.chars().all(is_plain)
-        });
-        if !self.s3_url.is_empty() && !is_address {
-            let form = "https://HOST/BUCKET or https://BUCKET.HOST, optionally followed by a path of letters, digits and \
-                 `-._`";
-            problem("s3_url", format!("must be empty or have the format {form}"));
-        }
-        if self.s3_access_key_id.is_empty() != self.s3_secret_access_key.is_empty() {
-            problem("s3_secret_access_key", "must be set together with `batches.s3_access_key_id`".to_owned());
-        }
-        for (key, secret) in
-            [("s3_access_key_id", &self.s3_access_key_id), ("s3_secret_access_key", &self.s3_secret_access_key)]
-        {
-            if let Err(error) = secret.reveal() {
-                problem(key, error.to_string());
-            }
-        }
+        self.bucket().check(found);
     }
 }

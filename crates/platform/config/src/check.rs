@@ -58,6 +58,7 @@ pub(super) fn check_config(config: &Config) -> Vec<Problem> {
     require_positive("price_catalogue", "every_hours", config.price_catalogue.every_hours, &mut found);
     config.monthly_report.check(&mut found);
     config.batches.check(&mut found);
+    config.capture.check(&mut found);
     let url = &config.price_catalogue.url;
     if !url.is_empty() && !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
         found.push(Problem::new("price_catalogue.url", "must be empty or an http:// or https:// URL"));

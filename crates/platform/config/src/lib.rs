@@ -8,9 +8,11 @@ mod address;
 mod allowed_ips;
 mod aws_profile;
 mod batches;
+mod bucket;
 mod budgets;
 mod cached_input;
 pub mod calendar;
+mod capture;
 mod check;
 mod cloud;
 mod cloud_check;
@@ -50,8 +52,10 @@ pub use allowed_ips::{AllowedIps, AllowedIpsError};
 pub use aws_profile::AwsProfile;
 pub use base::Problem;
 pub use batches::Batches;
+pub use bucket::BucketSettings;
 pub use budgets::Budgets;
 pub use cached_input::CachedInput;
+pub use capture::Capture;
 pub use check::quote_toml_key;
 pub use cloud::Auth;
 pub use cloud::is_host_label;
@@ -109,6 +113,8 @@ pub struct Config {
     pub idempotency: Idempotency,
     /// The settings for batches and their files.
     pub batches: Batches,
+    /// The settings for storing captured prompts and responses.
+    pub capture: Capture,
     /// The settings for detecting repeated tool calls.
     pub tool_loops: ToolLoops,
     /// The settings for the Prometheus metrics by model and team.

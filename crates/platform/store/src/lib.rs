@@ -3,6 +3,7 @@
 pub mod alerts;
 pub mod batches;
 pub mod cache_settings;
+pub mod capture;
 pub mod conversations;
 pub mod corrections;
 pub mod db;

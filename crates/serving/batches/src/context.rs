@@ -46,8 +46,8 @@ impl BatchContext {
         data_dir: &Path,
     ) -> Result<Self, BucketConfigError> {
         let node = group.identity().node_id;
-        let chunk_store =
-            Arc::new(ChunkStore::new(data_dir.join("files"), group, Bucket::from_config(config, &app.client)?));
+        let bucket = Bucket::from_config(config.batches.bucket(), &config.cloud_variables, &app.client)?;
+        let chunk_store = Arc::new(ChunkStore::new(data_dir.join("files"), group, bucket));
         // The value is set only once, at startup, so this cannot fail.
         let _ = app.batch_peer.set(chunk_store.clone());
         let store = BatchStore::new(app.identity.clone());

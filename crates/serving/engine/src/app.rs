@@ -5,6 +5,7 @@ use crate::admission::Admission;
 use crate::attempts::{RetrySettings, RoutingPolicy};
 use crate::body::BodyLimits;
 use crate::cache_settings::CacheSettings;
+use crate::capture::{Capture, CaptureSetupError};
 use crate::circuits::Circuits;
 use crate::decisions::DecisionRecorder;
 use crate::duplicate_instances::DuplicateInstances;
@@ -64,6 +65,8 @@ pub struct Parts {
     pub response_store: ResponseStoreHandle,
     /// The directory for temporarily storing uploaded files.
     pub upload_dir: PathBuf,
+    /// The directory for captured prompts and responses.
+    pub capture_dir: PathBuf,
     /// The marketplace for buying and selling capacity.
     pub marketplace: Marketplace,
     /// The node's Prometheus metrics. They must have been created for the number of priority levels in
@@ -85,6 +88,9 @@ pub enum StartError {
     /// The HTTP client for providers cannot be created.
     #[error("cannot create the HTTP client for providers: {0}")]
     Client(String),
+    /// The storage for content capture cannot be set up.
+    #[error(transparent)]
+    Capture(#[from] CaptureSetupError),
     /// A metric cannot be created.
     #[error(transparent)]
     Metric(#[from] prometheus::Error),
@@ -104,6 +110,8 @@ pub struct App {
     pub response_store: ResponseStoreHandle,
     /// The response cache settings of API keys and teams.
     pub cache_settings: Arc<CacheSettings>,
+    /// The recording of prompts and responses.
+    pub capture: Capture,
     /// The service that looks up API keys and authenticates callers.
     pub identity: Identity,
     /// The journal in which usage is recorded.
@@ -190,12 +198,14 @@ impl App {
         let jobs = parts.identity.jobs().clone();
         let client = Client::new(&config.upstream, config.provider.marketplace.networks(), jobs.clone());
         let client = client.map_err(StartError::Client)?;
+        let place = (parts.node.0, parts.capture_dir);
         let traces = Traces::start(&config.traces, &parts.identity).map_err(StartError::Client)?;
         Ok(Arc::new(Self {
             node: HeaderValue::from(parts.node.0),
             admission: parts.admission,
             response_store: parts.response_store,
             cache_settings: CacheSettings::new(parts.identity.clone(), parts.metrics.registry())?,
+            capture: Capture::new(config, place, &parts.identity, &client, parts.metrics.registry())?,
             conversations: EncryptedConversations::new(parts.identity.clone(), firewall.clone()),
             state_origins: StateOrigins::new(parts.identity.clone()),
             responses_config: config.responses.clone(),

@@ -11,6 +11,7 @@ pub mod batch_line;
 pub mod blocking_work;
 pub mod body;
 pub mod cache_settings;
+pub mod capture;
 pub mod circuits;
 pub mod cloud;
 pub mod core_runtimes;

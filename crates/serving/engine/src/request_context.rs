@@ -2,6 +2,7 @@
 //! successful response.
 
 use crate::admission::Admission;
+use crate::capture::Recording;
 use crate::error::{Error, Subject};
 use crate::marketplace::Deal;
 use crate::rejection::Rejection;
@@ -105,6 +106,8 @@ pub struct RequestContext {
     pub was_charged: bool,
     /// The request's trace, if it is traced.
     pub trace: Option<Arc<RequestTrace>>,
+    /// The recording of the request's content, if a capture policy selected it.
+    pub recording: Option<Box<Recording>>,
     /// The price and usage reporting state for a response that is bought or sold on the marketplace. It is `None` for
     /// all other responses.
     pub deal: Option<Deal>,
@@ -150,6 +153,7 @@ impl RequestContext {
             was_sent: false,
             was_charged: false,
             trace: None,
+            recording: None,
             deal: None,
             called: UpstreamCalledFlag::default(),
         }

@@ -1,6 +1,7 @@
 //! The endpoints with which users see their own limits and manage their own API keys.
 
 use super::keys::{ApiKey, EXPIRES_S_MAX, KeyRevocation, KeyWithSecret, RotateKeyRequest};
+use crate::capture::CapturePolicy;
 use crate::spend::usage_summary::UsageGroup;
 use crate::{Endpoint, NoBody, NoQuery, Patch, Tag, is_false};
 use schemars::JsonSchema;
@@ -83,6 +84,10 @@ pub struct Me {
     pub limits: Vec<CallerLimit>,
     /// The models that the caller can use.
     pub models: Vec<CallerModel>,
+    /// The policies under which the caller's prompts and responses are recorded. The field is omitted if there are
+    /// none. A caller who can manage personal keys also gets the policies of those keys.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub capture: Vec<CapturePolicy>,
 }
 
 /// The API key that the caller is using.

@@ -95,6 +95,9 @@ pub struct TeamEntry {
     /// The team's response cache, if caching is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cache: Option<SetCacheRequest>,
+    /// The recording of the team's prompts and responses, if content capture is on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capture: Option<CaptureEntry>,
     /// The marketplace suppliers that the team can use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub marketplace_suppliers: Vec<String>,
@@ -106,6 +109,9 @@ pub struct UserEntry {
     /// The user's settings.
     #[serde(flatten)]
     pub settings: UserSettings,
+    /// Whether the user's SSO sessions can read captured content.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub reads_captures: bool,
     /// The quotas and budgets that apply to specific models.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub model_quotas: Vec<ModelQuotaEntry>,
@@ -129,9 +135,27 @@ pub struct KeyEntry {
     /// The key's response cache, if caching is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cache: Option<SetCacheRequest>,
+    /// The recording of the key's prompts and responses, if content capture is on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capture: Option<CaptureEntry>,
+    /// Whether the key can read captured content.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub reads_captures: bool,
     /// The marketplace suppliers that the key can use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub marketplace_suppliers: Vec<String>,
+}
+
+/// The capture policy of a key or team.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CaptureEntry {
+    /// The percentage of requests to record. The default is 100.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100))]
+    pub sample_percent: Option<u8>,
+    /// The time at which recording stops, in RFC 3339 format. A policy whose time has passed is the same as no policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
 }
 
 /// The restrictions that follow from how an API key received its rights.

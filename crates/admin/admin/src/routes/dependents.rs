@@ -39,6 +39,10 @@ enum Dependent {
     Reservation { model: Arc<str>, team: Scope, from_quarter: u64 },
     /// A response cache.
     Cache,
+    /// A content capture policy.
+    CapturePolicy,
+    /// The permission to read captured content.
+    CaptureReader,
     /// The mode and the exceptions in the named guardrail.
     Guardrail(String),
     /// The designation as a coding agent.
@@ -59,6 +63,8 @@ impl fmt::Display for Dependent {
                 write!(f, "the booking of model \"{model}\" from {start}")
             }
             Self::Cache => f.write_str("the response cache"),
+            Self::CapturePolicy => f.write_str("the capture policy"),
+            Self::CaptureReader => f.write_str("the permission to read captured content"),
             Self::Guardrail(name) => write!(f, "the override of guardrail \"{name}\""),
             Self::CodingAgent => f.write_str("the coding agent setting"),
             Self::MarketplaceAccess => f.write_str("the marketplace access"),

@@ -74,6 +74,7 @@ pub(super) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
         makes_keys: Some(caller.user.is_some() && caller.scopes.allows(RouteGroup::SelfService)),
         used: or_null(monthly_usage(&admin, &caller).await),
         limits,
+        capture: super::capture::settings::notices(&admin, &caller).await?,
         models: allowed_models(&admin, |model| caller.models.allows(model)),
     }))
 }

@@ -10,6 +10,8 @@ mod authentication;
 mod batches;
 mod builtin_prices;
 mod caches;
+mod capture;
+mod capture_settings;
 mod cluster;
 mod config;
 mod corrections;

@@ -8,6 +8,10 @@ use store::identity::{Actor, Caller, IdempotentRequest, Key, ModelPatterns, Owne
 
 const IDEMPOTENCY_CHARS_MAX: usize = 255;
 
+const NOT_A_READER: &str = "Reading captured content requires a separate permission, which no role includes. A root_admin \
+    can grant it with `gateway capture grant key:NAME` for an API key, or `gateway capture grant user:NAME` for SSO \
+    sessions. It cannot be granted to the admin key.";
+
 /// An authenticated caller, with the role that it has on the current route.
 #[derive(Clone, Debug)]
 pub(super) struct AdminPrincipal {
@@ -70,6 +74,8 @@ pub(super) enum Action<'a> {
     RotateOwnKey(&'a Key, Priority),
     /// Choose which of the user's teams is billed for the user's requests.
     ChooseTeam,
+    /// Read captured prompts and responses. No role includes this action, so it must be granted to the credential.
+    ReadCapturedContent { is_granted: bool },
 }
 
 /// Returns `Ok` if `is_allowed` is true, or else a `Forbidden` error with `message`.
@@ -143,6 +149,7 @@ impl AdminPrincipal {
                     in to rotate it.";
                 require(is_sign_in_or_same(own, key) || is_within_rights(key, own, default_priority), message)
             }
+            Action::ReadCapturedContent { is_granted } => require(is_granted, NOT_A_READER),
             Action::ChooseTeam => require(
                 !self.own_key()?.has_fixed_team(),
                 "The key you are using belongs to one team, so it cannot switch teams. Sign in to the console or run \

@@ -2,6 +2,7 @@
 //! [`super::all_routes`] adds the other routes.
 
 mod access;
+mod capture;
 mod cluster;
 mod diagnostics;
 mod guardrails;
@@ -20,6 +21,7 @@ pub(super) fn routes() -> Vec<Route> {
         spend::routes,
         guardrails::routes,
         diagnostics::routes,
+        capture::routes,
         cluster::routes,
     ];
     areas.into_iter().flat_map(|routes| routes()).collect()

@@ -74,6 +74,7 @@ impl Fixture {
             limit_status: capacity.clone(),
             circuits: capacity.start_circuits(&config.circuit),
             upload_dir: dir.path().to_owned(),
+            capture_dir: dir.path().join("captures"),
             response_store: ResponseStoreHandle::disabled(),
             prices: prices.clone(),
             metrics: Arc::new(Metrics::new(10).unwrap()),

@@ -1,7 +1,7 @@
 //! Classifies each message that another node sends over the settings replication channel, and passes it to its handler.
 
 use super::SharedSettings;
-use crate::cluster::{activity, cache_sync, config_drift, database_check};
+use crate::cluster::{activity, cache_sync, capture_sync, config_drift, database_check};
 use crate::doctor::monitor::local_findings;
 use crate::doctor::{cluster_findings, rejections};
 use crate::peers::{IncomingCall, PeerCall};
@@ -81,6 +81,9 @@ impl SharedSettings {
         match call {
             IncomingCall::Activity(call) => call.response(&activity::collect_local(app).await),
             IncomingCall::CacheSizes(call) => call.response(&cache_sync::local_sizes(app)),
+            IncomingCall::CaptureContent(call) => call.response(&capture_sync::serve_content(app, call.request).await),
+            IncomingCall::CaptureCounts(call) => call.response(&app.capture.counts()),
+            IncomingCall::ReloadCapture(call) => call.response(&app.capture.policies.reload().await.is_ok()),
             IncomingCall::ConfigChecksum(call) => {
                 call.response(&config_drift::checksum(&config_drift::local_model_hashes(app)))
             }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// The tables to back up, as `(table, column to sort by)`. They are listed in dependency order, so that each table
 /// references only earlier tables. The `id` column of `outbox` is only used for sorting and is not backed up, because
 /// the database generates it.
-const TABLES: [(&str, &str); 17] = [
+const TABLES: [(&str, &str); 19] = [
     ("teams", "id"),
     ("users", "id"),
     ("api_keys", "id"),
@@ -28,6 +28,8 @@ const TABLES: [(&str, &str); 17] = [
     ("more_teams", "user_id"),
     ("extra_limits", "scope_id"),
     ("answer_caches", "scope_id"),
+    ("capture_policies", "scope_id"),
+    ("capture_readers", "scope_id"),
     ("spent_elsewhere", "scope"),
     ("import_baselines", "source"),
     ("alert_destinations", "name"),

@@ -7,6 +7,7 @@
 //!
 //! Later changes to users, keys and prices are found through the audit log. The source is never modified.
 
+mod capture;
 mod checksum;
 mod unseen_events;
 
@@ -23,7 +24,7 @@ use tokio::sync::mpsc;
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-const TABLES: [&str; 50] = [
+const TABLES: [&str; 53] = [
     "teams",
     "users",
     "more_teams",
@@ -37,6 +38,9 @@ const TABLES: [&str; 50] = [
     "limit_profiles",
     "extra_limits",
     "answer_caches",
+    "capture_policies",
+    "capture_readers",
+    "capture_records",
     "spent_elsewhere",
     "import_baselines",
     "alert_destinations",
@@ -251,6 +255,7 @@ impl DatabaseTransfer {
             let since = format!("created_at >= {}", cursor.at_us.saturating_sub(RESCAN_US));
             self.copy_missing_rows(&mut reading, &mut tx, table, &since).await?;
         }
+        self.sync_capture_records(&mut reading, &mut tx, cursor.at_us.saturating_sub(RESCAN_US)).await?;
         tx.commit().await?;
         applied.iter().for_each(|id| cursor.unseen.remove(*id));
         cursor.at_us = at_us;
@@ -332,6 +337,7 @@ impl DatabaseTransfer {
                 to.run(sql("DELETE FROM answer_caches")).await?;
                 self.copy_missing_rows(from, to, "answer_caches", "1 = 1").await
             }
+            ("capture", _) => self.sync_capture_settings(from, to).await,
             ("config", _) => {
                 self.upsert_rows(from, to, "config_plans", "running IS NULL", "id").await?;
                 self.copy_missing_rows(from, to, "config_plan_steps", "1 = 1").await

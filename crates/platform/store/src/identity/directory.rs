@@ -377,6 +377,14 @@ impl Identity {
         self.write(self.store().remove_price(model, actor)).await
     }
 
+    /// Writes an audit event and waits until it is committed, for an action that must not happen without its event.
+    ///
+    /// # Errors
+    /// Returns a [`StoreError`] if the operation fails.
+    pub async fn commit_audit(&self, event: &ExternalChange) -> Result<(), StoreError> {
+        self.write(self.store().record_audit(event)).await
+    }
+
     /// Records an audit event for a change made outside the database.
     ///
     /// The event is logged immediately and written to the database as soon as the database responds. This function

@@ -6,7 +6,7 @@
 use super::Client;
 use crate::cloud::{AuthSecret, CloudIdentity, SignableRequest, body_hash};
 use bytes::Bytes;
-use gateway_config::Config;
+use gateway_config::{BucketSettings, CloudVariables};
 use http::header::CONTENT_LENGTH;
 use http::{HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -36,10 +36,11 @@ enum Keys {
     MachineIdentity(Arc<CloudIdentity>),
 }
 
-/// The error for a bucket setting in `[batches]` that cannot be used.
+/// The error for a bucket setting that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("batches.{key}: {cause}")]
+#[error("{section}.{key}: {cause}")]
 pub struct BucketConfigError {
+    section: &'static str,
     key: &'static str,
     cause: String,
 }
@@ -56,32 +57,30 @@ pub enum BucketError {
 }
 
 impl Bucket {
-    /// Returns the bucket that is configured in `[batches]`, if any.
+    /// Returns the bucket that `settings` describe, if any.
     ///
     /// # Errors
     ///
     /// Returns an error if the URL is invalid or an access key cannot be read.
-    pub fn from_config(config: &Config, client: &Client) -> Result<Option<Self>, BucketConfigError> {
-        let batches = &config.batches;
-        if batches.s3_url.is_empty() {
+    pub fn from_config(
+        settings: BucketSettings<'_>,
+        variables: &CloudVariables,
+        client: &Client,
+    ) -> Result<Option<Self>, BucketConfigError> {
+        if settings.url.is_empty() {
             return Ok(None);
         }
-        let url = Url::parse(&batches.s3_url)
-            .map_err(|cause| BucketConfigError { key: "s3_url", cause: cause.to_string() })?;
-        let keys = if batches.s3_access_key_id.is_empty() {
-            Keys::MachineIdentity(client.identity_for_s3(&batches.s3_region, &config.cloud_variables))
+        let invalid = |key, cause: String| BucketConfigError { section: settings.section, key, cause };
+        let url = Url::parse(settings.url).map_err(|cause| invalid("s3_url", cause.to_string()))?;
+        let keys = if settings.access_key_id.is_empty() {
+            Keys::MachineIdentity(client.identity_for_s3(settings.region, variables))
         } else {
-            let id = batches
-                .s3_access_key_id
-                .reveal()
-                .map_err(|cause| BucketConfigError { key: "s3_access_key_id", cause: cause.to_string() })?;
-            let secret = batches.s3_secret_access_key.reveal();
-            Keys::Configured(AuthSecret::from_aws_keys(
-                id,
-                secret.map_err(|cause| BucketConfigError { key: "s3_secret_access_key", cause: cause.to_string() })?,
-            ))
+            let id = settings.access_key_id.reveal().map_err(|cause| invalid("s3_access_key_id", cause.to_string()))?;
+            let secret = settings.secret_access_key.reveal();
+            let secret = secret.map_err(|cause| invalid("s3_secret_access_key", cause.to_string()))?;
+            Keys::Configured(AuthSecret::from_aws_keys(id, secret))
         };
-        Ok(Some(Self { client: client.clone(), url, region: batches.s3_region.clone(), keys }))
+        Ok(Some(Self { client: client.clone(), url, region: settings.region.to_owned(), keys }))
     }
 
     /// Writes an object. `name` must contain only letters, digits and `/`.

@@ -9,6 +9,7 @@ use crate::cluster::cache_sync;
 use crate::error::AdminError;
 use crate::format::join_list;
 use crate::routes::Admin;
+use crate::routes::capture_settings::{self, query};
 use crate::routes::principal::AdminPrincipal;
 use firewall::rules::RuleScope;
 use futures_util::future::join_all;
@@ -101,6 +102,10 @@ async fn find_leftovers(admin: &Admin) -> Result<Vec<Leftovers>, AdminError> {
     let caches = caches.map_err(StoreError::from)?;
     let mut references = cluster_references(admin);
     references.extend(caches.iter().map(|cache| (Subject::Tenant(cache.scope), Dependent::Cache)));
+    let policies = capture_settings::active_policies(admin).await?.into_iter();
+    references.extend(policies.map(|policy| (Subject::Tenant(policy.scope), Dependent::CapturePolicy)));
+    let readers = capture_settings::readers(admin).await?.into_iter();
+    references.extend(readers.map(|scope| (Subject::Tenant(scope), Dependent::CaptureReader)));
     let buyers = marketplace_buyers(admin).into_iter();
     references.extend(buyers.map(|scope| (Subject::Tenant(scope), Dependent::MarketplaceAccess)));
     let mut by_tenant: BTreeMap<Scope, Vec<Dependent>> = BTreeMap::new();
@@ -133,6 +138,7 @@ async fn remove_leftovers(
     actor: &Actor,
 ) -> Result<BTreeSet<Arc<str>>, AdminError> {
     admin.keys.revoke_deleted_keys(&leftovers.iter().map(|leftovers| leftovers.tenant.scope).collect()).await?;
+    let database = admin.identity.database();
     let mut scheduled = BTreeSet::new();
     let mut caches = Vec::new();
     let mut guarded = BTreeSet::new();
@@ -151,6 +157,8 @@ async fn remove_leftovers(
                 }
                 Dependent::Cache => caches.push(*scope),
                 Dependent::AlertRule(name) => _ = crate::routes::alerts::rules::delete(admin, name).await?,
+                Dependent::CapturePolicy => _ = query(admin, database.delete_capture_policy(*scope)).await?,
+                Dependent::CaptureReader => _ = query(admin, database.delete_capture_reader(*scope)).await?,
                 Dependent::Guardrail(_) | Dependent::CodingAgent => {
                     let is_team = scope.kind == ScopeKind::Team;
                     guarded.insert(if is_team { RuleScope::Team(scope.id) } else { RuleScope::Key(scope.id) });

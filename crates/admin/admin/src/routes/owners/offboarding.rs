@@ -13,6 +13,7 @@ use axum::extract::State;
 use base::clock::cluster_wall_us;
 use ledger::model::{Credential, Scope, ScopeKind};
 use store::batches::BatchStore;
+use store::capture::CaptureIndex;
 use store::identity::{Key, ListPage, Owner, OwnerRef, PAGE_SIZE, StoreError};
 
 /// Lists the API keys to review when a user leaves. The user's own keys are revoked when the user is deleted. The
@@ -94,9 +95,11 @@ pub(in crate::routes) async fn erase(
         notes.extend(removed_settings);
     }
     let batches = BatchStore::new(admin.identity.clone());
+    let captures = CaptureIndex::new(admin.identity.clone());
     let mut leftovers = Leftovers::default();
     for user in &accounts {
         leftovers.running_batches += batches.erase_user(user, cluster_wall_us()).await.map_err(StoreError::Down)?;
+        captures.erase_user(user.scope.id, cluster_wall_us()).await.map_err(StoreError::Down)?;
         if let Some(key) = user.end_user_key() {
             let unknown = admin.app.conversations.remove_for_end_user(key, user.scope.id).await;
             leftovers.unattributed_responses += unknown.map_err(StoreError::Down)?;

@@ -99,6 +99,7 @@ fn normalize_value(admin: &Admin, field: &str, value: &mut Value) -> Result<(), 
         "tier" if text == "standard" => Value::Null,
         "member_keys" if *value == 0 => Value::Null,
         "model_quotas" => normalize_model_quotas(items(Some(value)))?,
+        "capture" => normalize_capture(admin, value)?,
         "cache" => json!({
             "ttl_s": value["ttl_s"].as_u64().unwrap_or_else(|| default_cache_ttl_s(admin)),
             "price_percent": value["price_percent"].as_u64().unwrap_or(0),
@@ -107,6 +108,15 @@ fn normalize_value(admin: &Admin, field: &str, value: &mut Value) -> Result<(), 
         _ => return Ok(()),
     };
     Ok(())
+}
+
+/// Returns the normal form of a capture policy, which is null once its end time has passed.
+pub(super) fn normalize_capture(admin: &Admin, policy: &Value) -> Result<Value, AdminError> {
+    let until = parse_instant(policy["until"].as_str().filter(|at| !at.is_empty()), "until", admin.calendar())?;
+    if until.is_some_and(|until| until <= cluster_wall_us()) {
+        return Ok(Value::Null);
+    }
+    Ok(json!({ "sample_percent": policy["sample_percent"].as_u64().unwrap_or(100), "until": until.map(rfc3339) }))
 }
 
 fn normalize_model_quotas(groups: &[Value]) -> Result<Value, AdminError> {

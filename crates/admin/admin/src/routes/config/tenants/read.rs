@@ -6,6 +6,7 @@
 use super::limits::to_update;
 use crate::error::AdminError;
 use crate::routes::Admin;
+use crate::routes::capture_settings;
 use crate::routes::config::entries::{Entry, Section, Settings, compact};
 use admin_api::access::keys::KeySettings;
 use admin_api::access::owners::OwnerSettings;
@@ -13,12 +14,13 @@ use admin_api::access::profiles::SetProfileRequest;
 use admin_api::access::teams::TeamSettings;
 use admin_api::access::users::UserSettings;
 use admin_api::limits::caches::SetCacheRequest;
-use admin_api::models::settings_document::{KeyBounds, KeyEntry, ModelQuotaEntry, TeamEntry, UserEntry};
+use admin_api::models::settings_document::{CaptureEntry, KeyBounds, KeyEntry, ModelQuotaEntry, TeamEntry, UserEntry};
 use admin_api::{JsonObject, LimitsUpdate, Patch};
 use ledger::model::{Scope, ScopeKind};
 use serde::de::DeserializeOwned;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use store::cache_settings::TenantCacheSettings;
+use store::capture::CapturePolicy;
 use store::format::{self, rfc3339};
 use store::identity::{
     Delegation, Key, Limits, ListPage, MemberKeys, ModelQuotas, Owner, PAGE_SIZE, Profile, QuotaIncrease, Role,
@@ -30,6 +32,8 @@ struct Attachments {
     profiles: HashMap<String, Limits>,
     increases: BTreeMap<Scope, Vec<QuotaIncrease>>,
     caches: BTreeMap<Scope, TenantCacheSettings>,
+    captures: BTreeMap<Scope, CapturePolicy>,
+    capture_readers: BTreeSet<Scope>,
     /// The marketplace suppliers, by `team:ID` or `key:ID`.
     suppliers: HashMap<String, Vec<String>>,
 }
@@ -38,10 +42,13 @@ struct Attachments {
 pub(in crate::routes::config) async fn read(admin: &Admin, settings: &mut Settings) -> Result<(), AdminError> {
     let identity = &admin.identity;
     let caches = identity.run_while_up(identity.database().cache_settings()).await.map_err(StoreError::from)?;
+    let captures = capture_settings::active_policies(admin).await?;
     let mut attachments = Attachments {
         profiles: HashMap::new(),
         increases: BTreeMap::new(),
         caches: caches.into_iter().map(|cache| (cache.scope, cache)).collect(),
+        captures: captures.into_iter().map(|policy| (policy.scope, policy)).collect(),
+        capture_readers: capture_settings::readers(admin).await?.into_iter().collect(),
         suppliers: serde_json::from_value(admin.app.marketplace.status_json()["allowed"].take()).unwrap_or_default(),
     };
     for increase in identity.all_quota_increases().await? {
@@ -102,6 +109,11 @@ impl Attachments {
         })
     }
 
+    fn capture(&self, scope: Scope) -> Option<CaptureEntry> {
+        let CapturePolicy { sample_percent, until, scope: _ } = *self.captures.get(&scope)?;
+        Some(CaptureEntry { sample_percent: Some(sample_percent), until: until.map(rfc3339) })
+    }
+
     fn suppliers(&self, scope: Scope) -> Vec<String> {
         self.suppliers.get(&format::scope(scope)).cloned().unwrap_or_default()
     }
@@ -153,12 +165,13 @@ impl Attachments {
                 owner,
             };
             let marketplace_suppliers = self.suppliers(scope);
-            compact(&TeamEntry { settings, model_quotas, cache: self.cache(scope), marketplace_suppliers })
+            let capture = self.capture(scope);
+            compact(&TeamEntry { settings, model_quotas, cache: self.cache(scope), capture, marketplace_suppliers })
         } else {
             let role = (role != Role::GatewayUser).then(|| variant(role.as_str()));
             let team = Patch::set_if_some(team.map(hex::encode));
             let settings = UserSettings { email: Patch::set_if_some(email), role, team, owner };
-            compact(&UserEntry { settings, model_quotas })
+            compact(&UserEntry { settings, reads_captures: self.capture_readers.contains(&scope), model_quotas })
         };
         (name, Entry { fields, id: Some(scope.id), is_automatic: scope.kind == ScopeKind::User && scope.is_end_user() })
     }
@@ -222,6 +235,8 @@ impl Attachments {
             }),
             model_quotas: quota_entries(model_quotas),
             cache: self.cache(scope),
+            capture: self.capture(scope),
+            reads_captures: self.capture_readers.contains(&scope),
             marketplace_suppliers: self.suppliers(scope),
         })
     }

@@ -1,13 +1,14 @@
 //! Runs a step that changes a profile, team, user or API key.
 
 use super::limits::profile_limits;
-use super::normalize::EXPIRED_KEY_LIFETIME_US;
+use super::normalize::{EXPIRED_KEY_LIFETIME_US, normalize_capture};
 use crate::error::AdminError;
-use crate::routes::config::entries::{Section, Settings, Step, items, to_object};
+use crate::routes::config::entries::{Section, Settings, Step, compact, items, to_object};
 use crate::routes::config::local_api::LocalApi;
 use crate::routes::period::parse_instant;
 use admin_api::JsonObject;
 use admin_api::access::{keys, profiles, teams, users};
+use admin_api::capture;
 use admin_api::cluster::marketplace;
 use admin_api::limits::{caches, quotas};
 use base::clock::cluster_wall_us;
@@ -16,7 +17,8 @@ use serde_json::{Value, json};
 use store::identity::{Delegation, KeyChange, KeyRef, LIMITS, Profile, Role, parse_id};
 
 /// The settings that the endpoints which create and update a team, user or key do not accept.
-const SEPARATE_FIELDS: [&str; 5] = ["model_quotas", "cache", "marketplace_suppliers", "expires_at", "bounds"];
+const SEPARATE_FIELDS: [&str; 7] =
+    ["model_quotas", "cache", "marketplace_suppliers", "expires_at", "bounds", "capture", "reads_captures"];
 
 /// Runs `step`, and sets its ID if it creates an object. `wanted` contains the profiles that are in effect by now. If
 /// `keep` is true, schedules do not override the changed limits.
@@ -50,7 +52,28 @@ pub(in crate::routes::config) async fn write(
     if step.section == Section::Keys {
         write_expiry_and_bounds(api, step, id).await?;
     }
-    write_attachments(api, step, &format!("{kind}:{}", hex::encode(id))).await
+    let scope = format!("{kind}:{}", hex::encode(id));
+    write_attachments(api, step, &scope).await?;
+    write_capture(api, step, &scope).await
+}
+
+/// Writes the capture policy of the key, user or team `scope`, and its permission to read captured content.
+async fn write_capture(api: &LocalApi, step: &Step, scope: &str) -> Result<(), AdminError> {
+    if step.changes("capture") {
+        // A policy that a rollback restores may have expired.
+        let policy = step.updated("capture").map(|policy| normalize_capture(&api.admin, policy)).transpose()?;
+        match policy.filter(Value::is_object) {
+            Some(policy) => _ = api.send(capture::SET_POLICY.operation, scope, compact(&policy)).await?,
+            None => api.delete(capture::DELETE_POLICY.operation, scope).await?,
+        }
+    }
+    // The database revokes the permission when a key's user or a user's email address changes.
+    let is_changed = ["reads_captures", "user", "email"].iter().any(|field| step.changes(field));
+    match step.updated("reads_captures") {
+        Some(_) if is_changed => api.send(capture::GRANT.operation, scope, JsonObject::new()).await.map(drop),
+        None if step.changes("reads_captures") => api.delete(capture::REVOKE.operation, scope).await,
+        _ => Ok(()),
+    }
 }
 
 /// Adds the cause to the error for a key name that is in use, although no exported key has it.

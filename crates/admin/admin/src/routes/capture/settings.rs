@@ -1,0 +1,180 @@
+//! Manages which keys and teams are recorded, and who can read the recordings.
+
+use crate::cluster::capture_sync;
+use crate::error::{AdminError, require_release};
+use crate::routes::capture_settings::{active_policies, query, readers};
+use crate::routes::fields::PathName;
+use crate::routes::handler::{BodyInput, Input, Outcome, Reply};
+use crate::routes::quotas::find_tenant;
+use crate::routes::{Admin, dependents, relative_time};
+use admin_api::capture::{CapturePolicy, CaptureStatus, CaptureSubject, SetCapturePolicyRequest};
+use axum::extract::State;
+use base::clock::cluster_wall_us;
+use gateway_config::encryption;
+use ledger::model::{Scope, ScopeKind};
+use std::collections::BTreeSet;
+use store::capture::CapturePolicy as StoredPolicy;
+use store::format::{self, rfc3339};
+use store::identity::{Caller, KeyRef, ListPage, OwnerRef, PAGE_SIZE, Role, RouteGroup};
+
+pub(in crate::routes) async fn status(State(admin): State<Admin>, _: Input) -> Outcome<CaptureStatus> {
+    let policies = active_policies(&admin).await?;
+    let readers = readers(&admin).await?;
+    let names = admin.identity.try_names(&readers).await?;
+    let reader = |scope: &Scope| subject(*scope, names.get(scope).cloned().unwrap_or_default());
+    let capture = &admin.app.capture;
+    Ok(Reply::ok(&CaptureStatus {
+        policies: describe_all(&admin, &policies).await?,
+        readers: readers.iter().map(reader).collect(),
+        storage: if capture.storage.has_bucket() { "bucket" } else { "disk" }.to_owned(),
+        retention_hours: capture.config.retention_hours,
+        max_total_mb: capture.config.max_total_mb,
+        nodes: capture_sync::node_stats(&admin.app, admin.capacity.leader()).await,
+    }))
+}
+
+pub(in crate::routes) async fn set_policy(
+    State(admin): State<Admin>,
+    PathName(scope): PathName,
+    mut input: BodyInput<SetCapturePolicyRequest>,
+) -> Outcome<CapturePolicy> {
+    let SetCapturePolicyRequest { sample_percent, duration_s, until } = input.body().await?;
+    require_upgrade(&admin)?;
+    let (scope, name) = find(&admin, &scope, ScopeKind::Team).await?;
+    dependents::reject_deleted(&admin, "scope", scope).await?;
+    let now_us = cluster_wall_us();
+    let until = match (relative_time::read_future(&admin, until.as_deref(), "until", now_us)?, duration_s) {
+        (Some(_), Some(_)) => return Err(AdminError::invalid("until", "cannot be combined with `duration_s`")),
+        (Some(until), None) if until <= now_us => return Err(AdminError::invalid("until", "must be in the future")),
+        (until, duration_s) => until.or(duration_s.map(|seconds| now_us + seconds * 1_000_000)),
+    };
+    if !encryption::is_enabled() {
+        let problem = "Content capture requires an encryption key. Set `seal.key` (environment variable \
+                       `TOKLIGENCE_SEAL_KEY`) to the same secret on every node, and restart the nodes.";
+        return Err(AdminError::Conflict { field: "seal.key".to_owned(), problem: problem.to_owned() });
+    }
+    let policy = StoredPolicy { scope, sample_percent: sample_percent.unwrap_or(100), until };
+    query(&admin, admin.identity.database().set_capture_policy(policy)).await?;
+    let mut view = describe(&admin, &policy, name);
+    view.subject.notes = capture_sync::broadcast_change(&admin.app, admin.capacity.leader()).await;
+    Ok(Reply::ok(&view))
+}
+
+pub(in crate::routes) async fn delete_policy(
+    State(admin): State<Admin>,
+    PathName(scope): PathName,
+    _: Input,
+) -> Outcome<CaptureSubject> {
+    let (scope, name) = find(&admin, &scope, ScopeKind::Team).await?;
+    if !query(&admin, admin.identity.database().delete_capture_policy(scope)).await? {
+        return Err(AdminError::NotFoundWithMessage(format!(
+            "\"{name}\" has no capture policy. Run `gateway capture status` to see all policies."
+        )));
+    }
+    let mut notes = capture_sync::broadcast_change(&admin.app, admin.capacity.leader()).await;
+    if scope.kind == ScopeKind::Key
+        && let Some(team) = admin.identity.key(&KeyRef::Id(scope.id)).await?.caller.team
+        && admin.app.capture.policies.active(&team).is_some()
+    {
+        notes.push("This key's requests are still recorded, because its team has a capture policy.".to_owned());
+    }
+    Ok(Reply::ok(&CaptureSubject { notes, ..subject(scope, name) }))
+}
+
+pub(in crate::routes) async fn grant(
+    State(admin): State<Admin>,
+    PathName(scope): PathName,
+    _: Input,
+) -> Outcome<CaptureSubject> {
+    require_upgrade(&admin)?;
+    let (scope, name) = find(&admin, &scope, ScopeKind::User).await?;
+    dependents::reject_deleted(&admin, "scope", scope).await?;
+    let mut notes = Vec::new();
+    let role = if scope.kind == ScopeKind::Key {
+        let key = admin.identity.key(&KeyRef::Id(scope.id)).await?;
+        if key.is_sign_in() {
+            let problem = "This key represents SSO sessions or tokens. Grant the permission to `user:NAME` instead.";
+            return Err(AdminError::invalid("scope", problem));
+        }
+        key.caller.role.filter(|_| key.caller.scopes.allows(RouteGroup::Admin))
+    } else {
+        notes.push("The permission applies to the user's SSO sessions. For an API key, use `key:NAME`.".to_owned());
+        Some(admin.identity.owner(ScopeKind::User, &OwnerRef::Id(scope.id)).await?.role)
+    };
+    if matches!(role, None | Some(Role::GatewayUser | Role::Finance)) {
+        notes.push(format!(
+            "\"{name}\" cannot read content yet. A reader also needs the role root_admin, gateway_admin, auditor or \
+             team_lead, and an API key needs the scope `admin`."
+        ));
+    }
+    query(&admin, admin.identity.database().add_capture_reader(scope)).await?;
+    Ok(Reply::ok(&CaptureSubject { notes, ..subject(scope, name) }))
+}
+
+pub(in crate::routes) async fn revoke(
+    State(admin): State<Admin>,
+    PathName(scope): PathName,
+    _: Input,
+) -> Outcome<CaptureSubject> {
+    let (scope, name) = find(&admin, &scope, ScopeKind::User).await?;
+    if !query(&admin, admin.identity.database().delete_capture_reader(scope)).await? {
+        return Err(AdminError::NotFoundWithMessage(format!(
+            "\"{name}\" has no permission to read captured content. Run `gateway capture status` to see all readers."
+        )));
+    }
+    Ok(Reply::ok(&subject(scope, name)))
+}
+
+/// Returns the policies that a caller must be notified of: the policies of its key and team. If the caller can manage
+/// its user's keys, the policies of those keys and their teams are included.
+pub(in crate::routes) async fn notices(admin: &Admin, caller: &Caller) -> Result<Vec<CapturePolicy>, AdminError> {
+    let policies = &admin.app.capture.policies;
+    if !policies.has_any() {
+        return Ok(Vec::new());
+    }
+    let ids_of = |caller: &Caller| [Some(caller.key_id), caller.team].into_iter().flatten();
+    let mut ids: BTreeSet<[u8; 16]> = ids_of(caller).collect();
+    let mut page = caller.user.map(|user| ListPage { user: Some(user), ..ListPage::default() });
+    while let Some(current) = page.take().filter(|_| caller.scopes.allows(RouteGroup::SelfService)) {
+        let keys = admin.identity.list_keys(false, current.clone()).await?;
+        ids.extend(keys.iter().flat_map(|key| ids_of(&key.caller)));
+        let after = keys.last().map(|key| key.caller.key_id);
+        page = (keys.len() == PAGE_SIZE as usize).then_some(ListPage { after, ..current });
+    }
+    describe_all(admin, &ids.iter().filter_map(|id| policies.active(id)).collect::<Vec<_>>()).await
+}
+
+/// Fails until the upgrade is finalized, because nodes of earlier releases would record nothing.
+fn require_upgrade(admin: &Admin) -> Result<(), AdminError> {
+    admin.capacity.leader().with_state(|state| require_release("content capture", 4, state))
+}
+
+/// Looks up `scope`, which must be an API key or of the kind `other_kind`.
+async fn find(admin: &Admin, scope: &str, other_kind: ScopeKind) -> Result<(Scope, String), AdminError> {
+    let other = format::kind(other_kind);
+    if !scope.split_once(':').is_some_and(|(kind, _)| kind == "key" || kind == other) {
+        let problem = format!("Specify an API key or a {other}, as `key:NAME` or `{other}:NAME`.");
+        return Err(AdminError::invalid("scope", problem));
+    }
+    let tenant = find_tenant(admin, scope, None).await?;
+    Ok((tenant.scope, tenant.name))
+}
+
+fn subject(scope: Scope, name: String) -> CaptureSubject {
+    CaptureSubject { scope: format::scope(scope), name, notes: Vec::new() }
+}
+
+async fn describe_all(admin: &Admin, policies: &[StoredPolicy]) -> Result<Vec<CapturePolicy>, AdminError> {
+    let names = admin.identity.try_names(&policies.iter().map(|policy| policy.scope).collect::<Vec<_>>()).await?;
+    let name = |policy: &StoredPolicy| names.get(&policy.scope).cloned().unwrap_or_default();
+    Ok(policies.iter().map(|policy| describe(admin, policy, name(policy))).collect())
+}
+
+fn describe(admin: &Admin, policy: &StoredPolicy, name: String) -> CapturePolicy {
+    CapturePolicy {
+        subject: subject(policy.scope, name),
+        sample_percent: policy.sample_percent,
+        until: policy.until.map(rfc3339),
+        retention_hours: admin.app.capture.config.retention_hours,
+    }
+}
