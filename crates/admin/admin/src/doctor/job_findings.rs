@@ -79,6 +79,8 @@ fn describe_impact(job: &str) -> &'static str {
         "model-alerts" | "alert-delivery" | "alert-settings" => "Alerts are delayed",
         "marketplace" | "marketplace-reports" => "Marketplace offers and payments are delayed",
         "trace-export" => "Traces are lost",
+        "capture-policies" => "Changes to content capture take effect late",
+        "capture-storage" | "capture-cleanup" => "Expired and erased prompts and responses are not deleted",
         "batch-cleanup" | "cache-cleanup" | "usage-retention" | "decision-retention" | "response-retention" => {
             "Expired data is not deleted"
         }

@@ -8,9 +8,9 @@ use store::identity::{Actor, Caller, IdempotentRequest, Key, ModelPatterns, Owne
 
 const IDEMPOTENCY_CHARS_MAX: usize = 255;
 
-const NOT_A_READER: &str = "Reading captured content requires a separate permission, which no role includes. A root_admin \
-    can grant it with `gateway capture grant key:NAME` for an API key, or `gateway capture grant user:NAME` for SSO \
-    sessions. It cannot be granted to the admin key.";
+const NOT_A_READER: &str = "Reading captured content requires a separate permission, which no role includes. A \
+    root_admin can grant it with `gateway capture grant key:NAME` for an API key, or `gateway capture grant user:NAME` \
+    for SSO sessions. It cannot be granted to the admin key.";
 
 /// An authenticated caller, with the role that it has on the current route.
 #[derive(Clone, Debug)]
