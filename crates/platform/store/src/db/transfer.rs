@@ -7,8 +7,10 @@
 //!
 //! Later changes to users, keys and prices are found through the audit log. The source is never modified.
 
+mod alerts;
 mod capture;
 mod checksum;
+mod status;
 mod unseen_events;
 
 use self::checksum::{rows_match, verify_table};
@@ -338,6 +340,7 @@ impl DatabaseTransfer {
                 self.copy_missing_rows(from, to, "answer_caches", "1 = 1").await
             }
             ("capture", _) => self.sync_capture_settings(from, to).await,
+            ("alert-destination" | "alert-rule", _) => self.sync_alert_settings(from, to).await,
             ("config", _) => {
                 self.upsert_rows(from, to, "config_plans", "running IS NULL", "id").await?;
                 self.copy_missing_rows(from, to, "config_plan_steps", "1 = 1").await
@@ -502,26 +505,6 @@ impl DatabaseTransfer {
 async fn id(database: &Database) -> Result<String, sqlx::Error> {
     let row = database.fetch_optional(sql("SELECT id FROM database_id")).await?;
     row.map_or(Err(sqlx::Error::RowNotFound), |row| row.text("id"))
-}
-
-impl Database {
-    /// Returns the unique ID of the database, which does not depend on its name or URL.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn id(&self) -> Result<String, sqlx::Error> {
-        id(self).await
-    }
-
-    /// Returns whether data is still being copied into this database from another database, so that it is not ready for
-    /// use.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn is_transfer_pending(&self) -> Result<bool, sqlx::Error> {
-        let row = self.fetch_optional(sql("SELECT source FROM database_moves WHERE done_at IS NULL")).await?;
-        Ok(row.is_some())
-    }
 }
 
 /// Formats a hexadecimal ID as a SQL blob literal for the database of `tx`. The ID is not escaped, so callers must

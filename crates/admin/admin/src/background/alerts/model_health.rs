@@ -144,7 +144,9 @@ impl Watcher {
             if let Entry::Vacant(entry) = windows.entry(minutes) {
                 let from_us = now_us.saturating_sub(minutes * 60_000_000);
                 let query = StatsQuery { from_us, to_us: now_us, by: Some(Grouping::Model), ..StatsQuery::default() };
-                entry.insert(stats::query(self.dispatcher.identity().database(), &query).await?.groups);
+                let identity = self.dispatcher.identity();
+                let report = async { Ok(stats::query(identity.database(), &query).await) };
+                entry.insert(identity.run_while_up(report).await??.groups);
             }
         }
         let mut unevaluated = self.alerts.keys();
