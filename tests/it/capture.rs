@@ -79,7 +79,8 @@ fn files_containing(folder: &Path, text: &str) -> Vec<PathBuf> {
 
 /// Returns the name, path and body of a request with the prompt `text` in each API format.
 fn requests(model: &str, text: &str, stream: bool) -> [(&'static str, String, Value); 4] {
-    let messages = json!({ "model": model, "max_tokens": 20, "stream": stream, "messages": [{ "role": "user", "content": text }] });
+    let turns = json!([{ "role": "user", "content": text }]);
+    let messages = json!({ "model": model, "max_tokens": 20, "stream": stream, "messages": turns });
     let action = if stream { "streamGenerateContent?alt=sse" } else { "generateContent" };
     [
         ("chat_completions", "/v1/chat/completions".into(), messages.clone()),
@@ -196,7 +197,8 @@ async fn errors_disconnects_and_batch_lines_are_recorded_without_media_or_vector
         content(&reader, post(&app.client, path, &body).await.header("x-request-id")).await
     };
     let path = "/v1/chat/completions";
-    let image = json!([{ "type": "image_url", "image_url": { "url": format!("data:image/png;base64,{}", "QUJD".repeat(99)) } }]);
+    let url = format!("data:image/png;base64,{}", "QUJD".repeat(99));
+    let image = json!([{ "type": "image_url", "image_url": { "url": url } }]);
     let (invalid, garbage, embedding, image) = tokio::join!(
         read(path, chat_body("m", "invalid", 20)),
         read(path, chat_body("m", "garbage", 20)),

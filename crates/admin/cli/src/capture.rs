@@ -187,7 +187,8 @@ async fn export(context: &Context, mut query: CaptureQuery) -> Result<(), Failur
     match reason {
         None => context.output.progress(&format!("Exported {total}.")),
         Some(reason) => Err(Failure::Rejected(format!(
-            "The export lacks the content of {unavailable} of {total}. Their lines have an `unavailable` field. {reason}"
+            "The export lacks the content of {unavailable} of {total}. Their lines have an `unavailable` field. \
+             {reason}"
         ))),
     }
 }

@@ -29,8 +29,8 @@ impl BucketSettings<'_> {
             !host.is_empty() && !host.contains(['@', '?', '#']) && path.chars().all(is_plain)
         });
         if !self.url.is_empty() && !is_address {
-            let form = "https://HOST/BUCKET or https://BUCKET.HOST, optionally followed by a path of letters, digits and \
-                 `-._`";
+            let form = "https://HOST/BUCKET or https://BUCKET.HOST, optionally followed by a path of letters, digits \
+                        and `-._`";
             problem("s3_url", format!("must be empty or have the format {form}"));
         }
         if self.access_key_id.is_empty() != self.secret_access_key.is_empty() {

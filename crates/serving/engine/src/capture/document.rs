@@ -172,7 +172,10 @@ mod tests {
 
     #[test]
     fn the_document_format_is_stable_and_is_never_stored_unencrypted() {
-        let json = r#"{"version":1,"endpoint":"embeddings","request":{"input":"x"},"response":null,"output_messages":null,"response_bytes":9,"error":null,"truncated":false,"client_disconnected":false}"#;
+        let json = concat!(
+            r#"{"version":1,"endpoint":"embeddings","request":{"input":"x"},"response":null,"output_messages":null,"#,
+            r#""response_bytes":9,"error":null,"truncated":false,"client_disconnected":false}"#
+        );
         // A DEFLATE block without compression.
         let block = |json: &str| {
             let length = u16::try_from(json.len()).unwrap();

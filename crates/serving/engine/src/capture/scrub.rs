@@ -84,14 +84,11 @@ mod tests {
     #[test]
     fn media_is_omitted_but_a_base64_prompt_is_kept() {
         let data = "QUJD".repeat(64);
-        let json = format!(
-            r#"{{"z": "a\"b\\", "url": "data:image/png;base64,{data}", "images": ["{data}"], "data": "QUJD", "text": "{data}"}}"#
-        );
-        let size = "[256 base64 characters omitted]";
-        let expected = format!(
-            r#"{{"z": "a\"b\\", "url": "data:image/png;base64,{size}", "images": ["{size}"], "data": "QUJD", "text": "{data}"}}"#
-        );
-        assert_eq!(scrub(&json, None), expected);
+        let json = |media: &str| {
+            let others = format!(r#""z": "a\"b\\", "data": "QUJD", "text": "{data}""#);
+            format!(r#"{{{others}, "url": "data:image/png;base64,{media}", "images": ["{media}"]}}"#)
+        };
+        assert_eq!(scrub(&json(&data), None), json("[256 base64 characters omitted]"));
     }
 
     #[test]

@@ -26,7 +26,7 @@ const BATCH_SIZE: usize = 64;
 /// cap also limit the number of files and rows.
 const BLOCK_BYTES: u64 = 4_096;
 
-/// The free space that capture always leaves on the disk, because a node that cannot write its journal rejects requests.
+/// The free space that capture always leaves on the disk. A node that cannot write its journal rejects requests.
 const FREE_BYTES_MIN: u64 = 256 << 20;
 
 /// The interval at which the used space is read from the index again.
