@@ -105,6 +105,7 @@ mod redis_cluster;
 mod references;
 mod replicas;
 mod reports;
+mod request_entries;
 mod reruns;
 mod reserved_quota;
 mod response_cache;

@@ -97,4 +97,7 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
         [total("calls"), total("rejected")] == [served, shed]
     })
     .await;
+    let entries = crate::request_entries::stored_entries(&app.gateway, served + shed).await;
+    let shed_entries = entries.iter().filter(|(head, _)| head.status == 503);
+    assert_eq!(shed_entries.map(|(_, entry)| entry.details.request_count()).sum::<u64>(), shed);
 }

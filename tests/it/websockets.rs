@@ -4,6 +4,7 @@ mod malformed;
 mod voice;
 mod voice_policy;
 
+use crate::request_entries::{describe, stored_entries};
 use crate::rig::{TEST_TIMEOUT, app, client_with, usage_rows, wait_until_idle};
 use crate::user_management::run_line_json;
 use futures_util::{SinkExt, StreamExt};
@@ -62,6 +63,19 @@ impl Socket {
         self.send(event).await;
         self.wait_for("response.completed").await
     }
+}
+
+#[tokio::test]
+async fn each_turn_has_a_request_log_entry() {
+    let app = app().pool("m", |pool| pool).script(Reply::tokens(2)).start().await.unwrap();
+    let mut socket = Socket::open(&app.client, "/v1/responses").await.unwrap();
+    assert_eq!(socket.respond(json!({"input": "x"})).await["type"], "response.completed");
+    socket.send(json!({"type": "unknown"})).await;
+    assert_eq!(socket.next().await["type"], "error");
+    let entries = stored_entries(&app.gateway, 2).await;
+    let found: Vec<String> = entries.iter().map(describe).collect();
+    assert_eq!(found, ["success 200 [success]", "rejected 400 invalid_request_error []"]);
+    assert!(entries[0].1.details.ttft_us.is_some() && entries[1].1.caller.key.is_some(), "{entries:?}");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Tests voice conversations against a fake provider that follows the events of OpenAI's SDK.
 
 use super::Socket;
+use crate::request_entries::stored_entries;
 use crate::rig::{app, client_with, usage_rows, wait_until_idle};
 use crate::user_management::run_line_json;
 use futures_util::{SinkExt, StreamExt};
@@ -140,6 +141,10 @@ async fn each_response_and_transcription_is_charged_as_the_provider_reports() {
     assert_eq!(socket.wait_for("response.done").await["type"], "response.done");
     let expected = [("voice", 0), ("whisper", 200_000), ("voice", 10_120_000), ("voice", 190_000), ("voice", 520_000)];
     assert_eq!(costs(&app, 5).await, expected.map(|(model, cost)| json!([model, cost, null])));
+    let entries = stored_entries(&app.gateway, 6).await;
+    let logged: Vec<_> =
+        entries.iter().map(|(head, entry)| (head.status, entry.details.usage().cost_nano_usd)).collect();
+    assert_eq!(logged, [&[(404, 0)][..], &expected.map(|(_, cost)| (200, cost))].concat());
     let got = json!(*got.lock().unwrap()).to_string();
     assert!(got.contains("I am ") && !got.contains("ann@"));
     wait_until_idle(&app.client).await;

@@ -172,7 +172,7 @@ pub const DATA_STORES: &[DataStore] = &[
         entries: &["usage"],
         treatment: Treatment::Remains {
             store: "usage_journal",
-            data: "Request tags in each node's usage journal",
+            data: "Request tags, client programs and error messages in each node's usage journal",
             reason: "The journal is append-only. Old records are deleted when it exceeds `usage.journal_keep_mb`. \
                      Records that reach the database after this erasure keep their tags.",
         },
@@ -182,8 +182,8 @@ pub const DATA_STORES: &[DataStore] = &[
         entries: &[],
         treatment: Treatment::Remains {
             store: "decision_records",
-            data: "Names in the error messages of rejected requests",
-            reason: "Decision records are stored in packed pages. They are deleted after `usage.decisions_days`.",
+            data: "Names in the error messages of rejected requests, and tags and client programs in the request log",
+            reason: "These records are stored in packed pages. They are deleted after `usage.decisions_days`.",
         },
     },
     DataStore {

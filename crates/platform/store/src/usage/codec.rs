@@ -510,7 +510,7 @@ mod tests {
             Record::Decision(bytes) => {
                 RecordRef::Decision(&bincode::decode_from_slice(bytes, BINCODE_CONFIG).unwrap().0)
             }
-            Record::Log(_) => unreachable!("`decisions/log_tests.rs` tests these records"),
+            Record::Log(_) => unreachable!("`decisions/tests.rs` tests these records"),
         };
         encode(&mut buffer, write, synced);
         buffer

@@ -111,23 +111,10 @@ fn read<T>(rows: &[Row], decode: fn(u64, &SlotPages) -> Option<T>) -> Result<Vec
 /// possible. Merging saves space, because fields that several decisions share are stored once per page.
 pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result<(), sqlx::Error> {
     let mut tx = database.begin().await?;
-    rewrite(&mut tx, node, number, |_| {}).await?;
-    tx.commit().await
-}
-
-/// Replaces the pages that `node` wrote for the time slot `number` with as few pages as possible, after applying `edit`
-/// to their request log.
-pub(super) async fn rewrite(
-    tx: &mut DbTransaction,
-    node: u64,
-    number: u64,
-    edit: impl FnOnce(&mut RequestLog),
-) -> Result<(), sqlx::Error> {
     let delete = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");
     let rows = tx.fetch_all(delete.bind(number).bind(node)).await?;
     let decode = |number, pages: &SlotPages| decode_decisions(number, pages).zip(decode_log(number, pages));
     let Some((slot, (_, mut log))) = read(&rows, decode)?.pop() else { return Ok(()) };
-    edit(&mut log);
     log.entries.sort_by_key(|entry| entry.caller);
     let mut entries: Vec<_> = slot.entries.iter().collect();
     entries.sort_by_key(|entry| entry.head);
@@ -138,6 +125,6 @@ pub(super) async fn rewrite(
         at_us: entry.at_us,
         details: entry.details,
     });
-    add_decisions(tx, node, &Packer::from_decisions(decisions), &log).await?;
-    Ok(())
+    add_decisions(&mut tx, node, &Packer::from_decisions(decisions), &log).await?;
+    tx.commit().await
 }

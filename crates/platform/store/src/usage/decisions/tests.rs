@@ -4,7 +4,7 @@ use super::*;
 use crate::db::Database;
 use crate::db::sql::sql;
 use crate::usage::tests::{intent, settled};
-use crate::usage::{Journal, JournalOptions, Shipper};
+use crate::usage::{Journal, JournalOptions, LogWrite, Shipper};
 use ledger::model::{Dimension, QuotaKind, QuotaWindow, Scope, ScopeKind};
 
 /// Noon on 2026-12-24.
@@ -48,6 +48,72 @@ fn served(key: u8, ms: u64) -> Decision {
     decision.details.end =
         AttemptEnd::Sent(CallDetails { http_status: 200, duration_us: 1_234_567, ..CallDetails::default() });
     decision
+}
+
+/// Returns the entry of a request that a fallback served, `ms` milliseconds after noon.
+fn logged(key: u8, ms: u64) -> LogRecord {
+    let Decision { head: Head { caller, .. }, request, .. } = refused(key, ms);
+    let head = LogHead {
+        status: 200,
+        endpoint: ShortText::new("chat"),
+        client: ShortText::new("curl/8.5.0"),
+        model: Some("m".into()),
+        pool: Some("m".into()),
+        is_stream: true,
+        cache: CacheStatus::Miss,
+        ..LogHead::default()
+    };
+    let details = LogDetails {
+        latency_us: 900_000,
+        ttft_us: Some(300_000),
+        queue_us: 70,
+        session: Some([4; 16]),
+        is_captured: true,
+        ..LogDetails::default()
+    };
+    let mut record = LogRecord { request, caller, tag: Some("nightly".into()), head, details };
+    let error = LogError { code: ShortText::new("server_error"), message: "Overloaded".into(), is_from_provider: true };
+    let sent = AttemptHead { model: "m".into(), target: "first".into(), was_sent: true, ..AttemptHead::default() };
+    record.push_attempt(
+        AttemptHead { outcome: Outcome::UpstreamError, status: 503, error: Some(Box::new(error)), ..sent.clone() },
+        AttemptDetails {
+            start_us: 100,
+            duration_us: 50_000,
+            usage: LogUsage { cost_nano_usd: 7, ..LogUsage::default() },
+        },
+    );
+    let usage = LogUsage { input_tokens: 1_000, output_tokens: 20, cached_tokens: 800, cost_nano_usd: 5_000 };
+    record.push_attempt(
+        AttemptHead {
+            number: 1,
+            model: "spare".into(),
+            target: "second".into(),
+            status: 200,
+            is_fallback: true,
+            ..sent
+        },
+        AttemptDetails { start_us: 60_000, duration_us: 840_000, usage },
+    );
+    record
+}
+
+fn collect(records: &[LogRecord]) -> RequestLog {
+    let mut collector = LogCollector::default();
+    for record in records {
+        let mut bytes = Vec::new();
+        encode_log_record(&mut bytes, record, true);
+        collector.add(1, &bytes[..bytes.len() - 1]);
+        collector.add(1, &bytes);
+    }
+    collector.log
+}
+
+fn as_records(log: &RequestLog) -> Vec<LogRecord> {
+    let record = |(head, entry): (&LogHead, &LogEntry)| {
+        let LogEntry { request, caller, tag, details, .. } = entry.clone();
+        LogRecord { request, caller, tag, head: head.clone(), details }
+    };
+    log.iter().map(record).collect()
 }
 
 fn pack(decisions: &[Decision]) -> Vec<u8> {
@@ -100,6 +166,73 @@ fn the_first_page_format_is_read_and_written() {
     let slot = Slot::from_pages(slot_for_request(&all[0].request), [(1, &page[..])]);
     assert_eq!(slot.as_ref().map(as_decisions), Some(all.to_vec()));
     assert_eq!(hex::encode(pack(&all)), hex::encode(page));
+}
+
+#[test]
+fn the_second_page_format_is_read_and_written() {
+    let page = hex::decode(include_str!("page-2.hex").trim()).unwrap();
+    let earlier = hex::decode(include_str!("page-1.hex").trim()).unwrap();
+    let number = slot_for_request(&served(1, 5).request);
+    let log = RequestLog::from_pages(number, [(1, &earlier[..]), (1, &page[..]), (1, &page[..])]).unwrap();
+    assert_eq!(as_records(&log), [logged(1, 5)]);
+    assert_eq!(Slot::from_pages(number, [(1, &page[..])]).as_ref().map(as_decisions), Some(vec![served(1, 5)]));
+    let written = Packer::from_decisions([served(1, 5)]).pages(&collect(&[logged(1, 5)])).remove(0).bytes;
+    assert_eq!(hex::encode(written), hex::encode(&page));
+    for end in 0..page.len() {
+        assert_eq!(Slot::from_pages(number, [(1, &page[..end])]), None, "{end}");
+    }
+}
+
+#[test]
+fn a_log_entry_adds_few_bytes_to_its_page() {
+    let single_attempt = |ms: u64| {
+        let mut record = logged((ms % 20) as u8, ms);
+        (record.head.earlier, record.details.earlier, record.details.session) = (Vec::new(), Vec::new(), None);
+        record.head.is_stream = ms.is_multiple_of(3);
+        record
+    };
+    let all: Vec<LogRecord> = (0..2_500).map(single_attempt).collect();
+    let pages = Packer::default().pages(&collect(&all));
+    let bytes: usize = pages.iter().map(|page| page.bytes.len()).sum();
+    assert!(pages.len() == 3 && bytes < 2_500 * 50, "{} pages, {bytes} bytes", pages.len());
+    let log = RequestLog::from_pages(pages[0].slot, pages.iter().map(|page| (1, &page.bytes[..]))).unwrap();
+    assert_eq!((as_records(&log), log.heads.len()), (all, 2));
+}
+
+#[tokio::test]
+async fn log_entries_of_any_size_survive_a_restart_and_a_merge() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = support::PostgresServer::start().unwrap();
+    let long: std::sync::Arc<str> = "€".repeat(10_000).into();
+    let error = Some(Box::new(LogError { message: long.clone(), ..LogError::default() }));
+    let mut huge = logged(2, 1);
+    (huge.head.model, huge.head.pool, huge.tag) = (Some(long.clone()), Some(long.clone()), Some(long.clone()));
+    huge.head.error.clone_from(&error);
+    for number in 2..=250 {
+        let head = AttemptHead { number, model: long.clone(), target: long.clone(), ..AttemptHead::default() };
+        huge.push_attempt(AttemptHead { error: error.clone(), ..head }, huge.details.last);
+    }
+    let usage = huge.details.usage();
+    for (place, database) in databases(dir.path(), &server).await.into_iter().enumerate() {
+        let open = || Journal::open(&dir.path().join(place.to_string()), &JournalOptions::default()).unwrap();
+        let journal = open();
+        let attempt = journal.record_intent(intent(1)).unwrap();
+        attempt.settle_request(&settled(5), Some(LogWrite::new(&mut logged(1, 0), true))).unwrap();
+        journal.record_request(None, Some(LogWrite::new(&mut logged(1, 9), false))).unwrap();
+        drop(journal);
+        let journal = open();
+        let mut shipper = Shipper::new(journal.clone(), database.clone());
+        shipper.ship().await.unwrap();
+        journal.record_request(Some(refused(2, 1)), Some(LogWrite::new(&mut huge, true))).unwrap();
+        shipper.ship().await.unwrap();
+        let number = NOON_MS * 1_000 / SLOT_US;
+        assert_eq!(pages(&database).await, 2);
+        table::merge(&database, 0, number).await.unwrap();
+        let stored = as_records(&request_logs(&database, number..number + 1).await.unwrap()[0].1);
+        assert_eq!((&stored, pages(&database).await), (&vec![logged(1, 0), huge.clone()], 1));
+        assert_eq!((stored[1].details.usage(), stored[1].head.last.as_ref().unwrap().number), (usage, 250));
+        assert_eq!(as_decisions(&slots(&database, number..number + 1).await.unwrap()[0]), [refused(2, 1)]);
+    }
 }
 
 #[test]
