@@ -224,7 +224,7 @@ impl SocketContext {
         inference::infer(self.app.clone(), route, Box::new(request))
     }
 
-    /// Records a request that `error` ended before it reached the pipeline, and returns the error event for the client.
+    /// Records a request that `error` ended before the pipeline, and returns the error event for the client.
     async fn reject(&self, route: &Route, error: Error) -> String {
         let mut context = inference::new_context(&self.app, &self.request(Bytes::new()), route.wire.family());
         context.log.set_route(Some(route));

@@ -42,7 +42,8 @@ pub(super) struct Relay {
     conversation: Option<Arc<StoredConversation>>,
     /// Whether the upstream has sent any data.
     has_started: bool,
-    /// The request body, if it is small, until the first output. It lets the request log keep more of a provider's error.
+    /// The request body, if it is small and no output has arrived. A provider's error is compared with it before the
+    /// error is stored.
     request: Option<Bytes>,
     /// A future that saves the response to its stored conversation and then yields the stream's final bytes. `None` if
     /// no save is in progress.

@@ -130,11 +130,14 @@ async fn serve(context: SocketContext, mut client: ClientSocket) {
             heard = client.next(connection.waiting.len() < WAITING_MAX) => match heard {
                 SocketEvent::Text(event) => match connection.on_client_event(event).await {
                     Ok(()) => true,
-                    Err((error, lane)) => client.send(reject_turn(&connection.context, error, lane.as_deref()).await).await,
+                    Err((error, lane)) => {
+                        client.send(reject_turn(&connection.context, error, lane.as_deref()).await).await
+                    }
                 },
                 SocketEvent::CheckDue => match connection.context.invalid_key_error(RouteGroup::Chat).await {
                     Some(error) => {
-                        client.send(envelope::socket_event(&error, connection.context.app.request_ids.next())).await;
+                        let id = connection.context.app.request_ids.next();
+                        client.send(envelope::socket_event(&error, id)).await;
                         break (CloseCode::Policy, "The API key is no longer valid.");
                     }
                     None => client.ping_if_idle().await,

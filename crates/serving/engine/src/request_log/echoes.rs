@@ -1,7 +1,7 @@
 //! Finds the words of a provider's error message that also occur in the request, in one pass over the request.
 //!
-//! Both texts are reduced to the same fingerprints: one for each word, one for each six bytes within a word, and one for
-//! each four consecutive words. Case, punctuation and JSON escapes do not affect them.
+//! Both texts are reduced to the same fingerprints: one for each word, one for each six bytes within a word, and one
+//! for each four consecutive words. Case, punctuation and JSON escapes do not affect them.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -112,8 +112,8 @@ pub(super) fn find_echoes(message: &str, request: &str) -> Vec<Word> {
     words
 }
 
-/// Returns the characters of `json` with its escapes decoded, also in JSON that is nested in a string. An escape that is
-/// no letter or digit becomes a space.
+/// Returns the characters of `json` with its escapes decoded, also in JSON that is nested in a string. Control
+/// characters and surrogates become spaces.
 fn unescaped(json: &str) -> impl Iterator<Item = char> {
     let mut characters = json.chars();
     std::iter::from_fn(move || {

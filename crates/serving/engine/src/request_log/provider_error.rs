@@ -1,8 +1,8 @@
 //! Reduces a provider's error to text that is safe to store: bounded, without secrets, and without request content.
 //!
-//! Providers quote requests in many forms, so the message is checked span by span. A span is a run of characters without
-//! spaces, quotes or brackets. It is replaced if it looks like a secret, or if one of its words could come from the
-//! request. The words in `error_words.txt` are common in error messages, and are replaced only as part of a phrase.
+//! Providers quote requests in many forms, so the message is checked span by span. A span is a run of characters
+//! without spaces, quotes or brackets. It is replaced if it looks like a secret, or if one of its words could come from
+//! the request. The words in `error_words.txt` are common in error messages, and are replaced only as part of a phrase.
 
 use super::echoes::{Word, find_echoes};
 use crate::blocking_work::analyze_off_reactor;
@@ -202,7 +202,7 @@ mod tests {
         let prompt = "Is the model overloaded? Your maximum is the limit of this context, please try harder.";
         for message in [
             "This model's maximum context length is 8192 tokens. However, your messages resulted in 9000 tokens.",
-            "Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead.",
+            "Unsupported parameter: 'max_tokens' is not supported. Use 'max_completion_tokens' instead.",
             "The model `gpt-4o-2024-08-06` does not exist or you do not have access to it.",
             "Invalid value for 'messages[0].role': the frobnicator exploded (50%).",
             "服务器内部错误",
