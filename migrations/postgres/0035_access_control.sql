@@ -485,6 +485,25 @@ CREATE TABLE open_alerts (
     alerts TEXT NOT NULL
 );
 
+-- One row for each row of `decision_pages` that has request log entries. `terms` and `status_terms` contain hashes of the
+-- entries' models, callers and results. `first_shipped` and `last_shipped` increase with each transaction of a node, and
+-- `shipped_before` has each entry's distance from `last_shipped` if the two differ.
+CREATE TABLE request_log_index (
+    slot BIGINT NOT NULL,
+    node BIGINT NOT NULL,
+    id BYTEA NOT NULL,
+    entries BIGINT NOT NULL,
+    first_shipped BIGINT NOT NULL,
+    last_shipped BIGINT NOT NULL,
+    terms BYTEA NOT NULL,
+    status_terms BYTEA NOT NULL,
+    shipped_before BYTEA,
+    PRIMARY KEY (slot, node, id)
+);
+CREATE INDEX request_log_index_shipped ON request_log_index (node, last_shipped);
+-- Hashes do not compress.
+ALTER TABLE request_log_index ALTER terms SET STORAGE EXTERNAL, ALTER status_terms SET STORAGE EXTERNAL;
+
 -- Find the uses of a profile before it is deleted.
 CREATE INDEX teams_member_profile ON teams (member_profile) WHERE member_profile IS NOT NULL;
 CREATE INDEX api_keys_people_profile ON api_keys (people_profile) WHERE people_profile IS NOT NULL;

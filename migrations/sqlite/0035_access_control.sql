@@ -462,6 +462,23 @@ CREATE TABLE open_alerts (
     alerts TEXT NOT NULL
 ) STRICT;
 
+-- One row for each row of `decision_pages` that has request log entries. `terms` and `status_terms` contain hashes of the
+-- entries' models, callers and results. `first_shipped` and `last_shipped` increase with each transaction of a node, and
+-- `shipped_before` has each entry's distance from `last_shipped` if the two differ.
+CREATE TABLE request_log_index (
+    slot INTEGER NOT NULL,
+    node INTEGER NOT NULL,
+    id BLOB NOT NULL,
+    entries INTEGER NOT NULL,
+    first_shipped INTEGER NOT NULL,
+    last_shipped INTEGER NOT NULL,
+    terms BLOB NOT NULL,
+    status_terms BLOB NOT NULL,
+    shipped_before BLOB,
+    PRIMARY KEY (slot, node, id)
+);
+CREATE INDEX request_log_index_shipped ON request_log_index (node, last_shipped);
+
 -- Find the uses of a profile before it is deleted.
 CREATE INDEX teams_member_profile ON teams (member_profile) WHERE member_profile IS NOT NULL;
 CREATE INDEX api_keys_people_profile ON api_keys (people_profile) WHERE people_profile IS NOT NULL;

@@ -106,6 +106,7 @@ mod references;
 mod replicas;
 mod reports;
 mod request_entries;
+mod request_logs;
 mod reruns;
 mod reserved_quota;
 mod response_cache;

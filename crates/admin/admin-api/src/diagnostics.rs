@@ -11,6 +11,7 @@ pub mod impact;
 pub mod limit_description;
 pub mod preview;
 pub mod rejections;
+pub mod request_logs;
 pub mod stats;
 
 use crate::Tag;

@@ -88,6 +88,7 @@ pub const DATA_STORES: &[DataStore] = &[
             "outbox",
             "prices",
             "quota_repairs",
+            "request_log_index",
             "roles",
             "spent_elsewhere",
             "state_origins",

@@ -34,7 +34,7 @@ pub(super) struct RejectionsArgs {
     /// Show only rejections with this error code, e.g. `rate_limit_exceeded`.
     #[arg(long, value_name = "CODE")]
     reason: Option<String>,
-    /// Maximum number of rejections to show. Each node stores its 10,000 most recent rejections.
+    /// Maximum number of rejections to show. The limit is 10,000.
     #[arg(long, value_name = "N", default_value_t = 50)]
     last: u64,
 }
@@ -143,12 +143,23 @@ impl RejectionsArgs {
         let Self { id, key, reason, last } = self;
         let query = ListRejectionsQuery { id, key, reason, limit: Some(last), all_nodes: true };
         let clients: Vec<Client> = context.client.per_endpoint().collect();
-        let requests = clients.iter().map(|client| client.list(rejections::LIST.with_query(&query)));
+        let requests = clients.iter().map(|client| client.call(rejections::LIST.with_query(&query)));
         let responses = futures_util::future::join_all(requests).await;
         if responses.iter().all(Result::is_err) {
             return Err(responses.into_iter().find_map(Result::err).unwrap_or(Failure::Unreachable(String::new())));
         }
-        let mut all: Vec<_> = responses.into_iter().flatten().flatten().collect();
+        let mut all = Vec::new();
+        for list in responses.iter().flatten() {
+            // Keep each rejection's original JSON for `--output json`.
+            let rejections = Vec::<Response<Rejection>>::deserialize(&list.json()["refusals"]);
+            all.extend(rejections.map_err(|error| Failure::unexpected_response(&error))?);
+        }
+        if responses.iter().flatten().all(|list| list.is_partial) {
+            context.output.progress(
+                "Note: Older rejections may be missing, because the request log could not be searched completely. \
+                 To search it, run `gateway logs --errors`.",
+            )?;
+        }
         // Each queried node has also queried its peers, so remove duplicates.
         let mut seen = BTreeSet::new();
         all.retain(|rejection| seen.insert((rejection.node, rejection.id.clone())));

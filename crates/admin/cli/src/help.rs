@@ -7,7 +7,7 @@ use clap::{Arg, Command, CommandFactory};
 pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ("Models and access", &["model", "key", "team", "user", "guardrail", "cache", "batch"]),
     ("Limits and spend", &["quota", "profile", "schedule", "session", "usage", "preview", "advise", "impact"]),
-    ("Monitoring", &["status", "doctor", "top", "stats", "why", "rejections", "capture", "audit", "alert"]),
+    ("Monitoring", &["status", "doctor", "top", "stats", "logs", "why", "rejections", "capture", "audit", "alert"]),
     ("Administration", &["init", "config", "import", "cluster", "database", "events", "marketplace"]),
     ("Your account", &["login", "logout", "me"]),
     ("Other commands", &["bench", "telemetry", "completions"]),

@@ -29,6 +29,7 @@ mod job_list;
 mod key;
 mod limits;
 mod login;
+mod logs;
 mod marketplace;
 mod me;
 mod model;
@@ -275,6 +276,8 @@ enum TopLevelCommand {
     Logout,
     /// View your limits and usage, and manage your API keys.
     Me(me::MeArgs),
+    /// Search and follow the request log, or show one request with its attempts.
+    Logs(Box<logs::LogsArgs>),
     /// List recently rejected requests and the reason for each.
     #[command(alias = "refusals")]
     Rejections(doctor::RejectionsArgs),
@@ -384,6 +387,14 @@ struct Context {
 }
 
 impl Context {
+    /// Switches to the caller's own API key if there is one and no admin key is available. Also returns whether it did.
+    fn or_own_key(self, api_key: Option<String>, endpoints: Endpoints) -> Result<(Self, bool), Failure> {
+        if api_key.is_none() || self.client.admin_key().is_some() {
+            return Ok((self, false));
+        }
+        Ok((Self { client: Client::new(endpoints, api_key, self.client.timeout())?, ..self }, true))
+    }
+
     /// Prints `warning` and asks the user to confirm a destructive action by typing `name`. Returns an error if the
     /// input does not match. `--yes` skips the prompt, and `--confirm` supplies the input in advance.
     fn confirm(&self, warning: &str, name: &str) -> Result<(), Failure> {
@@ -514,13 +525,13 @@ async fn run(command: Command) -> Result<(), Failure> {
             args.run(&Context { client, output: Output::new(output), yes, confirmation: confirm }).await
         }
         TopLevelCommand::Rejections(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Logs(mut args) => {
+            let (context, is_own) = context(endpoints.clone())?.or_own_key(args.api_key.take(), endpoints)?;
+            args.run(&context, is_own).await
+        }
         TopLevelCommand::Why(mut args) => {
-            let mut context = context(endpoints.clone())?;
-            let own_key = args.api_key.take().filter(|_| context.client.admin_key().is_none());
-            if own_key.is_some() {
-                context.client = Client::new(endpoints, own_key.clone(), timeout)?;
-            }
-            args.run(&context, own_key.is_some()).await
+            let (context, is_own) = context(endpoints.clone())?.or_own_key(args.api_key.take(), endpoints)?;
+            args.run(&context, is_own).await
         }
         TopLevelCommand::Preview(args) => args.run(&context(endpoints)?).await,
         TopLevelCommand::Stats(args) => args.run(&context(endpoints)?).await,

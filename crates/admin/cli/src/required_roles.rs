@@ -100,6 +100,7 @@ const ROUTES: &[(&str, &str)] = &[
     ("alert rule", "put /alert-rules/{rule}"),
     ("alert rule list", "get /alert-rules"),
     ("rejections", "get /refusals"),
+    ("logs", NO_ROLE_NOTE),
     ("why", NO_ROLE_NOTE),
     ("preview", "post /preview"),
     ("advise", "get /advice"),

@@ -13,7 +13,10 @@ pub const LIST: Endpoint<ListRejectionsQuery, NoBody, RejectionList> = Endpoint:
     "list_rejections",
     "List recently rejected requests on this node or on all nodes",
 )
-.description("Each node keeps its last 10,000 rejections in memory until it restarts.");
+.description(
+    "Reads the request log, and the last 10,000 rejections that each node keeps in memory. While the database is \
+     unavailable, returns only the rejections in memory.",
+);
 
 /// The filters for rejected requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -45,6 +48,9 @@ pub struct RejectionList {
     /// The IDs of the nodes that did not respond, if `all_nodes` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_nodes: Option<Vec<u64>>,
+    /// Whether older rejections can be missing, because the database is unavailable or the search took too long.
+    #[serde(skip_serializing_if = "is_false")]
+    pub is_partial: bool,
 }
 
 // The list always has a single page.
@@ -60,7 +66,7 @@ impl Page for RejectionList {
 pub struct Rejection {
     /// The time of the rejection.
     pub at: String,
-    /// The client's IP address.
+    /// The client's IP address, or `null` if the node no longer has the rejection in memory.
     pub client: Option<String>,
     /// The request ID.
     pub id: String,

@@ -1,20 +1,29 @@
-//! Recently rejected requests. Each node keeps its own rejections in memory.
+//! Rejected requests, from the request log and from the memory of each node.
+//!
+//! Memory adds the rejections that are not in the database yet or were only counted, the client's IP address and the
+//! full error message. It also works while the database is down.
 
 use crate::doctor::findings::scope_argument;
+use crate::format;
 use crate::peers::{self, RejectionsCall};
 use admin_api::diagnostics::rejections::{Rejection, RejectionList};
 use engine::App;
 use engine::rejected_requests::RejectedRequest;
 use futures_util::future::BoxFuture;
-use ledger::model::Scope;
+use ledger::model::{Scope, ScopeKind};
 use raft::Leader;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::format::rfc3339;
+use store::identity::{ReportSize, parse_id};
+use store::usage::RequestId;
+use store::usage::decisions::{CallerIds, LogFilter, LogSearch, LoggedRequest, ReachedLimit};
 
 /// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum time to wait for the request log, after which only the rejections in memory are returned.
+const LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A filter for rejected requests. A field that is `None` matches every request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +47,7 @@ impl RejectionFilter {
     }
 }
 
-/// Returns this node's matching rejections, newest first.
+/// Returns the matching rejections in this node's memory, newest first.
 pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Rejection> {
     let requests = app.rejected_requests.latest(filter.most, |request| filter.matches(request));
     let scopes: BTreeSet<Scope> = requests.iter().filter_map(|request| request.limit_owner).collect();
@@ -59,27 +68,89 @@ pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Re
     rejections.collect()
 }
 
-/// Returns the matching rejections of all nodes, newest first and each with its node ID. Also returns the nodes that
-/// did not respond.
-pub(crate) fn collect_cluster<'a>(
+/// Returns the matching rejections of this node or of all nodes, newest first.
+pub(crate) fn collect<'a>(
     app: &'a App,
     leader: &'a Leader,
     filter: &'a RejectionFilter,
+    all_nodes: bool,
 ) -> BoxFuture<'a, RejectionList> {
     Box::pin(async move {
+        let this_node = leader.group().identity().node_id;
         let call = RejectionsCall { filter_json: serde_json::to_string(filter).unwrap_or_default() };
-        let local = (leader.group().identity().node_id, Some(collect_local(app, filter).await));
-        let others = peers::query_all(leader, call, PEER_TIMEOUT).await;
+        let others = async { if all_nodes { peers::query_all(leader, call, PEER_TIMEOUT).await } else { Vec::new() } };
+        let logged = tokio::time::timeout(LOG_TIMEOUT, search_log(app, filter, (!all_nodes).then_some(this_node)));
+        let (local, others, logged) = tokio::join!(collect_local(app, filter), others, logged);
         let mut all = Vec::new();
         let mut silent_nodes = Vec::new();
-        for (node, rejections) in others.into_iter().chain([local]) {
+        for (node, rejections) in others.into_iter().chain([(this_node, Some(local))]) {
             silent_nodes.extend(rejections.is_none().then_some(node));
             all.extend(rejections.into_iter().flatten().map(|rejection| Rejection { node: Some(node), ..rejection }));
         }
-        all.sort_by(|a, b| b.at.cmp(&a.at));
+        let (logged, is_partial) = logged.ok().flatten().unwrap_or((Vec::new(), true));
+        let in_memory: BTreeSet<String> = all.iter().map(|rejection| rejection.id.clone()).collect();
+        all.extend(logged.into_iter().filter(|rejection| !in_memory.contains(&rejection.id)));
+        all.sort_by_cached_key(|rejection| std::cmp::Reverse(rejection.at.parse::<jiff::Timestamp>().ok()));
         all.truncate(filter.most);
-        RejectionList { refusals: all, silent_nodes: Some(silent_nodes) }
+        all.iter_mut().filter(|_| !all_nodes).for_each(|rejection| rejection.node = None);
+        RejectionList {
+            is_partial: is_partial && all.len() < filter.most,
+            refusals: all,
+            silent_nodes: all_nodes.then_some(silent_nodes),
+        }
     })
+}
+
+/// Returns the matching rejections in the request log, and whether older entries remain unsearched. Returns `None` if
+/// the database is unavailable.
+async fn search_log(app: &App, filter: &RejectionFilter, node: Option<u64>) -> Option<(Vec<Rejection>, bool)> {
+    let request = filter.id.as_deref().and_then(|id| parse_id(id.strip_prefix("req_")?));
+    let is_unknown = filter.id.is_some() && request.is_none() || filter.key.is_some() && filter.key_id.is_none();
+    let conditions = LogFilter {
+        gateway_errors_only: true,
+        caller: CallerIds { key: filter.key_id, ..CallerIds::default() },
+        error_code: filter.reason.clone(),
+        request,
+        node,
+        ..LogFilter::default()
+    };
+    // A key can also be unknown because the database is down, which the search must report.
+    let search = LogSearch::new(conditions, if is_unknown { 1 } else { filter.most });
+    let result = app.identity.run_report(ReportSize::Page, async move |database| Ok(search.run(&database).await?));
+    let result = result.await.ok()?;
+    if is_unknown {
+        return Some((Vec::new(), false));
+    }
+    let scopes = result.requests.iter().flat_map(|request| key_scope(request).into_iter().chain(limit_owner(request)));
+    let names = app.identity.names(&Vec::from_iter(scopes.collect::<BTreeSet<_>>())).await;
+    let rejection = |request: &LoggedRequest| {
+        let LoggedRequest { head, entry } = request;
+        let error = head.error.as_deref()?;
+        let limit = head.limit.as_deref().filter(|limit| limit.scope().is_some());
+        let limit = limit.map(|limit| format!(" ({})", format::describe_limit(limit, "").in_words));
+        Some(Rejection {
+            at: rfc3339(entry.arrival_us().saturating_add(entry.details.latency_us)),
+            client: None,
+            id: RequestId(entry.request).to_string(),
+            key: key_scope(request).and_then(|scope| names.get(&scope).cloned()),
+            key_id: entry.caller.key.map(hex::encode),
+            limit_of: limit_owner(request).map(|scope| scope_argument(scope, names.get(&scope))),
+            message: format!("{}{}", error.message, limit.unwrap_or_default()),
+            model: head.pool.as_deref().map(str::to_owned),
+            node: Some(entry.node),
+            reason: error.code.to_string(),
+            status: head.status,
+        })
+    };
+    Some((result.requests.iter().filter_map(rejection).collect(), result.next.is_some()))
+}
+
+fn key_scope(request: &LoggedRequest) -> Option<Scope> {
+    request.entry.caller.key.map(|id| Scope { kind: ScopeKind::Key, id })
+}
+
+fn limit_owner(request: &LoggedRequest) -> Option<Scope> {
+    request.head.limit.as_deref().and_then(ReachedLimit::scope)
 }
 
 #[cfg(test)]

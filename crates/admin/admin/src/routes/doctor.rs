@@ -55,11 +55,7 @@ pub(super) async fn list_rejections(
     };
     let count_max = usize::try_from(limit.unwrap_or(DEFAULT_REJECTIONS)).unwrap_or(usize::MAX);
     let filter = RejectionFilter { id, key, key_id, reason, most: count_max };
-    Ok(Reply::ok(&if all_nodes {
-        rejections::collect_cluster(&admin.app, admin.capacity.leader(), &filter).await
-    } else {
-        RejectionList { refusals: rejections::collect_local(&admin.app, &filter).await, silent_nodes: None }
-    }))
+    Ok(Reply::ok(&rejections::collect(&admin.app, admin.capacity.leader(), &filter, all_nodes).await))
 }
 
 /// Returns the API keys with the most running, queued and rejected requests.

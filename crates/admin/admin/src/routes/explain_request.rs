@@ -31,7 +31,7 @@ const LINES_MAX: usize = 10;
 /// The user who requests an explanation of a request. The viewer's role determines which requests and names are
 /// visible.
 #[derive(Clone, Copy)]
-enum Viewer {
+pub(super) enum Viewer {
     Admin,
     Lead([u8; 16]),
     /// An ordinary caller without an admin or team lead role, who can see only their own requests.
@@ -39,18 +39,40 @@ enum Viewer {
 }
 
 impl Viewer {
-    fn can_view(self, request_caller: decisions::CallerIds) -> bool {
+    /// Returns the viewer of an admin route.
+    pub(super) fn with_role(principal: &AdminPrincipal) -> Result<Self, AdminError> {
+        Ok(principal.restricted_team()?.map_or(Self::Admin, Self::Lead))
+    }
+
+    /// Returns the viewer of a self-service route, who is the end user in `headers` if the key has end users.
+    pub(super) async fn caller(
+        admin: &Admin,
+        principal: AdminPrincipal,
+        headers: &http::HeaderMap,
+    ) -> Result<Self, AdminError> {
+        let mut caller = principal.caller.ok_or(AdminError::Unauthorized)?;
+        if let Some(name) = caller.end_user_source().and_then(|header| headers.get(header)) {
+            let end_user = admin.identity.caller_for_end_user(&caller, &String::from_utf8_lossy(name.as_bytes())).await;
+            caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
+        }
+        Ok(Self::Caller(engine::decisions::caller_ids(&caller)))
+    }
+
+    /// Returns the IDs of which a request must have at least one to be visible, or `None` if all requests are visible.
+    pub(super) fn visible_ids(self) -> Option<decisions::CallerIds> {
         match self {
-            Self::Admin => true,
-            Self::Lead(team) => request_caller.team == Some(team),
+            Self::Admin => None,
+            Self::Lead(team) => Some(decisions::CallerIds { team: Some(team), key: None, user: None }),
             // End users share a key, and see only their own requests.
             Self::Caller(viewer) if viewer.user.is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_end_user()) => {
-                request_caller.user == viewer.user
+                Some(decisions::CallerIds { key: None, team: None, ..viewer })
             }
-            Self::Caller(viewer) => {
-                request_caller.key == viewer.key || request_caller.user.is_some() && request_caller.user == viewer.user
-            }
+            Self::Caller(viewer) => Some(decisions::CallerIds { team: None, ..viewer }),
         }
+    }
+
+    pub(super) fn can_view(self, request_caller: decisions::CallerIds) -> bool {
+        self.visible_ids().is_none_or(|ids| ids.scopes().any(|own| request_caller.scopes().any(|scope| scope == own)))
     }
 }
 
@@ -59,7 +81,7 @@ pub(super) async fn explain_any(
     principal: AdminPrincipal,
     input: Input<ExplainRequestQuery>,
 ) -> Outcome<RequestExplanation> {
-    explain_for(&admin, principal.restricted_team()?.map_or(Viewer::Admin, Viewer::Lead), input.query()?).await
+    explain_for(&admin, Viewer::with_role(&principal)?, input.query()?).await
 }
 
 pub(super) async fn explain_own(
@@ -67,12 +89,7 @@ pub(super) async fn explain_own(
     principal: AdminPrincipal,
     input: Input<ExplainRequestQuery>,
 ) -> Outcome<RequestExplanation> {
-    let mut caller = principal.caller.ok_or(AdminError::Unauthorized)?;
-    if let Some(name) = caller.end_user_source().and_then(|header| input.head.headers.get(header)) {
-        let end_user = admin.identity.caller_for_end_user(&caller, &String::from_utf8_lossy(name.as_bytes())).await;
-        caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
-    }
-    explain_for(&admin, Viewer::Caller(engine::decisions::caller_ids(&caller)), input.query()?).await
+    explain_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, input.query()?).await
 }
 
 async fn explain_for(admin: &Admin, viewer: Viewer, query: ExplainRequestQuery) -> Outcome<RequestExplanation> {
@@ -99,19 +116,23 @@ async fn explain_for(admin: &Admin, viewer: Viewer, query: ExplainRequestQuery) 
     Ok(Reply::ok(&build_explanation(admin, viewer, &history, &others, nearby).await))
 }
 
-async fn find_by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<RequestHistory, AdminError> {
-    // Accept the ID as copied from a message or from a usage record.
+/// Parses a request ID, also as copied from a message or from a usage record.
+pub(super) fn parse_request_id(typed: &str) -> Result<[u8; 16], AdminError> {
     let digits = typed.trim().to_lowercase();
     let digits = digits.split_once("req_").map_or(&*digits, |(_, digits)| digits);
     let id =
         digits.get(..32).and_then(parse_id).filter(|_| !digits[32..].starts_with(|c: char| c.is_ascii_alphanumeric()));
-    let id = id.ok_or_else(|| {
+    id.ok_or_else(|| {
         AdminError::invalid(
             "id",
             "The request ID must be `req_` followed by 32 hexadecimal digits. You can find it in the `x-request-id` \
              response header.",
         )
-    })?;
+    })
+}
+
+async fn find_by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<RequestHistory, AdminError> {
+    let id = parse_request_id(typed)?;
     let found = RequestHistory::find_by_id(&admin.identity, id).await?;
     if let Some(history) = found.filter(|history| viewer.can_view(history.attempts[0].0.caller)) {
         return Ok(history);
@@ -185,7 +206,7 @@ async fn find_near(
     })
 }
 
-fn owner_phrase(viewer: Viewer) -> &'static str {
+pub(super) fn owner_phrase(viewer: Viewer) -> &'static str {
     match viewer {
         Viewer::Admin => "",
         Viewer::Lead(_) => " in your team",

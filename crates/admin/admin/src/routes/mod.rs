@@ -55,6 +55,7 @@ mod quota_increases;
 mod quotas;
 mod relative_time;
 mod replicas;
+mod request_logs;
 mod route;
 mod route_table;
 mod routing;

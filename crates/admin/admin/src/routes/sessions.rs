@@ -98,7 +98,7 @@ fn check_extension(session: &SessionView, tokens: Option<u64>, cost: Option<u64>
 
 /// Finds the agent session whose ID or name is `name`. If the query specifies a `key`, a search by name covers only
 /// that API key's sessions.
-async fn find(admin: &Admin, name: &str, SessionQuery { key }: SessionQuery) -> Result<Scope, AdminError> {
+pub(super) async fn find(admin: &Admin, name: &str, SessionQuery { key }: SessionQuery) -> Result<Scope, AdminError> {
     // Agents also give their sessions names that look like IDs.
     let by_id = parse_id(name).map(session_scope);
     if let Some(scope) = by_id.filter(|scope| admin.sessions.get(*scope).is_some()) {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// The tables that grow with use, which queries must therefore never scan in full. The short entries such as `k` and
 /// `tl` are the aliases under which these tables appear in query plans for API keys.
-const GROWING_TABLES: [&str; 29] = [
+const GROWING_TABLES: [&str; 30] = [
     "api_keys",
     "audit_events",
     "batch_files",
@@ -19,6 +19,7 @@ const GROWING_TABLES: [&str; 29] = [
     "firewall_counts",
     "idempotency",
     "outbox",
+    "request_log_index",
     "responses",
     "stats_pages",
     "teams",

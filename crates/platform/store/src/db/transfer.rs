@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-const TABLES: [&str; 53] = [
+const TABLES: [&str; 54] = [
     "teams",
     "users",
     "more_teams",
@@ -76,6 +76,7 @@ const TABLES: [&str; 53] = [
     "monthly_reports",
     "usage_shipped",
     "decision_pages",
+    "request_log_index",
     "quota_repairs",
     "firewall_counts",
     "firewall_refusals",

@@ -5,9 +5,15 @@
 //! them. They are never read for admission and never cause a rejection.
 
 mod limit;
+mod log_filter;
+mod log_index;
 mod log_packer;
 mod log_page;
+mod log_reader;
 mod log_record;
+mod log_search;
+mod log_tail;
+mod log_terms;
 mod maintenance;
 mod packer;
 mod page;
@@ -17,10 +23,14 @@ mod short_text;
 mod table;
 
 pub use limit::{ReachedLimit, ReachedLimitOwner, dimension_from_number, dimension_number};
+pub use log_filter::{LogFilter, LogThresholds, StatusFilter};
+pub use log_reader::LoggedRequest;
 pub use log_record::{
     AttemptDetails, AttemptHead, CacheStatus, ERROR_MESSAGE_MAX, LogDetails, LogEntry, LogError, LogHead, LogRecord,
     LogUsage, Outcome, RequestLog, STATUS_CLIENT_CLOSED, UNKNOWN_ENDPOINT,
 };
+pub use log_search::{LogSearch, SearchResult};
+pub use log_tail::{LogTail, TailCursor, tail_log};
 pub use maintenance::{DecisionRetention, start_decision_cleanup};
 pub use page::{Entry, SLOT_US, Slot, slot_for_request};
 pub use record::{

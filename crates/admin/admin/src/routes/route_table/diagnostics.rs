@@ -1,7 +1,7 @@
 //! The routes for active issues, explanations and previews.
 
 use crate::routes::route::{Route, serve};
-use crate::routes::{advice, alerts, doctor, explain_request, limit_impact, preview};
+use crate::routes::{advice, alerts, doctor, explain_request, limit_impact, preview, request_logs};
 use admin_api::diagnostics as api;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -21,6 +21,9 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::alert_rules::SET, alerts::rules::set).audit_as("alert_rule.set"),
         serve(api::alert_rules::DELETE, alerts::rules::remove).audit_as("alert_rule.delete"),
         serve(api::rejections::LIST, doctor::list_rejections),
+        serve(api::request_logs::LIST, request_logs::list).for_lead(),
+        serve(api::request_logs::TAIL, request_logs::tail).for_lead(),
+        serve(api::request_logs::GET, request_logs::show).for_lead(),
         serve(api::activity::GET, doctor::activity),
         serve(api::explanations::EXPLAIN, explain_request::explain_any).for_lead(),
         serve(api::preview::RUN, preview::preview).for_lead().read_only(),

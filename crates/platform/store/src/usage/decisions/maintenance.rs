@@ -69,7 +69,7 @@ pub(super) async fn remove(database: &Database, retention: DecisionRetention, wa
                     (SELECT slot, node, id FROM decision_pages WHERE slot < $1 LIMIT $2)");
     let delete = delete.bind(first).bind(DELETE_BATCH_SIZE);
     while database.run(delete.clone()).await? == DELETE_BATCH_SIZE {}
-    Ok(())
+    super::log_index::remove_before(database, first).await
 }
 
 /// The ten-second time slots to which this node has recently written pages of decision records. They are tracked so

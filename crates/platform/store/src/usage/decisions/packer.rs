@@ -3,6 +3,7 @@
 //! Packing runs for every request, so it avoids decoding. A record's head (the fields that similar decisions share) is
 //! decoded only the first time that it appears, and each request's details are copied to the page as raw bytes.
 
+use super::log_index::PageIndex;
 use super::log_page::{self, ValueTable};
 use super::log_record::{LogEntry, LogHead, RequestLog};
 use super::page::{
@@ -54,6 +55,7 @@ pub(super) struct PackedPage {
     pub(super) slot: u64,
     pub(super) entries: usize,
     pub(super) bytes: Vec<u8>,
+    pub(super) index: PageIndex,
 }
 
 /// Bytes that are already encoded and are written unchanged.
@@ -121,7 +123,8 @@ impl Packer {
                 let decisions = decisions.chunks(PAGE_MAX).nth(number).unwrap_or_default();
                 let entries = entries.chunks(PAGE_MAX).nth(number).unwrap_or_default();
                 let bytes = self.encode_page(decisions, &log.heads, entries);
-                pages.push(PackedPage { slot, entries: decisions.len(), bytes });
+                let index = PageIndex::new(&log.heads, entries);
+                pages.push(PackedPage { slot, entries: decisions.len(), bytes, index });
             }
         }
         pages

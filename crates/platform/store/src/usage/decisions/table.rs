@@ -1,6 +1,7 @@
 //! SQL storage for pages of decisions. Pages are written in the same transaction as usage records and are read by time
 //! slot.
 
+use super::log_index::ShippingTimes;
 use super::log_record::RequestLog;
 use super::packer::{PackedPage, Packer};
 use super::page::Slot;
@@ -29,13 +30,24 @@ pub(in crate::usage) async fn add_decisions(
     decisions: &Packer,
     log: &RequestLog,
 ) -> Result<BTreeMap<u64, (usize, usize)>, sqlx::Error> {
+    let times = ShippingTimes::next(tx, node).await?;
+    insert_pages(tx, node, decisions.pages(log), &times).await
+}
+
+async fn insert_pages(
+    tx: &mut DbTransaction,
+    node: u64,
+    pages: Vec<PackedPage>,
+    times: &ShippingTimes,
+) -> Result<BTreeMap<u64, (usize, usize)>, sqlx::Error> {
     let mut added: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
-    for PackedPage { slot, entries, bytes } in decisions.pages(log) {
+    for PackedPage { slot, entries, bytes, index } in pages {
         let mut id = [0; 8];
         getrandom::fill(&mut id).map_err(|error| std::io::Error::other(error.to_string()))?;
         let insert =
             sql("INSERT INTO decision_pages (slot, node, id, entries, bytes, page) VALUES ($1, $2, $3, $4, $5, $6)");
-        let insert = insert.bind(slot).bind(node).bind(id).bind(entries as u64).bind(bytes.len() as u64);
+        let size = bytes.len() as u64 + index.insert(tx, (slot, node, id), times).await?;
+        let insert = insert.bind(slot).bind(node).bind(id).bind(entries as u64).bind(size);
         tx.run(insert.bind(&bytes[..])).await?;
         let sum = added.entry(slot).or_default();
         *sum = (sum.0 + 1, sum.1 + entries);
@@ -111,7 +123,7 @@ fn read<T>(rows: &[Row], decode: fn(u64, &SlotPages) -> Option<T>) -> Result<Vec
 /// possible. Merging saves space, because fields that several decisions share are stored once per page.
 pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result<(), sqlx::Error> {
     let mut tx = database.begin().await?;
-    let delete = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");
+    let delete = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, id, page");
     let rows = tx.fetch_all(delete.bind(number).bind(node)).await?;
     let decode = |number, pages: &SlotPages| decode_decisions(number, pages).zip(decode_log(number, pages));
     let Some((slot, (_, mut log))) = read(&rows, decode)?.pop() else { return Ok(()) };
@@ -125,6 +137,8 @@ pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result
         at_us: entry.at_us,
         details: entry.details,
     });
-    add_decisions(&mut tx, node, &Packer::from_decisions(decisions), &log).await?;
+    let pages = Packer::from_decisions(decisions).pages(&log);
+    let times = ShippingTimes::take(&mut tx, node, number, &rows).await?;
+    insert_pages(&mut tx, node, pages, &times).await?;
     tx.commit().await
 }

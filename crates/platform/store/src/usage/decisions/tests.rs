@@ -42,7 +42,7 @@ pub(in crate::usage) fn refused(key: u8, ms: u64) -> Decision {
     Decision { head, request, attempt: FINAL_ATTEMPT, at_us: (NOON_MS + ms) * 1_000 + 250, details: facts }
 }
 
-fn served(key: u8, ms: u64) -> Decision {
+pub(super) fn served(key: u8, ms: u64) -> Decision {
     let mut decision = refused(key, ms);
     (decision.head.limit, decision.head.rejection, decision.attempt) = (None, None, 0);
     decision.details.end =

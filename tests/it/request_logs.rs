@@ -1,0 +1,201 @@
+//! Tests `gateway logs` and `gateway rejections` as users and scripts run them.
+
+use crate::command::{cli_json, command, gateway, output_text, run};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, client_with, wait_until};
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::process::Stdio;
+use std::time::Duration;
+use support::client::chat_body;
+use support::{ClusterBuilder, GatewayClient, GatewayProcess, PostgresServer, Reply, Script};
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+/// Sends a chat request, and returns its ID.
+async fn send(client: &GatewayClient, model: &str, text: &str) -> String {
+    client.chat(&chat_body(model, text, 8)).await.unwrap().header("x-request-id").to_owned()
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+fn ids(entries: &Value) -> Vec<&str> {
+    entries.as_array().unwrap().iter().map(|entry| entry["id"].as_str().unwrap()).collect()
+}
+
+async fn logs(node: &GatewayProcess, filters: &str) -> Value {
+    cli_json(node, &words(&format!("logs {filters}"))).await
+}
+
+async fn wait_for_entry(client: &GatewayClient, id: &str) {
+    let path = format!("/logs/{id}");
+    wait_until(async || client.admin(Method::GET, &path, None).await.unwrap().0 == 200).await;
+}
+
+#[tokio::test]
+async fn filters_select_requests_and_an_entry_shows_the_providers_error() {
+    let slow = Reply::tokens(7).prompt_tokens(900).head_delay(Duration::from_millis(400));
+    let script = Script::from(Reply::tokens(2)).on_body("broken", Reply::status(400)).on_body("slow", slow);
+    let app = app().pool("m", |pool| pool).script(script).set("prices.m.input_nano_usd_per_1k", 1_000_000_000);
+    let app = app.set("prices.m.output_nano_usd_per_1k", 0).start().await.unwrap();
+    cli_json(&app.gateway, &words("team create --name core")).await;
+    cli_json(&app.gateway, &words("user create --name ada --team core")).await;
+    let ada = client_with(&app, json!({ "name": "laptop", "user": "ada" })).await;
+    let headers = [("user-agent", "claude-cli/2.1.0 (external)"), ("x-tokligence-tag", "nightly")];
+    let slow = ada.chat_with(&chat_body("m", "slow", 8), &headers).await.unwrap().header("x-request-id").to_owned();
+    let failed = send(&app.client, "m", "broken").await;
+    let unknown = send(&app.client, "missing", "x").await;
+    let plain = send(&app.client, "m", "x").await;
+    wait_for_entry(&app.client, &plain).await;
+
+    for (filters, expected) in [
+        ("--since 1h", vec![&plain, &unknown, &failed, &slow]),
+        ("--until 1h", vec![]),
+        ("-n 2", vec![&plain, &unknown]),
+        ("--errors", vec![&unknown, &failed]),
+        ("--status 404", vec![&unknown]),
+        ("--status 4xx --model m", vec![&failed]),
+        ("--outcome upstream_error", vec![&failed]),
+        ("--error-code invalid_request", vec![&failed]),
+        ("--key laptop --user ada --team core", vec![&slow]),
+        ("--tag nightly", vec![&slow]),
+        ("--client Claude", vec![&slow]),
+        ("--min-latency 400ms --min-output-tokens 7", vec![&slow]),
+        ("--min-input-tokens 900", vec![&slow]),
+        ("--min-cost 0.9", vec![&slow]),
+        ("--min-cost 0.91", vec![]),
+        ("--min-attempts 2", vec![]),
+        ("--endpoint-type embeddings", vec![]),
+        ("--target elsewhere", vec![]),
+    ] {
+        assert_eq!(ids(&logs(&app.gateway, filters).await), expected, "{filters}");
+    }
+    let entry = logs(&app.gateway, &slow).await;
+    let fields =
+        ["key", "user", "team", "tag", "client", "output_tokens", "cost_nano_usd"].map(|name| entry[name].clone());
+    assert_eq!(
+        Value::from_iter(fields),
+        json!(["laptop", "ada", "core", "nightly", "claude-cli/2.1.0", 7, 900_000_000])
+    );
+    let error = &logs(&app.gateway, &failed).await["attempts"][0]["error"];
+    let text = output_text(&gateway(&app.gateway, &["logs", &failed]).await);
+    let line = format!("Attempt 1: invalid_request: {} (from the provider)", error["message"].as_str().unwrap());
+    assert!(text.contains("400 (upstream error)") && text.contains(&line), "{text}");
+
+    let (_, first) = app.client.admin(Method::GET, "/logs?limit=3", None).await.unwrap();
+    let path = format!("/logs?limit=3&after={}", first["next"].as_str().unwrap());
+    let (_, second) = app.client.admin(Method::GET, &path, None).await.unwrap();
+    assert_eq!((ids(&second["requests"]), &second["next"]), (vec![&*slow], &Value::Null));
+    for (filters, code, message) in [
+        ("--status 42", 1, "must be an HTTP status"),
+        ("--since soon", 1, "not in a recognized format"),
+        ("--since 1h --until 2h", 1, "before the end time"),
+        ("--team nobody", 1, "not found"),
+        ("--min-cost lots", 1, "amount in US dollars"),
+        ("req_1", 1, "32 hexadecimal digits"),
+        ("req_1 --errors", 2, "cannot be used with"),
+    ] {
+        let output = gateway(&app.gateway, &words(&format!("logs {filters}"))).await;
+        assert!(output.status.code() == Some(code) && output_text(&output).contains(message), "{filters}: {output:?}");
+    }
+}
+
+#[tokio::test]
+async fn leads_see_their_team_and_members_see_their_own_requests() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let node = &app.gateway;
+    let mut keys = Vec::new();
+    let mut sent = Vec::new();
+    for line in
+        ["team create --name red", "team create --name blue", "user create --name lead --team red --role team_lead"]
+    {
+        cli_json(node, &words(line)).await;
+    }
+    for (name, team) in [("ada", "red"), ("bob", "red"), ("eve", "blue")] {
+        cli_json(node, &["user", "create", "--name", name, "--team", team]).await;
+        let client = client_with(&app, json!({ "name": name, "user": name })).await;
+        sent.push(send(&client, "m", "x").await);
+        keys.push(client.key().to_owned());
+    }
+    let lead = cli_json(node, &words("key create --name lead --user lead --scope admin")).await;
+    wait_for_entry(&app.client, &sent[2]).await;
+    let endpoint = node.base_url();
+    let run_as = async |credential: &str, filters: &str| {
+        run(&words(&format!("logs {filters} {credential} --output json --endpoint {endpoint}"))).await
+    };
+    let lead = format!("--admin-key {}", lead["key"].as_str().unwrap());
+    let ada = format!("--api-key {}", keys[0]);
+    for (credential, filters, expected) in [
+        (&lead, "", vec![&sent[1], &sent[0]]),
+        (&lead, "--user bob", vec![&sent[1]]),
+        (&lead, "--key eve", vec![]),
+        (&ada, "", vec![&sent[0]]),
+        (&ada, "--key ada", vec![&sent[0]]),
+        (&format!("--admin-key {}", keys[1]), "", vec![&sent[1]]),
+    ] {
+        let output = run_as(credential, filters).await;
+        assert_eq!(ids(&serde_json::from_slice(&output.stdout).unwrap()), expected, "{filters}: {output:?}");
+    }
+    for (credential, filters, message) in [
+        (&lead, &*sent[2], "was not found in your team"),
+        (&lead, "--team blue", "only see your own team's requests"),
+        (&ada, &*sent[1], "was not found among your requests"),
+        (&ada, "--user bob", "Only team leads and admins"),
+    ] {
+        assert!(output_text(&run_as(credential, filters).await).contains(message), "{filters}");
+    }
+    let existing = output_text(&run_as(&ada, "--key eve").await);
+    assert_eq!(existing.replace("eve", "zoe"), output_text(&run_as(&ada, "--key zoe").await).replace("eve", "zoe"));
+    let member = app.client.with_key(&keys[0]);
+    let tail = member.send(member.request(Method::GET, "/api/v1/me/logs/tail?after=tail")).await.unwrap().json();
+    assert_eq!(ids(&tail["requests"]), [&sent[0]]);
+}
+
+#[tokio::test]
+async fn following_shows_a_request_that_a_node_stores_late_and_rejections_survive_the_restart() {
+    let database = PostgresServer::start().unwrap();
+    let script = Script::from(Reply::tokens(2)).on_body("held", Reply::tokens(2).held());
+    let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).script(script);
+    let url = database.create_database("logs").unwrap();
+    let mut cluster = cluster.set("identity.database_url", url).start().await.unwrap();
+    let key = cluster.clients[0].create_key(&json!({ "name": "app", "requests_total": 3 })).await.unwrap();
+    let clients: Vec<GatewayClient> = cluster.clients.iter().map(|client| client.with_key(&key)).collect();
+    let client = cluster.clients[1].clone();
+    let held = tokio::spawn(async move { send(&client, "m", "held").await });
+    cluster.upstream.wait_arrived(1).await;
+    let past = send(&clients[0], "m", "x").await;
+    wait_for_entry(&cluster.clients[0], &past).await;
+
+    let node = &cluster.nodes[0];
+    let line =
+        format!("logs -f --output json --endpoint {} --admin-key {}", node.base_url(), node.admin_key().unwrap());
+    let mut follower = command(&words(&line)).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
+    let mut next_id = async || {
+        let line = tokio::time::timeout(TEST_TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap();
+        serde_json::from_str::<Value>(&line).unwrap()["id"].as_str().unwrap().to_owned()
+    };
+    assert_eq!(next_id().await, past);
+    for client in &clients[1..] {
+        let id = send(client, "m", "x").await;
+        assert_eq!(next_id().await, id);
+    }
+    // This request arrived before all others.
+    cluster.upstream.open();
+    assert_eq!(next_id().await, held.await.unwrap());
+    let rejected = send(&clients[2], "m", "x").await;
+    cluster.nodes[2].kill9().await.unwrap();
+    cluster.restart(2).await.unwrap();
+    assert_eq!(next_id().await, rejected);
+
+    let found = cli_json(&cluster.nodes[0], &words("refusals --key app")).await;
+    let fields = ["id", "node", "status", "key", "limit_of", "model", "client"].map(|name| found[0][name].clone());
+    assert_eq!(Value::from_iter(fields), json!([rejected, 3, 429, "app", "key:app", "m", null]));
+    // A rejection that is both in a node's memory and in the log is listed once, with the client's address.
+    let again = send(&clients[0], "m", "x").await;
+    assert_eq!(next_id().await, again);
+    let found = cli_json(&cluster.nodes[1], &["refusals", "--reason", found[0]["reason"].as_str().unwrap()]).await;
+    assert_eq!((ids(&found), &found[0]["client"]), (vec![&*again, &*rejected], &json!("127.0.0.1")));
+    let (_, local) = cluster.clients[0].admin(Method::GET, "/refusals", None).await.unwrap();
+    assert_eq!((ids(&local["refusals"]), local["refusals"][0].get("node")), (vec![&*again], None));
+}
