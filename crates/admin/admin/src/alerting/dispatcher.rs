@@ -37,10 +37,10 @@ pub(crate) fn alert_id(subject: &str) -> String {
 
 /// Sends this node's alerts to their destinations. Clones share the same state.
 #[derive(Clone, Debug)]
-pub(crate) struct Dispatcher(Arc<Shared>);
+pub(crate) struct Dispatcher(Arc<DispatcherState>);
 
 #[derive(Debug)]
-struct Shared {
+struct DispatcherState {
     identity: Identity,
     settings: SettingsCache,
     queues: Queues,
@@ -53,7 +53,7 @@ impl Dispatcher {
     pub(crate) fn start(identity: Identity, settings: SettingsCache) -> Self {
         let jobs = identity.jobs().clone();
         let queues = Queues::new(jobs.clone());
-        let dispatcher = Self(Arc::new(Shared { identity, settings, queues, unrouted: Mutex::default() }));
+        let dispatcher = Self(Arc::new(DispatcherState { identity, settings, queues, unrouted: Mutex::default() }));
         jobs.supervise(delivery::JOB, dispatcher.clone(), |dispatcher, _| {
             Box::pin(dispatcher.0.queues.run(&dispatcher.0.settings))
         });
