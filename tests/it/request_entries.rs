@@ -56,13 +56,14 @@ async fn an_entry_has_the_requests_labels_timing_usage_and_attempts() {
     let script = Script::from(reply).on_model("m", Reply::status(503));
     let app = app().pool("m", |pool| pool.set("fallback", vec!["spare"])).pool("spare", |pool| pool).script(script);
     let app = app.set("prices.spare.input_nano_usd_per_1k", 1_000).set("prices.spare.output_nano_usd_per_1k", 5_000);
+    let app = app.set("prices.m.input_nano_usd_per_1k", 1_000).set("prices.m.output_nano_usd_per_1k", 1_000);
     let app = app.start().await.unwrap();
     cli_json(&app.gateway, &["team", "create", "--name", "core"]).await;
     let client =
         client_with(&app, json!({"name": "agent", "team": "core", "tag": "default", "session_budget_usd": 1})).await;
     let headers = [("user-agent", "claude-cli/2.1.0 (external, cli)"), ("x-tokligence-session", "run-1")];
     let reply = client.open_stream(&sized_body("m", "x", 100), &headers).await.unwrap().finish().await;
-    assert!(reply.is_done());
+    assert!(reply.is_done(), "{reply:?}");
     client.chat_with(&sized_body("spare", "x", 100), &[("x-tokligence-tag", "own")]).await.unwrap();
 
     let entries = stored_entries(&app.gateway, 2).await;
@@ -101,7 +102,7 @@ async fn each_way_to_fail_yields_one_entry() {
     let app = app().pool("m", |pool| pool).pool("down", |pool| pool.set("base_url", nowhere));
     let app = app.set("circuit.failures", 0).script(script).start().await.unwrap();
     let limited = client_with(&app, json!({"name": "limited", "tokens_per_day": 10})).await;
-    cli_json(&app.gateway, &["firewall", "set", "email", "block"]).await;
+    cli_json(&app.gateway, &["firewall", "set", "email", "enforce", "--unreadable", "pass"]).await;
 
     send(&app.client.with_key("tok_unknown"), "m", "x").await;
     send(&app.client, "missing", "x").await;

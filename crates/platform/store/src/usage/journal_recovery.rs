@@ -91,7 +91,7 @@ fn scan_segment(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last
             Some((Record::Void(call), _)) if offset > 0 => {
                 scan.open.remove(&call);
             }
-            Some((Record::Decision(_), _)) if offset > 0 => {}
+            Some((Record::Decision(_) | Record::Log(_), _)) if offset > 0 => {}
             Some(_) => {
                 return Err(JournalError::corrupt(
                     reader.path(),

@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn a_long_message_is_bounded() {
-        assert_eq!(stored("", &"too long ".repeat(10_000), Some("hi")).1.len(), ERROR_MESSAGE_MAX);
+        assert_eq!(stored("", &"too long ".repeat(10_000), Some("hi")).1, "too long ".repeat(44) + "too");
         assert_eq!(stored("", &"错".repeat(10_000), Some("hi")).1.len(), ERROR_MESSAGE_MAX / 3 * 3);
     }
 }
