@@ -191,6 +191,8 @@ async fn following_shows_a_request_that_a_node_stores_late_and_rejections_surviv
     let found = cli_json(&cluster.nodes[0], &words("refusals --key app")).await;
     let fields = ["id", "node", "status", "key", "limit_of", "model", "client"].map(|name| found[0][name].clone());
     assert_eq!(Value::from_iter(fields), json!([rejected, 3, 429, "app", "key:app", "m", null]));
+    let text = output_text(&gateway(&cluster.nodes[0], &["logs", "--errors"]).await);
+    assert!(text.contains("rejected, limit of key:app (3 requests"), "{text}");
     // A rejection that is both in a node's memory and in the log is listed once, with the client's address.
     let again = send(&clients[0], "m", "x").await;
     assert_eq!(next_id().await, again);

@@ -74,7 +74,11 @@ fn summary(entry: &RequestLogEntry) -> String {
         (attempts > 1).then(|| plural(attempts, "attempt")),
         entry.attempts.last().filter(|last| last.fallback).map(|last| format!("fallback to {}", sanitize(&last.model))),
         (entry.cache.as_deref() == Some("hit")).then(|| "cache hit".to_owned()),
-        entry.error.as_ref().map(shorten),
+        // The message of a rejection does not name its limit.
+        limit_text(entry)
+            .filter(|_| entry.outcome == "rejected")
+            .map(|limit| format!("limit of {limit}"))
+            .or_else(|| entry.error.as_ref().map(shorten)),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -88,7 +92,7 @@ pub(super) fn details(entry: &RequestLogEntry) -> String {
         ("time", time_text(&entry.at)),
         ("status", format!("{} ({})", status(Some(entry.status)), outcome(&entry.outcome))),
         ("error", optional(entry.error.as_ref().map(error_with_source))),
-        ("limit", optional(entry.limit.as_ref().map(|limit| sanitize(&format!("{}: {}", limit.of, limit.in_words))))),
+        ("limit", optional(limit_text(entry))),
         ("identical requests", optional((entry.count > 1).then(|| count(entry.count)))),
         ("endpoint type", text(entry.endpoint_type.as_ref())),
         ("model", text(entry.model.as_ref())),
@@ -137,6 +141,10 @@ fn attempt_row(attempt: &RequestLogAttempt) -> [String; 9] {
         money(attempt.cost_nano_usd),
         text(attempt.provider_request_id.as_ref()),
     ]
+}
+
+fn limit_text(entry: &RequestLogEntry) -> Option<String> {
+    entry.limit.as_ref().map(|limit| sanitize(&format!("{} ({})", limit.of, limit.in_words)))
 }
 
 fn error_text(error: &RequestLogError) -> String {
