@@ -73,21 +73,23 @@ async fn outcomes_are_counted_and_totals_equal_usage_reports_after_repricing_and
     }
     assert!(!red.chat_stream(&sized_body("m", "interrupt", 60)).await.unwrap().is_done());
     assert_eq!(send(&app.client.with_key("tok_unknown"), "m", "a").await, 401);
+    let restricted = client_with(&app, json!({ "name": "restricted", "models": ["flaky"] })).await;
+    assert_eq!(send(&restricted, "m", "a").await, 403);
     cli_json(&app.gateway, &["cache", "on", "key:test"]).await;
     for _ in 0..4 {
         assert_eq!(app.client.chat(&chat_body("m", "cached", 9)).await.unwrap().status, 200);
     }
-    wait_for_requests(&app, 11).await;
+    wait_for_requests(&app, 12).await;
 
     let by_model = cli_json(&app.gateway, &["stats", "--by", "model"]).await;
     let total = &by_model["total"];
     let outcomes = fields(total, ["succeeded", "rejected", "upstream_errors", "interrupted", "error_rate"]);
-    assert_eq!(outcomes, json!([7, 2, 1, 1, 2.0 / 9.0]), "{total}");
+    assert_eq!(outcomes, json!([7, 3, 1, 1, 2.0 / 9.0]), "{total}");
     assert_eq!(fields(total, ["cache_hits", "cache_misses", "cache_hit_rate"]), json!([3, 1, 0.75]));
     let flaky =
         fields(group(&by_model, "flaky"), ["requests", "error_rate", "attempt_error_rate", "retries", "fallbacks"]);
     assert_eq!(flaky, json!([2, 0.0, 1.0, 2, 2]), "the fallback hides the errors from clients");
-    assert_eq!(fields(group(&by_model, "m"), ["requests", "attempts"]), json!([7, 9]));
+    assert_eq!(fields(group(&by_model, "m"), ["requests", "attempts"]), json!([8, 9]));
     assert_eq!(stats(&app, "?tag=search").await["total"]["requests"], 6);
 
     // The restart also writes the usage reports' count of rejections.
@@ -99,7 +101,7 @@ async fn outcomes_are_counted_and_totals_equal_usage_reports_after_repricing_and
     assert_equals_usage_reports(&app).await;
     let after = stats(&app, "").await;
     assert!(after["total"]["cost_nano_usd"].as_i64() > total["cost_nano_usd"].as_i64(), "{after}");
-    assert_eq!(after["total"]["requests"], 11);
+    assert_eq!(after["total"]["requests"], 12);
 }
 
 fn limit<'a>(usage: &'a Value, counts: &str) -> &'a Value {

@@ -73,20 +73,24 @@ pub fn record_disconnect(app: &App, context: &RequestContext) {
 pub fn record_error(app: &App, context: &RequestContext, error: &Error) {
     let stored = log_error(error);
     let decision = app.writes_decisions(boot_us()).then(|| error_decision(context, error, stored.message.clone()));
-    report(app, context, failed_record(context, error, stored), decision, Some(error));
+    report(app, context, failed_record(app, context, error, stored), decision, Some(error));
 }
 
 /// Reports a request like [`record_error`], but records no decision.
 pub fn record_error_without_decision(app: &App, context: &RequestContext, error: &Error) {
-    report(app, context, failed_record(context, error, log_error(error)), None, Some(error));
+    report(app, context, failed_record(app, context, error, log_error(error)), None, Some(error));
 }
 
-fn failed_record(context: &RequestContext, error: &Error, stored: Box<LogError>) -> Option<LogRecord> {
+fn failed_record(app: &App, context: &RequestContext, error: &Error, stored: Box<LogError>) -> Option<LogRecord> {
     let mut record = take_record(context)?;
     let head = &mut record.head;
     head.status = client_status(envelope::status_and_reason(error).0, context.family);
     head.outcome = error_outcome(error);
     head.model = head.model.take().or_else(|| requested_model(error));
+    // A denied model counts under its name, as in usage reports.
+    if let (Error::ModelNotAllowed { model }, None) = (error, &head.pool) {
+        head.pool = app.pools.find(model).map(|found| found.pool.label.clone());
+    }
     // The request might have waited for a limit and then been rejected for another reason.
     head.limit.take_if(|_| head.outcome == Outcome::Rejected && !matches!(error, Error::Rejected(_)));
     if let Some(last) = head.last.as_mut().filter(|last| last.error.is_none() && last.outcome == Outcome::UpstreamError)

@@ -116,7 +116,7 @@ async fn on_both_databases(test: impl AsyncFn(&Database)) {
 
 /// Returns requests of twelve keys around the starts of periods of every level, in time order.
 fn requests(random: &mut Random) -> Vec<Request> {
-    let minutes = [0, 14, 15, 59, 61, DAY - 1, 2 * DAY - 1, 2 * DAY, 2 * DAY + 75, 19 * DAY, 19 * DAY + 16];
+    let minutes = [0, 14, 15, 59, 61, DAY - 1, 2 * DAY - 1, 2 * DAY, 18 * DAY, 19 * DAY, 19 * DAY + 76];
     let times = minutes
         .into_iter()
         .flat_map(|minute| [0, 1, 2, 3, 4, 59].map(|s| (START + minute) * MINUTE_US + s * 1_000_000));
