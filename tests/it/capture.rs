@@ -139,7 +139,7 @@ async fn without_a_policy_a_prompt_appears_in_no_file_row_span_or_log_line() {
 
 #[tokio::test]
 async fn every_api_format_is_readable_when_plain_streamed_cut_or_served_by_a_fallback() {
-    let script = Script::from(Reply::default().text("one two three"))
+    let script = Script::from(Reply::tokens(3).text("one two three"))
         .on_model("down", Reply::status(503))
         .on_body("cut", Reply { output_tokens: Some(10), ..Reply::cut_after(2) });
     let app = capture_app().script(script).start().await.unwrap();
@@ -189,9 +189,13 @@ async fn errors_disconnects_and_batch_lines_are_recorded_without_media_or_vector
     let script = Script::from(Reply::default().text("a cat"))
         .on_body("invalid", error_reply(400, "bad parameter"))
         .on_body("garbage", Reply::garbage_json())
-        .on_body("hangs", Reply { act: ReplyAction::HangAfter { chunks: 2 }, ..Reply::tokens(10) })
-        .on_body("embed", Reply::raw_body("application/json", &vectors.to_string()));
-    let app = capture_app().script(script).start().await.unwrap();
+        .on_body("hangs", Reply { act: ReplyAction::HangAfter { chunks: 2 }, ..Reply::tokens(10) });
+    // The scripted upstream does not serve embeddings.
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/v1", listener.local_addr().unwrap());
+    let embedder = axum::Router::new().fallback(axum::Json(vectors.clone()));
+    tokio::spawn(axum::serve(listener, embedder).into_future());
+    let app = capture_app().pool("e", |pool| pool.set("base_url", url)).script(script).start().await.unwrap();
     let reader = start_capture(&app.client, "key:test").await;
     let read = async |path: &str, body: Value| {
         content(&reader, post(&app.client, path, &body).await.header("x-request-id")).await
@@ -202,7 +206,7 @@ async fn errors_disconnects_and_batch_lines_are_recorded_without_media_or_vector
     let (invalid, garbage, embedding, image) = tokio::join!(
         read(path, chat_body("m", "invalid", 20)),
         read(path, chat_body("m", "garbage", 20)),
-        read("/v1/embeddings", json!({ "model": "m", "input": "embed this" })),
+        read("/v1/embeddings", json!({ "model": "e", "input": "embed this" })),
         read(path, json!({ "model": "m", "messages": [{ "role": "user", "content": image }] })),
     );
     assert_eq!(json!([invalid["status"], invalid["response"]["error"]["message"]]), json!([400, "bad parameter"]));
@@ -249,8 +253,10 @@ async fn values_that_guardrails_redact_or_block_are_not_stored() {
         let content = content(&reader, id).await;
         assert!(!content.to_string().contains(email), "{content}");
         assert_eq!(first_text(&content["input_messages"]), placeholder);
-        assert_eq!(first_text(&content["output_messages"]), format!("Mail {placeholder} now"));
-        assert_eq!(content["output_messages"][0]["parts"][1]["arguments"]["to"], placeholder);
+        let parts = content["output_messages"][0]["parts"].as_array().unwrap();
+        let text: String = parts.iter().filter_map(|part| part["content"].as_str()).collect();
+        assert_eq!(text, format!("Mail {placeholder} now"));
+        assert_eq!(parts[1]["arguments"]["to"], placeholder);
     }
 
     cli_json(&app.gateway, &["guardrail", "set", "email", "enforce"]).await;

@@ -137,7 +137,7 @@ async fn forgotten_and_expired_content_is_deleted_from_the_bucket_with_postgres(
 async fn any_node_reads_any_content_and_an_erasure_reaches_a_node_that_was_down() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("seal.key", SEAL_KEY);
     let mut cluster = cluster.start().await.unwrap();
-    let leader = cluster.leader().await.unwrap();
+    let leader = cluster.leader().await.unwrap() - 1;
     let stopped = (leader + 1) % 3;
     let root = cluster.clients[leader].clone();
     admin(&root, Method::POST, "/users", json!({ "name": "zoe" })).await;
@@ -160,7 +160,7 @@ async fn any_node_reads_any_content_and_an_erasure_reaches_a_node_that_was_down(
 
     cli_json(&cluster.nodes[leader], &["user", "forget", "zoe", "--yes"]).await;
     assert_eq!(admin(&reader, Method::GET, "/capture/requests", Value::Null).await["requests"], json!([]));
-    cluster.restart(stopped).await.unwrap();
+    cluster.restart(stopped + 1).await.unwrap();
     wait_until(async || cluster.nodes.iter().all(|node| on_disk(node).is_empty())).await;
 }
 

@@ -138,15 +138,27 @@ impl CaptureIndex {
         self.fetch(query.bind(node).bind(limit)).await
     }
 
-    /// Returns up to `limit` requests of any node whose ID is lower than `before`.
-    pub async fn expired(&self, before: RequestId, limit: u64) -> Result<Vec<CaptureRecord>, sqlx::Error> {
-        self.fetch(select("request_id < $1 ORDER BY request_id LIMIT $2").bind(before.0).bind(limit)).await
+    /// Returns up to `limit` requests of nodes other than `node` whose ID is lower than `before`.
+    pub async fn expired_elsewhere(
+        &self,
+        node: u64,
+        before: RequestId,
+        limit: u64,
+    ) -> Result<Vec<CaptureRecord>, sqlx::Error> {
+        let query = select("node <> $1 AND request_id < $2 ORDER BY request_id LIMIT $3");
+        self.fetch(query.bind(node).bind(before.0).bind(limit)).await
     }
 
-    /// Returns up to `limit` requests in the bucket that were scheduled for deletion before `before_us`.
-    pub async fn erased_in_bucket(&self, before_us: u64, limit: u64) -> Result<Vec<CaptureRecord>, sqlx::Error> {
-        let query = select("erased_at IS NOT NULL AND erased_at < $1 AND in_bucket = 1 LIMIT $2");
-        self.fetch(query.bind(before_us).bind(limit)).await
+    /// Returns up to `limit` requests of nodes other than `node` that are in the bucket and were scheduled for deletion
+    /// before `before_us`.
+    pub async fn erased_elsewhere(
+        &self,
+        node: u64,
+        before_us: u64,
+        limit: u64,
+    ) -> Result<Vec<CaptureRecord>, sqlx::Error> {
+        let query = select("node <> $1 AND erased_at IS NOT NULL AND erased_at < $2 AND in_bucket = 1 LIMIT $3");
+        self.fetch(query.bind(node).bind(before_us).bind(limit)).await
     }
 
     /// Returns the storage space that the requests of `node` count as, in bytes.

@@ -89,12 +89,13 @@ impl Cleanup {
     }
 
     /// Deletes what stopped and removed nodes have not deleted. If such a node returns, it deletes the expired files on
-    /// its disk without the index.
+    /// its disk without the index. The leader skips its own requests, because `used_bytes` would miss their deletion.
     pub(super) async fn delete_abandoned(&self) -> Outcome {
         loop {
             let before = first_request_at(self.expired_before_us().saturating_sub(TAKEOVER_US));
-            let mut records = self.index.expired(before, PAGE_SIZE).await?;
-            records.extend(self.index.erased_in_bucket(wall_us().saturating_sub(TAKEOVER_US), PAGE_SIZE).await?);
+            let mut records = self.index.expired_elsewhere(self.node, before, PAGE_SIZE).await?;
+            let before_us = wall_us().saturating_sub(TAKEOVER_US);
+            records.extend(self.index.erased_elsewhere(self.node, before_us, PAGE_SIZE).await?);
             if records.is_empty() {
                 return Ok(());
             }
