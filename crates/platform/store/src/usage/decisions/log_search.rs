@@ -96,7 +96,8 @@ impl LogSearch {
         let request_slot = self.filter.request.as_ref().map(slot_for_request);
         let start = request_slot.unwrap_or(0).max(self.filter.from_us.unwrap_or(0) / SLOT_US);
         let before = self.before.map(|id| slot_for_request(&u128::from_be_bytes(id).saturating_sub(1).to_be_bytes()));
-        let last = [request_slot, before, self.filter.to_us.map(|to_us| to_us / SLOT_US)].into_iter().flatten().min();
+        let to = self.filter.to_us.map(|to_us| to_us.saturating_sub(1) / SLOT_US);
+        let last = [request_slot, before, to].into_iter().flatten().min();
         start..last.map_or(u64::MAX, |last| last + 1)
     }
 
