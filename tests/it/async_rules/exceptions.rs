@@ -180,6 +180,8 @@ pub(super) const BLOCKING: &[(&str, &[&str])] = &[
             "crates/platform/config/src/check.rs",
             "crates/platform/config/src/marketplace.rs: check",
             "crates/platform/config/src/secret.rs: reveal_address",
+            "crates/platform/config/src/secret.rs: reveal_direct",
+            "crates/platform/config/src/traces.rs: check",
         ],
     ),
     (

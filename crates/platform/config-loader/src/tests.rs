@@ -279,7 +279,7 @@ fn the_documented_file_has_every_key_with_its_default() {
         .lines()
         .map(|line| line.strip_prefix('#').filter(is_toml).unwrap_or(line))
         .fold(String::new(), |text, line| text + line + "\n");
-    let names = |path: &[String]| if path.len() == 2 { vec!["gpt-4".to_owned()] } else { Vec::new() };
+    let names = |path: &[String]| if path == ["provider", "local"] { vec!["gpt-4".to_owned()] } else { Vec::new() };
     let documented: Table = with_pool.parse().unwrap();
     for path in Schema::for_config().leaf_paths(&names) {
         let mut at = &Value::Table(documented.clone());
