@@ -132,12 +132,15 @@ def wait_until(what: str, condition: Callable[[], bool]) -> None:
 
 
 @contextlib.contextmanager
-def running(command: list[str], variables: dict[str, str], log: pathlib.Path) -> Iterator[None]:
-    """Runs a server without the caller's environment. Prints the end of its log if the check fails."""
+def running(command: list[str], variables: dict[str, str], log: pathlib.Path, probe: tuple[int, str]) -> Iterator[None]:
+    """Runs a server and waits until the port and path `probe` respond. Prints the end of its log if the check fails."""
     with log.open("wb") as output:
         environment = {"PATH": os.environ["PATH"], "HOME": str(log.parent)} | variables
         process = subprocess.Popen(command, stdout=output, stderr=output, env=environment, cwd=log.parent)
     try:
+        wait_until(f"{log.stem} is ready", lambda: process.poll() is not None or call(*probe, {})[0] == 200)
+        if process.poll() is not None:
+            raise SystemExit(f"{log.stem} exited with code {process.returncode}.")
         yield
     except BaseException:
         print(log.read_text()[-3000:], file=sys.stderr)
@@ -173,8 +176,8 @@ authorization = "env:PHOENIX_AUTHORIZATION"
 x-project-name = "{protocol}"
 """)
     command = [str(programs / "gatewayd"), "serve", "--config", str(config)]
-    with running(command, {"PHOENIX_AUTHORIZATION": f"Bearer {PHOENIX_KEY}"}, folder / f"{protocol}.log"):
-        wait_until("the gateway is ready", lambda: call(port, "/health/ready", {})[0] == 200)
+    variables = {"PHOENIX_AUTHORIZATION": f"Bearer {PHOENIX_KEY}"}
+    with running(command, variables, folder / "gatewayd.log", (port, "/health/ready")):
 
         def post(path: str, key: str, body: dict[str, object]) -> bytes:
             headers = {"authorization": f"Bearer {key}", "content-type": "application/json"}
@@ -232,8 +235,7 @@ def main() -> int:
             "PHOENIX_SECRET": "a-signing-secret-of-at-least-32-characters-2",
             "PHOENIX_ADMIN_SECRET": PHOENIX_KEY,
         }
-        with running([sys.executable, "-c", PHOENIX, "serve"], variables, folder / "phoenix.log"):
-            wait_until("Phoenix is ready", lambda: call(phoenix, "/healthz", {})[0] == 200)
+        with running([sys.executable, "-c", PHOENIX, "serve"], variables, folder / "phoenix.log", (phoenix, "/healthz")):
             for protocol, collector in (("protobuf", phoenix), ("json", serve(json_converter(phoenix)))):
                 send_traced_request(programs, folder, collector, protocol)
                 problems += find_problems(phoenix, protocol)

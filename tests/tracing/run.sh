@@ -6,7 +6,9 @@ cd "$(dirname "$0")/../.."
 
 venv=${VENV:-target/tracing}
 [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
-"$venv/bin/pip" install --quiet --disable-pip-version-check arize-phoenix==20.26.1
+# Phoenix does not start with a newer OpenTelemetry SDK than the one in its own container image.
+"$venv/bin/pip" install --quiet --disable-pip-version-check arize-phoenix==20.26.1 \
+    opentelemetry-sdk==1.45.0 opentelemetry-exporter-otlp==1.45.0
 if [ -z "${BIN:-}" ]; then
     ${CARGO:-cargo} build --quiet -p tokligence-node --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
