@@ -98,6 +98,6 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
     })
     .await;
     let entries = crate::request_entries::stored_entries(&app.gateway, served + shed).await;
-    let shed_entries = entries.iter().filter(|(head, _)| head.status == 503);
+    let shed_entries = entries.iter().filter(|(head, _)| head.status == 529);
     assert_eq!(shed_entries.map(|(_, entry)| entry.details.request_count()).sum::<u64>(), shed);
 }

@@ -2,7 +2,7 @@
 
 use super::decision_record::{PendingAdmission, reached_limit};
 use super::reserve::request_capacity;
-use super::{AdmissionDenial, ReadyRequest, RoutedRequest, market, replicas};
+use super::{AdmissionDenial, ParsedRequest, ReadyRequest, RoutedRequest, market, replicas};
 use crate::quota_shortfall::{self, QuotaRequester};
 use engine::admission::{AdmissionPath, Rejection};
 use engine::app::App;
@@ -58,13 +58,7 @@ pub(super) async fn admit(
         Err(mut rejection) => {
             context.wait += Duration::from_micros(base::clock::boot_us().saturating_sub(started_us));
             context.was_queued |= matches!(rejection, Rejection::QueueTimeout { .. });
-            if let Rejection::Tenant { scope, dimension, limit: most, .. } = &mut rejection {
-                app.admission.record_quota_rejection(*scope, *dimension);
-                if let Dimension::Quota(kind) = *dimension {
-                    let limits = read.estimate.tenants.iter().find(|limits| limits.scope == *scope);
-                    *most = limits.and_then(|limits| limits.quotas.get(kind)).map(|limit| limit.most);
-                }
-            }
+            record_tenant_rejection(app, read, &mut rejection);
             if market::is_free_tier_spent(&rejection) {
                 read.attempts.mark_ineligible(&routed.chosen, rejection.into());
                 return Err(AdmissionDenial::Reroute(routed.read));
@@ -92,6 +86,17 @@ pub(super) async fn admit(
         app.metrics.record_admission(admitted.path, read.priority.0, Duration::from_micros(context.gateway_time_us()));
     }
     Ok(ReadyRequest { routed, permit: admitted })
+}
+
+/// Counts a rejection by a limit of the caller's key, user or team, and adds the size of a quota to the rejection.
+fn record_tenant_rejection(app: &App, read: &ParsedRequest, rejection: &mut Rejection) {
+    if let Rejection::Tenant { scope, dimension, limit: most, .. } = rejection {
+        app.admission.record_quota_rejection(*scope, *dimension);
+        if let Dimension::Quota(kind) = *dimension {
+            let limits = read.estimate.tenants.iter().find(|limits| limits.scope == *scope);
+            *most = limits.and_then(|limits| limits.quotas.get(kind)).map(|limit| limit.most);
+        }
+    }
 }
 
 /// Handles a quota rejection by lowering the request's output cap or by waiting for quota to be released. Returns `Ok`

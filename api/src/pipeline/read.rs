@@ -51,7 +51,6 @@ pub(super) async fn read(
         responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
     let (body, files) = inline_files(app, &route, file_owner, body, &mut parsing).await?;
     let (outline, body) = parse(&route, &headers, &body, context).await?;
-    context.log.is_stream = outline.params.stream;
     request_rules::check(app, &outline, &body, context).await?;
     let priority = choose_priority(app, &origin, &caller, &headers, &outline)?;
     let mut max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
@@ -75,10 +74,7 @@ pub(super) async fn read(
     let request = (&original, attachments(upload.as_deref(), &origin));
     let (ScreenedRequest { outline, body, screening, policy }, estimate) =
         screened.estimate(app, payer, request, (model, found), context).await?;
-    if !Arc::ptr_eq(&estimate.resolved.pool, &original.requested.pool) {
-        context.log.requested_pool = Some(original.requested.pool.label.clone());
-    }
-    context.pool = Some(estimate.resolved.pool.label.clone());
+    record_pool(context, &original.requested.pool, &estimate.resolved.pool);
     if estimate.resolved.pool.replicas.is_some() && !app.replicas.has_ready(&estimate.resolved.pool.label, &[]) {
         // A replica must start first, so a request that sets no wait time gets the maximum.
         max_wait = priority::max_wait(&headers, app.queue_wait_max, app.queue_wait_max)?;
@@ -117,6 +113,13 @@ pub(super) async fn read(
     read.attempts = plan_attempts(app, &read, affinity);
     read.credentials.headers = headers;
     Ok(read)
+}
+
+/// Records `receiver`, the model that will receive the request. It is not the `requested` model if the prompt needs a
+/// larger context.
+fn record_pool(context: &mut RequestContext, requested: &Arc<Pool>, receiver: &Arc<Pool>) {
+    context.log.requested_pool = (!Arc::ptr_eq(requested, receiver)).then(|| requested.label.clone());
+    context.pool = Some(receiver.label.clone());
 }
 
 /// Creates the request's retry state, which determines the targets and fallback models that may serve the request.
@@ -166,6 +169,7 @@ async fn parse(
         }
     };
     context.unsupported_options.extend(unsupported_litellm_headers(headers));
+    context.log.is_stream = outline.params.stream;
     Ok((Arc::new(outline), body))
 }
 

@@ -62,7 +62,7 @@ async fn an_echoed_prompt_or_key_reaches_no_file_or_log_line() {
     let data = app.gateway.data_dir();
     assert!(!files_with(data, "near gibberish").is_empty(), "the search finds stored messages");
     for secret in [MARKER, "upstream-key"] {
-        assert_eq!(files_with(data, secret), [PathBuf::new(); 0], "{secret}");
+        assert_eq!(files_with(data, secret), Vec::<PathBuf>::new(), "{secret}");
         assert!(!app.gateway.log().to_lowercase().contains(secret), "{secret}");
     }
 }

@@ -32,7 +32,6 @@ mod retention;
 mod rollups;
 mod rows;
 mod segment;
-mod shipped_batch;
 mod shipper;
 pub mod stats;
 mod summary;

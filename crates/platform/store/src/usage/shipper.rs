@@ -12,7 +12,6 @@ use super::position_table;
 use super::record::{Intent, SettledAttempt};
 use super::rows;
 use super::segment::{self, JournalError, Position, Reader};
-use super::shipped_batch::ShippedBatch;
 use super::tags::{self, TagLimit};
 use crate::db::{Database, DbTransaction};
 use base::clock::boot_us;
@@ -218,9 +217,7 @@ impl Shipper {
     /// Writes the data that is derived from the current batch. `tx` also advances the journal position, so each record
     /// is counted exactly once.
     async fn write_derived(&mut self, tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
-        let batch = ShippedBatch { node: self.journal.id().node, attempts: &self.batch, log: &self.requests.log };
-        super::stats::add_batch(tx, batch.attempts, batch.log).await?;
-        let _ = (tx, batch.node, batch.attempts, batch.log);
+        super::stats::add_batch(tx, &self.batch, &self.requests.log).await?;
         Ok(())
     }
 
