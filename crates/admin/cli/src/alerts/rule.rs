@@ -112,8 +112,7 @@ impl RuleCommand {
             Self::Set(args) => {
                 let name = args.name.clone();
                 let rule = context.client.call(alert_rules::SET.with_body(&args.into_settings()).at(name)).await?;
-                context.output.show(&rule, |rule| render(std::slice::from_ref(&**rule)))?;
-                context.output.print_notes(&rule.notes)
+                context.output.show(&rule, |rule| render(std::slice::from_ref(&**rule)))
             }
             Self::Delete { name } => {
                 let deletion = context.client.call(alert_rules::DELETE.request().at(name)).await?;
