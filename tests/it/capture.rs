@@ -259,7 +259,7 @@ async fn values_that_guardrails_redact_or_block_are_not_stored() {
         assert_eq!(parts[1]["arguments"]["to"], placeholder);
     }
 
-    cli_json(&app.gateway, &["guardrail", "set", "email", "enforce"]).await;
+    cli_json(&app.gateway, &["guardrail", "set", "email", "enforce", "--unreadable", "pass"]).await;
     assert_eq!(app.client.chat(&chat_body("m", email, 20)).await.unwrap().status, 400);
     content(&reader, &chat(&app.client, "harmless").await).await;
     assert_eq!(files(&app.gateway.data_dir().join("captures")).len(), 10);
