@@ -185,7 +185,7 @@ async fn following_shows_a_request_that_a_node_stores_late_and_rejections_surviv
     assert_eq!(next_id().await, held.await.unwrap());
     let rejected = send(&clients[2], "m", "x").await;
     cluster.nodes[2].kill9().await.unwrap();
-    cluster.restart(2).await.unwrap();
+    cluster.restart(3).await.unwrap();
     assert_eq!(next_id().await, rejected);
 
     let found = cli_json(&cluster.nodes[0], &words("refusals --key app")).await;
