@@ -20,8 +20,10 @@ scripts() {
 scripts sh | xargs shellcheck
 scripts py | xargs "$tools/bin/ruff" check --quiet --no-cache --line-length 120
 # Scripts import their neighbors by file name, so each folder is checked separately. Third-party packages are not
-# installed here; the make target that runs a folder's scripts checks their use.
+# installed here; the make target that runs a folder's scripts checks their use. An unlinted script provides types
+# to the scripts that import it, but is not checked itself.
 scripts py | xargs -n 1 dirname | sort -u | while read -r folder; do
     scripts py | grep "^$folder/[^/]*$" |
-        xargs "$tools/bin/mypy" --strict --ignore-missing-imports --no-error-summary --cache-dir "$tools/mypy"
+        xargs "$tools/bin/mypy" --strict --ignore-missing-imports --follow-imports=silent --no-error-summary \
+            --cache-dir "$tools/mypy"
 done

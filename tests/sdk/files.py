@@ -10,6 +10,8 @@ import io
 import json
 import pathlib
 import tempfile
+from collections.abc import Callable
+from typing import Any
 
 import anthropic
 import openai
@@ -21,29 +23,42 @@ PDF = b"%PDF-1.4\n\xff tides"
 NOTE = "High tide is at six."
 CONTENTS = {"tides.pdf": PDF, "pixel.png": base64.b64decode(PIXEL), "note.txt": NOTE.encode()}
 
+Json = dict[str, Any]
+Recording = Callable[[], list[Json]]
 
-def check_prompts(gpt, claude, gemini, ids, record):
+
+def user(parts: list[Json]) -> list[Json]:
+    return [{"role": "user", "content": parts}]
+
+
+def block(kind: str, id: str) -> Json:
+    return {"type": kind, "source": {"type": "file", "file_id": id}}
+
+
+def check_prompts(
+    gpt: openai.OpenAI, claude: anthropic.Anthropic, gemini: genai.Client, ids: list[str], record: Recording
+) -> None:
     """Attaches the files `ids` (a PDF, an image and a text) in each client API, for each upstream."""
     pdf, png, text = ids
-    user = lambda parts: [{"role": "user", "content": parts}]
-    block = lambda kind, id: {"type": kind, "source": {"type": "file", "file_id": id}}
+    parts = [{"type": "file", "file": {"file_id": id}} for id in ids]
     inputs = [{"type": "input_file", "file_id": id} for id in (pdf, text)]
     inputs.append({"type": "input_image", "file_id": png, "detail": "auto"})
     blocks = [block("document", pdf), block("image", png), block("document", text)]
     files = [gemini.files.get(name=id) for id in ids]
+    senders: list[Callable[[str], object]] = [
+        lambda model: gpt.chat.completions.create(model=model, messages=user(parts)),
+        lambda model: gpt.responses.create(model=model, input=user(inputs)),
+        lambda model: claude.messages.create(model=model, max_tokens=50, messages=user(blocks)),
+        lambda model: gemini.models.generate_content(model=model, contents=files),
+    ]
     for model in UPSTREAMS:
-        for send in [
-            lambda model=model: gpt.chat.completions.create(model=model, messages=user([{"type": "file", "file": {"file_id": id}} for id in ids])),
-            lambda model=model: gpt.responses.create(model=model, input=user(inputs)),
-            lambda model=model: claude.messages.create(model=model, max_tokens=50, messages=user(blocks)),
-            lambda model=model: gemini.models.generate_content(model=model, contents=files),
-        ]:
-            send()
+        for send in senders:
+            send(model)
             sent = json.dumps(record()[-1])
             assert all(part in sent for part in (base64.b64encode(PDF).decode(), PIXEL, NOTE)), (model, sent)
 
 
-def check_all(base, key, folder, record):
+def check_all(base: str, key: str, folder: pathlib.Path, record: Recording) -> None:
     gpt = openai.OpenAI(base_url=f"{base}/v1", api_key=key, max_retries=0)
     claude = anthropic.Anthropic(base_url=base, api_key=key, max_retries=0)
     gemini = genai.Client(api_key=key, http_options=types.HttpOptions(base_url=base))
@@ -52,12 +67,13 @@ def check_all(base, key, folder, record):
     paths = [folder / name for name in CONTENTS]
     for path in paths:
         path.write_bytes(CONTENTS[path.name])
-    for name, upload in {
+    uploaders: dict[str, Callable[[pathlib.Path], str]] = {
         "OpenAI": lambda path: gpt_files.create(file=path, purpose="user_data").id,
         "Anthropic": lambda path: strict_claude.files.upload(file=path, expires_in_seconds=3600).id,
         "Anthropic beta": lambda path: strict_claude.beta.files.upload(file=io.BytesIO(path.read_bytes())).id,
         "Gemini": lambda path: gemini.files.upload(file=path).name,
-    }.items():
+    }
+    for name, upload in uploaders.items():
         check_prompts(gpt, claude, gemini, [upload(path) for path in paths], record)
         print(f"ok  files uploaded through {name} work in 4 APIs with {len(UPSTREAMS)} upstreams")
 
@@ -85,24 +101,24 @@ def check_all(base, key, folder, record):
     print("ok  Gemini's SDK uploads a file in several requests")
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bin", default="target/debug", help="where gatewayd and scripted-upstream are")
     binaries = pathlib.Path(parser.parse_args().bin)
-    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
-        folder = pathlib.Path(folder)
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
+        folder = pathlib.Path(directory)
         address = folder / "address"
         upstream = [binaries / "scripted-upstream", "--listen", "127.0.0.1:0", "--address-file", address]
         stack.enter_context(process(upstream, folder / "up.log", address.exists))
         up = f"http://{address.read_text().strip()}"
-        pools = "".join(pool(name, f"{up}/v1") for name in UPSTREAMS)
+        pools = "".join(pool(name, f"{up}/v1") for name in UPSTREAMS)  # type: ignore[no-untyped-call]
         (folder / "gateway.toml").write_text(CONFIG.format(data=folder / "data", admin=ADMIN_KEY) + pools)
         ready = folder / "data" / "ready.json"
         command = [binaries / "gatewayd", "serve", "--config", folder / "gateway.toml"]
         stack.enter_context(process(command, folder / "serve.log", ready.exists))
         base = f"http://{json.loads(ready.read_text())['address']}"
-        key = call("POST", f"{base}/api/v1/admin/keys", {"name": "sdk"}, ADMIN_KEY)["key"]
-        check_all(base, key, folder, lambda: call("GET", f"{up}/_control/record"))
+        key = call("POST", f"{base}/api/v1/admin/keys", {"name": "sdk"}, ADMIN_KEY)["key"]  # type: ignore[no-untyped-call]
+        check_all(base, key, folder, lambda: call("GET", f"{up}/_control/record"))  # type: ignore[no-untyped-call]
 
 
 if __name__ == "__main__":
