@@ -11,7 +11,8 @@ use super::connect::{ConnectOutcome, RequestToRenew, connect};
 use super::recheck::{self, RecheckOutcome};
 use super::verdict::{CallFacts, UpstreamResult, Verdict, decide_next_step};
 use super::{CallOutcome, ParsedRequest, ReadyRequest, RoutedRequest, RunningCall, decision_record, market, replicas};
-use crate::relay::{self, CacheStep, RealtimeRoute, RelayOptions, SocketCallInfo};
+use crate::realtime_route::RealtimeRoute;
+use crate::relay::{self, CacheStep, RelayOptions, SocketCallInfo};
 use crate::request_encoding::EncodedRequest;
 use crate::settlement::{AttemptLog, Call, CallEnding};
 use bytes::Bytes;
@@ -124,7 +125,8 @@ async fn recover_from_rejection(
     rejection: StateRejection,
     context: &mut RequestContext,
 ) -> CallOutcome {
-    let recovery = state_rejection::choose_recovery(&mut routed.read, rejection, sent.relay_options.upstream).await;
+    let recovery =
+        state_rejection::choose_recovery(app, &mut routed.read, rejection, sent.relay_options.upstream).await;
     match (recovery, sent) {
         (Some(recovery), SentCall { call, relay_options: terms, outcome: Ok(response) }) => {
             state_rejection::record_rejection(app, &mut routed, recovery, (call, response, terms)).await;
