@@ -143,6 +143,7 @@ async fn spans_have_the_team_session_cost_and_ttft_but_no_user_by_default() {
     let expected = json!({
         "tokligence.outcome": "success", "tokligence.cost_usd": 0.25, "tokligence.key": "app",
         "http.response.status_code": 200, "langfuse.observation.type": "span", "gen_ai.usage.cost": null,
+        "langfuse.observation.cost_details": r#"{"total":0}"#,
     });
     assert_attributes(request, &expected);
     assert_attributes(attempt, &json!({ "gen_ai.usage.cost": 0.25, "gen_ai.request.stream": true }));

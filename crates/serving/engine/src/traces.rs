@@ -280,6 +280,8 @@ impl Drop for RequestTrace {
         attributes.extend(content);
         // Langfuse would otherwise count every span that has a model as a model call.
         attributes.push(("langfuse.observation.type", AttributeValue::StaticText("span")));
+        // Langfuse would otherwise estimate a cost from this span's messages, and add it to the attempts' cost.
+        attributes.push(("langfuse.observation.cost_details", AttributeValue::StaticText(r#"{"total":0}"#)));
         let span = self.span(name.unwrap_or(("request", None)), SpanKind::Server, self.started_us);
         for span in children.into_iter().chain([Span { attributes, is_error, ..span }]) {
             self.exporter.send(Span { shared: shared.clone(), ..span });
