@@ -151,6 +151,37 @@ async fn leads_see_their_team_and_members_see_their_own_requests() {
     assert_eq!(ids(&tail["requests"]), [&sent[0]]);
 }
 
+/// Returns the IDs in the caller's own log, and the number of requests in the caller's own statistics.
+async fn own_history(client: &GatewayClient, end_user: &str) -> Value {
+    let get = async |path| client.send(client.request(Method::GET, path).header("x-user", end_user)).await.unwrap();
+    let logs = get("/api/v1/me/logs").await.json();
+    json!([ids(&logs["requests"]), get("/api/v1/me/stats").await.json()["total"]["requests"]])
+}
+
+#[tokio::test]
+async fn an_application_key_and_an_end_user_see_only_their_own_logs_and_statistics() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    cli_json(&app.gateway, &words("user create --name ada")).await;
+    let plugin = client_with(&app, json!({ "name": "plugin", "user": "ada" })).await;
+    let laptop = client_with(&app, json!({ "name": "laptop", "user": "ada", "scopes": ["chat", "own"] })).await;
+    let shared = cli_json(&app.gateway, &words("key create --name webui --end-user-from x-user")).await;
+    let shared = app.client.with_key(shared["key"].as_str().unwrap());
+    let mut sent = vec![send(&plugin, "m", "x").await, send(&laptop, "m", "x").await];
+    for end_user in ["ann", "bob"] {
+        let reply = shared.chat_with(&chat_body("m", "x", 8), &[("x-user", end_user)]).await.unwrap();
+        sent.push(reply.header("x-request-id").to_owned());
+    }
+    wait_for_entry(&app.client, &sent[3]).await;
+
+    assert_eq!(own_history(&plugin, "").await, json!([[sent[0]], 1]));
+    assert_eq!(own_history(&laptop, "").await, json!([[sent[1], sent[0]], 2]));
+    assert_eq!(own_history(&shared, "ann").await, json!([[sent[2]], 1]));
+    assert_eq!(own_history(&shared, "").await, json!([[sent[3], sent[2]], 2]));
+    let line = format!("stats --output json --endpoint {} --api-key {}", app.gateway.base_url(), plugin.key());
+    let output = run(&words(&line)).await;
+    assert_eq!(serde_json::from_slice::<Value>(&output.stdout).unwrap()["total"]["requests"], 1, "{output:?}");
+}
+
 #[tokio::test]
 async fn following_shows_a_request_that_a_node_stores_late_and_rejections_survive_the_restart() {
     let database = PostgresServer::start().unwrap();

@@ -282,7 +282,7 @@ enum TopLevelCommand {
     #[command(alias = "refusals")]
     Rejections(doctor::RejectionsArgs),
     /// Show error rate, latency, throughput, spend and usage against limits over time.
-    Stats(stats::StatsArgs),
+    Stats(Box<stats::StatsArgs>),
     /// Explain why a request was rejected or queued.
     Why(why::WhyArgs),
     /// Preview how a limit change would have affected past requests.
@@ -534,7 +534,10 @@ async fn run(command: Command) -> Result<(), Failure> {
             args.run(&context, is_own).await
         }
         TopLevelCommand::Preview(args) => args.run(&context(endpoints)?).await,
-        TopLevelCommand::Stats(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Stats(mut args) => {
+            let (context, _) = context(endpoints.clone())?.or_own_key(args.api_key.take(), endpoints)?;
+            args.run(&context).await
+        }
         TopLevelCommand::Advise(time) => advise::run(&context(endpoints)?, &time).await,
         TopLevelCommand::Impact(args) => args.run(&context(endpoints)?).await,
         TopLevelCommand::Audit(args) => args.run(&context(endpoints)?).await,

@@ -25,7 +25,7 @@ pub(super) struct StatsArgs {
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
     /// End of the time range, in the same formats as --from. Defaults to now.
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, alias = "until", value_name = "TIME")]
     to: Option<String>,
     /// Interval between the rows of a time series, e.g. 1m, 1h or 1d.
     #[arg(long, value_name = "DURATION", value_parser = parse_step)]
@@ -58,6 +58,10 @@ pub(super) struct StatsArgs {
     #[arg(long, value_name = "OWNER")]
     #[arg(conflicts_with_all = ["by", "top", "model", "target", "team", "user", "key", "tag"])]
     limits: Option<String>,
+    /// Your API key, which lets you see your own statistics without admin access. We recommend using the environment
+    /// variable instead of this option.
+    #[arg(long, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
+    pub(super) api_key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -92,7 +96,7 @@ fn parse_step(text: &str) -> Result<Duration, &'static str> {
 impl StatsArgs {
     /// Runs `gateway stats`. A user without an administrative role gets the statistics of their own requests.
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let Self { since, from, to, step, by, top, model, target, team, user, key, tag, limits } = self;
+        let Self { since, from, to, step, by, top, model, target, team, user, key, tag, limits, api_key: _ } = self;
         let time = TimeRange { last_s: since.map(|since| since.as_secs()), from, to };
         let step_s = step.map(|step| step.as_secs());
         if let Some(of) = limits {

@@ -20,7 +20,7 @@ use axum::extract::State;
 use ledger::model::{Dimension, Scope, ScopeKind};
 use std::collections::BTreeMap;
 use store::format::rfc3339;
-use store::identity::{KeyRef, ReportSize, parse_id};
+use store::identity::{KeyRef, ReportSize, RouteGroup, parse_id};
 use store::usage::decisions::{self, AttemptEnd, Entry, Head, ReachedLimit, ReachedLimitOwner};
 use store::usage::{RequestId, request_attempts};
 
@@ -56,6 +56,21 @@ impl Viewer {
             caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
         }
         Ok(Self::Caller(engine::decisions::caller_ids(&caller)))
+    }
+
+    /// Returns the viewer of a caller's own request log and statistics. A key without the scope `own` covers only
+    /// itself, because an application that has the key must not see the activity of its user's other keys.
+    pub(super) async fn history_reader(
+        admin: &Admin,
+        principal: AdminPrincipal,
+        headers: &http::HeaderMap,
+    ) -> Result<Self, AdminError> {
+        let key = principal.caller.as_ref().filter(|caller| !caller.scopes.allows(RouteGroup::SelfService));
+        let hidden_user = key.and_then(|caller| caller.user);
+        Ok(match Self::caller(admin, principal, headers).await? {
+            Self::Caller(ids) if ids.user == hidden_user => Self::Caller(decisions::CallerIds { user: None, ..ids }),
+            viewer => viewer,
+        })
     }
 
     /// Returns the IDs of which a request must have at least one to be visible, or `None` if all requests are visible.

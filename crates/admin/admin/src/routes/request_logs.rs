@@ -32,7 +32,7 @@ pub(super) async fn list_own(
     principal: AdminPrincipal,
     input: Input<ListLogsQuery>,
 ) -> Outcome<RequestLogList> {
-    list_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, input.query()?).await
+    list_for(&admin, Viewer::history_reader(&admin, principal, &input.head.headers).await?, input.query()?).await
 }
 
 pub(super) async fn tail(
@@ -48,7 +48,7 @@ pub(super) async fn tail_own(
     principal: AdminPrincipal,
     input: Input<ListLogsQuery>,
 ) -> Outcome<RequestLogTail> {
-    tail_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, input.query()?).await
+    tail_for(&admin, Viewer::history_reader(&admin, principal, &input.head.headers).await?, input.query()?).await
 }
 
 pub(super) async fn show(
@@ -66,7 +66,7 @@ pub(super) async fn show_own(
     PathName(id): PathName,
     input: Input,
 ) -> Outcome<RequestLogEntry> {
-    show_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, &id).await
+    show_for(&admin, Viewer::history_reader(&admin, principal, &input.head.headers).await?, &id).await
 }
 
 async fn list_for(admin: &Admin, viewer: Viewer, query: ListLogsQuery) -> Outcome<RequestLogList> {

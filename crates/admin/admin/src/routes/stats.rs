@@ -4,6 +4,7 @@ pub(super) mod limits;
 mod view;
 
 use super::Admin;
+use super::explain_request::Viewer;
 use super::handler::{Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
 use super::relative_time::parse_range;
@@ -15,8 +16,9 @@ use admin_api::spend::usage_summary::UsageFilter;
 use axum::extract::State;
 use base::format::{duration, time};
 use std::ops::Range;
-use store::identity::{ReportSize, Role, RouteGroup, StoreError};
+use store::identity::{ReportSize, Role, StoreError};
 use store::usage::ReportFilter;
+use store::usage::decisions::CallerIds;
 use store::usage::stats::{self, Grouping, StatsError, StatsFilter, StatsReport};
 
 const DEFAULT_RANGE_S: u64 = 3_600;
@@ -35,13 +37,9 @@ pub(super) async fn show(
         principal.require_view(team.or(Some(own_team)))?;
         team = Some(own_team);
     }
-    let model_warning = options.model.as_deref().and_then(|model| admin.unknown_model_warning(model));
     let shows_model_limits = principal.role.is_admin() || principal.role == Role::Auditor;
     let filter = StatsFilter { key, user, team, ..StatsFilter::default() };
-    let mut stats = load(&admin, options, filter, shows_model_limits).await?;
-    // A model that was deleted still has statistics.
-    stats.notes.extend(model_warning.filter(|_| stats.total.requests == 0));
-    Ok(Reply::ok(&stats))
+    Ok(Reply::ok(&load(&admin, options, filter, shows_model_limits).await?))
 }
 
 pub(super) async fn show_own(
@@ -49,12 +47,13 @@ pub(super) async fn show_own(
     principal: AdminPrincipal,
     input: Input<StatsOptions>,
 ) -> Outcome<Stats> {
-    let Some(caller) = &principal.caller else {
+    if principal.caller.is_none() {
         let message = "The admin key sends no model requests. Use `GET /api/v1/admin/stats` instead.";
         return Err(AdminError::Forbidden(message.to_owned()));
-    };
-    let user = caller.user.filter(|_| caller.scopes.allows(RouteGroup::SelfService));
-    let filter = StatsFilter { user, key: user.is_none().then_some(caller.key_id), ..StatsFilter::default() };
+    }
+    let viewer = Viewer::history_reader(&admin, principal, &input.head.headers).await?;
+    let CallerIds { key, user, .. } = viewer.visible_ids().ok_or(AdminError::Internal)?;
+    let filter = StatsFilter { user, key: key.filter(|_| user.is_none()), ..StatsFilter::default() };
     let mut stats = load(&admin, input.query()?, filter, false).await?;
     let requests = if user.is_some() { "your own requests" } else { "the requests of your API key" };
     stats.notes.push(format!("These statistics cover only {requests}."));
