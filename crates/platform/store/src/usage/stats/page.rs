@@ -9,7 +9,7 @@ use crate::usage::decisions::{BINCODE_CONFIG, CallerIds};
 use crate::usage::tags::OTHER;
 use bincode::{Decode, Encode};
 use sha2::{Digest, Sha256};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
@@ -17,6 +17,11 @@ const VERSION: u8 = 1;
 /// The number of cells in a page above which requests without usage lose their model and tag. Clients choose these
 /// labels, and a rejected request costs them nothing.
 const CELLS_MAX: usize = 20_000;
+/// The maximum number of routes in a page whose model is not a configured name. A client can request any name that
+/// matches a wildcard model, and each of these requests has a usage record even if the provider rejects it.
+const REQUESTED_ROUTES_MAX: usize = 5_000;
+/// The memory that the tables of a corrupt page can allocate. A page of 16 days can have millions of end users.
+const TABLE_BYTES_MAX: usize = 1 << 30;
 
 /// The sender of requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
@@ -41,7 +46,11 @@ pub(super) struct Labels {
 
 /// The cells of a page that is being built or merged.
 #[derive(Debug, Default)]
-pub(super) struct Cells(HashMap<Labels, Measures>);
+pub(super) struct Cells {
+    by_labels: HashMap<Labels, Measures>,
+    /// The routes that count toward [`REQUESTED_ROUTES_MAX`].
+    requested_routes: HashSet<Arc<Route<String>>>,
+}
 
 /// An encoded page whose tables have been read.
 pub(super) struct PageReader<'a> {
@@ -72,29 +81,43 @@ pub(super) fn tag_hash(tag: &str) -> u64 {
 
 impl Cells {
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Labels, &Measures)> {
-        self.0.iter()
+        self.by_labels.iter()
+    }
+
+    /// Returns `route`, with its model replaced by [`OTHER`] if the page has too many names that clients chose.
+    fn limit_route(&mut self, route: Arc<Route<String>>) -> Arc<Route<String>> {
+        let [model, pool, _] = &*route;
+        if model == pool || model == OTHER || self.requested_routes.contains(&route) {
+            return route;
+        }
+        if self.requested_routes.len() >= REQUESTED_ROUTES_MAX {
+            return without_model(&route);
+        }
+        self.requested_routes.insert(route.clone());
+        route
     }
 
     pub(super) fn add(&mut self, mut labels: Labels, measures: &Measures) {
         let has_usage = measures.counts.usage_records > 0 || measures.cost_nano_usd != 0;
-        if self.0.len() >= CELLS_MAX && !has_usage && !self.0.contains_key(&labels) {
+        labels.route = labels.route.map(|route| self.limit_route(route));
+        if self.by_labels.len() >= CELLS_MAX && !has_usage && !self.by_labels.contains_key(&labels) {
             labels.source.tag = if labels.source.tag == 0 { 0 } else { tag_hash(OTHER) };
-            labels.route = labels.route.map(|route| Arc::new([OTHER.to_owned(), route[1].clone(), route[2].clone()]));
+            labels.route = labels.route.as_deref().map(without_model);
         }
-        self.0.entry(labels).or_default().add(measures);
+        self.by_labels.entry(labels).or_default().add(measures);
     }
 
     /// Adds all cells of an encoded page. Returns `None` if the page is malformed.
     pub(super) fn add_page(&mut self, page: &[u8]) -> Option<()> {
         let page = PageReader::open(page)?;
         let to_owned = |route: &Route<&str>| (*route != [""; 3]).then(|| Arc::new(route.map(str::to_owned)));
-        let routes: Vec<_> = page.routes.iter().map(to_owned).collect();
+        let routes: Vec<_> = page.routes.iter().map(|route| Some(self.limit_route(to_owned(route)?))).collect();
         for cell in page.cells() {
             let cell = cell?;
             let source = *page.sources.get(cell.source)?;
             let labels = Labels { minute: cell.minute, source, route: routes.get(cell.route)?.clone() };
-            if self.0.len() < CELLS_MAX {
-                self.0.entry(labels).or_default().add_encoded(cell.measures, true)?;
+            if self.by_labels.len() < CELLS_MAX {
+                self.by_labels.entry(labels).or_default().add_encoded(cell.measures, true)?;
                 continue;
             }
             let mut measures = Measures::default();
@@ -105,11 +128,15 @@ impl Cells {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        encode(self.0.iter().map(|(labels, measures)| {
+        encode(self.iter().map(|(labels, measures)| {
             let route = labels.route.as_deref().map_or([""; 3], |route| route.each_ref().map(String::as_str));
             (labels.minute, labels.source, route, measures)
         }))
     }
+}
+
+fn without_model([_, pool, target]: &Route<String>) -> Arc<Route<String>> {
+    Arc::new([OTHER.to_owned(), pool.clone(), target.clone()])
 }
 
 /// Encodes a page. Each cell is given as its minute, source, route and measures.
@@ -153,7 +180,8 @@ impl<'a> PageReader<'a> {
     /// Returns `None` if the page is malformed or has another version.
     pub(super) fn open(page: &'a [u8]) -> Option<Self> {
         let rest = page.strip_prefix(&[VERSION])?;
-        let ((sources, routes), length) = bincode::borrow_decode_from_slice(rest, BINCODE_CONFIG).ok()?;
+        let config = BINCODE_CONFIG.with_limit::<TABLE_BYTES_MAX>();
+        let ((sources, routes), length) = bincode::borrow_decode_from_slice(rest, config).ok()?;
         Some(Self { sources, routes, cells: EncodedCells(&rest[length..]) })
     }
 
