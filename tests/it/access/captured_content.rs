@@ -86,13 +86,13 @@ async fn another_admin_cannot_obtain_a_readers_permission() {
 }
 
 #[tokio::test]
-async fn a_signed_in_user_is_notified_of_the_policies_of_personal_keys() {
+async fn a_signed_in_user_is_notified_of_the_policies_of_personal_keys_and_of_all_teams() {
     let (company, _) = start().await;
-    let member = company.sign_in("max", &["red"]).await;
+    let member = company.sign_in("max", &["red", "blue"]).await;
     member.send_ok("POST /api/v1/me/keys", json!({ "name": "laptop" })).await;
     company.root.send_ok("PUT ~/capture/policies/key:laptop", json!({ "duration_s": 60 })).await;
     let me = member.get("/api/v1/me").await;
     let mut names: Vec<_> = me["capture"].as_array().unwrap().iter().map(|policy| policy["name"].as_str()).collect();
     names.sort_unstable();
-    assert_eq!(names, [Some("laptop"), Some("red")]);
+    assert_eq!(names, [Some("blue"), Some("laptop"), Some("red")]);
 }

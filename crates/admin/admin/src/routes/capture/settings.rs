@@ -125,8 +125,8 @@ pub(in crate::routes) async fn revoke(
     Ok(Reply::ok(&subject(scope, name)))
 }
 
-/// Returns the policies that a caller must be notified of: the policies of its key and team. If the caller can manage
-/// its user's keys, the policies of those keys and their teams are included.
+/// Returns the policies that a caller must be notified of: the policies of its key and of all teams that it or its user
+/// can bill. If the caller can manage its user's keys, the policies of those keys and their teams are included.
 pub(in crate::routes) async fn notices(admin: &Admin, caller: &Caller) -> Result<Vec<CapturePolicy>, AdminError> {
     let policies = &admin.app.capture.policies;
     if !policies.has_any() {
@@ -134,6 +134,9 @@ pub(in crate::routes) async fn notices(admin: &Admin, caller: &Caller) -> Result
     }
     let ids_of = |caller: &Caller| [Some(caller.key_id), caller.team].into_iter().flatten();
     let mut ids: BTreeSet<[u8; 16]> = ids_of(caller).collect();
+    if let Some(user) = caller.user {
+        ids.extend(admin.identity.user_teams(user).await?.into_iter().map(|(team, _)| team));
+    }
     let mut page = caller.user.map(|user| ListPage { user: Some(user), ..ListPage::default() });
     while let Some(current) = page.take().filter(|_| caller.scopes.allows(RouteGroup::SelfService)) {
         let keys = admin.identity.list_keys(false, current.clone()).await?;
