@@ -101,9 +101,10 @@ pub(super) fn list_cell(items: &[String]) -> String {
 }
 
 /// Replaces control characters in `text`, so that text from clients cannot inject escape sequences into the user's
-/// terminal.
+/// terminal. Also replaces the characters that change the text direction, which would reorder the rest of a line.
 pub(super) fn sanitize(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
+    let is_unsafe = |c: char| c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.chars().map(|c| if is_unsafe(c) { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
 /// Parses an RFC 3339 timestamp as microseconds since the Unix epoch.
@@ -137,6 +138,7 @@ mod tests {
         assert_eq!(cell(&Value::from("2026-12-17T06:28:16.09764Z")), "2026-12-17 06:28:16 UTC");
         assert_eq!(cell(&Value::from("llama-3.1-8B-Z")), "llama-3.1-8B-Z");
         assert_eq!(cell(&Value::from("m\x1b[2J")), "m\u{fffd}[2J");
+        assert_eq!(cell(&Value::from("a\u{202e}b\u{2067}c")), "a\u{fffd}b\u{fffd}c");
     }
 
     #[test]

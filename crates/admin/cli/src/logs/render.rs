@@ -11,6 +11,8 @@ const COLUMNS: [&str; 10] =
 const FOLLOW_WIDTHS: [usize; 10] = [23, 36, 6, 12, 16, 7, 7, 13, 7, 0];
 /// The maximum number of characters of an error message in a list.
 const MESSAGE_CHARS_MAX: usize = 80;
+/// The maximum number of characters of a model name in a list. One client's long name would otherwise widen every row.
+const MODEL_CHARS_MAX: usize = 60;
 
 pub(super) fn list(entries: &[Response<RequestLogEntry>]) -> String {
     if entries.is_empty() {
@@ -49,7 +51,7 @@ fn row(entry: &RequestLogEntry) -> [String; 10] {
         sanitize(&entry.id),
         status(Some(entry.status)),
         text(entry.key.as_ref().or(entry.key_id.as_ref())),
-        text(entry.model.as_ref()),
+        shorten(text(entry.model.as_ref()), MODEL_CHARS_MAX),
         duration(entry.latency_us),
         entry.ttft_us.map_or_else(|| "-".to_owned(), duration),
         format!("{}/{}", count(entry.input_tokens), count(entry.output_tokens)),
@@ -58,15 +60,15 @@ fn row(entry: &RequestLogEntry) -> [String; 10] {
     ]
 }
 
+fn shorten(text: String, chars_max: usize) -> String {
+    match text.char_indices().nth(chars_max) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text,
+    }
+}
+
 /// Returns what is unusual about a request, in one line.
 fn summary(entry: &RequestLogEntry) -> String {
-    let shorten = |error: &RequestLogError| {
-        let full = error_text(error);
-        match full.char_indices().nth(MESSAGE_CHARS_MAX) {
-            Some((end, _)) => format!("{}...", &full[..end]),
-            None => full,
-        }
-    };
     let attempts = entry.attempts.len() as u64;
     let parts = [
         (entry.count > 1).then(|| plural(entry.count, "identical request")),
@@ -78,7 +80,7 @@ fn summary(entry: &RequestLogEntry) -> String {
         limit_text(entry)
             .filter(|_| entry.outcome == "rejected")
             .map(|limit| format!("limit of {limit}"))
-            .or_else(|| entry.error.as_ref().map(shorten)),
+            .or_else(|| entry.error.as_ref().map(|error| shorten(error_text(error), MESSAGE_CHARS_MAX))),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -170,6 +172,13 @@ fn text(value: Option<&String>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_model_name_is_shortened_only_in_a_list() {
+        let entry = RequestLogEntry { model: Some("m".repeat(200)), ..Default::default() };
+        assert_eq!(row(&entry)[4], "m".repeat(60) + "...");
+        assert!(details(&entry).contains(&"m".repeat(200)));
+    }
 
     #[test]
     fn text_from_clients_and_providers_cannot_control_the_terminal() {
