@@ -92,7 +92,12 @@ async fn outcomes_are_counted_and_totals_equal_usage_reports_after_repricing_and
     assert_eq!(fields(group(&by_model, "m"), ["requests", "attempts"]), json!([8, 9]));
     assert_eq!(stats(&app, "?tag=search").await["total"]["requests"], 6);
 
-    // The restart also writes the usage reports' count of rejections.
+    // Usage reports count rejections in memory for two seconds, and the restart kills the process.
+    wait_until(async || {
+        let usage = app.client.admin(Method::GET, "/usage/summary?by=model", None).await.unwrap().1;
+        usage["sums"].as_array().unwrap().iter().filter_map(|sum| sum["rejected"].as_u64()).sum::<u64>() == 3
+    })
+    .await;
     app.restart().await.unwrap();
     assert_equals_usage_reports(&app).await;
     let yesterday = store::format::rfc3339(base::clock::wall_us() - 86_400_000_000);

@@ -2,11 +2,12 @@
 
 use super::batch_totals::BatchTotals;
 use super::period::{Period, period_condition};
-use super::record::{IncompleteReason, Intent, SettledAttempt};
+use super::record::{CallId, IncompleteReason, Intent, SettledAttempt};
 use super::tags;
-use crate::db::sql::{Query, Row, Value, dynamic_sql, positional_sql, sql};
+use crate::db::sql::{Query, Row, Value, dynamic_sql, positional_sql, sql, sql_with_list};
 use crate::db::{Database, DbTransaction};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::OnceLock;
 
 /// The maximum number of records on one page.
@@ -14,6 +15,8 @@ pub const PAGE_MAX: u32 = 1_000;
 
 /// The maximum number of rows in one statement; a power of two.
 const STATEMENT_MAX: usize = 128;
+/// The maximum number of IDs that one statement looks up.
+const LOOKUP_MAX: usize = 512;
 
 const COLUMNS: &str = "request_id, status, incarnation, key_id, user_id, team_id, pool, model, provider, priority, \
                        reserved_tokens, prompt_tokens, completion_tokens, charged_tokens, http_status, streamed, \
@@ -37,28 +40,47 @@ fn unnumbered_sql(rows: usize, is_summed: bool) -> String {
     format!("INSERT INTO usage_entries ({COLUMNS}, summed) VALUES {values} ON CONFLICT (request_id) DO NOTHING")
 }
 
+/// The usage records of a batch that were not inserted, because a record with the same ID exists. Crash recovery can
+/// report an attempt again. The keys are indexes into the batch.
+pub(super) type Duplicates = BTreeMap<usize, CallId>;
+
 /// Starts a transaction, inserts the usage records in `rows`, and returns the uncommitted transaction. Records that
 /// already exist are left unchanged. A record without a reporting tag gets the tag of its API key.
 pub(super) async fn begin_and_insert(
     database: &Database,
     rows: &mut [(Intent, SettledAttempt)],
-) -> Result<DbTransaction, sqlx::Error> {
+) -> Result<(DbTransaction, Duplicates), sqlx::Error> {
     let mut tx = database.begin().await?;
     tags::apply_key_tags(&mut tx, rows).await?;
     super::month_close::move_late_records(&mut tx, rows).await?;
     let sums = if database.is_postgres() { None } else { BatchTotals::from_rows(rows) };
-    if let Some(sums) = sums {
-        if insert(&mut tx, rows, true).await? == rows.len() as u64 {
+    if insert(&mut tx, rows, sums.is_some()).await? == rows.len() as u64 {
+        if let Some(sums) = sums {
             sums.add(&mut tx).await?;
-            return Ok(tx);
         }
-        // Some records already exist and are in the totals, and only the database can identify them. Roll back and let
-        // the database aggregate.
-        drop(tx);
-        tx = database.begin().await?;
+        return Ok((tx, Duplicates::new()));
     }
+    // Some records already exist and are in the totals. Roll back to identify them, and let the database aggregate.
+    drop(tx);
+    let mut tx = database.begin().await?;
+    super::month_close::move_late_records(&mut tx, rows).await?;
+    let duplicates = find_duplicates(&mut tx, rows).await?;
     insert(&mut tx, rows, false).await?;
-    Ok(tx)
+    Ok((tx, duplicates))
+}
+
+/// Returns the records in `rows` whose ID is in the database or occurs earlier in `rows`.
+async fn find_duplicates(tx: &mut DbTransaction, rows: &[(Intent, SettledAttempt)]) -> Result<Duplicates, sqlx::Error> {
+    let ids: Vec<String> = rows.iter().map(|(intent, _)| intent.call.to_string()).collect();
+    let mut known = HashSet::new();
+    for ids in ids.chunks(LOOKUP_MAX) {
+        let text = "SELECT request_id FROM usage_entries WHERE request_id IN ({})";
+        for row in tx.fetch_all(sql_with_list(text, ids.iter().map(String::as_str))).await? {
+            known.insert(row.text("request_id")?);
+        }
+    }
+    let duplicates = ids.into_iter().enumerate().filter_map(|(index, id)| (!known.insert(id)).then_some(index));
+    Ok(duplicates.map(|index| (index, rows[index].0.call)).collect())
 }
 
 /// Inserts usage records, skipping those that already exist, and returns the number inserted. The database adds them to

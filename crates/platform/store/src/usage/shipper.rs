@@ -188,14 +188,14 @@ impl Shipper {
             let (next, reader) = blocking::in_place(|| self.read(end))?;
             self.limit_request_tags();
             if !self.batch.is_empty() || self.decisions.count() > 0 || !self.requests.log.entries.is_empty() {
-                let mut tx = match self.batch.is_empty() {
-                    true => self.database.begin().await?,
+                let (mut tx, duplicates) = match self.batch.is_empty() {
+                    true => (self.database.begin().await?, rows::Duplicates::new()),
                     false => rows::begin_and_insert(&self.database, &mut self.batch).await?,
                 };
                 tags::apply_key_tags_to_log(&mut tx, &mut self.requests.log.entries).await?;
                 let node = self.journal.id().node;
                 let added = decisions::add_decisions(&mut tx, node, &self.decisions, &self.requests.log).await?;
-                self.write_derived(&mut tx).await?;
+                self.write_derived(&mut tx, &duplicates).await?;
                 if !position_table::advance(&mut tx, self.journal.id(), self.in_database, next).await? {
                     return Err(ShipError::PositionChanged);
                 }
@@ -216,8 +216,8 @@ impl Shipper {
 
     /// Writes the data that is derived from the current batch. `tx` also advances the journal position, so each record
     /// is counted exactly once.
-    async fn write_derived(&mut self, tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
-        super::stats::add_batch(tx, &self.batch, &self.requests.log).await?;
+    async fn write_derived(&mut self, tx: &mut DbTransaction, duplicates: &rows::Duplicates) -> sqlx::Result<()> {
+        super::stats::add_batch(tx, &self.batch, duplicates, &self.requests.log).await?;
         Ok(())
     }
 
@@ -279,7 +279,7 @@ impl Shipper {
             (Intent { call, ..intent.clone() }, settled.clone())
         };
         let mut duplicate: Vec<_> = self.batch.iter().map(duplicate).collect();
-        let tx = rows::begin_and_insert(&self.database, &mut duplicate).await?;
+        let (tx, _) = rows::begin_and_insert(&self.database, &mut duplicate).await?;
         Ok(tx.commit().await?)
     }
 

@@ -106,7 +106,7 @@ fn request_ids_are_ordered_and_unique_and_attempts_are_numbered() {
 /// Writes usage records in the same way as a node.
 pub(crate) async fn write_rows(database: &crate::db::Database, calls: &[(Intent, SettledAttempt)]) {
     let mut calls = calls.to_vec();
-    let mut tx = rows::begin_and_insert(database, &mut calls).await.unwrap();
-    stats::add_batch(&mut tx, &calls, &decisions::RequestLog::default()).await.unwrap();
+    let (mut tx, duplicates) = rows::begin_and_insert(database, &mut calls).await.unwrap();
+    stats::add_batch(&mut tx, &calls, &duplicates, &decisions::RequestLog::default()).await.unwrap();
     tx.commit().await.unwrap();
 }

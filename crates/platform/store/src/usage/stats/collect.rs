@@ -14,12 +14,10 @@ use crate::usage::decisions::{
     CacheStatus, CallerIds, LogDetails, LogEntry, LogHead, Outcome, ReachedLimit, RequestLog,
 };
 use crate::usage::record::{CallId, Intent, RequestId, SettledAttempt, Status};
+use crate::usage::rows::Duplicates;
 use crate::usage::summary::{COST_MAX, TOKENS_MAX};
 use ledger::model::{Scope, ScopeKind};
-use std::collections::{BTreeMap, HashMap, HashSet};
-
-/// The maximum number of usage records that one statement looks up.
-const IDS_MAX: usize = 512;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The labels of a cell, borrowed from the records.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -39,47 +37,26 @@ struct Collector<'a> {
     latest: usize,
 }
 
-/// Adds the usage records and the request log entries that the shipper writes in `tx`.
+/// Adds the usage records and the request log entries that the shipper writes in `tx`. The records in `duplicates`, and
+/// the requests that ended with them, have been counted before.
 pub(in crate::usage) async fn add_batch(
     tx: &mut DbTransaction,
     attempts: &[(Intent, SettledAttempt)],
+    duplicates: &Duplicates,
     log: &RequestLog,
 ) -> Result<(), sqlx::Error> {
-    let duplicates = duplicates(tx, attempts).await?;
     let mut collector = Collector::default();
-    for (intent, settled) in attempts {
-        if settled.status != Status::Lost || !duplicates.contains(&intent.call) {
-            collector.add_usage(intent, settled);
-        }
+    for (_, (intent, settled)) in attempts.iter().enumerate().filter(|(index, _)| !duplicates.contains_key(index)) {
+        collector.add_usage(intent, settled);
     }
+    let counted: BTreeSet<CallId> = duplicates.values().copied().collect();
     for (head, entry) in log.iter().filter(|(head, _)| !head.endpoint.is_empty()) {
-        let call =
-            || CallId { request: RequestId(entry.request), attempt: head.last.as_ref().map_or(0, |last| last.number) };
-        if head.outcome != Outcome::Lost || !duplicates.contains(&call()) {
+        let last = head.last.as_ref().map(|last| CallId { request: RequestId(entry.request), attempt: last.number });
+        if last.is_none_or(|last| !counted.contains(&last)) {
             collector.add_request(head, entry);
         }
     }
     collector.write(tx).await
-}
-
-/// Returns the lost attempts that already had a usage record with another status.
-///
-/// A power failure can remove an attempt's completion from the journal after it was shipped. Recovery then reports the
-/// attempt as lost, and the database keeps the first record.
-async fn duplicates(
-    tx: &mut DbTransaction,
-    attempts: &[(Intent, SettledAttempt)],
-) -> Result<HashSet<CallId>, sqlx::Error> {
-    let lost = attempts.iter().filter(|(_, settled)| settled.status == Status::Lost);
-    let lost: HashMap<String, CallId> = lost.map(|(intent, _)| (intent.call.to_string(), intent.call)).collect();
-    let mut duplicates = HashSet::new();
-    for ids in lost.keys().collect::<Vec<_>>().chunks(IDS_MAX) {
-        let text = "SELECT request_id FROM usage_entries WHERE request_id IN ({}) AND status <> 'lost'";
-        for row in tx.fetch_all(sql_with_list(text, ids.iter().map(|id| id.as_str()))).await? {
-            duplicates.extend(lost.get(&row.text("request_id")?));
-        }
-    }
-    Ok(duplicates)
 }
 
 /// Adds the effect of a price correction. `changes` maps the ID of each usage record to its change in nano-USD.

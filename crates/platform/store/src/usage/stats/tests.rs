@@ -98,8 +98,8 @@ fn log(requests: &[Request]) -> RequestLog {
 
 /// Writes usage records and statistics in one transaction, as the shipper does.
 async fn ship(database: &Database, requests: &[Request]) {
-    let mut tx = rows::begin_and_insert(database, &mut requests.to_vec()).await.unwrap();
-    add_batch(&mut tx, requests, &log(requests)).await.unwrap();
+    let (mut tx, duplicates) = rows::begin_and_insert(database, &mut requests.to_vec()).await.unwrap();
+    add_batch(&mut tx, requests, &duplicates, &log(requests)).await.unwrap();
     tx.commit().await.unwrap();
 }
 
@@ -328,11 +328,15 @@ async fn a_retried_shipment_and_a_recovered_attempt_count_once() {
         assert!(shipper.ship().await.is_err());
         database.run(sql("ALTER TABLE usage_shipped_away RENAME TO usage_shipped")).await.unwrap();
         shipper.ship().await.unwrap();
-        Shipper::new(journal.clone(), database.clone()).ship().await.unwrap();
+        // Without its position, a restarted shipper sends everything again.
+        database.run(sql("DELETE FROM usage_shipped")).await.unwrap();
+        assert_eq!(Shipper::new(journal.clone(), database.clone()).ship().await.unwrap(), 66);
 
         let lost = SettledAttempt { status: Status::Lost, ..settled(900) };
         let unfinished = request(1_000, all[20].0.started_wall_us, 3, &mut Random(1)).0;
-        ship(database, &[(all[20].0.clone(), lost.clone()), (unfinished, lost)]).await;
+        for _ in 0..2 {
+            ship(database, &[(all[20].0.clone(), lost.clone()), (unfinished.clone(), lost.clone())]).await;
+        }
         let counts = query(database, &range(0, 40 * DAY)).await.unwrap().total.total.counts;
         assert_eq!((counts.usage_records, counts.lost), (67, 1));
         check_against_usage(database).await;
@@ -357,12 +361,38 @@ async fn an_erased_tag_cannot_be_found() {
 }
 
 #[test]
-fn arbitrary_model_names_in_rejections_do_not_grow_a_page_without_limit() {
+fn arbitrary_model_names_do_not_grow_a_page_without_limit() {
+    let counts = Counts { usage_records: 1, ..Counts::default() };
+    let usage = Measures { counts, cost_nano_usd: 1, ..Measures::default() };
+    let mut merged = page::Cells::default();
+    for part in 0..3 {
+        let routes = (0..4_000).map(|number| [format!("w/{part}-{number}"), "w/*".to_owned(), String::new()]);
+        let mut cells = page::Cells::default();
+        for route in routes.chain([[part.to_string(), part.to_string(), String::new()]]) {
+            cells.add(page::Labels { route: Some(route.into()), ..page::Labels::default() }, &usage);
+        }
+        merged.add_page(&cells.encode()).unwrap();
+    }
+    let costs = merged.iter().map(|(labels, measures)| (&*labels.route.as_ref().unwrap()[0], measures.cost_nano_usd));
+    let costs: BTreeMap<&str, i64> = costs.collect();
+    assert_eq!((costs.len(), costs["other"], costs["2"]), (5_004, 7_000, 1));
+}
+
+#[test]
+fn a_page_with_many_end_users_stays_readable() {
+    let measures = Measures::default();
+    let caller = |user| CallerIds { key: Some(id(1)), user: Some(id(user)), team: Some(id(2)) };
+    let cells = (0..300_000).map(|user| (0, page::Source { caller: caller(user), tag: 0 }, [""; 3], &measures));
+    assert_eq!(page::PageReader::open(&page::encode(cells)).unwrap().sources.len(), 300_000);
+}
+
+#[test]
+fn arbitrary_tags_in_rejections_do_not_grow_a_page_without_limit() {
     let mut cells = page::Cells::default();
     let rejection = Measures { counts: Counts { rejected: 1, ..Counts::default() }, ..Measures::default() };
-    for number in 0..21_000 {
-        let route = Some([number.to_string(), "*".to_owned(), String::new()].into());
-        cells.add(page::Labels { route, ..page::Labels::default() }, &rejection);
+    for tag in 0..21_000 {
+        let source = page::Source { tag, ..page::Source::default() };
+        cells.add(page::Labels { source, ..page::Labels::default() }, &rejection);
     }
     let total: u64 = cells.iter().map(|(_, measures)| measures.requests()).sum();
     assert_eq!((cells.iter().count(), total), (20_001, 21_000));

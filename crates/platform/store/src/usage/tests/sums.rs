@@ -74,7 +74,7 @@ pub(super) async fn forget(database: &Database) {
 }
 
 pub(super) async fn write(database: &Database, calls: &[(Intent, SettledAttempt)]) {
-    rows::begin_and_insert(database, &mut calls.to_vec()).await.unwrap().commit().await.unwrap();
+    rows::begin_and_insert(database, &mut calls.to_vec()).await.unwrap().0.commit().await.unwrap();
 }
 
 /// Computes the expected report by adding up individual records.

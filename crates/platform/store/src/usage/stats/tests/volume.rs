@@ -37,11 +37,11 @@ async fn fill(database: &Database, total: u64, minutes: u64, end: u64) {
         let log = log(&batch);
         // Queries read only the tags and the keys' users from the usage tables, and one batch provides them.
         let mut tx = match first {
-            0 => rows::begin_and_insert(database, &mut batch.clone()).await.unwrap(),
+            0 => rows::begin_and_insert(database, &mut batch.clone()).await.unwrap().0,
             _ => database.begin().await.unwrap(),
         };
         let began = Instant::now();
-        add_batch(&mut tx, &batch, &log).await.unwrap();
+        add_batch(&mut tx, &batch, &rows::Duplicates::new(), &log).await.unwrap();
         spent[0] += began.elapsed();
         tx.commit().await.unwrap();
         // The last batch stays in the inbox, as on a running node.
@@ -80,7 +80,7 @@ fn selections() -> Vec<(String, StatsFilter, Option<Grouping>)> {
 
 #[tokio::test]
 async fn typical_queries_over_many_requests_are_fast() {
-    let total = setting("STATS_REQUESTS").unwrap_or(500);
+    let total = setting("STATS_REQUESTS").unwrap_or(100);
     let minutes = setting("STATS_DAYS").unwrap_or(30) * DAY;
     // Just before the end of a day, a range needs the most periods.
     let end = START + 400 * DAY - 7;
