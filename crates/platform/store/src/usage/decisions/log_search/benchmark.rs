@@ -40,6 +40,9 @@ async fn indexed_filters_return_their_first_page_quickly() {
             let url = url.unwrap_or_else(|| format!("sqlite:{}/logs.db", dir.path().display()));
             let database = Database::open(&url).await.unwrap();
             fill(&database, &name, requests.unwrap_or(10_000) / COPIES, slots.div_ceil(COPIES).max(1)).await;
+            // Searches are several times slower on the SQLite connections that ran the bulk copy.
+            database.close().await;
+            let database = Database::open(&url).await.unwrap();
             slow.extend(measure(&database, &name).await);
             database.close().await;
         }
