@@ -184,6 +184,4 @@ impl Candidates {
 }
 
 #[cfg(test)]
-mod benchmark;
-#[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! Tests searching and following the request log on both databases, against a list of all entries.
 
+mod benchmark;
+
 use super::*;
 use crate::usage::decisions::{
     AttemptDetails, AttemptHead, CallerIds, DecisionRetention, LogDetails, LogError, LogHead, LogThresholds, LogUsage,
@@ -8,22 +10,22 @@ use crate::usage::decisions::{
 use std::collections::BTreeSet;
 
 /// Noon on 2026-12-24.
-pub(super) const NOON_MS: u64 = 1_798_113_600_000;
+const NOON_MS: u64 = 1_798_113_600_000;
 
 /// Returns a pseudo-random number that depends only on `seed`.
-pub(super) fn mix(seed: u64) -> u64 {
+fn mix(seed: u64) -> u64 {
     let once = (seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (once ^ once >> 32).wrapping_mul(0xd6e8_feb8_6659_fd93) >> 16
 }
 
 /// Returns the IDs of a key, which has its own user and belongs to one of `teams` teams.
-pub(super) fn caller(key: u64, teams: u64) -> CallerIds {
+fn caller(key: u64, teams: u64) -> CallerIds {
     let id = |kind: u64, number| Some((u128::from(mix(kind)) << 64 | u128::from(mix(number))).to_be_bytes());
     CallerIds { key: id(1, key), user: id(2, key), team: id(3, key % teams) }
 }
 
 /// Returns the request `counter` of `node`, which arrived `ms` milliseconds after noon.
-pub(super) fn request(node: u64, ms: u64, counter: u64, caller: CallerIds, model: &str, status: u16) -> LoggedRequest {
+fn request(node: u64, ms: u64, counter: u64, caller: CallerIds, model: &str, status: u16) -> LoggedRequest {
     let outcome = match status {
         200 => Outcome::Success,
         429 => Outcome::Rejected,
@@ -55,7 +57,7 @@ pub(super) fn request(node: u64, ms: u64, counter: u64, caller: CallerIds, model
 }
 
 /// Writes requests of one node in one transaction, as the shipper does.
-pub(super) async fn ship(database: &Database, requests: &[LoggedRequest], decisions: &Packer) {
+async fn ship(database: &Database, requests: &[LoggedRequest], decisions: &Packer) {
     let mut heads = crate::usage::decisions::log_page::ValueTable::new();
     let entries = requests.iter().map(|one| LogEntry { head: heads.index(&one.head), ..one.entry.clone() }).collect();
     let log = RequestLog { entries, heads: heads.values };

@@ -8,11 +8,9 @@
 
 #![expect(clippy::print_stderr, reason = "a benchmark prints its results")]
 
-use super::tests::{NOON_MS, caller, mix, request, ship};
 use super::*;
 use crate::db::sql::dynamic_sql;
 use crate::usage::decisions::tests::served;
-use crate::usage::decisions::{CallerIds, LogThresholds, Packer, StatusFilter, slot_sizes};
 
 const COPIES: u64 = 100;
 const NODES: u64 = 3;
