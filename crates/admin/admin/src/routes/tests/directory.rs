@@ -85,6 +85,10 @@ async fn each_role_has_exactly_its_permissions() {
     assert!(actors.contains("admin key") && actors.iter().any(|actor| actor.starts_with("gateway_admin-admin (tok_")));
 }
 
+/// The routes that need a permission that no role includes. `tests/it/access/captured_content.rs` covers that
+/// permission and their audit entries.
+const CAPTURED_CONTENT_ROUTES: [&str; 2] = ["/capture/requests/{request}", "/capture/export"];
+
 /// Returns a route's path with its parameters replaced by the names of objects that the tests create.
 fn filled(path: &str) -> String {
     let path = path.replace("{*model}", "m").replace("{scope}", "key:key").replace(['{', '}'], "");
@@ -111,7 +115,8 @@ async fn every_route_requires_its_declared_role() {
         let path = filled(route.path);
         for (key, role) in &keys {
             let answer = ask(&fixture, key, &method, &path, &[], json!({})).await;
-            let may = role.is_some_and(|role| route.allowed_roles().contains(&role));
+            let may = role.is_some_and(|role| route.allowed_roles().contains(&role))
+                && !CAPTURED_CONTENT_ROUTES.contains(&route.path);
             assert_eq!(answer.status == 403, !may, "{role:?}: {method} {path}: {} {}", answer.status, answer.body);
             assert_ne!(answer.status, 401, "{method} {path}");
         }
@@ -305,6 +310,7 @@ async fn every_change_is_audited_once_with_its_actor() {
         route_table::routes().into_iter().filter(|route| route.audit == crate::routes::route::AuditRule::InHandler);
     // Price updates need a catalog and are audited by the price import. A refund needs recorded requests, so
     // `tests/it/decisions.rs` covers it.
+    let own = own.filter(|route| !CAPTURED_CONTENT_ROUTES.contains(&route.path));
     for route in own.filter(|route| !["/price-updates", "/damage"].contains(&route.path)) {
         let name = format!("{} {}", route.method, route.path);
         assert!(tried.contains(name.as_str()), "{name}");
