@@ -96,6 +96,7 @@ async fn budget_alerts_reach_only_their_team_while_another_destination_fails() {
 async fn a_model_alert_is_sent_once_per_cluster_and_resolved_by_the_next_leader() {
     let slow = Reply::default().head_delay(Duration::from_millis(1_200));
     let script = Script::default().on_body("fail", Reply::status(500)).on_body("linger", slow);
+    let script = script.on_body("malformed", Reply::status(400));
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).pool("rare", |pool| pool);
     let mut cluster = cluster.script(script).set("circuit.failures", 0).start().await.unwrap();
     let leader = cluster.leader().await.unwrap() - 1;
@@ -105,6 +106,8 @@ async fn a_model_alert_is_sent_once_per_cluster_and_resolved_by_the_next_leader(
     // No node has enough requests for an alert, and neither has the model `rare`.
     let requests = ["fail", "fail", "fail", "linger", "linger", "linger", "x", "x", "x", "x", "x", "x"];
     let requests = requests.map(|text| ("m", text)).into_iter().chain([("rare", "fail")]);
+    // Requests that the provider rejects as invalid count neither as errors nor toward the sample.
+    let requests = requests.chain([("m", "malformed"); 3]);
     let requests = requests.zip(cluster.clients.iter().cycle());
     let requests = requests.map(async |((model, text), node)| node.chat(&sized_body(model, text, 40)).await.unwrap());
     futures_util::future::join_all(requests).await;

@@ -64,8 +64,11 @@ impl<'a> Condition<'a> {
 
     fn sample(&self, measures: &Measures) -> Sample {
         if self.event == Event::ErrorRate {
-            let size = measures.admitted();
-            return Sample { size, value: (size > 0).then(|| measures.errors() as f64 * 100.0 / size as f64) };
+            // One client's invalid requests must not page an operator.
+            let invalid = measures.counts.invalid_requests;
+            let size = measures.admitted().saturating_sub(invalid);
+            let errors = measures.errors().saturating_sub(invalid);
+            return Sample { size, value: (size > 0).then(|| errors as f64 * 100.0 / size as f64) };
         }
         let histogram = if self.event == Event::Latency { &measures.latency } else { &measures.ttft };
         Sample { size: histogram.count(), value: histogram.percentile_us(self.percentile()).map(|us| us as f64 / 1e3) }

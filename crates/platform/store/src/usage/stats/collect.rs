@@ -179,6 +179,9 @@ fn count_outcome(cell: &mut Measures, head: &LogHead, requests: u64, was_sent: b
     };
     *outcome += requests;
     counts.unreachable += if head.outcome == Outcome::UpstreamError && !was_sent { requests } else { 0 };
+    if head.outcome == Outcome::UpstreamError && matches!(head.status, 400 | 413 | 422) {
+        counts.invalid_requests += requests;
+    }
     counts.retries += head.retries();
     counts.fallbacks += u64::from(head.used_fallback());
     counts.cache_hits += u64::from(head.cache == CacheStatus::Hit);

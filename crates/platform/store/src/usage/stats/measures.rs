@@ -6,7 +6,7 @@ use crate::usage::decisions::{BINCODE_CONFIG, ReachedLimit};
 use bincode::{Decode, Encode};
 use std::collections::BTreeMap;
 
-const COUNTERS: usize = 23;
+const COUNTERS: usize = 24;
 
 /// The counts, cost and distributions of a set of requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,6 +74,8 @@ pub struct Counts {
     pub busy_us: u64,
     /// The part of `upstream_errors` that no provider received.
     pub unreachable: u64,
+    /// The part of `upstream_errors` that a provider rejected as invalid or too large, which the client caused.
+    pub invalid_requests: u64,
 }
 
 /// The reason why requests were rejected.
@@ -113,6 +115,7 @@ impl Counts {
             &mut self.canceled,
             &mut self.lost,
             &mut self.unreachable,
+            &mut self.invalid_requests,
         ]
     }
 }
