@@ -21,6 +21,8 @@ use crate::types::{Node, NodeId, TypeConfig};
 
 /// The timeout for one step of a membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The maximum wait for a completed change to appear in the member list.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks a joining node to save `cluster` as its cluster ID. Returns the UUID of that node's Raft store and the highest
 /// feature level that its build supports.
@@ -125,6 +127,13 @@ impl PeerService {
     /// Performs a membership change on this node, which must be the leader.
     pub(crate) async fn apply_change(&self, change: Change) -> ChangeResult {
         match tokio::time::timeout(CHANGE_TIMEOUT, self.try_change(change)).await {
+            Ok(ChangeResult::Done(index)) => {
+                // The member list comes from openraft's metrics, which can lag behind its response. The change has
+                // succeeded even if this wait fails.
+                let wait = self.raft.wait(Some(METRICS_TIMEOUT));
+                let _ = wait.applied_index_at_least(Some(index), "the change is in the metrics").await;
+                ChangeResult::Done(index)
+            }
             Ok(changed) => changed,
             Err(_) => ChangeResult::Unknown("timed out waiting for the change to take effect".to_owned()),
         }
