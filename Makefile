@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots console-check fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden admin-client monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring tracing manifests ci clean console-check
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -274,9 +274,21 @@ bench-cluster: ## Measure key limits on three nodes, then compare with one node 
 bench-distance: ## Measure decision time, usable concurrency and failover with nodes up to 150 ms apart
 	DISTANCE_AIMS=1 $(CARGO) test --workspace --test it -- cluster_distance::benchmark --nocapture
 
+bench-logs: services ## Measure searches of REQUESTS (10000000) logged requests in SQLite and PostgreSQL (needs 5 GB in TMPDIR)
+	LOG_REQUESTS=$(or $(REQUESTS),10000000) ONLY="$(ONLY)" $(CARGO) test --release -p tokligence-store --lib -- \
+		log_search::tests::benchmark --nocapture
+
 bench-reports: services ## Measure monthly reports over ROWS (10000000) records in SQLite and PostgreSQL (needs 15 GB in TMPDIR)
 	REPORT_ROWS=$(or $(ROWS),10000000) $(CARGO) test --config 'profile.dev.package.libsqlite3-sys.opt-level=3' -p tokligence-store --lib -- \
 		usage::tests::volume --nocapture
+
+bench-stats: services ## Measure statistics queries over REQUESTS (10000000) in DAYS (30), in SQLite and PostgreSQL
+	STATS_REQUESTS=$(or $(REQUESTS),10000000) STATS_DAYS=$(or $(DAYS),30) $(CARGO) test --config profile.dev.opt-level=3 \
+		--config profile.dev.debug-assertions=false --config 'profile.dev.package.libsqlite3-sys.opt-level=3' \
+		-p tokligence-store --lib -- usage::stats::tests::volume --nocapture
+
+stats-load: ## Compare `gateway stats` with a load generator while a provider fails 25% and is slow for MINUTES (10)
+	STATS_SLOW_SECONDS=$$((60 * $(or $(MINUTES),10))) $(CARGO) test --workspace --test it -- stats::load --nocapture
 
 growth: ## Measure how costs scale at 10 and 100 times the input size (ONLY="name ...", SMALL=1)
 	@CARGO="$(CARGO)" ONLY="$(ONLY)" SMALL="$(SMALL)" sh tests/growth/run.sh
@@ -297,6 +309,9 @@ monitoring: ## Run the dashboard and alert queries against three busy nodes (nee
 		echo "make monitoring needs prometheus and promtool in PATH (Debian: the package prometheus)"; exit 1; }
 	$(CARGO) build -p tokligence-node
 	python3 deploy/monitoring/check.py --bin "$${CARGO_TARGET_DIR:-target}/debug"
+
+tracing: ## Send traces to Arize Phoenix in both OTLP encodings, and check what it stored (needs pip)
+	@CARGO="$(CARGO)" sh tests/tracing/run.sh
 
 manifests: ## Generate deploy/kubernetes/gateway.yaml from the Helm chart, and validate both (needs pip)
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && python3 -m venv "$$dir" && \

@@ -4,9 +4,14 @@
 //! A call owns the reservation and the journal record, and ends both together exactly once, whatever happens to the
 //! request. Its [`SendGate`] decides at the last moment whether the request may be sent upstream.
 
+mod attempt_log;
 mod charge;
+mod span;
+
+pub(crate) use attempt_log::AttemptLog;
 
 use crate::tool_costs::ToolCosts;
+use attempt_log::EndedCall;
 use dialects::chat::{ResponseSummary, Usage, UsageBasis};
 use dialects::endpoints::{EndpointKind, ReportedUsage, UsageEstimate};
 use engine::admission::AdmissionPermit;
@@ -20,14 +25,14 @@ use engine::routing::{CallEnd, PendingResponse, Pool, Target, TrialPermit};
 use engine::running_calls::RunningCalls;
 use engine::screening::CallFindings;
 use engine::send_gate::{GateStatus, SendGate};
-use engine::traces::{AttributeValue, CallTrace};
+use engine::traces::CallTrace;
 use gateway_config::prices::{Price, Prices};
 use ledger::model::Spend;
 use memchr::memmem;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use store::usage::decisions::{AttemptEnd, Decision};
-use store::usage::{Intent, OpenAttempt};
+use store::usage::OpenAttempt;
+use store::usage::decisions::{AttemptDetails, AttemptEnd, Decision};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -134,6 +139,8 @@ pub(crate) struct CallTerms {
     pub(crate) deal: Option<Deal>,
     /// The record of the admission decision, which is stored when the call ends. `None` if decisions are not recorded.
     pub(crate) decision: Option<Box<Decision>>,
+    /// The call's part of its request's log entry.
+    pub(crate) log: Option<AttemptLog>,
     /// The line of the batch file that the call executes, or `None` if the call is not part of a batch.
     pub(crate) batch: Option<Arc<dyn BatchLine>>,
 }
@@ -353,6 +360,7 @@ impl Call {
         }
         self.pending = None;
         let was_preempted = self.terms.deal.as_ref().is_some_and(Deal::was_preempted);
+        let outcome = self.outcome(&ending, was_preempted);
         // A preempted response is free. A buyer also pays nothing if the usage is unknown, because there is no receipt.
         let is_bought = || self.terms.deal.as_ref().is_some_and(Deal::is_bought);
         let is_unpaid = self.is_free || matches!(ending, CallEnding::Unknown { .. }) && is_bought();
@@ -375,14 +383,18 @@ impl Call {
         };
         self.metrics.in_flight.dec();
         self.running.end(&open.intent().pool, open.intent().key_id);
-        if let Some(trace) = self.terms.trace.take() {
-            end_call_span(trace, open.intent(), &target, &ending, self.terms.streamed);
-        }
         let decision = self.terms.decision.take();
         if passed == GateStatus::Passed {
-            self.settle(*open, admitted, (&ending, &target), decision);
+            self.settle(*open, admitted, (&ending, outcome, &target), decision);
             return;
         }
+        let duration_us = base::clock::boot_us().saturating_sub(self.started_us);
+        let details = AttemptDetails { duration_us, ..AttemptDetails::default() };
+        let intent = open.intent();
+        let ended =
+            EndedCall { intent, target: &target, ending: &ending, gate_status: passed, http_status: 0, details };
+        // A call that was not sent never completes its request.
+        self.report_attempt(ended, outcome);
         // A request that reached its gate too late is admitted again and gets a new decision.
         if let Some(mut decision) = decision.filter(|_| passed == GateStatus::Pending) {
             let has_disconnected = matches!(
@@ -413,44 +425,6 @@ impl Drop for Call {
             CallEnding::Unknown { by: InterruptSource::Client }
         });
     }
-}
-
-/// Ends the call's trace span and records its attributes.
-fn end_call_span(trace: CallTrace, intent: &Intent, target: &Target, ending: &CallEnding, is_stream: bool) {
-    let provider = target.dialect.vendor().map_or(target.dialect.name(), |vendor| vendor.name_in_traces);
-    let model = target.upstream_model(&intent.model);
-    let mut attributes = vec![
-        ("gen_ai.operation.name", AttributeValue::StaticText(trace.operation())),
-        ("gen_ai.provider.name", AttributeValue::StaticText(provider)),
-        ("gen_ai.request.model", AttributeValue::Text(model.clone())),
-        ("tokligence.target", AttributeValue::Text(target.name.clone())),
-    ];
-    let (status, usage, is_error) = match ending {
-        CallEnding::Completed { http_status, usage } => (*http_status, Some(usage), *http_status >= 400),
-        CallEnding::Interrupted { http_status, usage, by } => {
-            (*http_status, Some(usage), *by == InterruptSource::Upstream)
-        }
-        CallEnding::Unread => (0, None, false),
-        CallEnding::Unknown { by } => (0, None, *by == InterruptSource::Upstream),
-    };
-    if status > 0 {
-        attributes.push(("http.response.status_code", AttributeValue::Number(status.into())));
-    }
-    if let Some(usage) = usage {
-        attributes.push(("gen_ai.usage.input_tokens", AttributeValue::Number(usage.prompt)));
-        attributes.push(("gen_ai.usage.output_tokens", AttributeValue::Number(usage.completion)));
-    }
-    if is_error {
-        attributes.push((
-            "error.type",
-            if status > 0 {
-                AttributeValue::Text(status.to_string().into())
-            } else {
-                AttributeValue::StaticText("connection")
-            },
-        ));
-    }
-    trace.end(model, attributes, is_stream, is_error);
 }
 
 /// Classifies a call's outcome for the target's circuit breaker and health statistics. `passed` shows whether the

@@ -418,6 +418,92 @@ CREATE TABLE import_baselines (
     settings TEXT NOT NULL
 );
 
+-- Content capture (decision 0060). A policy selects the requests of a key or team. A reader is a key or user.
+CREATE TABLE capture_policies (
+    scope_id       BYTEA PRIMARY KEY NOT NULL,
+    scope_kind     TEXT NOT NULL,
+    sample_percent BIGINT NOT NULL,
+    ends_at        BIGINT
+);
+CREATE TABLE capture_readers (
+    scope_id   BYTEA PRIMARY KEY NOT NULL,
+    scope_kind TEXT NOT NULL
+);
+
+-- The location of each captured request's content. `erased_at` is set when the content is due for deletion.
+CREATE TABLE capture_records (
+    request_id  BYTEA PRIMARY KEY NOT NULL,
+    node        BIGINT NOT NULL,
+    in_bucket   BIGINT NOT NULL,
+    key_id      BYTEA NOT NULL,
+    user_id     BYTEA,
+    team_id     BYTEA,
+    model       TEXT NOT NULL,
+    http_status BIGINT,
+    bytes       BIGINT NOT NULL,
+    created_at  BIGINT NOT NULL,
+    is_stored   BIGINT NOT NULL DEFAULT 0,
+    erased_at   BIGINT
+);
+CREATE INDEX capture_records_node ON capture_records (node, request_id, bytes);
+CREATE INDEX capture_records_key ON capture_records (key_id, request_id);
+CREATE INDEX capture_records_user ON capture_records (user_id, request_id) WHERE user_id IS NOT NULL;
+CREATE INDEX capture_records_team ON capture_records (team_id, request_id) WHERE team_id IS NOT NULL;
+CREATE INDEX capture_records_erased ON capture_records (node, in_bucket) WHERE erased_at IS NOT NULL;
+
+-- A reader loses its permission with any change that could hand its credential to someone else.
+CREATE FUNCTION revoke_capture_reader() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    DELETE FROM capture_readers WHERE scope_id = OLD.id;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER capture_reader_key_changed AFTER UPDATE OF key_hash, user_id ON api_keys FOR EACH ROW
+    WHEN (NEW.key_hash IS DISTINCT FROM OLD.key_hash OR NEW.user_id IS DISTINCT FROM OLD.user_id)
+    EXECUTE FUNCTION revoke_capture_reader();
+CREATE TRIGGER capture_reader_user_changed AFTER UPDATE OF email ON users FOR EACH ROW
+    WHEN (NEW.email IS DISTINCT FROM OLD.email) EXECUTE FUNCTION revoke_capture_reader();
+
+-- The receivers of alerts (decision 0061). `secrets` is encrypted, and is empty until a URL or key is set.
+CREATE TABLE alert_destinations (
+    name         TEXT PRIMARY KEY NOT NULL,
+    kind         TEXT NOT NULL,
+    secrets      TEXT NOT NULL,
+    version      BIGINT NOT NULL,
+    delivered_at BIGINT,
+    last_error   TEXT
+);
+
+-- The rules that send events to destinations, as JSON. A rule refers to its team by ID.
+CREATE TABLE alert_rules (
+    name     TEXT PRIMARY KEY NOT NULL,
+    settings TEXT NOT NULL
+);
+
+-- The findings and model alerts that the next leader must resolve, as JSON without personal data.
+CREATE TABLE open_alerts (
+    source TEXT PRIMARY KEY NOT NULL,
+    alerts TEXT NOT NULL
+);
+
+-- One row for each row of `decision_pages` that has request log entries. `terms` and `status_terms` contain hashes of the
+-- entries' models, callers and results. `first_shipped` and `last_shipped` increase with each transaction of a node, and
+-- `shipped_before` has each entry's distance from `last_shipped` if the two differ.
+CREATE TABLE request_log_index (
+    slot BIGINT NOT NULL,
+    node BIGINT NOT NULL,
+    id BYTEA NOT NULL,
+    entries BIGINT NOT NULL,
+    first_shipped BIGINT NOT NULL,
+    last_shipped BIGINT NOT NULL,
+    terms BYTEA NOT NULL,
+    status_terms BYTEA NOT NULL,
+    shipped_before BYTEA,
+    PRIMARY KEY (slot, node, id)
+);
+CREATE INDEX request_log_index_shipped ON request_log_index (node, last_shipped);
+-- Hashes do not compress.
+ALTER TABLE request_log_index ALTER terms SET STORAGE EXTERNAL, ALTER status_terms SET STORAGE EXTERNAL;
+
 -- Find the uses of a profile before it is deleted.
 CREATE INDEX teams_member_profile ON teams (member_profile) WHERE member_profile IS NOT NULL;
 CREATE INDEX api_keys_people_profile ON api_keys (people_profile) WHERE people_profile IS NOT NULL;
@@ -428,3 +514,35 @@ ALTER TABLE batch_files ADD COLUMN media_type TEXT NOT NULL DEFAULT '';
 ALTER TABLE batch_files ADD COLUMN upload_token BYTEA;
 ALTER TABLE batch_files ADD COLUMN upload_size BIGINT;
 ALTER TABLE batch_files ADD COLUMN upload_received BIGINT;
+
+-- Statistics over time (decision 0059). Nodes add pages to the inbox, and a background job moves them to `stats_pages`.
+CREATE TABLE stats_inbox (
+    id    BYTEA PRIMARY KEY NOT NULL,
+    bytes BIGINT NOT NULL,
+    page  BYTEA NOT NULL
+);
+-- `tier` is the level of time resolution, plus 8 while the page is pending. `minute` is the start of the period.
+CREATE TABLE stats_pages (
+    tier   BIGINT NOT NULL,
+    layout BIGINT NOT NULL,
+    minute BIGINT NOT NULL,
+    shard  BIGINT NOT NULL,
+    bytes  BIGINT NOT NULL,
+    page   BYTEA NOT NULL,
+    PRIMARY KEY (tier, layout, minute, shard)
+);
+CREATE INDEX stats_pages_sizes ON stats_pages (tier, minute, bytes);
+-- Pages are already compact, and compressing them would slow down every query.
+ALTER TABLE stats_inbox ALTER COLUMN page SET STORAGE EXTERNAL;
+ALTER TABLE stats_pages ALTER COLUMN page SET STORAGE EXTERNAL;
+-- The first minute that is still stored at each level.
+CREATE TABLE stats_levels (
+    level        BIGINT PRIMARY KEY NOT NULL,
+    first_minute BIGINT NOT NULL
+);
+INSERT INTO stats_levels VALUES (0, 0), (1, 0), (2, 0), (3, 0), (4, 0);
+-- Usage records that started before this time are not in the statistics.
+CREATE TABLE stats_start (
+    started_at BIGINT PRIMARY KEY NOT NULL
+);
+INSERT INTO stats_start SELECT coalesce(max(started_at) + 1, 0) FROM usage_entries;

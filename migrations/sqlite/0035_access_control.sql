@@ -398,6 +398,87 @@ CREATE TABLE import_baselines (
     settings TEXT NOT NULL
 ) STRICT;
 
+-- Content capture (decision 0060). A policy selects the requests of a key or team. A reader is a key or user.
+CREATE TABLE capture_policies (
+    scope_id       BLOB PRIMARY KEY NOT NULL,
+    scope_kind     TEXT NOT NULL,
+    sample_percent INTEGER NOT NULL,
+    ends_at        INTEGER
+) STRICT;
+CREATE TABLE capture_readers (
+    scope_id   BLOB PRIMARY KEY NOT NULL,
+    scope_kind TEXT NOT NULL
+) STRICT;
+
+-- The location of each captured request's content. `erased_at` is set when the content is due for deletion.
+CREATE TABLE capture_records (
+    request_id  BLOB PRIMARY KEY NOT NULL,
+    node        INTEGER NOT NULL,
+    in_bucket   INTEGER NOT NULL,
+    key_id      BLOB NOT NULL,
+    user_id     BLOB,
+    team_id     BLOB,
+    model       TEXT NOT NULL,
+    http_status INTEGER,
+    bytes       INTEGER NOT NULL,
+    created_at  INTEGER NOT NULL,
+    is_stored   INTEGER NOT NULL DEFAULT 0,
+    erased_at   INTEGER
+) STRICT, WITHOUT ROWID;
+CREATE INDEX capture_records_node ON capture_records (node, request_id, bytes);
+CREATE INDEX capture_records_key ON capture_records (key_id, request_id);
+CREATE INDEX capture_records_user ON capture_records (user_id, request_id) WHERE user_id IS NOT NULL;
+CREATE INDEX capture_records_team ON capture_records (team_id, request_id) WHERE team_id IS NOT NULL;
+CREATE INDEX capture_records_erased ON capture_records (node, in_bucket) WHERE erased_at IS NOT NULL;
+
+-- A reader loses its permission with any change that could hand its credential to someone else.
+CREATE TRIGGER capture_reader_key_changed AFTER UPDATE OF key_hash, user_id ON api_keys
+WHEN NEW.key_hash IS NOT OLD.key_hash OR NEW.user_id IS NOT OLD.user_id BEGIN
+    DELETE FROM capture_readers WHERE scope_id = OLD.id;
+END;
+CREATE TRIGGER capture_reader_user_changed AFTER UPDATE OF email ON users WHEN NEW.email IS NOT OLD.email BEGIN
+    DELETE FROM capture_readers WHERE scope_id = OLD.id;
+END;
+
+-- The receivers of alerts (decision 0061). `secrets` is encrypted, and is empty until a URL or key is set.
+CREATE TABLE alert_destinations (
+    name         TEXT PRIMARY KEY NOT NULL,
+    kind         TEXT NOT NULL,
+    secrets      TEXT NOT NULL,
+    version      INTEGER NOT NULL,
+    delivered_at INTEGER,
+    last_error   TEXT
+) STRICT;
+
+-- The rules that send events to destinations, as JSON. A rule refers to its team by ID.
+CREATE TABLE alert_rules (
+    name     TEXT PRIMARY KEY NOT NULL,
+    settings TEXT NOT NULL
+) STRICT;
+
+-- The findings and model alerts that the next leader must resolve, as JSON without personal data.
+CREATE TABLE open_alerts (
+    source TEXT PRIMARY KEY NOT NULL,
+    alerts TEXT NOT NULL
+) STRICT;
+
+-- One row for each row of `decision_pages` that has request log entries. `terms` and `status_terms` contain hashes of the
+-- entries' models, callers and results. `first_shipped` and `last_shipped` increase with each transaction of a node, and
+-- `shipped_before` has each entry's distance from `last_shipped` if the two differ.
+CREATE TABLE request_log_index (
+    slot INTEGER NOT NULL,
+    node INTEGER NOT NULL,
+    id BLOB NOT NULL,
+    entries INTEGER NOT NULL,
+    first_shipped INTEGER NOT NULL,
+    last_shipped INTEGER NOT NULL,
+    terms BLOB NOT NULL,
+    status_terms BLOB NOT NULL,
+    shipped_before BLOB,
+    PRIMARY KEY (slot, node, id)
+);
+CREATE INDEX request_log_index_shipped ON request_log_index (node, last_shipped);
+
 -- Find the uses of a profile before it is deleted.
 CREATE INDEX teams_member_profile ON teams (member_profile) WHERE member_profile IS NOT NULL;
 CREATE INDEX api_keys_people_profile ON api_keys (people_profile) WHERE people_profile IS NOT NULL;
@@ -408,3 +489,32 @@ ALTER TABLE batch_files ADD COLUMN media_type TEXT NOT NULL DEFAULT '';
 ALTER TABLE batch_files ADD COLUMN upload_token BLOB;
 ALTER TABLE batch_files ADD COLUMN upload_size INTEGER;
 ALTER TABLE batch_files ADD COLUMN upload_received INTEGER;
+
+-- Statistics over time (decision 0059). Nodes add pages to the inbox, and a background job moves them to `stats_pages`.
+CREATE TABLE stats_inbox (
+    id    BLOB PRIMARY KEY NOT NULL,
+    bytes INTEGER NOT NULL,
+    page  BLOB NOT NULL
+);
+-- `tier` is the level of time resolution, plus 8 while the page is pending. `minute` is the start of the period.
+CREATE TABLE stats_pages (
+    tier   INTEGER NOT NULL,
+    layout INTEGER NOT NULL,
+    minute INTEGER NOT NULL,
+    shard  INTEGER NOT NULL,
+    bytes  INTEGER NOT NULL,
+    page   BLOB NOT NULL,
+    PRIMARY KEY (tier, layout, minute, shard)
+);
+CREATE INDEX stats_pages_sizes ON stats_pages (tier, minute, bytes);
+-- The first minute that is still stored at each level.
+CREATE TABLE stats_levels (
+    level        INTEGER PRIMARY KEY NOT NULL,
+    first_minute INTEGER NOT NULL
+);
+INSERT INTO stats_levels VALUES (0, 0), (1, 0), (2, 0), (3, 0), (4, 0);
+-- Usage records that started before this time are not in the statistics.
+CREATE TABLE stats_start (
+    started_at INTEGER PRIMARY KEY NOT NULL
+);
+INSERT INTO stats_start SELECT coalesce(max(started_at) + 1, 0) FROM usage_entries;

@@ -5,7 +5,7 @@
 //! Components are closed in the reverse order of opening.
 
 use crate::daemon::DataDir;
-use admin::background::alerts;
+use admin::background::alerts::AlertSources;
 use admin::oidc::Issuers;
 use admin::{Admin, AdminKey, Capacity};
 use anyhow::Context;
@@ -30,6 +30,7 @@ use std::time::Duration;
 use store::identity::{self, Identity};
 use store::price_book::PriceBook;
 use store::usage::decisions::{DecisionRetention, start_decision_cleanup};
+use store::usage::stats::{self, StatsRetention};
 use store::usage::{Journal, JournalOptions, RetentionDays, Shipper, start_retention};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -55,7 +56,7 @@ pub(crate) struct Node {
     journal: Journal,
     listener: TcpListener,
     http: Http,
-    retention: (RetentionDays, DecisionRetention),
+    retention: (RetentionDays, DecisionRetention, StatsRetention),
     response_retention_hours: u64,
     data: DataDir,
 }
@@ -86,7 +87,7 @@ impl Node {
         let listener = bind_listener(&api.http.listen)?;
         let identity = start_identity(&api, &data, &jobs).await?;
         let journal = open_journal(&api.usage, NodeId(raft.node.id), &data)?;
-        let metrics = Metrics::new(api.scheduling.priority_levels)?;
+        let metrics = Metrics::new(api.scheduling.priority_levels)?.with_config(&api.metrics);
         let disk = raft::metrics::DiskHistograms::new(metrics.registry())?;
         engine::metrics::job_status::register(metrics.registry(), jobs.clone())?;
         let webhook = Webhook::from_config(&api.quotas).map_err(anyhow::Error::msg)?;
@@ -108,8 +109,7 @@ impl Node {
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await?;
         let capacity = Arc::new(Capacity::new(ledger));
         start_limit_jobs(&capacity, &identity);
-        let leader = capacity.leader().clone();
-        alerts::start(effects, journal.subscribe_implausible(), leader, identity.clone(), webhook.clone());
+        let alert_sources = AlertSources { effects, implausible_attempts: journal.subscribe_implausible() };
         let marketplace = Marketplace::new(&api, identity.clone(), capacity.leader().clone(), data.path());
         let marketplace = marketplace.map_err(anyhow::Error::msg)?;
         marketplace.start(&jobs);
@@ -123,6 +123,7 @@ impl Node {
             circuits: capacity.start_circuits(&api.circuit),
             response_store: capacity.start_response_store(data.path().join("answers"), &api.idempotency),
             upload_dir: data.path().to_owned(),
+            capture_dir: data.path().join("captures"),
             prices: prices.clone(),
             metrics: Arc::new(metrics),
             duplicates,
@@ -131,11 +132,12 @@ impl Node {
         let app = App::new(&api, parts)?;
         app.start_token_renewals();
         engine::replica_watch::start(&app, capacity.leader().clone());
-        app.cache_settings.reload().await;
+        tokio::join!(app.cache_settings.reload(), app.capture.start(&identity, journal.clone(), app.low_disk_percent));
         let batches = Batches::new(&api, app.clone(), (*group).clone(), data.path()).map_err(anyhow::Error::msg)?;
         let admin_key = reveal_secret("admin_key", &api.identity.admin_key)?;
         let key = AdminKey::new(&admin_key);
         let admin = Admin::start(key, &api, app.clone(), capacity, prices, data.path()).await;
+        admin.start_alerts(alert_sources);
         let admin = admin.with_file_only_models(raft.node.models == ModelSource::File).with_issuers(issuers);
         Ok(Self {
             app,
@@ -192,6 +194,8 @@ impl Node {
         app.rejections.clone().start(jobs, database.clone());
         start_retention(jobs, database.clone(), kept.0);
         start_decision_cleanup(jobs, database.clone(), kept.1);
+        stats::start_compaction(jobs, database.clone());
+        stats::start_cleanup(jobs, database.clone(), kept.2);
         store::conversations::start_response_cleanup(jobs, database.clone(), responses_hours);
         let stop_accepting = CancellationToken::new();
         let stopped = Box::pin(stop_accepting.clone().cancelled_owned());
@@ -369,10 +373,11 @@ fn start_limit_jobs(capacity: &Capacity, identity: &Identity) {
 
 /// Returns the configured retention limits as `(limits for usage records and their totals, limits for recorded
 /// admission decisions)`.
-fn retention(usage: &Usage) -> (RetentionDays, DecisionRetention) {
+fn retention(usage: &Usage) -> (RetentionDays, DecisionRetention, StatsRetention) {
     (
         RetentionDays { records: usage.retention_days, totals: usage.sums_retention_days },
         DecisionRetention { days: usage.decisions_days, bytes: usage.decisions_max_mb.saturating_mul(1 << 20) },
+        StatsRetention { days: usage.sums_retention_days, bytes: usage.stats_max_mb.saturating_mul(1 << 20) },
     )
 }
 

@@ -1,8 +1,8 @@
 //! Pipeline step 4: reserves the capacity that the request needs from its pool, its target and its caller's limits.
 
-use super::decision_record::PendingAdmission;
+use super::decision_record::{PendingAdmission, reached_limit};
 use super::reserve::request_capacity;
-use super::{AdmissionDenial, ReadyRequest, RoutedRequest, market, replicas};
+use super::{AdmissionDenial, ParsedRequest, ReadyRequest, RoutedRequest, market, replicas};
 use crate::quota_shortfall::{self, QuotaRequester};
 use engine::admission::{AdmissionPath, Rejection};
 use engine::app::App;
@@ -19,6 +19,7 @@ pub(super) async fn admit(
 ) -> Result<ReadyRequest, AdmissionDenial> {
     let started_us = base::clock::boot_us();
     let pending = PendingAdmission::start(app, &routed.read, context, started_us);
+    context.log.queued_since_us = Some(started_us);
     let admitted = loop {
         let may_preempt = app.marketplace.is_selling() && routed.read.origin.preempts_buyers();
         let result = match may_preempt {
@@ -41,6 +42,10 @@ pub(super) async fn admit(
     };
     let decided_wall_us = base::clock::wall_us();
     let decision = pending.finish(&routed, &admitted, decided_wall_us);
+    context.log.queued_since_us = None;
+    if let Some(limit) = reached_limit(app, &routed, &admitted, decision.as_deref()) {
+        context.log.limit = Some(limit);
+    }
     let renewal = routed.read.renewal.take();
     // The first admission decided the request's turn, so a successful renewal does not replace its record.
     context.decision = context.decision.take().filter(|_| renewal.is_some() && admitted.is_ok()).or(decision);
@@ -53,13 +58,7 @@ pub(super) async fn admit(
         Err(mut rejection) => {
             context.wait += Duration::from_micros(base::clock::boot_us().saturating_sub(started_us));
             context.was_queued |= matches!(rejection, Rejection::QueueTimeout { .. });
-            if let Rejection::Tenant { scope, dimension, limit: most, .. } = &mut rejection {
-                app.admission.record_quota_rejection(*scope, *dimension);
-                if let Dimension::Quota(kind) = *dimension {
-                    let limits = read.estimate.tenants.iter().find(|limits| limits.scope == *scope);
-                    *most = limits.and_then(|limits| limits.quotas.get(kind)).map(|limit| limit.most);
-                }
-            }
+            record_tenant_rejection(app, read, &mut rejection);
             if market::is_free_tier_spent(&rejection) {
                 read.attempts.mark_ineligible(&routed.chosen, rejection.into());
                 return Err(AdmissionDenial::Reroute(routed.read));
@@ -87,6 +86,17 @@ pub(super) async fn admit(
         app.metrics.record_admission(admitted.path, read.priority.0, Duration::from_micros(context.gateway_time_us()));
     }
     Ok(ReadyRequest { routed, permit: admitted })
+}
+
+/// Counts a rejection by a limit of the caller's key, user or team, and adds the size of a quota to the rejection.
+fn record_tenant_rejection(app: &App, read: &ParsedRequest, rejection: &mut Rejection) {
+    if let Rejection::Tenant { scope, dimension, limit: most, .. } = rejection {
+        app.admission.record_quota_rejection(*scope, *dimension);
+        if let Dimension::Quota(kind) = *dimension {
+            let limits = read.estimate.tenants.iter().find(|limits| limits.scope == *scope);
+            *most = limits.and_then(|limits| limits.quotas.get(kind)).map(|limit| limit.most);
+        }
+    }
 }
 
 /// Handles a quota rejection by lowering the request's output cap or by waiting for quota to be released. Returns `Ok`

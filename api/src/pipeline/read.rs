@@ -75,7 +75,7 @@ pub(super) async fn read(
     let request = (&original, attachments(upload.as_deref(), &origin));
     let (ScreenedRequest { outline, body, screening, policy }, estimate) =
         screened.estimate(app, payer, request, (model, found), context).await?;
-    context.pool = Some(estimate.resolved.pool.label.clone());
+    record_pool(context, &original.requested.pool, &estimate.resolved.pool);
     let max_wait = cold_start_wait(app, &estimate.resolved.pool, &headers)?.unwrap_or(max_wait);
 
     let family = outline.wire.family();
@@ -111,6 +111,13 @@ pub(super) async fn read(
     read.attempts = plan_attempts(app, &read, affinity);
     read.credentials.headers = headers;
     Ok(read)
+}
+
+/// Records `receiver`, the model that will receive the request. It is not the `requested` model if the prompt needs a
+/// larger context.
+fn record_pool(context: &mut RequestContext, requested: &Arc<Pool>, receiver: &Arc<Pool>) {
+    context.log.requested_pool = (!Arc::ptr_eq(requested, receiver)).then(|| requested.label.clone());
+    context.pool = Some(receiver.label.clone());
 }
 
 /// Returns how long the request may wait if one of the model's replicas must start first. A request that sets no wait
@@ -167,6 +174,7 @@ async fn parse(
         }
     };
     context.unsupported_options.extend(unsupported_litellm_headers(headers));
+    context.log.is_stream = outline.params.stream;
     Ok((Arc::new(outline), body))
 }
 

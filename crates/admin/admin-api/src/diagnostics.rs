@@ -2,6 +2,8 @@
 
 pub mod activity;
 pub mod advice;
+pub mod alert_destinations;
+pub mod alert_rules;
 pub mod alerts;
 pub mod doctor;
 pub mod explanations;
@@ -9,6 +11,8 @@ pub mod impact;
 pub mod limit_description;
 pub mod preview;
 pub mod rejections;
+pub mod request_logs;
+pub mod stats;
 
 use crate::Tag;
 

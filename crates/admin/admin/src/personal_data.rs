@@ -45,6 +45,7 @@ pub const DATA_STORES: &[DataStore] = &[
             "batch_files",
             "batch_lines",
             "batches",
+            "capture_records",
             "config_plan_steps",
             "device_sign_ins",
             "price_corrections",
@@ -61,8 +62,12 @@ pub const DATA_STORES: &[DataStore] = &[
     DataStore {
         tables: &[
             "_sqlx_migrations",
+            "alert_destinations",
+            "alert_rules",
             "answer_caches",
             "budget_corrections",
+            "capture_policies",
+            "capture_readers",
             "closed_months",
             "clusters",
             "config_plans",
@@ -79,12 +84,16 @@ pub const DATA_STORES: &[DataStore] = &[
             "limit_profiles",
             "monthly_reports",
             "more_teams",
+            "open_alerts",
             "outbox",
             "prices",
             "quota_repairs",
+            "request_log_index",
             "roles",
             "spent_elsewhere",
             "state_origins",
+            "stats_levels",
+            "stats_start",
             "teams",
             "tenant_limits",
             "token_metadata",
@@ -93,6 +102,7 @@ pub const DATA_STORES: &[DataStore] = &[
         ],
         entries: &[
             "admin-key",
+            "alerts.json",
             "clock",
             "file-limits.json",
             "gatewayd.lock",
@@ -111,7 +121,15 @@ pub const DATA_STORES: &[DataStore] = &[
         treatment: Treatment::Anonymous,
     },
     DataStore {
-        tables: &["usage_days", "usage_months", "usage_quarters", "usage_sessions", "usage_years"],
+        tables: &[
+            "stats_inbox",
+            "stats_pages",
+            "usage_days",
+            "usage_months",
+            "usage_quarters",
+            "usage_sessions",
+            "usage_years",
+        ],
         entries: &[],
         treatment: Treatment::Remains {
             store: "usage_and_ids",
@@ -132,6 +150,16 @@ pub const DATA_STORES: &[DataStore] = &[
     },
     DataStore {
         tables: &[],
+        entries: &["captures"],
+        treatment: Treatment::Remains {
+            store: "captured_content",
+            data: "Captured prompts and responses, which can no longer be read",
+            reason: "A background job deletes them from the nodes and the bucket, starting within seconds. A node that \
+                     is down deletes its files when it starts.",
+        },
+    },
+    DataStore {
+        tables: &[],
         entries: &["answers"],
         treatment: Treatment::Remains {
             store: "response_cache",
@@ -145,7 +173,7 @@ pub const DATA_STORES: &[DataStore] = &[
         entries: &["usage"],
         treatment: Treatment::Remains {
             store: "usage_journal",
-            data: "Request tags in each node's usage journal",
+            data: "Request tags, client programs and error messages in each node's usage journal",
             reason: "The journal is append-only. Old records are deleted when it exceeds `usage.journal_keep_mb`. \
                      Records that reach the database after this erasure keep their tags.",
         },
@@ -155,8 +183,8 @@ pub const DATA_STORES: &[DataStore] = &[
         entries: &[],
         treatment: Treatment::Remains {
             store: "decision_records",
-            data: "Names in the error messages of rejected requests",
-            reason: "Decision records are stored in packed pages. They are deleted after `usage.decisions_days`.",
+            data: "Names in the error messages of rejected requests, and tags and client programs in the request log",
+            reason: "These records are stored in packed pages. They are deleted after `usage.decisions_days`.",
         },
     },
     DataStore {

@@ -6,6 +6,7 @@ mod alerts;
 mod batch;
 mod bench;
 mod cache;
+mod capture;
 mod circuit;
 mod client;
 mod cluster;
@@ -28,6 +29,7 @@ mod job_list;
 mod key;
 mod limits;
 mod login;
+mod logs;
 mod marketplace;
 mod me;
 mod model;
@@ -42,6 +44,7 @@ mod required_roles;
 mod schedule;
 mod session;
 mod sheet;
+mod stats;
 mod status;
 mod target;
 mod telemetry;
@@ -215,6 +218,11 @@ enum TopLevelCommand {
         #[command(subcommand)]
         run: cache::CacheCommand,
     },
+    /// Record, read and export the prompts and responses of API keys and teams (off by default).
+    Capture {
+        #[command(subcommand)]
+        run: capture::CaptureCommand,
+    },
     /// Manage agent sessions (single runs of an AI agent) and their budgets.
     Session {
         #[command(subcommand)]
@@ -256,7 +264,7 @@ enum TopLevelCommand {
         #[arg(long)]
         jobs: bool,
     },
-    /// Test alert delivery.
+    /// Manage alert destinations and rules, and test alert delivery.
     #[command(alias = "alerts")]
     Alert {
         #[command(subcommand)]
@@ -268,9 +276,13 @@ enum TopLevelCommand {
     Logout,
     /// View your limits and usage, and manage your API keys.
     Me(me::MeArgs),
+    /// Search and follow the request log, or show one request with its attempts.
+    Logs(Box<logs::LogsArgs>),
     /// List recently rejected requests and the reason for each.
     #[command(alias = "refusals")]
     Rejections(doctor::RejectionsArgs),
+    /// Show error rate, latency, throughput, spend and usage against limits over time.
+    Stats(Box<stats::StatsArgs>),
     /// Explain why a request was rejected or queued.
     Why(why::WhyArgs),
     /// Preview how a limit change would have affected past requests.
@@ -375,6 +387,14 @@ struct Context {
 }
 
 impl Context {
+    /// Switches to the caller's own API key if there is one and no admin key is available. Also returns whether it did.
+    fn or_own_key(self, api_key: Option<String>, endpoints: Endpoints) -> Result<(Self, bool), Failure> {
+        if api_key.is_none() || self.client.admin_key().is_some() {
+            return Ok((self, false));
+        }
+        Ok((Self { client: Client::new(endpoints, api_key, self.client.timeout())?, ..self }, true))
+    }
+
     /// Prints `warning` and asks the user to confirm a destructive action by typing `name`. Returns an error if the
     /// input does not match. `--yes` skips the prompt, and `--confirm` supplies the input in advance.
     fn confirm(&self, warning: &str, name: &str) -> Result<(), Failure> {
@@ -464,6 +484,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         TopLevelCommand::Schedule { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Replica { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Cache { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Capture { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Session { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Batch(args) if args.needs_admin() => args.run(&context(endpoints)?).await,
         TopLevelCommand::Batch(args) => {
@@ -504,15 +525,19 @@ async fn run(command: Command) -> Result<(), Failure> {
             args.run(&Context { client, output: Output::new(output), yes, confirmation: confirm }).await
         }
         TopLevelCommand::Rejections(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Logs(mut args) => {
+            let (context, is_own) = context(endpoints.clone())?.or_own_key(args.api_key.take(), endpoints)?;
+            args.run(&context, is_own).await
+        }
         TopLevelCommand::Why(mut args) => {
-            let mut context = context(endpoints.clone())?;
-            let own_key = args.api_key.take().filter(|_| context.client.admin_key().is_none());
-            if own_key.is_some() {
-                context.client = Client::new(endpoints, own_key.clone(), timeout)?;
-            }
-            args.run(&context, own_key.is_some()).await
+            let (context, is_own) = context(endpoints.clone())?.or_own_key(args.api_key.take(), endpoints)?;
+            args.run(&context, is_own).await
         }
         TopLevelCommand::Preview(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Stats(mut args) => {
+            let (context, _) = context(endpoints.clone())?.or_own_key(args.api_key.take(), endpoints)?;
+            args.run(&context).await
+        }
         TopLevelCommand::Advise(time) => advise::run(&context(endpoints)?, &time).await,
         TopLevelCommand::Impact(args) => args.run(&context(endpoints)?).await,
         TopLevelCommand::Audit(args) => args.run(&context(endpoints)?).await,

@@ -5,6 +5,7 @@ use crate::admission::Admission;
 use crate::attempts::{RetrySettings, RoutingPolicy};
 use crate::body::BodyLimits;
 use crate::cache_settings::CacheSettings;
+use crate::capture::{Capture, CaptureSetupError};
 use crate::circuits::Circuits;
 use crate::decisions::DecisionRecorder;
 use crate::duplicate_instances::DuplicateInstances;
@@ -17,6 +18,7 @@ use crate::priority::{Priorities, ScheduledPriorities};
 use crate::prompt_files::PromptFiles;
 use crate::rejected_requests::RejectedRequests;
 use crate::replicas::Replicas;
+use crate::request_log::RequestLogger;
 use crate::response_store::ResponseStoreHandle;
 use crate::routing::{BadPool, Pools};
 use crate::running_calls::RunningCalls;
@@ -63,6 +65,8 @@ pub struct Parts {
     pub response_store: ResponseStoreHandle,
     /// The directory for temporarily storing uploaded files.
     pub upload_dir: PathBuf,
+    /// The directory for captured prompts and responses.
+    pub capture_dir: PathBuf,
     /// The marketplace for buying and selling capacity.
     pub marketplace: Marketplace,
     /// The node's Prometheus metrics. They must have been created for the number of priority levels in
@@ -84,6 +88,9 @@ pub enum StartError {
     /// The HTTP client for providers cannot be created.
     #[error("cannot create the HTTP client for providers: {0}")]
     Client(String),
+    /// The storage for content capture cannot be set up.
+    #[error(transparent)]
+    Capture(#[from] CaptureSetupError),
     /// A metric cannot be created.
     #[error(transparent)]
     Metric(#[from] prometheus::Error),
@@ -103,6 +110,8 @@ pub struct App {
     pub response_store: ResponseStoreHandle,
     /// The response cache settings of API keys and teams.
     pub cache_settings: Arc<CacheSettings>,
+    /// The recording of prompts and responses.
+    pub capture: Capture,
     /// The service that looks up API keys and authenticates callers.
     pub identity: Identity,
     /// The journal in which usage is recorded.
@@ -158,6 +167,8 @@ pub struct App {
     pub rejections: store::usage::Rejections,
     /// The writer that records admission decisions in the journal.
     pub decisions: DecisionRecorder,
+    /// The recipient of all finished requests.
+    pub request_log: Arc<RequestLogger>,
     /// The upstream requests that are in flight.
     pub running_calls: RunningCalls,
     /// The operational issues that are currently active on this node.
@@ -187,11 +198,14 @@ impl App {
         let jobs = parts.identity.jobs().clone();
         let client = Client::new(&config.upstream, config.provider.marketplace.networks(), jobs.clone());
         let client = client.map_err(StartError::Client)?;
+        let place = (parts.node.0, parts.capture_dir);
+        let traces = Traces::start(&config.traces, &parts.identity).map_err(StartError::Client)?;
         Ok(Arc::new(Self {
             node: HeaderValue::from(parts.node.0),
             admission: parts.admission,
             response_store: parts.response_store,
             cache_settings: CacheSettings::new(parts.identity.clone(), parts.metrics.registry())?,
+            capture: Capture::new(config, place, &parts.identity, &client, parts.metrics.registry())?,
             conversations: EncryptedConversations::new(parts.identity.clone(), firewall.clone()),
             state_origins: StateOrigins::new(parts.identity.clone()),
             responses_config: config.responses.clone(),
@@ -199,6 +213,7 @@ impl App {
             budgets: config.budgets,
             identity: parts.identity,
             decisions: DecisionRecorder::new(parts.journal.clone(), config.usage.decisions_days > 0),
+            request_log: Arc::new(RequestLogger::new(parts.metrics.clone())),
             journal: parts.journal,
             low_disk_percent: config.usage.low_disk_percent,
             limit_status: parts.limit_status,
@@ -226,7 +241,7 @@ impl App {
             queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
             body_limits: BodyLimits::new(&config.http, parts.upload_dir),
             firewall,
-            traces: Traces::start(&config.traces, &jobs).map_err(StartError::Client)?,
+            traces,
             rejected_requests: RejectedRequests::default(),
             rejections: store::usage::Rejections::default(),
             running_calls: RunningCalls::default(),

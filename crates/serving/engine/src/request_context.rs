@@ -2,9 +2,11 @@
 //! successful response.
 
 use crate::admission::Admission;
+use crate::capture::Recording;
 use crate::error::{Error, Subject};
 use crate::marketplace::Deal;
 use crate::rejection::Rejection;
+use crate::request_log::LogFields;
 use crate::screening::Findings;
 use crate::traces::RequestTrace;
 use bytes::Bytes;
@@ -65,6 +67,8 @@ pub struct RequestContext {
     /// The latest admission decision. It is kept here until it is written to the journal together with an upstream
     /// attempt or a rejection.
     pub decision: Option<Box<Decision>>,
+    /// The state of the request's log entry.
+    pub log: LogFields,
     pub quota_remaining: Option<u64>,
     /// The smallest remaining amount among the budgets that apply to the request, in nano-USD.
     pub budget_remaining: Option<u64>,
@@ -102,6 +106,8 @@ pub struct RequestContext {
     pub was_charged: bool,
     /// The request's trace, if it is traced.
     pub trace: Option<Arc<RequestTrace>>,
+    /// The recording of the request's content, if a capture policy selected it.
+    pub recording: Option<Box<Recording>>,
     /// The price and usage reporting state for a response that is bought or sold on the marketplace. It is `None` for
     /// all other responses.
     pub deal: Option<Deal>,
@@ -130,6 +136,7 @@ impl RequestContext {
             was_queued: false,
             queue_position: None,
             decision: None,
+            log: LogFields::default(),
             quota_remaining: None,
             budget_remaining: None,
             session_remaining: None,
@@ -146,6 +153,7 @@ impl RequestContext {
             was_sent: false,
             was_charged: false,
             trace: None,
+            recording: None,
             deal: None,
             called: UpstreamCalledFlag::default(),
         }

@@ -6,6 +6,8 @@ use crate::access::keys::KeySettings;
 use crate::access::profiles::SetProfileRequest;
 use crate::access::teams::TeamSettings;
 use crate::access::users::{Role, UserSettings};
+use crate::diagnostics::alert_destinations::AlertDestinationSettings;
+use crate::diagnostics::alert_rules::AlertRuleSettings;
 use crate::guardrails::changes::GuardrailUpdate;
 use crate::limits::caches::SetCacheRequest;
 use crate::limits::pools::ModelLimitValues;
@@ -67,6 +69,12 @@ pub struct SettingsDocument {
     /// The schedules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_rules: Option<Entries<SetScheduleRequest>>,
+    /// The alert destinations, without their URLs and keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert_destinations: Option<Entries<AlertDestinationSettings>>,
+    /// The alert rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert_rules: Option<Entries<AlertRuleSettings>>,
     /// The guardrails.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub firewall: Option<Entries<GuardrailEntry>>,
@@ -87,6 +95,9 @@ pub struct TeamEntry {
     /// The team's response cache, if caching is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cache: Option<SetCacheRequest>,
+    /// The recording of the team's prompts and responses, if content capture is on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capture: Option<CaptureEntry>,
     /// The marketplace suppliers that the team can use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub marketplace_suppliers: Vec<String>,
@@ -98,6 +109,9 @@ pub struct UserEntry {
     /// The user's settings.
     #[serde(flatten)]
     pub settings: UserSettings,
+    /// Whether the user's SSO sessions can read captured content.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub reads_captures: bool,
     /// The quotas and budgets that apply to specific models.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub model_quotas: Vec<ModelQuotaEntry>,
@@ -121,9 +135,27 @@ pub struct KeyEntry {
     /// The key's response cache, if caching is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cache: Option<SetCacheRequest>,
+    /// The recording of the key's prompts and responses, if content capture is on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capture: Option<CaptureEntry>,
+    /// Whether the key can read captured content.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub reads_captures: bool,
     /// The marketplace suppliers that the key can use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub marketplace_suppliers: Vec<String>,
+}
+
+/// The capture policy of a key or team.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CaptureEntry {
+    /// The percentage of requests to record. The default is 100.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100))]
+    pub sample_percent: Option<u8>,
+    /// The time at which recording stops, in RFC 3339 format. A policy whose time has passed is the same as no policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
 }
 
 /// The restrictions that follow from how an API key received its rights.

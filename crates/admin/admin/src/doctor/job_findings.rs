@@ -72,10 +72,15 @@ fn describe_impact(job: &str) -> &'static str {
         "batch-finalization" => "A batch stays in `finalizing`, and its results are unavailable",
         "batch-scheduler" | "batch-worker" | "batch-progress" => "Batches can start or complete late",
         "usage-records" | "rejection-counts" | "guardrail-counts" => "Reports do not include recent requests",
+        "stats-compaction" => "Queries for statistics become slower",
+        "stats-retention" => "Old statistics are not deleted",
         "price-refresh" | "price-catalog" | "price-corrections" => "Costs can be based on outdated prices",
         "quota-alerts" | "usage-alerts" | "guardrail-alerts" | "finding-alerts" => "Alerts are delayed",
+        "model-alerts" | "alert-delivery" | "alert-settings" => "Alerts are delayed",
         "marketplace" | "marketplace-reports" => "Marketplace offers and payments are delayed",
         "trace-export" => "Traces are lost",
+        "capture-policies" => "Changes to content capture take effect late",
+        "capture-storage" | "capture-cleanup" => "Expired and erased prompts and responses are not deleted",
         "batch-cleanup" | "cache-cleanup" | "usage-retention" | "decision-retention" | "response-retention" => {
             "Expired data is not deleted"
         }

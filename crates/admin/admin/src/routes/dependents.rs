@@ -39,12 +39,18 @@ enum Dependent {
     Reservation { model: Arc<str>, team: Scope, from_quarter: u64 },
     /// A response cache.
     Cache,
+    /// A content capture policy.
+    CapturePolicy,
+    /// The permission to read captured content.
+    CaptureReader,
     /// The mode and the exceptions in the named guardrail.
     Guardrail(String),
     /// The designation as a coding agent.
     CodingAgent,
     /// The permission to use marketplace suppliers.
     MarketplaceAccess,
+    /// The named alert rule.
+    AlertRule(String),
 }
 
 impl fmt::Display for Dependent {
@@ -57,9 +63,12 @@ impl fmt::Display for Dependent {
                 write!(f, "the booking of model \"{model}\" from {start}")
             }
             Self::Cache => f.write_str("the response cache"),
+            Self::CapturePolicy => f.write_str("the capture policy"),
+            Self::CaptureReader => f.write_str("the permission to read captured content"),
             Self::Guardrail(name) => write!(f, "the override of guardrail \"{name}\""),
             Self::CodingAgent => f.write_str("the coding agent setting"),
             Self::MarketplaceAccess => f.write_str("the marketplace access"),
+            Self::AlertRule(name) => write!(f, "the alert rule \"{name}\""),
         }
     }
 }
@@ -72,10 +81,15 @@ async fn catch_up(admin: &Admin) {
     admin.settings.rules.documents().catch_up().await;
 }
 
-/// Returns the references in the ledger and in the guardrail rules. This does not need the database.
+/// Returns the references in the ledger, the guardrail rules and the alert rules. This does not need the database.
 fn cluster_references(admin: &Admin) -> References {
     let mut references = admin.capacity.leader().with_state(ledger_references);
     references.extend(guardrail_references(admin));
+    for (name, rule) in &admin.alerts.settings().active().rules {
+        let team = rule.team.map(|id| Subject::Tenant(Scope { kind: ScopeKind::Team, id }));
+        let subjects = rule.settings.models.iter().cloned().map(Subject::ModelName).chain(team);
+        references.extend(subjects.map(|subject| (subject, Dependent::AlertRule(name.clone()))));
+    }
     references
 }
 

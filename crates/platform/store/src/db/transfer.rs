@@ -7,7 +7,10 @@
 //!
 //! Later changes to users, keys and prices are found through the audit log. The source is never modified.
 
+mod alerts;
+mod capture;
 mod checksum;
+mod status;
 mod unseen_events;
 
 use self::checksum::{rows_match, verify_table};
@@ -23,7 +26,7 @@ use tokio::sync::mpsc;
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-const TABLES: [&str; 43] = [
+const TABLES: [&str; 54] = [
     "teams",
     "users",
     "more_teams",
@@ -37,8 +40,14 @@ const TABLES: [&str; 43] = [
     "limit_profiles",
     "extra_limits",
     "answer_caches",
+    "capture_policies",
+    "capture_readers",
+    "capture_records",
     "spent_elsewhere",
     "import_baselines",
+    "alert_destinations",
+    "alert_rules",
+    "open_alerts",
     "state_origins",
     "config_plans",
     "config_plan_steps",
@@ -56,6 +65,10 @@ const TABLES: [&str; 43] = [
     "usage_days",
     "usage_sessions",
     "usage_gaps",
+    "stats_inbox",
+    "stats_pages",
+    "stats_levels",
+    "stats_start",
     "price_corrections",
     "corrected_months",
     "budget_corrections",
@@ -63,6 +76,7 @@ const TABLES: [&str; 43] = [
     "monthly_reports",
     "usage_shipped",
     "decision_pages",
+    "request_log_index",
     "quota_repairs",
     "firewall_counts",
     "firewall_refusals",
@@ -244,6 +258,7 @@ impl DatabaseTransfer {
             let since = format!("created_at >= {}", cursor.at_us.saturating_sub(RESCAN_US));
             self.copy_missing_rows(&mut reading, &mut tx, table, &since).await?;
         }
+        self.sync_capture_records(&mut reading, &mut tx, cursor.at_us.saturating_sub(RESCAN_US)).await?;
         tx.commit().await?;
         applied.iter().for_each(|id| cursor.unseen.remove(*id));
         cursor.at_us = at_us;
@@ -325,6 +340,8 @@ impl DatabaseTransfer {
                 to.run(sql("DELETE FROM answer_caches")).await?;
                 self.copy_missing_rows(from, to, "answer_caches", "1 = 1").await
             }
+            ("capture", _) => self.sync_capture_settings(from, to).await,
+            ("alert-destination" | "alert-rule", _) => self.sync_alert_settings(from, to).await,
             ("config", _) => {
                 self.upsert_rows(from, to, "config_plans", "running IS NULL", "id").await?;
                 self.copy_missing_rows(from, to, "config_plan_steps", "1 = 1").await
@@ -489,26 +506,6 @@ impl DatabaseTransfer {
 async fn id(database: &Database) -> Result<String, sqlx::Error> {
     let row = database.fetch_optional(sql("SELECT id FROM database_id")).await?;
     row.map_or(Err(sqlx::Error::RowNotFound), |row| row.text("id"))
-}
-
-impl Database {
-    /// Returns the unique ID of the database, which does not depend on its name or URL.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn id(&self) -> Result<String, sqlx::Error> {
-        id(self).await
-    }
-
-    /// Returns whether data is still being copied into this database from another database, so that it is not ready for
-    /// use.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn is_transfer_pending(&self) -> Result<bool, sqlx::Error> {
-        let row = self.fetch_optional(sql("SELECT source FROM database_moves WHERE done_at IS NULL")).await?;
-        Ok(row.is_some())
-    }
 }
 
 /// Formats a hexadecimal ID as a SQL blob literal for the database of `tx`. The ID is not escaped, so callers must

@@ -33,6 +33,7 @@ mod rollups;
 mod rows;
 mod segment;
 mod shipper;
+pub mod stats;
 mod summary;
 mod tags;
 mod verify;
@@ -40,7 +41,7 @@ mod writer;
 
 pub use billing_details::BillingDetails;
 pub use imported_usage::{ImportedDay, set_imported_days};
-pub use journal::{Journal, JournalOptions, OpenAttempt, PreviousRun, RecoveredCalls};
+pub use journal::{Journal, JournalOptions, LogWrite, OpenAttempt, PreviousRun, RecoveredCalls};
 pub use journal_recovery::UnfinishedCall;
 pub use month::{Month, date_from_day, day_from_date};
 pub use month_close::{CLOSED_AFTER_US, ClosedMonth, close_month, last_closed_month, lock_totals};
