@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
-use support::{ChatReply, ClusterBuilder, GatewayClient, TestApp, TestAppBuilder};
+use support::{ChatReply, ClusterBuilder, Distance, GatewayClient, TestApp, TestAppBuilder};
 
 const FORMATS: [&str; 4] = ["openai", "responses", "anthropic", "gemini"];
 const PDF: &[u8] = b"%PDF-1.4\n\xff tides";
@@ -256,4 +256,35 @@ async fn a_file_is_uploaded_and_used_through_any_nodes() {
         let expected = format!("data:application/pdf;base64,{}", STANDARD.encode(&content));
         assert!(sent["messages"][0]["content"][0]["file"]["file_data"] == expected);
     }
+}
+
+#[tokio::test]
+async fn a_conversation_with_a_file_continues_through_an_alias_on_distant_nodes_and_after_a_restart() {
+    let cluster = ClusterBuilder::new(GATEWAYD, 3).distance(Distance::ms(150)).pool("m", |pool| pool);
+    let mut cluster = cluster.start().await.unwrap();
+    cluster.leader().await.unwrap();
+    let alias = cluster.clients[1].admin(Method::PUT, "/aliases/best", Some(&json!({"model": "m"}))).await.unwrap();
+    assert!(alias.0 < 300, "{}", alias.1);
+    let post = async |client: &GatewayClient, path: &str, body: Value| {
+        let reply = client.send(client.request(Method::POST, path).body(body.to_string())).await.unwrap();
+        assert_eq!(reply.status, 200, "{path}: {}", reply.json());
+        reply.json()
+    };
+    let file = upload(&cluster.clients[0], PDF).await;
+    let items = json!([{"role": "user", "content": [{"type": "input_file", "file_id": file}]}]);
+    let conversation = post(&cluster.clients[0], "/v1/conversations", json!({"items": items})).await;
+    let turn = |input: Value| json!({"model": "best", "conversation": conversation["id"], "input": input});
+    post(&cluster.clients[1], "/v1/responses", turn(json!("first question"))).await;
+
+    cluster.nodes[2].kill9().await.unwrap();
+    cluster.restart(3).await.unwrap();
+    cluster.leader().await.unwrap();
+    let sent_history = || {
+        let sent = cluster.upstream.calls().pop().unwrap().json().to_string();
+        [sent.contains(&STANDARD.encode(PDF)), sent.contains("first question")]
+    };
+    post(&cluster.clients[2], "/v1/responses", turn(json!([{"type": "compaction_trigger"}]))).await;
+    assert_eq!(sent_history(), [true, true]);
+    post(&cluster.clients[1], "/v1/responses", turn(json!("second question"))).await;
+    assert_eq!(sent_history(), [false, false], "the summary replaces the history");
 }
