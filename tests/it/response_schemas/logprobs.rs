@@ -61,7 +61,7 @@ fn upstream_reply(format: &str, words: &[&str], stream: bool) -> Reply {
     Reply::raw_body("text/event-stream", &chunks.map(|chunk| format!("data: {chunk}\n\n")).collect::<Vec<_>>().concat())
 }
 
-/// Returns the log probabilities of each chunk that has any, or those of the whole response.
+/// Returns the log probabilities of each chunk that has any. A plain response counts as one chunk.
 fn received(format: &str, reply: &ChatReply, stream: bool) -> Vec<Value> {
     let pointer = match format {
         "chat" => "/choices/0/logprobs",

@@ -67,7 +67,7 @@ struct Filters {
     /// HTTP status of the response, or a class of statuses, e.g. 429 or 5xx.
     #[arg(long, value_name = "STATUS")]
     status: Option<String>,
-    /// How the request ended.
+    /// The outcome of the request.
     #[arg(long, value_parser = ["success", "rejected", "upstream_error", "interrupted", "canceled", "lost"])]
     outcome: Option<String>,
     /// Model that the client requested, or the configured model that it resolved to.

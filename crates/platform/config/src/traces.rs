@@ -24,7 +24,7 @@ pub struct Traces {
     pub sample_percent: u8,
     /// Whether traces include the content of requests and responses.
     pub content: bool,
-    /// How traces identify the user of a request.
+    /// The form in which traces identify the user of a request.
     pub user: TraceUser,
     /// Additional headers for the collector, keyed by name.
     pub headers: BTreeMap<String, Secret>,

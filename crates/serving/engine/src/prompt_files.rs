@@ -11,7 +11,7 @@ pub const FILES_MAX: usize = 500;
 
 /// The store of the files that prompts can refer to.
 pub trait PromptFiles: Send + Sync {
-    /// Returns those of the files `ids` that belong to `owner` and have not expired.
+    /// Returns the files in `ids` that belong to `owner` and have not expired.
     fn find<'a>(&'a self, owner: Id, ids: &'a [Id]) -> BoxFuture<'a, Result<Vec<File>, Error>>;
 
     /// Reads the whole content of a file. The caller must have reserved the memory.

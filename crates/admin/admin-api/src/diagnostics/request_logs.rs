@@ -54,7 +54,7 @@ pub struct ListLogsQuery {
     /// The HTTP status of the response, e.g. `429`, or a class of statuses, e.g. `5xx`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<String>,
-    /// How the request ended: `success`, `rejected`, `upstream_error`, `interrupted`, `canceled` or `lost`.
+    /// The outcome of the request: `success`, `rejected`, `upstream_error`, `interrupted`, `canceled` or `lost`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<String>,
     /// Whether to return only requests whose outcome is not `success`.
@@ -173,7 +173,7 @@ pub struct RequestLogEntry {
     /// The HTTP status of the response. It is 499 if the client disconnected before the response started, and 0 if the
     /// request was lost.
     pub status: u16,
-    /// How the request ended: `success`, `rejected`, `upstream_error`, `interrupted`, `canceled` or `lost`.
+    /// The outcome of the request: `success`, `rejected`, `upstream_error`, `interrupted`, `canceled` or `lost`.
     pub outcome: String,
     /// The error that ended the request.
     pub error: Option<RequestLogError>,
@@ -247,7 +247,7 @@ pub struct RequestLogAttempt {
     pub target: String,
     /// Whether the model is a fallback for the requested model.
     pub fallback: bool,
-    /// How the attempt ended, with the same values as a request's `outcome`.
+    /// The outcome of the attempt, with the same values as a request's `outcome`.
     pub outcome: String,
     /// The provider's HTTP status, or `null` if none was received.
     pub status: Option<u16>,

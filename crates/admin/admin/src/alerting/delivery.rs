@@ -72,7 +72,7 @@ struct Failure {
     handling: Handling,
 }
 
-/// What happens to an alert after a failed delivery.
+/// The next step for an alert after a failed delivery.
 enum Handling {
     Retry,
     /// The destination may accept other alerts, so they go first.

@@ -83,7 +83,7 @@ impl OpenAlerts {
     }
 
     /// Sends the resolution of the alert `key` to all of its recipients. The fields of the object `changes` replace
-    /// those of the alert.
+    /// the alert's fields.
     pub(crate) fn resolve(&mut self, key: &str, changes: Value) {
         let Some(mut alert) = self.open.remove(key) else { return };
         if let (Value::Object(body), Value::Object(changes)) = (&mut alert.body, changes) {

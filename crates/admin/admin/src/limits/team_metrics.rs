@@ -96,7 +96,7 @@ impl TeamReader {
     }
 }
 
-/// Returns those of a team's general and per-model limits that contain a budget.
+/// Returns each general or per-model limit of a team that contains a budget.
 fn limits_with_budgets(owner: &Owner, name: &Arc<str>) -> Vec<TeamLimits> {
     let general = owner.limits.to_tenant_limits(owner.scope, owner.version);
     let groups = owner.model_quotas.iter().map(|group| (group.models.join(","), group.to_tenant_limits(&general)));

@@ -48,7 +48,7 @@ pub(crate) fn parse_chat(data: &str) -> Option<Vec<TokenLogprob>> {
 }
 
 /// Returns the log probabilities in a response or text delta event of the Responses API, or `None` if they are
-/// malformed. Other events only repeat those of the deltas, and yield an empty list.
+/// malformed. Other events only repeat the deltas' values, and yield an empty list.
 pub(crate) fn parse_responses(data: &str) -> Option<Vec<TokenLogprob>> {
     /// A response, event, output item or content part.
     #[derive(Deserialize)]

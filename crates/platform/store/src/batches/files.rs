@@ -76,7 +76,7 @@ impl BatchStore {
         self.fetch_all(query.bind_all(purposes.iter().map(|&purpose| purpose.into())), read_file_row)
     }
 
-    /// Returns those of the files `ids` that belong to `owner`, are complete and have not expired. `ids` must not be
+    /// Returns the files in `ids` that belong to `owner`, are complete and have not expired. `ids` must not be
     /// empty.
     pub fn files_among(&self, owner: Id, ids: &[Id], now: u64) -> DbFuture<'_, Vec<File>> {
         let query = sql_with_list(

@@ -35,7 +35,7 @@ struct Condition<'a> {
     threshold: f64,
 }
 
-/// What a model's requests in the window show about one condition.
+/// The measurement of one condition over a model's requests in the window.
 #[derive(Clone, Copy)]
 struct Sample {
     /// The number of requests that `value` is based on.

@@ -5,7 +5,7 @@ use crate::db::DbTransaction;
 use crate::db::sql::dynamic_sql;
 
 impl DatabaseTransfer {
-    /// Replaces the destination database's alert destinations and rules with those of the source.
+    /// Replaces all alert destinations and rules in the new database with copies from the source database.
     pub(super) async fn sync_alert_settings(
         &self,
         from: &mut DbTransaction,

@@ -20,7 +20,7 @@ pub struct LogFilter {
     pub model: Option<String>,
     /// The HTTP status of the response.
     pub status: Option<StatusFilter>,
-    /// How the request ended.
+    /// The outcome of the request.
     pub outcome: Option<Outcome>,
     /// Whether to select only requests that did not succeed.
     pub errors_only: bool,

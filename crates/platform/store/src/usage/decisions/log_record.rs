@@ -72,7 +72,7 @@ pub struct LogEntry {
 /// The part of a request log entry that is often identical for many requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct LogHead {
-    /// How the request ended.
+    /// The outcome of the request.
     pub outcome: Outcome,
     /// The HTTP status of the response. It is [`STATUS_CLIENT_CLOSED`] if the client left before the response started,
     /// and 0 if the request was lost. An interrupted stream keeps its status of 200.
@@ -176,7 +176,7 @@ pub struct AttemptHead {
     pub model: Arc<str>,
     /// The target that was called, which is the `provider` of the usage record.
     pub target: Arc<str>,
-    /// How the attempt ended.
+    /// The outcome of the attempt.
     pub outcome: Outcome,
     /// The provider's HTTP status, or 0 if none was received.
     pub status: u16,
@@ -308,7 +308,7 @@ impl LogUsage {
 
 impl LogRecord {
     /// Builds the entry of a request whose attempt `intent` was in flight when its node's process exited. The usage
-    /// equals that of the attempt's usage record, which charges the reserved cost.
+    /// matches the attempt's usage record, which charges the reserved cost.
     pub fn lost(intent: &Intent) -> Self {
         let attempt = AttemptHead {
             number: intent.call.attempt,
