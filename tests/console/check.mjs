@@ -1,11 +1,11 @@
 // Captures each view in each variant. A view fails if it has an axe-core violation, is wider than its window, violates
-// the content security policy, throws an error or requests another site.
-import { mkdir, readFile } from 'node:fs/promises';
+// the content security policy, throws an error or requests another site. Then runs the interactions. gateway.mjs
+// describes how to write a check.
+import { mkdir, readdir, readFile } from 'node:fs/promises';
 import axe from 'axe-core';
 import { chromium } from 'playwright-core';
-import { seed, withGateway } from './gateway.mjs';
-import { interactions } from './interactions.mjs';
-import { pages } from './pages.mjs';
+import { startGateway } from './gateway.mjs';
+import { startProvider, startWebhook } from './mocks.mjs';
 
 const { ASSETS, BIN, CHROMIUM, ONLY, OUT } = process.env;
 const SOURCE = 'crates/admin/console/src';
@@ -26,34 +26,37 @@ async function useSourceAssets(context) {
   }
 }
 
-async function signIn(browser, url, key) {
-  const context = await browser.newContext();
-  await context.request.post(`${url}/console/sign-in`, { form: { key }, headers: { Origin: url } });
-  const state = await context.storageState();
-  await context.close();
-  if (!state.cookies.length) throw new Error('Signing in to the console failed.');
-  return state;
+async function signIn(context, gateway, as) {
+  const form = { key: await gateway.keyFor(as) };
+  await context.request.post('/console/sign-in', { form, headers: { Origin: gateway.url }, maxRedirects: 0 });
+  if (!(await context.cookies()).length) throw new Error(`Signing in to the console as "${as}" failed.`);
 }
 
-// Runs `use` with a new page, prints the problems that occurred, and returns whether there were none.
-async function check(browser, title, options, use) {
-  const context = await browser.newContext({ ...options, reducedMotion: 'reduce' });
-  if (ASSETS) await useSourceAssets(context);
-  const page = await context.newPage();
-  const problems = [];
-  page.on('pageerror', error => problems.push(error.message));
-  page.on('console', message => /Content.Security.Policy/.test(message.text()) && problems.push(message.text()));
-  page.on('request', request => request.url().startsWith(options.baseURL) || problems.push(request.url()));
-  await use(page, problems).catch(error => problems.push(error.message));
-  await context.close();
-  console.log([`${problems.length ? 'FAIL' : 'ok  '} ${title}`, ...problems].join('\n       '));
-  return problems.length === 0;
+// Runs a check in a new page, and adds what went wrong to `problems`. A failure leaves a screenshot.
+async function runInPage(browser, gateway, { title, variant = 'light', as = 'admin', run }, problems) {
+  const context = await browser.newContext({ ...VARIANTS[variant], baseURL: gateway.url, reducedMotion: 'reduce' });
+  try {
+    if (ASSETS) await useSourceAssets(context);
+    if (as !== 'visitor') await signIn(context, gateway, as);
+    const page = await context.newPage();
+    page.on('pageerror', error => problems.push(error.message));
+    page.on('console', message => /Content.Security.Policy/.test(message.text()) && problems.push(message.text()));
+    page.on('request', request => request.url().startsWith(gateway.url) || problems.push(request.url()));
+    await run(page, gateway, problems).catch(async error => {
+      const path = `${OUT}/failed-${title.replaceAll(/\W+/g, '-').slice(0, 80)}.png`;
+      problems.push(error.message, error.stack.match(/[\w/]+\.mjs:\d+/)?.[0], `See ${path}.`);
+      await page.screenshot({ path, caret: 'initial' });
+    });
+  } finally {
+    await context.close();
+  }
 }
 
-async function capture(page, view, file, problems) {
+async function capture(page, gateway, view, file, problems) {
+  await view.setUp?.(gateway);
   const response = await page.goto(`/console${view.path}`);
   if (response.status() !== (view.status ?? 200)) problems.push(`The status is ${response.status()}.`);
-  await view.prepare?.(page);
+  await view.prepare?.(page, gateway);
   const isCovered = await page.locator('dialog:modal, :popover-open').count() > 0;
   if (!isCovered) await page.evaluate(() => scrollTo(0, 0));
   // Hiding the caret would need an inline style.
@@ -67,35 +70,59 @@ async function capture(page, view, file, problems) {
   }
 }
 
-async function checkAll(browser, gateway) {
-  const sample = await seed(gateway);
-  const sessions = {
-    admin: await signIn(browser, gateway.url, gateway.adminKey),
-    lead: await signIn(browser, gateway.url, sample.leadKey),
-  };
-  const options = (variant, user = 'admin') => ({
-    ...VARIANTS[variant], baseURL: gateway.url, storageState: sessions[user],
-  });
-  const isSelected = title => new RegExp(ONLY ?? '').test(title);
-  const results = [];
-  for (const view of pages(sample)) {
-    for (const variant of view.only ? [view.only] : Object.keys(VARIANTS)) {
-      const title = `${view.name}-${variant}`;
-      const use = (page, problems) => capture(page, view, `${OUT}/${title}.png`, problems);
-      if (isSelected(title)) results.push(await check(browser, title, options(variant, view.as), use));
-    }
-  }
-  for (const { name, variant = 'light', run } of interactions) {
-    const title = `interaction: ${name}`;
-    if (isSelected(title)) results.push(await check(browser, title, options(variant), page => run(page, gateway)));
-  }
-  return results;
+// Returns the checks of one file. A page's path can depend on the sample, which exists only once its gateway runs.
+function checksIn({ pages = () => [], interactions = [] }) {
+  const captures = pages({}).flatMap((view, index) => (view.only ? [view.only] : Object.keys(VARIANTS)).map(variant => {
+    const title = `${view.name}-${variant}`;
+    const run = (page, gateway, problems) => {
+      return capture(page, gateway, pages(gateway.sample)[index], `${OUT}/${title}.png`, problems);
+    };
+    return { ...view, title, variant, run };
+  }));
+  return [...captures, ...interactions.map(check => ({ ...check, title: `interaction: ${check.name}` }))];
 }
 
+async function selectedChecks() {
+  const tasks = (await readdir(new URL('tasks', import.meta.url))).sort().map(name => `./tasks/${name}`);
+  const modules = await Promise.all(['./pages.mjs', './interactions.mjs', ...tasks].map(file => import(file)));
+  return modules.flatMap(checksIn).filter(({ title }) => new RegExp(ONLY ?? '').test(title));
+}
+
+// Returns the number of checks that passed. A shared gateway starts when the first check needs it.
+async function runAll(browser, mocks, checks) {
+  const shared = {};
+  let passed = 0;
+  for (const check of checks) {
+    const type = check.gateway ?? 'seeded';
+    const isShared = type === 'seeded' || type === 'demo';
+    const problems = [];
+    const started = performance.now();
+    try {
+      await Promise.all([mocks.upstream.reset(), mocks.webhook.reset()]);
+      const start = () => startGateway(BIN, type, mocks);
+      const gateway = await (isShared ? shared[type] ??= start() : start());
+      await runInPage(browser, gateway, check, problems).finally(() => isShared || gateway.stop());
+    } catch (error) {
+      problems.push(error.message);
+    }
+    const seconds = ((performance.now() - started) / 1000).toFixed(1);
+    console.log([`${problems.length ? 'FAIL' : 'ok  '} ${check.title} (${seconds} s)`, ...problems].join('\n       '));
+    if (!problems.length) passed += 1;
+  }
+  await Promise.allSettled(Object.values(shared).map(async gateway => (await gateway).stop()));
+  return passed;
+}
+
+const checks = await selectedChecks();
+if (!checks.length) throw new Error(`No check matches ONLY=${ONLY}.`);
 await mkdir(OUT, { recursive: true });
+// Exiting stops the programs that are still running.
+process.once('SIGTERM', () => process.exit(143));
 const args = ['--disable-gpu', '--disable-quic', '--disable-background-networking', '--disable-component-update'];
-const browser = await chromium.launch({ executablePath: CHROMIUM, args });
-const results = await withGateway(BIN, gateway => checkAll(browser, gateway)).finally(() => browser.close());
-const passed = results.filter(Boolean).length;
-console.log(`${passed} of ${results.length} checks passed. The screenshots are in ${OUT}.`);
-process.exitCode = passed > 0 && passed === results.length ? 0 : 1;
+const [browser, upstream, webhook] = await Promise.all([
+  chromium.launch({ executablePath: CHROMIUM, args }), startProvider(BIN), startWebhook(),
+]);
+const passed = await runAll(browser, { upstream, webhook }, checks);
+await Promise.all([browser.close(), upstream.stop(), webhook.stop()]);
+console.log(`${passed} of ${checks.length} checks passed. The screenshots are in ${OUT}.`);
+process.exitCode = passed === checks.length ? 0 : 1;

@@ -13,10 +13,14 @@ target=${CARGO_TARGET_DIR:-target}
 tools=$target/console-tools
 mkdir -p "$tools"
 # Node.js looks for packages next to a script, so the scripts run from the folder that has the packages.
-cp tests/console/package.json tests/console/*.mjs "$tools"
-npm install --prefix "$tools" --no-audit --no-fund --loglevel error >/dev/null
+rm -rf "$tools/tasks"
+cp -R tests/console/package.json tests/console/*.mjs tests/console/tasks "$tools"
+if ! cmp -s "$tools/package.json" "$tools/node_modules/installed.json"; then
+    npm install --prefix "$tools" --no-audit --no-fund --loglevel error >/dev/null
+    cp "$tools/package.json" "$tools/node_modules/installed.json"
+fi
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node --bins
+    ${CARGO:-cargo} build --quiet --workspace --bins
     BIN=$target/debug
 fi
-CHROMIUM=$CHROMIUM BIN=$BIN OUT=${OUT:-$target/console} node "$tools/check.mjs"
+CHROMIUM=$CHROMIUM BIN=$BIN OUT=${OUT:-$target/console} exec node "$tools/check.mjs"
