@@ -188,17 +188,24 @@ impl Measures {
         }
     }
 
-    /// Adds the encoded measures in `bytes`. The causes of rejections are skipped unless `with_causes` is set. Returns
-    /// `None` if the bytes are malformed.
-    pub(super) fn add_encoded(&mut self, mut bytes: &[u8], with_causes: bool) -> Option<()> {
-        let mut mask = varint::read(&mut bytes)?;
+    /// Adds the counters and the cost at the start of the encoded measures in `bytes`, and removes them. Returns `None`
+    /// if the bytes are malformed.
+    pub(super) fn add_encoded_counts(&mut self, bytes: &mut &[u8]) -> Option<()> {
+        let mut mask = varint::read(bytes)?;
         let mut sums = self.counts.fields();
         while mask != 0 {
             let sum = sums.get_mut(mask.trailing_zeros() as usize)?;
-            **sum = sum.saturating_add(varint::read(&mut bytes)?);
+            **sum = sum.saturating_add(varint::read(bytes)?);
             mask &= mask - 1;
         }
-        self.cost_nano_usd = self.cost_nano_usd.saturating_add(varint::read(&mut bytes)?.cast_signed());
+        self.cost_nano_usd = self.cost_nano_usd.saturating_add(varint::read(bytes)?.cast_signed());
+        Some(())
+    }
+
+    /// Adds the encoded measures in `bytes`. The causes of rejections are skipped unless `with_causes` is set. Returns
+    /// `None` if the bytes are malformed.
+    pub(super) fn add_encoded(&mut self, mut bytes: &[u8], with_causes: bool) -> Option<()> {
+        self.add_encoded_counts(&mut bytes)?;
         for histogram in [&mut self.latency, &mut self.ttft, &mut self.queue_time] {
             histogram.add_encoded(&mut bytes)?;
         }
