@@ -1,6 +1,7 @@
 //! SQL storage for usage records: idempotent batch inserts and paginated reads.
 
 use super::batch_totals::BatchTotals;
+use super::decisions::LogEntry;
 use super::period::{Period, period_condition};
 use super::record::{CallId, IncompleteReason, Intent, SettledAttempt};
 use super::tags;
@@ -44,14 +45,27 @@ fn unnumbered_sql(rows: usize, is_summed: bool) -> String {
 /// report an attempt again. The keys are indexes into the batch.
 pub(super) type Duplicates = BTreeMap<usize, CallId>;
 
-/// Starts a transaction, inserts the usage records in `rows`, and returns the uncommitted transaction. Records that
-/// already exist are left unchanged. A record without a reporting tag gets the tag of its API key.
+/// Calls [`insert_batch`] for usage records that have no request log entries.
+#[cfg(any(test, feature = "sabotage"))]
 pub(super) async fn begin_and_insert(
     database: &Database,
     rows: &mut [(Intent, SettledAttempt)],
 ) -> Result<(DbTransaction, Duplicates), sqlx::Error> {
+    insert_batch(database, rows, &mut []).await
+}
+
+/// Starts a transaction, inserts the usage records in `rows`, and returns the uncommitted transaction. Records that
+/// already exist are left unchanged. A record or an entry without a reporting tag gets the tag of its API key.
+pub(super) async fn insert_batch(
+    database: &Database,
+    rows: &mut [(Intent, SettledAttempt)],
+    entries: &mut [LogEntry],
+) -> Result<(DbTransaction, Duplicates), sqlx::Error> {
     let mut tx = database.begin().await?;
-    tags::apply_key_tags(&mut tx, rows).await?;
+    tags::apply_key_tags(&mut tx, rows, entries).await?;
+    if rows.is_empty() {
+        return Ok((tx, Duplicates::new()));
+    }
     super::month_close::move_late_records(&mut tx, rows).await?;
     let sums = if database.is_postgres() { None } else { BatchTotals::from_rows(rows) };
     if insert(&mut tx, rows, sums.is_some()).await? == rows.len() as u64 {

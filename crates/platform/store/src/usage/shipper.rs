@@ -12,7 +12,7 @@ use super::position_table;
 use super::record::{Intent, SettledAttempt};
 use super::rows;
 use super::segment::{self, JournalError, Position, Reader};
-use super::tags::{self, TagLimit};
+use super::tags::TagLimit;
 use crate::db::{Database, DbTransaction};
 use base::clock::boot_us;
 use jobs::{Job, Jobs, Schedule, blocking};
@@ -188,11 +188,8 @@ impl Shipper {
             let (next, reader) = blocking::in_place(|| self.read(end))?;
             self.limit_request_tags();
             if !self.batch.is_empty() || self.decisions.count() > 0 || !self.requests.log.entries.is_empty() {
-                let (mut tx, duplicates) = match self.batch.is_empty() {
-                    true => (self.database.begin().await?, rows::Duplicates::new()),
-                    false => rows::begin_and_insert(&self.database, &mut self.batch).await?,
-                };
-                tags::apply_key_tags_to_log(&mut tx, &mut self.requests.log.entries).await?;
+                let entries = &mut self.requests.log.entries;
+                let (mut tx, duplicates) = rows::insert_batch(&self.database, &mut self.batch, entries).await?;
                 let node = self.journal.id().node;
                 let added = decisions::add_decisions(&mut tx, node, &self.decisions, &self.requests.log).await?;
                 self.write_derived(&mut tx, &duplicates).await?;

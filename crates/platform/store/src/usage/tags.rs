@@ -70,29 +70,23 @@ impl TagLimit {
     }
 }
 
-/// Sets the reporting tag of each usage record that has none to the default tag of its API key. Each key is looked up
-/// only once, because many records share a few keys.
+/// Sets the reporting tag of each usage record and request log entry that has none to the default tag of its API key.
+/// Each key is looked up only once, because many records and entries share a key.
 pub(super) async fn apply_key_tags(
     tx: &mut DbTransaction,
     rows: &mut [(Intent, SettledAttempt)],
+    entries: &mut [LogEntry],
 ) -> Result<(), sqlx::Error> {
-    let without = rows.iter().map(|(intent, _)| intent).filter(|intent| intent.tag.is_none());
-    let keys = without.map(|intent| intent.key_id).collect();
-    let tags = load_key_tags(tx, keys).await?;
-    for (intent, _) in rows {
-        if intent.tag.is_none() {
-            intent.tag = tags.get(&intent.key_id).cloned();
-        }
-    }
-    Ok(())
-}
-
-/// Sets the reporting tag of each request log entry that has none to the default tag of its API key.
-pub(super) async fn apply_key_tags_to_log(tx: &mut DbTransaction, entries: &mut [LogEntry]) -> Result<(), sqlx::Error> {
-    let keys = entries.iter().filter(|entry| entry.tag.is_none()).filter_map(|entry| entry.caller.key).collect();
-    let tags = load_key_tags(tx, keys).await?;
-    for entry in entries.iter_mut().filter(|entry| entry.tag.is_none() && !tags.is_empty()) {
-        entry.tag = entry.caller.key.and_then(|key| tags.get(&key).cloned());
+    let of_rows = rows.iter_mut().map(|(intent, _)| (intent.key_id, &mut intent.tag));
+    let of_entries = entries.iter_mut().filter_map(|entry| Some((entry.caller.key?, &mut entry.tag)));
+    let untagged: Vec<_> = of_rows.chain(of_entries).filter(|(_, tag)| tag.is_none()).collect();
+    // Numbers sort several times faster than arrays.
+    let mut keys: Vec<u128> = untagged.iter().map(|(key, _)| u128::from_be_bytes(*key)).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    let defaults = load_key_tags(tx, keys.into_iter().map(u128::to_be_bytes).collect()).await?;
+    for (key, tag) in untagged {
+        *tag = defaults.get(&key).cloned();
     }
     Ok(())
 }

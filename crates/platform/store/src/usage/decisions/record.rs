@@ -6,6 +6,7 @@ use super::limit::ReachedLimit;
 use crate::usage::record::{CallId, RequestId};
 use bincode::{Decode, Encode};
 use ledger::model::{Scope, ScopeKind, Spend};
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// A special attempt number that marks the last decision record of a request that ended without a response from any
@@ -49,7 +50,7 @@ pub struct Head {
 }
 
 /// The IDs of a request's caller. All are `None` if the API key was invalid.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct CallerIds {
     /// The ID of the API key.
     pub key: Option<[u8; 16]>,
@@ -57,6 +58,15 @@ pub struct CallerIds {
     pub user: Option<[u8; 16]>,
     /// The ID of the team that is billed.
     pub team: Option<[u8; 16]>,
+}
+
+impl Hash for CallerIds {
+    /// Hashes 16 bytes instead of 96, because callers are looked up several times per request. Clients cannot choose
+    /// IDs that collide, because IDs are random or are hashes.
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let [key, user, team] = [self.key, self.user, self.team].map(|id| id.map_or(0, u128::from_le_bytes));
+        state.write_u128(key ^ user.rotate_left(43) ^ team.rotate_left(86));
+    }
 }
 
 /// The request parameters that a decision record stores. The model, pool and target names are `None` if the request

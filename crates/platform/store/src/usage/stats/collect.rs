@@ -5,7 +5,7 @@
 //! and durations come from the request log.
 
 use super::measures::{Measures, RejectionCause};
-use super::page::{self, Route, Source, tag_hash};
+use super::page::{Labels, PageWriter, Route, Source, tag_hash};
 use super::table;
 use super::timeline::MINUTE_US;
 use crate::db::DbTransaction;
@@ -158,11 +158,13 @@ impl<'a> Collector<'a> {
 
     fn encode(&self) -> Vec<u8> {
         let mut hashes = HashMap::new();
-        let cells = self.cells.iter().map(|(key, measures)| {
+        let mut page = PageWriter::with_capacity(self.cells.len());
+        for (key, measures) in &self.cells {
             let tag = *hashes.entry(key.tag).or_insert_with(|| tag_hash(key.tag));
-            (key.minute, Source { caller: key.caller, tag }, key.route, measures)
-        });
-        page::encode(cells)
+            let source = Source { caller: key.caller, tag };
+            page.add(&Labels { minute: key.minute, source, route: key.route }, measures);
+        }
+        page.finish()
     }
 }
 

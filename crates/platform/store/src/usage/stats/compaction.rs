@@ -3,7 +3,7 @@
 //! A request therefore changes only small pages. The large pages of a day are rewritten once per hour.
 
 use super::layout::Layout;
-use super::page::Cells;
+use super::page::{self, Cells, PageReader};
 use super::table::{self, Pages, Place, corrupt_page};
 use super::timeline::{Horizons, LENGTHS, LEVELS, MINUTE_US, period_start};
 use crate::db::{Database, DbTransaction};
@@ -13,9 +13,12 @@ use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 /// The size of the inbox pages that one transaction moves, which limits its duration and memory.
-const INBOX_BYTES_MAX: u64 = 1 << 20;
+const INBOX_BYTES_MAX: u64 = 2 << 20;
 /// The number of minutes for which a finished period stays pending, because its last requests are still running.
 const GRACE_MINUTES: u64 = 5;
+
+/// The pages that are about to be added to one place, by shard.
+type Additions = BTreeMap<u64, Vec<Vec<u8>>>;
 
 /// Starts the job that compacts the statistics. It is safe to run on every node.
 pub fn start_compaction(jobs: &Jobs, database: Database) {
@@ -51,23 +54,25 @@ async fn drain_inbox(database: &Database) -> Result<bool, sqlx::Error> {
 }
 
 /// Splits pages of the inbox into the settled pages of level 0 and the pending pages of level 1, in every layout.
-fn distribute(inbox: &[Vec<u8>], horizons: Horizons) -> Option<Vec<(Place, Pages)>> {
-    let mut cells = Cells::default();
-    inbox.iter().try_for_each(|page| cells.add_page(page))?;
-    let mut encoded = Vec::new();
+fn distribute(inbox: &[Vec<u8>], horizons: Horizons) -> Option<BTreeMap<Place, Additions>> {
+    let merged = page::merge(inbox)?;
+    let merged = PageReader::open(&merged)?;
+    let mut places: BTreeMap<Place, Additions> = BTreeMap::new();
     for layout in Layout::ALL {
-        let mut places: BTreeMap<Place, BTreeMap<u64, Cells>> = BTreeMap::new();
-        for (labels, measures) in cells.iter() {
+        let mut pages: BTreeMap<(u64, u64), Cells<'_>> = BTreeMap::new();
+        for cell in merged.labeled_cells() {
+            let (labels, measures) = cell?;
             let (shard, projection) = layout.project(labels);
-            for place in destinations(0, layout, labels.minute, horizons) {
-                places.entry(place).or_default().entry(shard).or_default().add(projection.clone(), measures);
+            pages.entry((labels.minute, shard)).or_default().add(projection, measures)?;
+        }
+        for ((minute, shard), cells) in pages {
+            let page = cells.encode()?;
+            for place in destinations(0, layout, minute, horizons) {
+                places.entry(place).or_default().entry(shard).or_default().push(page.clone());
             }
         }
-        for (place, shards) in places {
-            encoded.push((place, shards.into_iter().map(|(shard, cells)| (shard, cells.encode())).collect()));
-        }
     }
-    Some(encoded)
+    Some(places)
 }
 
 /// Returns where the data of a period at `level` goes: to the level's settled pages unless they have expired, and to
@@ -88,6 +93,7 @@ async fn settle(database: &Database, place: Place) -> Result<(), sqlx::Error> {
     let mut tx = database.begin().await?;
     let horizons = table::lock(&mut tx).await?;
     let pages = table::take(&mut tx, place).await?;
+    let pages: Additions = pages.into_iter().map(|(shard, page)| (shard, vec![page])).collect();
     for destination in destinations(place.level, place.layout, place.minute, horizons) {
         add(&mut tx, destination, pages.clone()).await?;
     }
@@ -95,22 +101,16 @@ async fn settle(database: &Database, place: Place) -> Result<(), sqlx::Error> {
 }
 
 /// Adds `pages` to the pages that are stored at `place`.
-async fn add(tx: &mut DbTransaction, place: Place, mut pages: Pages) -> Result<(), sqlx::Error> {
+async fn add(tx: &mut DbTransaction, place: Place, pages: Additions) -> Result<(), sqlx::Error> {
     let stored = table::read(tx, place, pages.keys().copied().collect()).await?;
-    if !stored.is_empty() {
-        pages = blocking::run(move || merge(pages, &stored)).await.ok_or_else(corrupt_page)?;
-    }
-    table::write(tx, place, pages).await
+    let merged = blocking::run(move || merge(pages, stored)).await.ok_or_else(corrupt_page)?;
+    table::write(tx, place, merged).await
 }
 
-fn merge(mut pages: Pages, stored: &Pages) -> Option<Pages> {
-    for (shard, page) in &mut pages {
-        if let Some(stored) = stored.get(shard) {
-            let mut cells = Cells::default();
-            cells.add_page(stored)?;
-            cells.add_page(page)?;
-            *page = cells.encode();
-        }
-    }
-    Some(pages)
+fn merge(additions: Additions, mut stored: Pages) -> Option<Pages> {
+    let merge_shard = |(shard, added): (u64, Vec<Vec<u8>>)| {
+        let mut pages: Vec<Vec<u8>> = stored.remove(&shard).into_iter().chain(added).collect();
+        Some((shard, if pages.len() == 1 { pages.pop()? } else { page::merge(&pages)? }))
+    };
+    additions.into_iter().map(merge_shard).collect()
 }

@@ -44,6 +44,12 @@ impl Histogram {
         index.map(|index| middle_us(self.first + index))
     }
 
+    pub(super) fn clear(&mut self) {
+        self.zeros = 0;
+        self.first = 0;
+        self.counts.clear();
+    }
+
     pub(super) fn record(&mut self, us: u64) {
         if us == 0 {
             self.zeros += 1;

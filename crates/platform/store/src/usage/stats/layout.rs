@@ -3,7 +3,7 @@
 //! Every request is counted once in each layout. A query reads the smallest layout that has the labels it needs. Pages
 //! are split into shards, so that a query for one team, tag, user or key reads only a fraction of a layout.
 
-use super::page::{Labels, Source};
+use super::page::{Labels, NO_ROUTE, Source};
 use crate::usage::decisions::CallerIds;
 
 const SHARDS: u32 = 32;
@@ -27,7 +27,7 @@ impl Layout {
     pub(super) const ALL: [Self; 5] = [Self::Routes, Self::Teams, Self::Tags, Self::Callers, Self::Full];
 
     /// Returns the shard of a cell in this layout, and the labels that the layout keeps.
-    pub(super) fn project(self, labels: &Labels) -> (u64, Labels) {
+    pub(super) fn project(self, labels: Labels<'_>) -> (u64, Labels<'_>) {
         let Source { caller, tag } = labels.source;
         let team = CallerIds { team: caller.team, ..CallerIds::default() };
         let (shard, source) = match self {
@@ -37,7 +37,7 @@ impl Layout {
             Self::Callers => (caller_shard(caller), Source { caller, tag: 0 }),
             Self::Full => (caller_shard(caller), labels.source),
         };
-        (shard, Labels { minute: 0, source, route: labels.route.clone().filter(|_| self != Self::Callers) })
+        (shard, Labels { minute: 0, source, route: if self == Self::Callers { NO_ROUTE } else { labels.route } })
     }
 }
 

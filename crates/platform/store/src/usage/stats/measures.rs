@@ -170,6 +170,15 @@ impl Measures {
         other.rejections.iter().for_each(|(cause, count)| self.add_rejections(cause.clone(), *count));
     }
 
+    /// Sets all figures to zero, and keeps the memory of the histograms.
+    pub(super) fn clear(&mut self) {
+        let Self { counts, cost_nano_usd, latency, ttft, queue_time, rejections } = self;
+        *counts = Counts::default();
+        *cost_nano_usd = 0;
+        [latency, ttft, queue_time].into_iter().for_each(Histogram::clear);
+        rejections.clear();
+    }
+
     pub(super) fn add_rejections(&mut self, cause: RejectionCause, count: u64) {
         let sum = self.rejections.entry(cause).or_default();
         *sum = sum.saturating_add(count);

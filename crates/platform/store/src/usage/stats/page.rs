@@ -11,7 +11,6 @@ use bincode::{Decode, Encode};
 use sha2::{Digest, Sha256};
 use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
-use std::sync::Arc;
 
 const VERSION: u8 = 1;
 /// The number of cells in a page above which requests without usage lose their model and tag. Clients choose these
@@ -22,6 +21,7 @@ const CELLS_MAX: usize = 20_000;
 const REQUESTED_ROUTES_MAX: usize = 5_000;
 /// The memory that the tables of a corrupt page can allocate. A page of 16 days can have millions of end users.
 const TABLE_BYTES_MAX: usize = 1 << 30;
+const TYPICAL_CELL_BYTES: usize = 64;
 
 /// The sender of requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
@@ -34,22 +34,29 @@ pub(super) struct Source {
 /// The destination of requests, as `[model, pool, target]`. An unknown name is empty.
 pub(super) type Route<T> = [T; 3];
 
+/// The route of a cell in a page that is not split by route.
+pub(super) const NO_ROUTE: Route<&str> = [""; 3];
+
 /// The identity of a cell.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Labels {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Labels<'a> {
     /// The minute since the Unix epoch in a page of the inbox. It is 0 in other pages, which cover a single period.
     pub(super) minute: u64,
     pub(super) source: Source,
-    /// `None` in pages that are not split by route.
-    pub(super) route: Option<Arc<Route<String>>>,
+    pub(super) route: Route<&'a str>,
 }
 
-/// The cells of a page that is being built or merged.
-#[derive(Debug, Default)]
-pub(super) struct Cells {
-    by_labels: HashMap<Labels, Measures>,
+/// The cells of a page that is being merged from other pages.
+///
+/// Measures stay encoded in their original pages. They are decoded only if a cell has several parts, so the cost of a
+/// merge depends mostly on the number of cells that change.
+#[derive(Default)]
+pub(super) struct Cells<'a> {
+    labels: Table<Labels<'a>>,
+    /// The encoded measures, each with the index of its cell in `labels`.
+    parts: Vec<(usize, &'a [u8])>,
     /// The routes that count toward [`REQUESTED_ROUTES_MAX`].
-    requested_routes: HashSet<Arc<Route<String>>>,
+    requested_routes: HashSet<Route<&'a str>>,
 }
 
 /// An encoded page whose tables have been read.
@@ -79,100 +86,140 @@ pub(super) fn tag_hash(tag: &str) -> u64 {
     u64::from_le_bytes(std::array::from_fn(|index| digest[index]))
 }
 
-impl Cells {
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Labels, &Measures)> {
-        self.by_labels.iter()
+/// Returns one page with the sum of `pages`, or `None` if a page is malformed.
+pub(super) fn merge<'a>(pages: impl IntoIterator<Item = &'a Vec<u8>>) -> Option<Vec<u8>> {
+    let mut cells = Cells::default();
+    for page in pages {
+        for cell in PageReader::open(page)?.labeled_cells() {
+            let (labels, measures) = cell?;
+            cells.add(labels, measures)?;
+        }
+    }
+    cells.encode()
+}
+
+impl<'a> Cells<'a> {
+    /// Adds encoded measures to the cell with `labels`. Returns `None` if the measures are found to be malformed.
+    pub(super) fn add(&mut self, mut labels: Labels<'a>, measures: &'a [u8]) -> Option<()> {
+        labels.route = self.limit_route(labels.route);
+        if self.labels.values.len() >= CELLS_MAX && !self.labels.indexes.contains_key(&labels) && !has_usage(measures)?
+        {
+            labels.source.tag = if labels.source.tag == 0 { 0 } else { tag_hash(OTHER) };
+            labels.route = without_model(labels.route);
+        }
+        self.parts.push((self.labels.index(labels), measures));
+        Some(())
+    }
+
+    /// Encodes the page. Returns `None` if a cell is found to be malformed.
+    pub(super) fn encode(mut self) -> Option<Vec<u8>> {
+        self.parts.sort_unstable_by_key(|(cell, _)| *cell);
+        let mut page = PageWriter::with_capacity(self.labels.values.len());
+        let mut sum = Measures::default();
+        for (labels, parts) in self.labels.values.iter().zip(self.parts.chunk_by(|one, next| one.0 == next.0)) {
+            if let [(_, only)] = parts {
+                page.add_encoded(labels, only);
+                continue;
+            }
+            sum.clear();
+            parts.iter().try_for_each(|(_, part)| sum.add_encoded(part, true))?;
+            page.add(labels, &sum);
+        }
+        Some(page.finish())
     }
 
     /// Returns `route`, with its model replaced by [`OTHER`] if the page has too many names that clients chose.
-    fn limit_route(&mut self, route: Arc<Route<String>>) -> Arc<Route<String>> {
-        let [model, pool, _] = &*route;
+    fn limit_route(&mut self, route: Route<&'a str>) -> Route<&'a str> {
+        let [model, pool, _] = route;
         if model == pool || model == OTHER || self.requested_routes.contains(&route) {
             return route;
         }
         if self.requested_routes.len() >= REQUESTED_ROUTES_MAX {
-            return without_model(&route);
+            return without_model(route);
         }
-        self.requested_routes.insert(route.clone());
+        self.requested_routes.insert(route);
         route
     }
-
-    pub(super) fn add(&mut self, mut labels: Labels, measures: &Measures) {
-        let has_usage = measures.counts.usage_records > 0 || measures.cost_nano_usd != 0;
-        labels.route = labels.route.map(|route| self.limit_route(route));
-        if self.by_labels.len() >= CELLS_MAX && !has_usage && !self.by_labels.contains_key(&labels) {
-            labels.source.tag = if labels.source.tag == 0 { 0 } else { tag_hash(OTHER) };
-            labels.route = labels.route.as_deref().map(without_model);
-        }
-        self.by_labels.entry(labels).or_default().add(measures);
-    }
-
-    /// Adds all cells of an encoded page. Returns `None` if the page is malformed.
-    pub(super) fn add_page(&mut self, page: &[u8]) -> Option<()> {
-        let page = PageReader::open(page)?;
-        let to_owned = |route: &Route<&str>| (*route != [""; 3]).then(|| Arc::new(route.map(str::to_owned)));
-        let routes: Vec<_> = page.routes.iter().map(|route| Some(self.limit_route(to_owned(route)?))).collect();
-        for cell in page.cells() {
-            let cell = cell?;
-            let source = *page.sources.get(cell.source)?;
-            let labels = Labels { minute: cell.minute, source, route: routes.get(cell.route)?.clone() };
-            if self.by_labels.len() < CELLS_MAX {
-                self.by_labels.entry(labels).or_default().add_encoded(cell.measures, true)?;
-                continue;
-            }
-            let mut measures = Measures::default();
-            measures.add_encoded(cell.measures, true)?;
-            self.add(labels, &measures);
-        }
-        Some(())
-    }
-
-    pub(super) fn encode(&self) -> Vec<u8> {
-        encode(self.iter().map(|(labels, measures)| {
-            let route = labels.route.as_deref().map_or([""; 3], |route| route.each_ref().map(String::as_str));
-            (labels.minute, labels.source, route, measures)
-        }))
-    }
 }
 
-fn without_model([_, pool, target]: &Route<String>) -> Arc<Route<String>> {
-    Arc::new([OTHER.to_owned(), pool.clone(), target.clone()])
+fn has_usage(encoded: &[u8]) -> Option<bool> {
+    let mut measures = Measures::default();
+    measures.add_encoded(encoded, false)?;
+    Some(measures.counts.usage_records > 0 || measures.cost_nano_usd != 0)
 }
 
-/// Encodes a page. Each cell is given as its minute, source, route and measures.
-pub(super) fn encode<'a>(cells: impl Iterator<Item = (u64, Source, Route<&'a str>, &'a Measures)>) -> Vec<u8> {
-    let mut sources = Table::default();
-    let mut routes = Table::default();
-    let mut body = Vec::new();
-    let mut encoded = Vec::new();
-    for (minute, source, route, measures) in cells {
+fn without_model(route: Route<&str>) -> Route<&str> {
+    let [_, pool, target] = route;
+    if route == NO_ROUTE { route } else { [OTHER, pool, target] }
+}
+
+/// A page that is being encoded. Each cell must have different labels.
+pub(super) struct PageWriter<'a> {
+    sources: Table<Source>,
+    routes: Table<Route<&'a str>>,
+    body: Vec<u8>,
+    /// The buffer for the measures of one cell.
+    encoded: Vec<u8>,
+}
+
+impl<'a> PageWriter<'a> {
+    /// Creates an empty page with space for about `cells` cells.
+    pub(super) fn with_capacity(cells: usize) -> Self {
+        Self {
+            sources: Table::with_capacity(cells),
+            routes: Table::default(),
+            body: Vec::with_capacity(cells * TYPICAL_CELL_BYTES),
+            encoded: Vec::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, labels: &Labels<'a>, measures: &Measures) {
+        let mut encoded = std::mem::take(&mut self.encoded);
         encoded.clear();
         measures.encode(&mut encoded);
-        for value in [minute, sources.index(source), routes.index(route), encoded.len() as u64] {
-            varint::write(&mut body, value);
-        }
-        body.extend_from_slice(&encoded);
+        self.add_encoded(labels, &encoded);
+        self.encoded = encoded;
     }
-    let mut page = vec![VERSION];
-    bincode::encode_into_std_write((sources.values, routes.values), &mut page, BINCODE_CONFIG)
-        .expect("writing to memory cannot fail");
-    page.extend_from_slice(&body);
-    page
+
+    fn add_encoded(&mut self, labels: &Labels<'a>, measures: &[u8]) {
+        varint::write(&mut self.body, labels.minute);
+        for value in [self.sources.index(labels.source), self.routes.index(labels.route), measures.len()] {
+            varint::write(&mut self.body, value as u64);
+        }
+        self.body.extend_from_slice(measures);
+    }
+
+    pub(super) fn finish(self) -> Vec<u8> {
+        let mut page = vec![VERSION];
+        bincode::encode_into_std_write((self.sources.values, self.routes.values), &mut page, BINCODE_CONFIG)
+            .expect("writing to memory cannot fail");
+        page.extend_from_slice(&self.body);
+        page
+    }
 }
 
 /// A list of distinct values in the order of their first use.
 #[derive(Default)]
 struct Table<T> {
     values: Vec<T>,
-    indexes: HashMap<T, u64>,
+    indexes: HashMap<T, usize>,
+    /// The index of the value that was used last. Comparing a value is cheaper than hashing it.
+    latest: usize,
 }
 
 impl<T: Copy + Eq + Hash> Table<T> {
-    fn index(&mut self, value: T) -> u64 {
-        *self.indexes.entry(value).or_insert_with(|| {
-            self.values.push(value);
-            self.values.len() as u64 - 1
-        })
+    fn with_capacity(values: usize) -> Self {
+        Self { values: Vec::with_capacity(values), indexes: HashMap::with_capacity(values), latest: 0 }
+    }
+
+    fn index(&mut self, value: T) -> usize {
+        if self.values.get(self.latest) != Some(&value) {
+            self.latest = *self.indexes.entry(value).or_insert_with(|| {
+                self.values.push(value);
+                self.values.len() - 1
+            });
+        }
+        self.latest
     }
 }
 
@@ -189,6 +236,14 @@ impl<'a> PageReader<'a> {
     pub(super) fn cells(&self) -> impl Iterator<Item = Option<EncodedCell<'a>>> + use<'a> {
         let mut rest = self.cells;
         std::iter::from_fn(move || (!rest.0.is_empty()).then(|| rest.read()))
+    }
+
+    /// Returns the labels and the encoded measures of each cell. An item is `None` if its cell is malformed.
+    pub(super) fn labeled_cells(&self) -> impl Iterator<Item = Option<(Labels<'a>, &'a [u8])>> {
+        self.cells().map(|cell| {
+            let EncodedCell { minute, source, route, measures } = cell?;
+            Some((Labels { minute, source: *self.sources.get(source)?, route: *self.routes.get(route)? }, measures))
+        })
     }
 }
 

@@ -360,40 +360,76 @@ async fn an_erased_tag_cannot_be_found() {
     .await;
 }
 
+fn encode<'a>(labels: impl Iterator<Item = page::Labels<'a>>, measures: &Measures) -> Vec<u8> {
+    let mut page = page::PageWriter::with_capacity(0);
+    labels.for_each(|labels| page.add(&labels, measures));
+    page.finish()
+}
+
+fn decode(page: &[u8]) -> Vec<(page::Labels<'_>, Measures)> {
+    let page = page::PageReader::open(page).unwrap();
+    let cells = page.labeled_cells().map(Option::unwrap).map(|(labels, encoded)| {
+        let mut measures = Measures::default();
+        measures.add_encoded(encoded, true).unwrap();
+        (labels, measures)
+    });
+    cells.collect()
+}
+
+#[test]
+fn merging_adds_the_cells_with_equal_labels_and_keeps_the_others() {
+    let mut random = Random(3);
+    let mut expected: BTreeMap<u64, Measures> = BTreeMap::new();
+    let pages = [0..6, 3..9, 5..7].map(|minutes| {
+        let mut page = page::PageWriter::with_capacity(0);
+        for minute in minutes {
+            let counts = Counts { succeeded: random.below(3), ..Counts::default() };
+            let mut measures = Measures { counts, cost_nano_usd: random.below(9) as i64 - 4, ..Measures::default() };
+            for histogram in [&mut measures.latency, &mut measures.ttft, &mut measures.queue_time] {
+                histogram.record(random.below(3) << random.below(20));
+            }
+            measures.add_rejections(RejectionCause { code: random.below(3).to_string(), limit: None }, 1);
+            page.add(&page::Labels { minute, ..page::Labels::default() }, &measures);
+            expected.entry(minute).or_default().add(&measures);
+        }
+        page.finish()
+    });
+    let merged = page::merge(&pages).unwrap();
+    let found: Vec<_> = decode(&merged).into_iter().map(|(labels, measures)| (labels.minute, measures)).collect();
+    assert_eq!(found, Vec::from_iter(expected));
+    assert_eq!(page::merge([&pages[0], &pages[1][..pages[1].len() - 1].to_vec()]), None);
+}
+
 #[test]
 fn arbitrary_model_names_do_not_grow_a_page_without_limit() {
     let counts = Counts { usage_records: 1, ..Counts::default() };
     let usage = Measures { counts, cost_nano_usd: 1, ..Measures::default() };
-    let mut merged = page::Cells::default();
-    for part in 0..3 {
-        let routes = (0..4_000).map(|number| [format!("w/{part}-{number}"), "w/*".to_owned(), String::new()]);
-        let mut cells = page::Cells::default();
-        for route in routes.chain([[part.to_string(), part.to_string(), String::new()]]) {
-            cells.add(page::Labels { route: Some(route.into()), ..page::Labels::default() }, &usage);
-        }
-        merged.add_page(&cells.encode()).unwrap();
-    }
-    let costs = merged.iter().map(|(labels, measures)| (&*labels.route.as_ref().unwrap()[0], measures.cost_nano_usd));
+    let pages = ["0", "1", "2"].map(|part| {
+        let models: Vec<String> = (0..4_000).map(|number| format!("w/{part}-{number}")).collect();
+        let routes = models.iter().map(|model| [model.as_str(), "w/*", ""]).chain([[part, part, ""]]);
+        encode(routes.map(|route| page::Labels { route, ..page::Labels::default() }), &usage)
+    });
+    let merged = page::merge(&pages).unwrap();
+    let costs = decode(&merged).into_iter().map(|(labels, measures)| (labels.route[0], measures.cost_nano_usd));
     let costs: BTreeMap<&str, i64> = costs.collect();
     assert_eq!((costs.len(), costs["other"], costs["2"]), (5_004, 7_000, 1));
 }
 
 #[test]
 fn a_page_with_many_end_users_stays_readable() {
-    let measures = Measures::default();
     let caller = |user| CallerIds { key: Some(id(1)), user: Some(id(user)), team: Some(id(2)) };
-    let cells = (0..300_000).map(|user| (0, page::Source { caller: caller(user), tag: 0 }, [""; 3], &measures));
-    assert_eq!(page::PageReader::open(&page::encode(cells)).unwrap().sources.len(), 300_000);
+    let sources = (0..300_000).map(|user| page::Source { caller: caller(user), tag: 0 });
+    let page = encode(sources.map(|source| page::Labels { source, ..page::Labels::default() }), &Measures::default());
+    assert_eq!(page::PageReader::open(&page).unwrap().sources.len(), 300_000);
 }
 
 #[test]
 fn arbitrary_tags_in_rejections_do_not_grow_a_page_without_limit() {
-    let mut cells = page::Cells::default();
     let rejection = Measures { counts: Counts { rejected: 1, ..Counts::default() }, ..Measures::default() };
-    for tag in 0..21_000 {
-        let source = page::Source { tag, ..page::Source::default() };
-        cells.add(page::Labels { source, ..page::Labels::default() }, &rejection);
-    }
+    let sources = (0..21_000).map(|tag| page::Source { tag, ..page::Source::default() });
+    let page = encode(sources.map(|source| page::Labels { source, ..page::Labels::default() }), &rejection);
+    let merged = page::merge([&page]).unwrap();
+    let cells = decode(&merged);
     let total: u64 = cells.iter().map(|(_, measures)| measures.requests()).sum();
-    assert_eq!((cells.iter().count(), total), (20_001, 21_000));
+    assert_eq!((cells.len(), total), (20_001, 21_000));
 }
