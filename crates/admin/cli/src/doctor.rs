@@ -190,7 +190,8 @@ impl AuditArgs {
         let mut all: Vec<Response<AuditEntry>> = Vec::new();
         let mut before = None;
         while all.len() < self.last {
-            let page = context.client.call(audit::LIST.with_query(&ListAuditQuery { before })).await?;
+            let query = ListAuditQuery { before, ..ListAuditQuery::default() };
+            let page = context.client.call(audit::LIST.with_query(&query)).await?;
             // Keep each entry's original JSON for `--output json`.
             let entries = Vec::<Response<AuditEntry>>::deserialize(&page.json()["events"]);
             all.extend(entries.map_err(|error| Failure::unexpected_response(&error))?);

@@ -65,7 +65,7 @@ impl EventsCommand {
                 }
             }
             EventsCommand::At { index } => {
-                let query = PastClusterStateQuery { all_quotas: true };
+                let query = PastClusterStateQuery { all_quotas: true, names: false };
                 let state = context.client.call(events::STATE_AT.with_query(&query).at(index)).await?;
                 context.output.show(&state, |state| render_state(state))
             }

@@ -1,6 +1,7 @@
 //! A node's persistent data: keys and their limits, prices, usage, and the database that stores them.
 
 pub mod alerts;
+pub mod audit_filter;
 pub mod batches;
 pub mod cache_settings;
 pub mod capture;

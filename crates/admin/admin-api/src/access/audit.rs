@@ -9,15 +9,41 @@ const TAG: Tag = Tag { name: "Audit log", description: "See who changed what, an
 
 /// `GET /audit`
 pub const LIST: Endpoint<ListAuditQuery, NoBody, AuditLog> =
-    Endpoint::new("get", "/audit", TAG, "list_audit_entries", "List audit log entries, newest first");
+    Endpoint::new("get", "/audit", TAG, "list_audit_entries", "List audit log entries, newest first").description(
+        "A request with filters searches 100,000 entries at a time, so a page can be short or empty. Continue until \
+         `next` is `null`.",
+    );
 
-/// The pagination parameters for listing the audit log.
+/// The filters and pagination parameters for the audit log. An entry must match all filters that are set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListAuditQuery {
     /// The pagination cursor. Pass the `next` value of the previous page to get older entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = i64::MAX))]
     pub before: Option<u64>,
+    /// The maximum number of entries to return, which defaults to 500.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 500))]
+    pub limit: Option<u64>,
+    /// Text in the name of the actor. The comparison ignores case.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub actor: Option<String>,
+    /// The action, e.g. `key.create`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub action: Option<String>,
+    /// The type of the changed object, e.g. `key`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_kind: Option<String>,
+    /// Text in the name of the changed object. The full name or the ID of a key, user or team also finds the changes to
+    /// its limits, and the changes under its earlier names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// The start of the time range, e.g. `yesterday at 14:10`, `2h ago` or `2026-12-24T14:10:00Z`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The exclusive end of the time range.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
 }
 
 /// One page of the audit log.

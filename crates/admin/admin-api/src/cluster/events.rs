@@ -56,6 +56,9 @@ pub struct PastClusterStateQuery {
     /// Whether to return the quotas of all keys, users and teams instead of the first 1,000.
     #[serde(default, skip_serializing_if = "is_false")]
     pub all_quotas: bool,
+    /// Whether to include the current name of each quota's owner. The names are omitted during a database outage.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub names: bool,
 }
 
 /// A page of the event log.
@@ -140,6 +143,9 @@ pub struct PastNodeState {
 pub struct PastQuotaState {
     /// The key, user or team that has the quota, as `key:ID`, `user:ID` or `team:ID`.
     pub scope: String,
+    /// The current name of the key, user, team or session. It is included only if you set `names`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// The name of the quota or budget, e.g. `tokens_per_day`. The name determines the unit of `limit`, `used` and
     /// `pending`: tokens, requests or nano-USD.
     pub quota: String,

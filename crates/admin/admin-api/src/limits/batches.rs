@@ -14,6 +14,10 @@ const TAG: Tag = Tag {
 pub const LIST: Endpoint<ListBatchesQuery, NoBody, BatchList> =
     Endpoint::new("get", "/batches", TAG, "list_batches", "List batches for all API keys, newest first");
 
+/// `GET /batches/{batch}`
+pub const GET: Endpoint<NoQuery, NoBody, BatchSummary> =
+    Endpoint::new("get", "/batches/{batch}", TAG, "get_batch", "Get the status of a batch");
+
 /// `DELETE /batches/{batch}`
 pub const CANCEL: Endpoint<NoQuery, NoBody, BatchSummary> =
     Endpoint::new("delete", "/batches/{batch}", TAG, "cancel_batch", "Cancel a batch")

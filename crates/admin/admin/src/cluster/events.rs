@@ -183,7 +183,7 @@ fn past_node_state(state: &State, id: NodeId) -> PastNodeState {
 fn past_quota_state(scope: Scope, view: &QuotaView) -> PastQuotaState {
     let scope = format::scope(scope);
     let quota = quota_name(view.kind).to_owned();
-    PastQuotaState { scope, quota, limit: view.limit.most, used: view.used, pending: view.pending }
+    PastQuotaState { scope, name: None, quota, limit: view.limit.most, used: view.used, pending: view.pending }
 }
 
 /// Returns the admin API name of a node's status, e.g. `whole` for an active node or `draining`.

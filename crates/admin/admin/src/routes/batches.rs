@@ -29,6 +29,14 @@ pub(super) async fn list(State(admin): State<Admin>, input: Input<ListBatchesQue
     Ok(Reply::ok(&BatchList { batches: summaries(&admin, &batches).await, next }))
 }
 
+pub(super) async fn show(State(admin): State<Admin>, PathName(name): PathName, _: Input) -> Outcome<BatchSummary> {
+    let unknown = || AdminError::not_found("batch", &name);
+    let id = Batch::parse_id(&name).ok_or_else(unknown)?;
+    let batch = BatchStore::new(admin.identity.clone()).batch(id, cluster_wall_us()).await;
+    let batch = batch.map_err(StoreError::Down)?.ok_or_else(unknown)?;
+    Ok(Reply::ok(&summaries(&admin, &[batch]).await[0]))
+}
+
 pub(super) async fn cancel(State(admin): State<Admin>, PathName(name): PathName, _: Input) -> Outcome<BatchSummary> {
     let unknown = || AdminError::not_found("batch", &name);
     let store = BatchStore::new(admin.identity.clone());

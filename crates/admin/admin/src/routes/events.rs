@@ -2,13 +2,19 @@
 //! respond from its own disk.
 
 use super::Admin;
+use super::audit_log::scope_by_id;
 use super::fields::PathName;
 use super::handler::{Input, Outcome, Reply};
 use super::period::parse_bound;
 use crate::error::AdminError;
-use admin_api::cluster::events::{EventPage, ListEventsQuery, PAGE_SIZE, PastClusterState, PastClusterStateQuery};
+use admin_api::cluster::events::{
+    EventPage, ListEventsQuery, PAGE_SIZE, PastClusterState, PastClusterStateQuery, PastQuotaState,
+};
 use axum::extract::State;
+use engine::session_names::display_name;
+use ledger::model::{Scope, ScopeKind};
 use std::time::Duration;
+use store::identity::parse_id;
 
 pub(super) async fn list(State(admin): State<Admin>, input: Input<ListEventsQuery>) -> Outcome<EventPage> {
     let ListEventsQuery { from, last, wait_ms } = input.query()?;
@@ -22,7 +28,7 @@ pub(super) async fn state_at(
     PathName(at): PathName,
     input: Input<PastClusterStateQuery>,
 ) -> Outcome<PastClusterState> {
-    let PastClusterStateQuery { all_quotas } = input.lenient_query()?;
+    let PastClusterStateQuery { all_quotas, names } = input.lenient_query()?;
     let problem = || {
         AdminError::invalid(
             "index",
@@ -37,5 +43,23 @@ pub(super) async fn state_at(
             admin.capacity.index_at(moment.wall_us).await?
         }
     };
-    Ok(Reply::ok(&admin.capacity.ledger_at(index, all_quotas).await?))
+    let mut state = admin.capacity.ledger_at(index, all_quotas).await?;
+    if names {
+        add_names(&admin, &mut state.quotas).await;
+    }
+    Ok(Reply::ok(&state))
+}
+
+async fn add_names(admin: &Admin, quotas: &mut [PastQuotaState]) {
+    let session_name = |scope: &str| {
+        let id = parse_id(scope.strip_prefix("session:")?)?;
+        Some(display_name(&admin.sessions.get(Scope { kind: ScopeKind::Session, id })?))
+    };
+    let mut scopes: Vec<Scope> = quotas.iter().filter_map(|quota| scope_by_id(&quota.scope)).collect();
+    scopes.dedup();
+    let names = admin.identity.names(&scopes).await;
+    for quota in quotas {
+        let owner = scope_by_id(&quota.scope).and_then(|scope| names.get(&scope).cloned());
+        quota.name = owner.or_else(|| session_name(&quota.scope));
+    }
 }

@@ -10,6 +10,7 @@ use super::{
     Actor, AuditEvent, Database, IdempotentRequest, Identity, Key, KeyChange, KeyHash, KeyRef, NewKey, NewOwner, Owner,
     OwnerChange, OwnerRef, Secret, StoreError, StoredPrice,
 };
+use crate::audit_filter::AuditFilter;
 use crate::db::Lane;
 use crate::identity::Caller;
 use futures_util::future::BoxFuture;
@@ -411,16 +412,19 @@ impl Identity {
         let _ = tokio::time::timeout(self.add_latency_allowance(AUDIT_TIMEOUT), writing).await;
     }
 
-    /// Returns one page of audit events, newest first. If `before` is set, only events with a lower ID are returned.
+    /// Returns up to `limit` matching audit events with an ID below `before`, newest first, and the `before` value for
+    /// the next page. A search of a long log can return a short page that is not the last.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn audit_events(&self, before: Option<u64>) -> Result<Vec<AuditEvent>, StoreError> {
-        self.run_report(
-            ReportSize::Page,
-            move |database| async move { Store::new(database).audit_events(before).await },
-        )
-        .await
+    pub async fn audit_events(
+        &self,
+        filter: AuditFilter,
+        before: Option<u64>,
+        limit: u64,
+    ) -> Result<(Vec<AuditEvent>, Option<u64>), StoreError> {
+        let search = move |database| async move { Store::new(database).audit_events(&filter, before, limit).await };
+        self.run_report(ReportSize::Page, search).await
     }
 
     /// Returns the rows of the transactional outbox: changes to limits and revocations that are committed in the

@@ -24,6 +24,7 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::replicas::GET, replicas::show),
         serve(api::replicas::RESERVE, replicas::reserve_capacity).audit_as("guarantee.set"),
         serve(api::batches::LIST, batches::list),
+        serve(api::batches::GET, batches::show),
         serve(api::batches::CANCEL, batches::cancel).audit_as("batch.cancel"),
         serve(api::caches::LIST, caches::list),
         serve(api::caches::SET, caches::set).audit_as("cache.set"),

@@ -1,7 +1,8 @@
 //! The audit log. Each event is written in the same transaction as the change that it describes. No event contains a
 //! secret.
 
-use super::{PAGE_SIZE, Store, StoreError, commit};
+use super::{Store, StoreError, commit};
+use crate::audit_filter::AuditFilter;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::identity::key::parse_id;
@@ -11,6 +12,9 @@ use ledger::model::{Scope, ScopeKind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::fmt;
+
+/// The number of events that one search examines at most, because the filters have no index.
+const SEARCHED_EVENTS_MAX: u64 = 100_000;
 
 /// The user, admin key holder or node that makes a change, as recorded in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -187,11 +191,31 @@ impl Store {
         commit(tx).await
     }
 
-    /// Returns one page of audit events, newest first. If `before` is set, only events with a lower ID are returned.
-    pub(in crate::identity) async fn audit_events(&self, before: Option<u64>) -> Result<Vec<AuditEvent>, StoreError> {
-        let query = sql("SELECT * FROM audit_events WHERE id < $1 ORDER BY id DESC LIMIT $2")
-            .bind(before.unwrap_or(u64::MAX))
-            .bind(u64::from(PAGE_SIZE));
+    /// Returns up to `limit` matching events with an ID below `before`, newest first, and the next `before` value.
+    pub(in crate::identity) async fn audit_events(
+        &self,
+        filter: &AuditFilter,
+        before: Option<u64>,
+        limit: u64,
+    ) -> Result<(Vec<AuditEvent>, Option<u64>), StoreError> {
+        let mut end = before.unwrap_or(u64::MAX);
+        let mut start = 0;
+        if *filter != AuditFilter::default() {
+            end = end.min(self.last_change_id().await? + 1);
+            start = end.saturating_sub(SEARCHED_EVENTS_MAX);
+        }
+        // `replace` tests whether a text contains another, in both databases and without special characters.
+        let query = sql("SELECT * FROM audit_events WHERE id >= $1 AND id < $2 AND at >= $3 AND at < $4 \
+             AND action = coalesce($5, action) AND target_kind = coalesce($6, target_kind) \
+             AND ($7 = '' OR replace(lower(actor), lower($7), '') <> lower(actor)) \
+             AND ($8 = '' OR replace(lower(target_name), lower($8), '') <> lower(target_name) \
+                  OR substr(target_id, length(target_id) - 31) IN ($9, $10, $11)) \
+             ORDER BY id DESC LIMIT $12")
+        .bind_all([start, end, filter.from_us.unwrap_or(0), filter.to_us.unwrap_or(u64::MAX)].map(Into::into))
+        .bind_all([&filter.action, &filter.target_kind].map(|text| text.as_deref().into()))
+        .bind_all([&filter.actor, &filter.target].map(|text| text.as_deref().unwrap_or_default().into()))
+        .bind_all(filter.target_ids.map(|id| id.map(hex::encode).as_deref().into()))
+        .bind(limit);
         let read = |row: &crate::db::sql::Row| -> Result<AuditEvent, StoreError> {
             Ok(AuditEvent {
                 id: row.unsigned("id")?,
@@ -205,6 +229,8 @@ impl Store {
                 detail: gateway_config::redact::json(serde_json::from_str(&row.text("detail")?).unwrap_or_default()),
             })
         };
-        self.fetch_all(query).await?.iter().map(read).collect()
+        let events = self.fetch_all(query).await?.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+        let last_of_full_page = events.last().filter(|_| events.len() as u64 == limit).map(|event| event.id);
+        Ok((events, last_of_full_page.or((start > 1).then_some(start))))
     }
 }

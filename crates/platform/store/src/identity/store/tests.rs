@@ -146,8 +146,16 @@ async fn a_key_lives(store: &Store) {
     assert_eq!(store.revoke_key(key.caller.key_id, &actor()).await.unwrap().revoked_at, revoked.revoked_at);
     assert!(store.find(&secret.hash()).await.unwrap().unwrap().revoked);
     assert!(store.active_keys(None, 100).await.unwrap().iter().all(|(hash, ..)| *hash != secret.hash()));
-    let actions: Vec<_> =
-        store.audit_events(None).await.unwrap().into_iter().map(|event| (event.action, event.actor)).collect();
+    let (events, _) = store.audit_events(&Default::default(), None, 10).await.unwrap();
+    let filter = crate::audit_filter::AuditFilter {
+        actor: Some("ANN (".to_owned()),
+        action: Some("key.update".to_owned()),
+        target: Some("another name".to_owned()),
+        target_ids: [Some(key.caller.key_id), None, None],
+        ..Default::default()
+    };
+    assert_eq!(store.audit_events(&filter, None, 10).await.unwrap(), (vec![events[1].clone()], None));
+    let actions: Vec<_> = events.into_iter().map(|event| (event.action, event.actor)).collect();
     let by = "ann (tok_12345678)".to_owned();
     let expected = ["key.revoke", "key.update", "key.create"].map(|action| (action.to_owned(), by.clone()));
     assert_eq!(actions, expected);
