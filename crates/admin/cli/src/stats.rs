@@ -107,7 +107,8 @@ impl StatsArgs {
         }
         let (by, heading) = by.map(Label::describe).unzip();
         let selects_caller = key.is_some() || user.is_some() || team.is_some();
-        let query = StatsQuery { key, user, team, options: StatsOptions { by, top, step_s, model, target, tag, time } };
+        let options = StatsOptions { by, top, step_s, model, resolve_models: false, target, tag, time };
+        let query = StatsQuery { key, user, team, options };
         let stats = match context.client.call(stats::GET.with_query(&query)).await {
             Err(Failure::NotAllowed(message)) if !selects_caller => {
                 match context.client.call(stats::GET_OWN.with_query(&query.options)).await {

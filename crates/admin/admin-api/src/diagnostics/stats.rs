@@ -84,6 +84,10 @@ pub struct StatsOptions {
     /// Includes only the requests for this model name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
+    /// Whether `model` and `by=model` refer to the configured model instead of the requested name. If true, requests
+    /// for an alias, or for a name that matches a wildcard, count under the model that they resolved to.
+    #[serde(default, skip_serializing_if = "crate::is_false")]
+    pub resolve_models: bool,
     /// Includes only the requests that this target served.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,

@@ -67,7 +67,7 @@ async fn load(
     callers: StatsFilter,
     shows_model_limits: bool,
 ) -> Result<Stats, AdminError> {
-    let StatsOptions { by, top, step_s, model, target, tag, time } = options;
+    let StatsOptions { by, top, step_s, model, resolve_models, target, tag, time } = options;
     if by.is_none() && top.is_some() {
         return Err(AdminError::invalid("top", "`top` limits the number of groups. Set `by` too, or remove `top`."));
     }
@@ -75,7 +75,7 @@ async fn load(
     let query = stats::StatsQuery {
         from_us: range.start,
         to_us: range.end,
-        filter: StatsFilter { model, target, tag, ..callers },
+        filter: StatsFilter { model, resolves_models: resolve_models, target, tag, ..callers },
         by: by.map(grouping),
         step_us: step_s.map(|step_s| step_s * SECOND_US),
         top: Some(top.unwrap_or(DEFAULT_TOP) as usize),

@@ -45,6 +45,8 @@ pub struct StatsFilter {
     pub team: Option<[u8; 16]>,
     /// The model name, as in usage reports.
     pub model: Option<String>,
+    /// Whether `model` and the grouping by model use the configured model, where it is known, instead of the name.
+    pub resolves_models: bool,
     /// The configured model that the model name resolved to.
     pub pool: Option<String>,
     /// Patterns, one of which must match the model name or the configured model.
@@ -256,6 +258,7 @@ impl Scan {
     fn select_route(&mut self, [model, pool, target]: &Route<&str>) -> Selection {
         let differs = |wanted: &Option<String>, name: &str| wanted.as_deref().is_some_and(|wanted| wanted != name);
         let filter = &self.filter;
+        let model = if filter.resolves_models && !pool.is_empty() { pool } else { model };
         if differs(&filter.model, model)
             || differs(&filter.pool, pool)
             || differs(&filter.target, target)
@@ -289,7 +292,7 @@ impl Scan {
 }
 
 fn smallest_layout(filter: &StatsFilter, by: Option<Grouping>) -> Layout {
-    let StatsFilter { key, user, team, model, pool, models, target, tag } = filter;
+    let StatsFilter { key, user, team, model, resolves_models: _, pool, models, target, tag } = filter;
     let needs_caller = key.is_some() || user.is_some() || matches!(by, Some(Grouping::Key | Grouping::User));
     let needs_tag = tag.is_some() || by == Some(Grouping::Tag);
     let filters_routes = model.is_some() || pool.is_some() || models.is_some() || target.is_some();
