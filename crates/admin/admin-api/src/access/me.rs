@@ -96,6 +96,8 @@ pub struct Me {
 pub struct CallerKey {
     /// The key's name.
     pub name: String,
+    /// The groups of routes that the key can call, e.g. `chat` or `admin`.
+    pub scopes: Vec<String>,
     /// The first 12 characters of the secret.
     pub prefix: String,
     /// The time at which the key expires, in RFC 3339 format.

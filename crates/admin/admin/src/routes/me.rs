@@ -63,6 +63,7 @@ pub(super) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
         admin: false,
         key: Some(CallerKey {
             name: caller.key_name.to_string(),
+            scopes: key_scopes(&caller),
             prefix: caller.key_prefix.to_string(),
             expires_at: caller.expires_at.map(rfc3339),
         }),
@@ -77,6 +78,11 @@ pub(super) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
         capture: super::capture::settings::notices(&admin, &caller).await?,
         models: allowed_models(&admin, |model| caller.models.allows(model)),
     }))
+}
+
+fn key_scopes(caller: &Caller) -> Vec<String> {
+    let allowed = RouteGroup::ALL.into_iter().filter(|group| caller.scopes.allows(*group));
+    allowed.map(|group| group.as_str().to_owned()).collect()
 }
 
 /// Converts an `Option` to a response field that serializes `None` as an explicit `null` instead of being omitted.
