@@ -498,8 +498,10 @@ async fn the_console_configures_the_firewall_and_shows_its_findings() {
         assert_eq!(admin.post("/console/call", fields, "same-origin").await.status(), 303);
     }
     app.client.chat(&support::client::chat_body("m", "mail ann@example.com", 20)).await.unwrap();
-    let page = admin.get("/console/firewall?by=key").await.1;
-    for expected_text in ["monitor for all requests", "mail [xxx@example.com]", "model m"] {
+    for (tab, expected_text) in
+        [("rules", ">Email address</a>"), ("matches&by=key", "mail [xxx@example.com]"), ("settings", ">Model m<")]
+    {
+        let page = admin.get(&format!("/console/firewall?tab={tab}")).await.1;
         assert!(page.contains(expected_text), "{expected_text}: {page}");
     }
 }

@@ -8,7 +8,9 @@ pub(crate) const STYLE: &str = concat!(
     include_str!("assets/base.css"),
     include_str!("assets/shell.css"),
     include_str!("assets/components.css"),
+    include_str!("assets/choices.css"),
     include_str!("assets/charts.css"),
+    include_str!("assets/operations.css"),
     include_str!("assets/pages.css"),
 );
 

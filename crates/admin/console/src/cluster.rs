@@ -1,63 +1,111 @@
 //! The Cluster page: the status of each node, with buttons to drain a node and to back up the cluster state.
 
-use crate::formatting::{count, or_dash};
-use crate::layout::{Page, button, items, table};
-use crate::ui::{Tone, badge, icon};
+use crate::formatting::{count, took};
+use crate::layout::{Page, button, items};
+use crate::ui::{Cell, Column, Table, Tile, Tone, Unit, badge, icon};
 use crate::view::View;
 use admin_api::cluster::database::{self, DatabaseNode};
-use admin_api::cluster::members::{self, ClusterStatus};
-use icondata_lu::LuDownload;
+use admin_api::cluster::members::{self, ClusterNode, ClusterStatus};
+use icondata_lu::{LuDownload, LuServer};
 use maud::{Markup, html};
+
+const COLUMNS: [Column; 8] = [
+    Column::text("Node"),
+    Column::text("Status"),
+    Column::text("Role"),
+    Column::text("Version"),
+    Column::text("Database"),
+    Column::number("Round trip"),
+    Column::number("Replication lag"),
+    Column::number("Actions"),
+];
 
 pub(crate) async fn page(view: &View) -> Page {
     let (cluster, databases) = tokio::join!(
         view.admin.fetch_optional(members::STATUS.request()),
         view.admin.fetch_optional(database::STATUS.request()),
     );
-    let backup = html! {
-        a.button href="/console/files/ledger.backup" download { (icon(LuDownload)) "Back up cluster state" }
+    let databases = items(databases.as_ref(), |status| &status.nodes);
+    let can_drain = view.is_root() && cluster.as_ref().is_some_and(|cluster| cluster.nodes.len() > 1);
+    let rows =
+        cluster.as_ref().map(|cluster| cluster.nodes.iter().map(|node| row(view, cluster, node, databases)).collect());
+    let content = html! {
+        @if let Some(cluster) = &cluster { (summary(cluster)) }
+        (Table::new(view, "Nodes", &COLUMNS[..COLUMNS.len() - usize::from(!can_drain)], rows))
     };
-    Page::new("Cluster", nodes_table(view, cluster.as_ref(), &databases.unwrap_or_default().nodes))
+    let backup = html! { @if view.is_root() {
+        a.button href="/console/files/ledger.backup" download { (icon(LuDownload)) "Back up cluster state" }
+    } };
+    Page::new("Cluster", content)
         .with_description("The nodes that serve requests and share limits.")
         .with_actions(backup)
         .refresh_every(3)
 }
 
-fn nodes_table(view: &View, cluster: Option<&ClusterStatus>, databases: &[DatabaseNode]) -> Markup {
-    let nodes = items(cluster, |cluster| &cluster.nodes);
-    let several = nodes.len() > 1;
-    let rows: Vec<Vec<Markup>> = nodes.iter().map(|node| {
-        let id = node.id;
-        // `draining`, `drained` or `fenced`. The field is absent while the node is in service.
-        let part = node.part.as_ref();
-        let is_leader = cluster.is_some_and(|cluster| cluster.leader_id == Some(id));
-        let indexes = cluster.map(|cluster| cluster.committed_index).zip(node.applied_index);
-        let database = databases.iter().find(|database| database.node == id);
-        vec![
-            html! { (id) @if is_leader { " " (badge(Tone::Info, "Leader")) } },
-            html! { (node.addr) },
-            html! {
-                @if node.alive {
-                    (badge(Tone::Success, "Healthy")) @if let Some(part) = part { " " (badge(Tone::Warning, part)) }
-                } @else { (badge(Tone::Danger, "Not responding")) }
-            },
-            html! {
-                @if let Some((committed, applied)) = indexes {
-                    (count(committed.saturating_sub(applied))) " entries"
-                } @else { "–" }
-            },
-            html! { (or_dash(node.version.as_ref())) },
-            html! { (or_dash(database.and_then(|database| database.name.as_ref()))) },
-            html! { @if several {
-                @if part.is_some() { (button(view, &format!("delete /cluster/members/{id}/drain"), &[], "Undrain")) }
-                @else { (button(view, &format!("put /cluster/members/{id}/drain"), &[], "Drain")) }
-            } },
-        ]
-    }).collect();
-    table(
-        &["Node", "Address", "Status", "Replication lag", "Version", "Database", ""],
-        cluster.is_some(),
-        &rows,
-        &html! { "No nodes found." },
-    )
+fn summary(cluster: &ClusterStatus) -> Markup {
+    let nodes = |is_counted: fn(&ClusterNode) -> bool| cluster.nodes.iter().filter(|node| is_counted(node)).count();
+    let voters = nodes(|node| node.role != "learner");
+    let spare = nodes(|node| node.role != "learner" && node.alive).saturating_sub(voters / 2 + 1);
+    let tile = |label, value: usize| Tile::new(label, Unit::Count, Some(value as f64));
+    html! {
+        @if cluster.leader_id.is_none() || !cluster.reaches_majority() {
+            p.notice { "This node cannot reach a leader and a majority of the cluster. Check the nodes below." }
+        }
+        @for difference in &cluster.file_differences { p.notice { (difference) } }
+        div.tiles {
+            (tile("Nodes", cluster.nodes.len()))
+            (tile("In service", nodes(|node| node.alive && node.part.is_none())))
+            (tile("Not responding", nodes(|node| !node.alive)))
+            (tile("Node failures tolerated", spare))
+        }
+    }
+}
+
+fn row(view: &View, cluster: &ClusterStatus, node: &ClusterNode, databases: &[DatabaseNode]) -> Vec<Cell> {
+    let role = match node.role.as_str() {
+        _ if cluster.leader_id == Some(node.id) => "Leader",
+        "learner" => "Non-voting",
+        _ => "Follower",
+    };
+    let database = databases.iter().find(|database| database.node == node.id);
+    let lag = node.applied_index.map(|applied| cluster.committed_index.saturating_sub(applied));
+    let number = |value: Option<u64>, format: fn(u64) -> String| {
+        value.map_or_else(|| Cell::optional(None), |value| Cell::number(value, &format(value)))
+    };
+    let (method, action) = if node.part.is_some() { ("delete", "Undrain") } else { ("put", "Drain") };
+    vec![
+        Cell::markup(html! { div.cell-with-icon {
+            span.cell-icon { (icon(LuServer)) }
+            div { "Node " (node.id) div.small { (node.addr) @if node.id == cluster.node_id { " (this node)" } } }
+        } }),
+        Cell::markup(status(node)),
+        Cell::text(role),
+        Cell::optional(node.version.as_deref()),
+        Cell::optional(database.and_then(|database| database.name.as_deref())),
+        number(node.round_trip_ms, |ms| took(ms * 1_000)),
+        number(lag, |entries| format!("{} {}", count(entries), if entries == 1 { "entry" } else { "entries" })),
+        Cell::markup(html! { div.cell-actions {
+            (button(view, &format!("{method} /cluster/members/{}/drain", node.id), &[], action))
+        } }),
+    ]
+}
+
+fn status(node: &ClusterNode) -> Markup {
+    let (tone, status) = match node.part.as_deref() {
+        Some("fenced") => (Tone::Danger, "Fenced"),
+        _ if !node.alive => (Tone::Danger, "Not responding"),
+        Some("drained") => (Tone::Neutral, "Drained"),
+        Some(_) => (Tone::Warning, "Draining"),
+        None => (Tone::Success, "Healthy"),
+    };
+    html! {
+        (badge(tone, status))
+        @if let Some(problem) = &node.refused { div.small.bad { (problem) } }
+        @for warning in &node.warnings { div.small.warn { @match warning.as_str() {
+            "certificate_expired" => "The certificate has expired.",
+            "certificate_expires_soon" => "The certificate expires soon.",
+            "clock_off" | "clocks_differ" => "The clock differs from other nodes.",
+            other => (other),
+        } } }
+    }
 }

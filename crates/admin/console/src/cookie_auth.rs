@@ -44,7 +44,17 @@ pub struct CookieAuth {
 /// Returns a sign-in link for the console at `address`. Opening the link within `LINK_TTL_S` seconds starts a session
 /// with the permissions of `admin_key`.
 pub fn link(address: SocketAddr, admin_key: &str) -> String {
-    let ticket = CookieAuth::new(admin_key).links.encrypt(&ticket_text(admin_key, &Account::default(), LINK_TTL_S));
+    link_for_account(address, admin_key, &Account::default(), admin_key)
+}
+
+/// Returns a link like [`link`] that signs in with `api_key`, which belongs to the `root_admin` user `name`.
+pub fn link_for_root_admin(address: SocketAddr, admin_key: &str, name: &str, api_key: &str) -> String {
+    let account = Account { role: Some("root_admin".to_owned()), name: Some(name.to_owned()) };
+    link_for_account(address, admin_key, &account, api_key)
+}
+
+fn link_for_account(address: SocketAddr, admin_key: &str, account: &Account, bearer: &str) -> String {
+    let ticket = CookieAuth::new(admin_key).links.encrypt(&ticket_text(bearer, account, LINK_TTL_S));
     format!("http://{address}/console/enter/{ticket}")
 }
 
@@ -170,19 +180,22 @@ async fn render_sign_in(console: &Console, to: &str, error_message: Option<&str>
     let body = html! {
         form.door method="post" action="/console/sign-in" data-plain {
             h1 { "Sign in to the console" }
-            @if let Some(error_message) = error_message { p.bad role="alert" { (error_message) } }
+            @if let Some(error_message) = error_message { p.notice role="alert" { (error_message) } }
             @for issuer in &issuers {
                 @let name = &issuer.name;
                 a.button.primary href=(format!("/console/sign-in/{}?to={}", url_segment(name), url_segment(to))) {
                     "Sign in with " (name)
                 }
             }
-            label { "Key" input type="password" name="key" autocomplete="current-password" required autofocus[issuers.is_empty()]; }
+            @if !issuers.is_empty() { p.divider { "or" } }
+            label {
+                "Key"
+                input type="password" name="key" placeholder="Your API key or the admin key"
+                    autocomplete="current-password" required autofocus[issuers.is_empty()];
+            }
             input type="hidden" name="to" value=(to);
             button.primary[issuers.is_empty()] { "Sign in" }
-            p.quiet {
-                "Enter your API key or the admin key. " code { "gatewayd dev" } " stores the admin key in " code { "data/dev/admin-key" } "."
-            }
+            p.hint { "In development mode, the admin key is in " code { "data/dev/admin-key" } "." }
         }
     };
     (status, layout::bare_page("Sign in", &body)).into_response()

@@ -4,6 +4,8 @@
 //! after a colon gives the field's type: `count`, `dollars`, `days`, `texts` (separated by commas), `items` (one field
 //! per item), `flag`, `per_million` (dollars per million tokens) or `json` (a value that the page generated).
 //!
+//! The types `counts` (separated by commas), `lines` (one text per line) and `decimal` are also available.
+//!
 //! In an edit form, `_was.NAME` contains the stored value of the field `NAME`. An unchanged field is then omitted. An
 //! emptied field is sent as 0 if it is a limit, and as `null` otherwise.
 
@@ -98,6 +100,11 @@ fn parse_field(name: &str, kind: &str, value: &str) -> Result<Value, String> {
         },
         "json" => serde_json::from_str(value).map_err(|error| format!("{name}: {error}"))?,
         "flag" => true.into(),
+        "counts" => value.split(',').map(|item| parse_field(name, "count", item.trim())).collect::<Result<_, _>>()?,
+        "lines" => value.lines().map(str::trim).filter(|line| !line.is_empty()).collect(),
+        "decimal" => (value.parse().ok().and_then(serde_json::Number::from_f64))
+            .ok_or_else(|| format!("`{value}` is not a number. Enter a number, e.g. 5 or 0.5."))?
+            .into(),
         "texts" => value.split(',').map(str::trim).filter(|text| !text.is_empty()).collect::<Vec<_>>().into(),
         _ => value.into(),
     })

@@ -63,6 +63,11 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
         Ok(response) => response,
         Err(error) => return error.into_response(),
     };
+    let test_result = crate::alerts::test_result(&path, &response, &back)
+        .or_else(|| crate::guardrails::test_result(&path, body.as_ref(), &response));
+    if let Some(result) = test_result {
+        return layout::bare_page("Test result", &result).into_response();
+    }
     // The response's type depends on the form. Most responses match neither of these types.
     if let Ok(KeyWithSecret { key: Some(secret), details }) = KeyWithSecret::deserialize(&response)
         && !details.prefix.is_empty()

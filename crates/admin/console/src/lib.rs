@@ -4,6 +4,7 @@
 //! do everything that a page does, with the same roles and the same audit log.
 
 mod admin;
+mod alerts;
 mod assets;
 mod audit_format;
 mod audit_log;
@@ -15,12 +16,13 @@ mod confirmation;
 mod cookie_auth;
 mod device;
 mod explanation;
-mod firewall;
+mod error_page;
 mod form;
 mod form_body;
 mod form_submit;
 mod formatting;
 mod gallery;
+mod guardrails;
 mod impact;
 mod layout;
 mod limit_history;
@@ -149,8 +151,11 @@ async fn serve_page(State(console): State<Console>, request: Request) -> Respons
         return Redirect::to(&format!("/console/{home}")).into_response();
     }
     let headers = request.headers();
+    if let Some(url) = search::request_url(&view) {
+        return Redirect::to(&url).into_response();
+    }
     let is_live = headers.get(ACCEPT).is_some_and(|accept| accept == "text/event-stream");
-    match page(&view).await {
+    match page(&view).await.and_then(|page| error_page::check_access(&view, page)) {
         _ if view.admin.is_signed_out() => {
             cookie_auth::page(&console, &request, Some("Your session has expired. Sign in again.")).await
         }
@@ -159,7 +164,7 @@ async fn serve_page(State(console): State<Console>, request: Request) -> Respons
             live_updates::event(&view, &page, last_seen).into_response()
         }
         Ok(page) => layout::full_page(&view, page).into_response(),
-        Err(error) => error.into_response(),
+        Err(error) => error_page::render(&view, &error),
     }
 }
 
@@ -183,7 +188,9 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
         ["logs", "impact"] => Ok(impact::page(view).await),
         ["logs", id] => Ok(requests::detail_page(view, id).await),
         ["batches"] => Ok(batches::page(view).await),
-        ["guardrails"] => Ok(firewall::page(view).await),
+        ["guardrails"] => Ok(guardrails::page(view).await),
+        ["guardrails", name] => guardrails::detail_page(view, name).await,
+        ["alerts"] => Ok(alerts::page(view).await),
         ["audit"] => Ok(audit_log::page(view).await),
         ["audit", "limits"] => Ok(limit_history::page(view).await),
         ["cluster"] => Ok(cluster::page(view).await),

@@ -55,6 +55,7 @@ pub(crate) static MENU: [(&str, &[MenuEntry]); 4] = [
     (
         "Operations",
         &[
+            MenuEntry::new("alerts", "Alerts", icons::LuBell),
             MenuEntry::new("audit", "Audit log", icons::LuHistory),
             MenuEntry::new("cluster", "Cluster", icons::LuServer),
         ],

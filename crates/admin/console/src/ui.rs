@@ -3,6 +3,7 @@
 mod axis;
 mod badge;
 mod chart;
+mod choices;
 mod copy;
 mod danger_zone;
 mod dialog;
@@ -17,6 +18,7 @@ mod unit;
 
 pub(crate) use badge::{Tone, badge};
 pub(crate) use chart::{Bucket, Chart, ChartKind, Series};
+pub(crate) use choices::{Choices, shown_when, unique_name};
 pub(crate) use copy::{code_block, copy_button};
 pub(crate) use danger_zone::DangerZone;
 pub(crate) use dialog::{Dialog, dialog_link};

@@ -7,7 +7,8 @@ function clearErrors(form) {
 
 // Shows an error below the field that caused it, or next to the submit button if the form has no such field.
 function showError(form, message, name) {
-  const isCause = ({ dataset }) => dataset.field === name || dataset.field.endsWith(`.${name}`);
+  // The field `_of` is the name in the route's path.
+  const isCause = ({ dataset }) => dataset.field.replace(/^_of$/, 'name') === name || dataset.field.endsWith(`.${name}`);
   const field = [...form.querySelectorAll('.field')].find(isCause);
   const code = textContent => Object.assign(document.createElement('code'), { textContent });
   const parts = message.split('`').map((part, index) => index % 2 ? code(part) : part);
@@ -19,6 +20,8 @@ function showError(form, message, name) {
 
 // Shows a confirmation or a result above the page. Canceling a confirmation returns to the form.
 function showResponse(panel, form) {
+  const place = form.querySelector('[data-result]');
+  if (place) return place.replaceChildren(panel);
   const dialog = document.createElement('dialog');
   const done = panel.querySelector('[data-done]');
   dialog.setAttribute('aria-label', panel.querySelector('h1').textContent);
@@ -55,6 +58,25 @@ on('submit', 'form:not([data-plain])', async (form, event) => {
     showError(form, 'This node is not responding. Check whether the change was saved before you try again.');
   }
   button?.removeAttribute('aria-busy');
+});
+
+// The behavior of `ui/choices.rs`. A disabled fieldset is neither validated nor sent.
+function showDependentFields(root) {
+  for (const fields of root.querySelectorAll('fieldset[data-control]')) {
+    const values = fields.dataset.values.split(' ');
+    const isMatch = control => control.name === fields.dataset.control && values.includes(control.value);
+    fields.disabled = fields.hidden = ![...fields.form.querySelectorAll('select, input:checked')].some(isMatch);
+  }
+}
+on('change', 'form', showDependentFields);
+document.addEventListener('DOMContentLoaded', () => showDependentFields(document));
+
+on('input', '[data-taken] input', input => {
+  const name = input.value.trim();
+  const isTaken = name && input.closest('[data-taken]').dataset.taken.split('\n').includes(name);
+  const message = isTaken ? `The name "${name}" is already in use. Choose another name.` : '';
+  input.setCustomValidity(message);
+  input.closest('.field').querySelector('.field-error').textContent = message;
 });
 
 // The Back button can restore a page that was left during a submission.
