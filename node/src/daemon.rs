@@ -2,6 +2,7 @@
 
 mod data_dir;
 mod dev;
+mod dev_demo;
 mod dev_models;
 mod file_limit;
 mod log;
@@ -191,7 +192,13 @@ async fn serve(mut plan: StartupPlan, files_max: Option<u64>, cores: Cores) -> a
     if let Some(reload) = reload {
         reload.start(&jobs, node.admin());
     }
+    let demo = plan.dev.as_ref().and_then(|banner| banner.pending_demo(node.admin())).transpose()?;
     let mut serving = node.serve(cores)?;
+    let stop_demo = tokio_util::sync::CancellationToken::new();
+    let console_link = match demo {
+        Some(demo) => demo.start(serving.address(), &data_dir, stop_demo.clone()).await?,
+        None => None,
+    };
     let ready = ready::ReadyFile::write(&data_dir, serving.address(), node_id)?;
     tracing::info!(address = %serving.address(), node_id, version = env!("CARGO_PKG_VERSION"), "serving");
     // This is a no-op if no supervisor is waiting for the notification.
@@ -208,7 +215,7 @@ async fn serve(mut plan: StartupPlan, files_max: Option<u64>, cores: Cores) -> a
         );
     }
     if let (Some(banner), Some(key)) = (plan.dev, key) {
-        banner.print(serving.address(), &key, &data_dir);
+        banner.print(serving.address(), &key, &data_dir, console_link);
     }
     let failed = tokio::select! {
         () = stop.wait_first() => {
@@ -221,6 +228,7 @@ async fn serve(mut plan: StartupPlan, files_max: Option<u64>, cores: Cores) -> a
         }
     };
     ready.remove();
+    stop_demo.cancel();
     if failed {
         return Ok(ExitCode::from(EXIT_UNCLEAN));
     }

@@ -8,12 +8,13 @@ use crate::tidy::{files, is_test};
 use exceptions::{BLOCKING, DETACHED};
 use std::collections::{BTreeMap, BTreeSet};
 
-const SERVERS: [&str; 12] = [
+const SERVERS: [&str; 13] = [
     "crates/platform/config/src/",
     "crates/platform/config-loader/src/",
     "api/src/",
     "crates/serving/batches/src/",
     "crates/admin/console/src/",
+    "crates/admin/demo/src/",
     "crates/serving/engine/src/",
     "services/marketplace/src/",
     "crates/platform/net/src/",

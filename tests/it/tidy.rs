@@ -9,7 +9,7 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// The workspace crates that each crate may depend on.
-const LAYERS: [(&str, &[&str]); 26] = [
+const LAYERS: [(&str, &[&str]); 27] = [
     ("base", &[]),
     ("jobs", &["base"]),
     ("ledger", &[]),
@@ -74,6 +74,10 @@ const LAYERS: [(&str, &[&str]); 26] = [
         ],
     ),
     ("admin_api", &[]),
+    (
+        "demo",
+        &["admin_api", "base", "dialects", "engine", "firewall", "gateway_config", "jobs", "ledger", "raft", "store"],
+    ),
     ("console", &["admin_api", "gateway_config", "base", "store"]),
     ("config_loader", &["base", "gateway_config", "raft", "store"]),
     ("cli", &["admin", "admin_api", "base", "config_loader", "console", "gateway_config", "net", "raft", "store"]),
@@ -87,6 +91,7 @@ const LAYERS: [(&str, &[&str]); 26] = [
             "base",
             "batches",
             "console",
+            "demo",
             "engine",
             "jobs",
             "net",
@@ -103,7 +108,10 @@ const LAYERS: [(&str, &[&str]); 26] = [
 /// The workspace crates that may use each of these external dependencies. Other dependencies are unrestricted.
 const RESTRICTED_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("axum", &["api", "batches", "console", "engine", "marketplace", "admin", "support"]),
-    ("reqwest", &["cli", "gateway_config", "api", "engine", "net", "node", "admin", "store", "support", "jepsen"]),
+    (
+        "reqwest",
+        &["cli", "gateway_config", "api", "engine", "net", "node", "admin", "demo", "store", "support", "jepsen"],
+    ),
     ("sqlx", &["gateway_config", "api", "batches", "engine", "marketplace", "admin", "store"]),
     ("redis", &["gateway_config", "store"]),
     ("openraft", &["raft"]),

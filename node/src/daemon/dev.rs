@@ -3,6 +3,7 @@
 //! Dev mode runs the same node as `serve`. Only the configuration and the output differ.
 
 use super::data_dir::{DataDir, write_private};
+use super::dev_demo::{self, DemoArgs, PendingDemo};
 use super::dev_models::{self, DiscoveredProvider};
 use super::{StartupPlan, fault_messages, format_error_chain};
 use anyhow::Context;
@@ -37,6 +38,8 @@ pub(super) struct DevArgs {
     /// Do not open the console in a browser.
     #[arg(long)]
     no_browser: bool,
+    #[command(flatten)]
+    demo: DemoArgs,
 }
 
 impl DevArgs {
@@ -45,16 +48,15 @@ impl DevArgs {
     pub(super) fn plan(self) -> Result<StartupPlan, Vec<String>> {
         let mut data = None;
         let mut found = Vec::new();
+        let demo = self.demo.volume();
         let loaded = config_loader::load_with_origin(&self.sources()?, |config, origin| {
-            if let Some(warning) = apply_defaults(config, origin, Path::new("")) {
-                // If standard error is closed, there is nowhere to report the failure.
-                let _ = writeln!(std::io::stderr(), "gatewayd: warning: {warning}");
-            }
-            found = dev_models::add_providers(&mut config.api);
-            if self.local {
-                found.extend(dev_models::add_local_servers(&mut config.api));
-            }
-            data = Some(DataDir::open(&config.raft.node.data_dir).and_then(|data| ensure_admin_key(config, data)));
+            let opened = if demo.is_some() {
+                dev_demo::open_directory(config)
+            } else {
+                found = self.add_models(config, origin);
+                dev_demo::open_regular_directory(&config.raft.node.data_dir)
+            };
+            data = Some(opened.and_then(|data| ensure_admin_key(config, data)));
             if config.api.identity.admin_key.is_empty() {
                 // The data directory error is reported below. Avoid an additional error about the admin key.
                 config.api.identity.admin_key = Secret::new("unavailable");
@@ -66,28 +68,32 @@ impl DevArgs {
         let config = loaded.config;
         let data = data.expect("load_with prepares every configuration").map_err(format_error_chain)?;
         for (key, listen) in [("http.listen", &config.api.http.listen), ("peer.listen", &config.raft.peer.listen)] {
-            if !listen.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
-                return Err(vec![format!(
-                    "{key}: dev mode can only listen on a loopback address, not on {listen}; use `gatewayd serve` to \
-                     accept remote connections"
-                )]);
-            }
+            require_loopback(key, listen)?;
         }
         let banner = Banner {
             discovered: found,
             searched_local: self.local,
             opens_browser: !self.no_browser,
+            demo,
             ..Banner::from_config(&config)
         };
         Ok(StartupPlan { config, ignored, data, dev: Some(banner), files: None })
     }
 
+    /// Applies the dev mode defaults, and adds the models of the providers and local servers that are found.
+    fn add_models(&self, config: &mut Config, origin: &BTreeMap<String, Layer>) -> Vec<DiscoveredProvider> {
+        if let Some(warning) = apply_defaults(config, origin, Path::new("")) {
+            // If standard error is closed, there is nowhere to report the failure.
+            let _ = writeln!(std::io::stderr(), "gatewayd: warning: {warning}");
+        }
+        let mut found = dev_models::add_providers(&mut config.api);
+        if self.local {
+            found.extend(dev_models::add_local_servers(&mut config.api));
+        }
+        found
+    }
+
     fn sources(&self) -> Result<Sources, Vec<String>> {
-        let file = match config_loader::find_file(self.config.as_deref(), "dev") {
-            Ok(file) => file,
-            Err(fault) if self.config.is_some() => return Err(vec![fault.to_string()]),
-            Err(_) => (PathBuf::from("built-in dev configuration"), DEV_FILE.to_owned()),
-        };
         let mut flags = Vec::new();
         if let Some(dir) = &self.data_dir {
             let dir = dir.to_str().ok_or_else(|| vec!["--data-dir: the path is not valid UTF-8".to_owned()])?;
@@ -96,8 +102,28 @@ impl DevArgs {
         if let Some(listen) = self.listen {
             flags.push(("--listen", "http.listen", listen.to_string()));
         }
+        if self.demo.volume().is_some() {
+            dev_demo::warn_about_environment();
+            let file = (PathBuf::from("built-in demo configuration"), dev_demo::CONFIG_FILE.to_owned());
+            return Ok(Sources { file: Some(file), flags, ..Sources::default() });
+        }
+        let file = match config_loader::find_file(self.config.as_deref(), "dev") {
+            Ok(file) => file,
+            Err(fault) if self.config.is_some() => return Err(vec![fault.to_string()]),
+            Err(_) => (PathBuf::from("built-in dev configuration"), DEV_FILE.to_owned()),
+        };
         Ok(Sources { file: Some(file), environment: std::env::vars_os().collect(), flags })
     }
+}
+
+fn require_loopback(key: &str, listen: &str) -> Result<(), Vec<String>> {
+    if listen.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
+        return Ok(());
+    }
+    Err(vec![format!(
+        "{key}: dev mode can only listen on a loopback address, not on {listen}; use `gatewayd serve` to accept remote \
+         connections"
+    )])
 }
 
 /// Applies the dev mode defaults to `config`: the built-in test model if no models are configured, and the dev data
@@ -183,6 +209,8 @@ pub(super) struct Banner {
     searched_local: bool,
     /// Whether to open the console in a browser.
     opens_browser: bool,
+    /// The amount of sample data, or `None` outside demo mode.
+    demo: Option<demo::Volume>,
     admin_key: Secret,
 }
 
@@ -194,13 +222,18 @@ impl Banner {
         let built_in = exact_pools().find(|(_, pool)| pool.dialect == Dialect::Loopback);
         let model = built_in.or_else(|| exact_pools().next()).map(|(label, _)| label.to_owned());
         let admin_key = config.api.identity.admin_key.clone();
-        Self { model, discovered: Vec::new(), searched_local: false, opens_browser: false, admin_key }
+        Self { model, discovered: Vec::new(), searched_local: false, opens_browser: false, demo: None, admin_key }
+    }
+
+    /// Prepares the demo of the node that `admin` belongs to. Returns `None` outside demo mode.
+    pub(super) fn pending_demo(&self, admin: admin::Admin) -> Option<anyhow::Result<PendingDemo>> {
+        self.demo.map(|volume| PendingDemo::new(admin, &self.admin_key, volume))
     }
 
     /// Prints the startup banner with the base URL, the API key and two example `curl` commands. Also opens the console
-    /// in a browser if that is enabled and possible.
-    pub(super) fn print(&self, address: SocketAddr, key: &str, data_dir: &Path) {
-        let console = self.admin_key.reveal().ok().map(|admin_key| console::link(address, &admin_key));
+    /// in a browser if that is enabled and possible. Without `console`, the console link uses the admin key.
+    pub(super) fn print(&self, address: SocketAddr, key: &str, data_dir: &Path, console: Option<String>) {
+        let console = console.or_else(|| self.admin_key.reveal().ok().map(|key| console::link(address, &key)));
         let text = self.text(address, key, data_dir, console.as_deref().unwrap_or_default());
         // A closed standard output is no reason to stop.
         let _ = std::io::stdout().write_all(text.as_bytes());
@@ -224,7 +257,12 @@ impl Banner {
         for DiscoveredProvider { source: by, models, .. } in &self.discovered {
             let _ = writeln!(text, "  Models     {} (from {by})", models.join(", "));
         }
-        if self.discovered.is_empty() {
+        if self.demo.is_some() {
+            text.push_str(
+                "\nThis gateway contains sample data, and its models are simulated on this machine.\nTo start with an \
+                 empty gateway, restart without --demo.\n",
+            );
+        } else if self.discovered.is_empty() {
             let next = if self.searched_local {
                 "No Ollama, vLLM or LM Studio server was found on this machine."
             } else {
@@ -235,7 +273,7 @@ impl Banner {
                 "\nTo use a provider's models, set its API key (e.g. OPENAI_API_KEY) and restart.\n{next}"
             );
         }
-        let Some(model) = &self.model else { return text };
+        let Some(model) = self.demo.map(|_| demo::EXAMPLE_MODEL).or(self.model.as_deref()) else { return text };
         for (title, flag, stream) in
             [("Send a test request", "", ""), ("Send a streaming request", " -N", r#","stream":true"#)]
         {
@@ -329,6 +367,7 @@ mod tests {
             discovered: Vec::new(),
             searched_local: false,
             opens_browser: false,
+            demo: None,
             admin_key: Secret::default(),
         };
         let text = banner.text("127.0.0.1:8081".parse().unwrap(), "tok_x", Path::new("data/dev"), "http://c");

@@ -107,6 +107,8 @@ pub(super) const BLOCKING: &[(&str, &[&str])] = &[
             "node/src/daemon.rs: run",
             "node/src/daemon/data_dir.rs",
             "node/src/daemon/dev.rs",
+            "node/src/daemon/dev_demo.rs",
+            "crates/admin/demo/src/state.rs",
             "node/src/daemon/dev_models.rs",
             "node/src/daemon/migrate.rs",
             "node/src/daemon/ready.rs",

@@ -2,6 +2,7 @@
 
 pub mod database;
 pub mod events;
+pub mod instance;
 pub mod marketplace;
 pub mod marketplace_trades;
 pub mod members;

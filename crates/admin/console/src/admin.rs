@@ -109,11 +109,14 @@ pub(crate) struct Admin {
     /// Messages to show on the page about data that could not be fetched or is out of date.
     notices: Mutex<Vec<String>>,
     is_signed_out: Mutex<bool>,
+    /// Whether the gateway has reported that it contains sample data.
+    pub(crate) has_sample_data: Mutex<bool>,
 }
 
 impl Admin {
     pub(crate) fn new(routes: Router, known: std::sync::Arc<FallbackCache>, bearer: String, caller: Caller) -> Self {
-        Self { routes, cache: known, bearer, caller, notices: Mutex::default(), is_signed_out: Mutex::default() }
+        let [is_signed_out, has_sample_data] = [false; 2].map(Mutex::new);
+        Self { routes, cache: known, bearer, caller, notices: Mutex::default(), is_signed_out, has_sample_data }
     }
 
     /// Sends an in-process HTTP request to the gateway's API as the signed-in user, and returns the raw response. `uri`

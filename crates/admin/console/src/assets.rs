@@ -7,6 +7,7 @@ pub(crate) const STYLE: &str = concat!(
     include_str!("assets/tokens.css"),
     include_str!("assets/base.css"),
     include_str!("assets/shell.css"),
+    include_str!("assets/sample_data.css"),
     include_str!("assets/components.css"),
     include_str!("assets/choices.css"),
     include_str!("assets/charts.css"),

@@ -123,6 +123,7 @@ pub(crate) fn full_page(view: &View, page: Page) -> Html<String> {
         a.skip href="#main" { "Skip to content" }
         (shell::navigation(view))
         main #main data-time-zone=(view.calendar.name()) {
+            (crate::sample_data::banner(view))
             (page.dialog)
             @if let Some(parent) = parent { a.back href=(parent.url()) { (icon(LuChevronLeft)) (parent.title) } }
             div.page-header {

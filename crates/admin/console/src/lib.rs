@@ -38,6 +38,7 @@ mod playground;
 mod preview;
 mod replicas;
 mod requests;
+mod sample_data;
 mod search;
 mod shell;
 mod sign_in;
@@ -71,7 +72,7 @@ use http::{Extensions, HeaderName, HeaderValue, Method};
 use std::sync::Arc;
 
 pub use audit_format::describe_change;
-pub use cookie_auth::{CookieAuth, link};
+pub use cookie_auth::{CookieAuth, link, link_for_root_admin};
 
 /// The content security policy, which forbids external resources, inline scripts and framing.
 const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; \
@@ -155,6 +156,9 @@ async fn serve_page(State(console): State<Console>, request: Request) -> Respons
         return Redirect::to(&url).into_response();
     }
     let is_live = headers.get(ACCEPT).is_some_and(|accept| accept == "text/event-stream");
+    if !is_live {
+        sample_data::detect(&view).await;
+    }
     match page(&view).await.and_then(|page| error_page::check_access(&view, page)) {
         _ if view.admin.is_signed_out() => {
             cookie_auth::page(&console, &request, Some("Your session has expired. Sign in again.")).await

@@ -25,6 +25,7 @@ pub use error_normalization::OutOfCreditMarker;
 pub use exchange::{Checkout, Destination};
 pub use headers::{WithheldHeaders, for_target, forwardable_headers, headers_for_client, provider_request_id};
 pub use key_check::KeyCheckResult;
+pub use loopback::{SimulatedRequest, Simulation, Simulator};
 pub use model_check::ModelCheckResult;
 pub use payload::{Files, Payload};
 pub use s3_bucket::{Bucket, BucketConfigError, BucketError};
@@ -45,7 +46,7 @@ use ipnet::IpNet;
 use ledger::entry::ProviderReport;
 use pool::ConnectionPool;
 use proxy::ProxyRules;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -59,6 +60,8 @@ pub struct Client {
     http_clients: HttpClients,
     /// The job runner on which the access tokens of cloud identities are renewed.
     jobs: jobs::Jobs,
+    /// The source of the built-in upstream's responses in demo mode. It is set once at startup.
+    pub simulator: Arc<OnceLock<Simulator>>,
     pub first_byte_max: Duration,
     pub idle_max: Duration,
     pub ping_after: Duration,
@@ -81,6 +84,7 @@ impl Client {
             http_clients: HttpClients::new(config, tls.clone(), &proxies)?,
             pool: Arc::new(ConnectionPool::new(config, tls, proxies, networks, jobs.clone())),
             jobs,
+            simulator: Arc::default(),
             first_byte_max: millis(config.first_byte_timeout_ms),
             idle_max: millis(config.idle_timeout_ms),
             ping_after: millis(config.ping_interval_ms),
@@ -115,7 +119,12 @@ impl Client {
         let target = destination.target;
         let (base, credentials) = match (destination.base(), &target.address) {
             (Some(base), TargetLocation::Http { credentials, .. }) => (base, credentials),
-            (_, TargetLocation::Loopback) if gate.try_pass() => return Ok(loopback::respond(&body.to_bytes())),
+            (_, TargetLocation::Loopback) if gate.try_pass() => {
+                return Ok(match self.simulator.get() {
+                    Some(simulator) => Box::pin(loopback::simulate(body.to_bytes(), *simulator)).await,
+                    None => loopback::respond(&body.to_bytes()),
+                });
+            }
             _ => return Err(Error::UpstreamUnreachable),
         };
         if let Some(cloud) = &target.cloud {

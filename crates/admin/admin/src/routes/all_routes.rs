@@ -32,6 +32,7 @@ fn user_routes() -> Vec<Route> {
         serve(api::me::REVOKE_KEY, own_keys::revoke).for_users(OwnScope),
         serve(api::me::CHOOSE_TEAM, own_keys::choose_team).for_users(OwnScope),
         serve(api::sign_in::APPROVE_DEVICE, device_login::approve).for_users(SignIn),
+        serve(admin_api::cluster::instance::GET, super::instance::show).for_users(Public),
         serve(api::sign_in::LIST_PROVIDERS, sign_in::list_providers).for_users(Public),
         serve(api::sign_in::SIGN_IN, sign_in::complete_sign_in).for_users(Public),
         serve(api::sign_in::SIGN_OUT, sign_in::sign_out).for_users(Public),

@@ -27,6 +27,7 @@ mod firewall;
 mod firewall_stats;
 mod focus_export;
 mod handler;
+mod instance;
 mod invoices;
 mod key_grants;
 mod keys;

@@ -78,6 +78,13 @@ impl Counts {
         }
     }
 
+    /// Records one match in a request that arrived at the earlier time `wall_us`. Metrics do not include the match.
+    pub fn record_past(&self, wall_us: u64, rule: &str, mode: Mode) {
+        let mut pending = self.pending.lock();
+        let counts = pending.counts.entry((wall_us / HOUR_US, rule.into(), mode.as_str())).or_default();
+        *counts = counts.map(|count| count + 1);
+    }
+
     /// Adds `findings` to the match counters. The callback `is_first` returns whether this is the first match of a rule
     /// and mode in the current request. Only then does the rule's request count increase, so that each request is
     /// counted once.

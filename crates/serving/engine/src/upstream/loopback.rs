@@ -5,6 +5,7 @@ use super::UpstreamResponse;
 use bytes::Bytes;
 use dialects::json;
 use dialects::tokens::TokenSource;
+use futures_util::StreamExt;
 use gateway_config::Tokenizer;
 use http::Response;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -14,8 +15,32 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::convert::Infallible;
+use std::time::Duration;
 
 const TOKENIZER: Tokenizer = Tokenizer::O200kBase;
+
+/// A function that imitates real models. If it returns `None`, the built-in upstream responds as usual.
+pub type Simulator = fn(&SimulatedRequest<'_>) -> Option<Simulation>;
+
+/// The parts of a request that a [`Simulator`] receives.
+#[derive(Clone, Copy, Debug)]
+pub struct SimulatedRequest<'a> {
+    pub model: &'a str,
+    /// The text of the last message.
+    pub prompt: &'a str,
+    pub prompt_tokens: u64,
+    pub output_max: Option<u64>,
+}
+
+/// The text and the timing of a simulated response.
+#[derive(Debug)]
+pub struct Simulation {
+    pub text: String,
+    pub first_token: Duration,
+    pub token_interval: Duration,
+    /// The share of the input tokens that are reported as cached.
+    pub cached_percent: u64,
+}
 
 #[derive(Deserialize)]
 struct LoopbackRequest<'a> {
@@ -41,15 +66,39 @@ pub(super) fn respond(body: &[u8]) -> UpstreamResponse {
             return response(400, "application/json", error.to_string().into());
         }
     };
-    let reply = Reply::for_request(&request);
+    let (prompt, prompt_tokens) = request.prompt();
+    let reply = Reply::new(&request, prompt_tokens, &format!("You said: {prompt}"));
     if request.stream == Some(true) {
-        let wants_usage = request.stream_options.as_ref().is_some_and(|options| options["include_usage"] == true);
-        let events = reply.events(&request.model, wants_usage).into_iter();
+        let events = reply.events(&request.model, request.wants_usage()).into_iter();
         let frames = events.map(|event| Ok::<_, Infallible>(Frame::data(Bytes::from(event))));
         let body = StreamBody::new(futures_util::stream::iter(frames));
         return response(200, "text/event-stream", reqwest::Body::wrap(body));
     }
     response(200, "application/json", reply.to_json(&request.model).to_string().into())
+}
+
+/// Generates a response with the text and the timing that `simulator` chooses.
+pub(super) async fn simulate(body: Bytes, simulator: Simulator) -> UpstreamResponse {
+    let Ok(request) = serde_json::from_slice::<LoopbackRequest<'_>>(&body) else { return respond(&body) };
+    let (prompt, prompt_tokens) = request.prompt();
+    let output_max = request.output_max();
+    let asked = SimulatedRequest { model: &request.model, prompt: &prompt, prompt_tokens, output_max };
+    let Some(simulation) = simulator(&asked) else { return respond(&body) };
+    let cached_tokens = prompt_tokens * simulation.cached_percent / 100;
+    let reply = Reply { cached_tokens, ..Reply::new(&request, prompt_tokens, &simulation.text) };
+    let duration = simulation.token_interval * u32::try_from(reply.completion_tokens / reply.choices).unwrap_or(0);
+    tokio::time::sleep(simulation.first_token).await;
+    if request.stream != Some(true) {
+        tokio::time::sleep(duration).await;
+        return response(200, "application/json", reply.to_json(&request.model).to_string().into());
+    }
+    let events = reply.events(&request.model, request.wants_usage());
+    let interval = duration.div_f64(events.len() as f64);
+    let frames = futures_util::stream::iter(events).then(move |event| async move {
+        tokio::time::sleep(interval).await;
+        Ok::<_, Infallible>(Frame::data(Bytes::from(event)))
+    });
+    response(200, "text/event-stream", reqwest::Body::wrap(StreamBody::new(frames)))
 }
 
 fn response(status: u16, content_type: &'static str, body: reqwest::Body) -> UpstreamResponse {
@@ -64,14 +113,16 @@ struct Reply {
     finish: &'static str,
     choices: u64,
     prompt_tokens: u64,
+    cached_tokens: u64,
     completion_tokens: u64,
 }
 
-impl Reply {
-    fn for_request(request: &LoopbackRequest<'_>) -> Self {
+impl LoopbackRequest<'_> {
+    /// Returns the text of the last message, and the number of tokens in all messages.
+    fn prompt(&self) -> (String, u64) {
         let mut last_text = String::new();
         let mut prompt_tokens = 0;
-        for message in &request.messages {
+        for message in &self.messages {
             last_text.clear();
             json::visit_texts(message.get(), &mut |piece| match piece {
                 TokenSource::Text(text) => {
@@ -81,8 +132,21 @@ impl Reply {
                 _ => prompt_tokens += 1,
             });
         }
-        let text = format!("You said: {last_text}");
-        let output_max = request.max_completion_tokens.or(request.max_tokens).unwrap_or(u64::MAX);
+        (last_text, prompt_tokens)
+    }
+
+    fn output_max(&self) -> Option<u64> {
+        self.max_completion_tokens.or(self.max_tokens)
+    }
+
+    fn wants_usage(&self) -> bool {
+        self.stream_options.as_ref().is_some_and(|options| options["include_usage"] == true)
+    }
+}
+
+impl Reply {
+    fn new(request: &LoopbackRequest<'_>, prompt_tokens: u64, text: &str) -> Self {
+        let output_max = request.output_max().unwrap_or(u64::MAX);
         let mut words = Vec::new();
         let mut tokens = 0;
         let mut finish = "stop";
@@ -96,15 +160,19 @@ impl Reply {
             words.push(word.to_owned());
         }
         let choices = request.n.unwrap_or(1).clamp(1, 128);
-        Self { words, finish, choices, prompt_tokens, completion_tokens: tokens * choices }
+        Self { words, finish, choices, prompt_tokens, cached_tokens: 0, completion_tokens: tokens * choices }
     }
 
     fn usage(&self) -> Value {
-        json!({
+        let mut usage = json!({
             "prompt_tokens": self.prompt_tokens,
             "completion_tokens": self.completion_tokens,
             "total_tokens": self.prompt_tokens + self.completion_tokens,
-        })
+        });
+        if self.cached_tokens > 0 {
+            usage["prompt_tokens_details"] = json!({ "cached_tokens": self.cached_tokens });
+        }
+        usage
     }
 
     fn to_json(&self, model: &str) -> Value {
