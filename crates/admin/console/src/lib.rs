@@ -47,6 +47,7 @@ mod spend;
 mod tenant;
 mod tenant_dialog;
 mod tenant_page;
+mod traffic;
 mod ui;
 mod users;
 mod view;
