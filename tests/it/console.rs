@@ -189,9 +189,9 @@ async fn each_page_does_its_task_in_a_browser() {
 
     // Overview: rejections appear automatically.
     browser.open(&console).await;
-    browser.wait_for_text("Budgets and quotas near their limit").await;
+    browser.wait_for_text("rejected in the last 5 min").await;
     assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429);
-    browser.wait_for_text("rejected in the last five minutes:").await;
+    browser.wait_for_text("\tinsufficient_quota\t").await;
 
     // Models: add a model, test it, and undo the change.
     browser.open(&format!("{console}/models")).await;
@@ -208,10 +208,10 @@ async fn each_page_does_its_task_in_a_browser() {
 
     // Spend: a month expands into days. Requests: look up a request by ID. Both run over a slow network.
     browser.throttle(300, 20_000).await;
-    browser.open(&format!("{console}/money")).await;
+    browser.open(&format!("{console}/money?by=month")).await;
     browser.run("document.querySelector('td a').click()").await;
-    browser.wait_for_text("From\nTo").await;
-    wait_until(async || browser.url().await.contains("by=day&from=")).await;
+    browser.wait_for_text(" per day").await;
+    wait_until(async || browser.url().await.contains("by=day&month=")).await;
     browser.open(&format!("{console}/requests")).await;
     browser.fill("Request ID", response.header("x-request-id")).await;
     browser.press("Search").await;
@@ -231,10 +231,10 @@ async fn each_page_does_its_task_in_a_browser() {
 
     // The page reports that its node is down, and keeps showing its last content.
     browser.open(&console).await;
-    browser.wait_for_text("Budgets and quotas near their limit").await;
+    browser.wait_for_text("rejected in the last 5 min").await;
     app.gateway.kill9().await.unwrap();
     browser.wait_for_text("This node is not responding").await;
-    assert!(browser.text().await.contains("Budgets and quotas near their limit"));
+    assert!(browser.text().await.contains("rejected in the last 5 min"));
     assert_ne!(browser.run("return document.title").await, "run");
     browser.close().await;
 }

@@ -14,7 +14,7 @@ pub(crate) async fn signed_in(node: &GatewayProcess) -> (Browser, String) {
     browser.open(&console).await;
     browser.fill("Key", &node.admin_key().unwrap()).await;
     browser.press("Sign in").await;
-    browser.wait_for_text("Budgets and quotas near their limit").await;
+    browser.wait_for_text("rejected in the last 5 min").await;
     (browser, console)
 }
 
@@ -87,10 +87,11 @@ async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_o
     wait_until(async || app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"][0].is_null())
         .await;
     wait_until(async || !browser.text().await.contains("Allow all regions")).await;
-    browser.open(&format!("{console}/money")).await;
-    browser.click(".chart a").await;
-    wait_until(async || browser.url().await.contains("by=day&from=")).await;
-    browser.click(".chart a").await;
+    browser.open(&format!("{console}/money?by=month")).await;
+    browser.click(".chart a:last-child").await;
+    wait_until(async || browser.url().await.contains("by=day&month=")).await;
+    browser.click("td a").await;
+    wait_until(async || browser.url().await.contains("by=team&from=")).await;
     browser.press("search").await;
     browser.wait_for_text("search-prod").await;
     browser.close().await;

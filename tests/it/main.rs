@@ -32,6 +32,7 @@ mod config_transfer;
 mod console;
 mod console_overview;
 mod console_shell;
+mod console_spend;
 mod containers;
 mod conventions;
 mod crash;

@@ -127,10 +127,10 @@ async fn every_view_agrees_with_the_usage_records() {
         check_own_views(&app, &app.client.with_key(key), expected[team], &today).await;
         assert_eq!(cli_json(&app.gateway, &["key", "show", team]).await["last_used_on"], *today);
     }
-    let page = signed_in(&app).await.get("/console/money?by=team").await.1;
+    let page = signed_in(&app).await.get("/console/money?by=team&tab=requests").await.1;
     assert!(page.contains(&format!("data-time-zone=\"{zone}\"")), "{page}");
     for (team, numbers) in &expected {
-        assert_eq!(console_row(&page, team)[4..], numbers.map(|number| number.to_string())[3..], "{page}");
+        assert_eq!(console_row(&page, team)[2..], numbers.map(|number| number.to_string())[3..], "{page}");
     }
 
     let price =

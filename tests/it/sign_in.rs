@@ -229,7 +229,7 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     browser.open(&console).await;
     browser.press("Sign in with company").await;
     sign_in_at_provider(&browser, "root").await;
-    browser.wait_for_text("Budgets and quotas near their limit").await;
+    browser.wait_for_text("rejected in the last 5 min").await;
 
     // The CLI signs in through the same browser, and then acts as that user.
     let home = tempfile::tempdir().unwrap();
@@ -274,6 +274,6 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     let created = gateway(&["me", "new-key", "laptop"]).output().await.unwrap();
     assert!(String::from_utf8_lossy(&created.stdout).contains("key  tok_"), "{created:?}");
     browser.open(&console).await;
-    browser.wait_for_text("Budgets and quotas near their limit").await;
+    browser.wait_for_text("rejected in the last 5 min").await;
     browser.close().await;
 }

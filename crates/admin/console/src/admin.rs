@@ -84,7 +84,7 @@ fn parse<R: DeserializeOwned>(body: &[u8]) -> Result<R, ConsoleError> {
 }
 
 /// Returns the percent-encoded path and query string of an admin API request, including the API prefix.
-fn request_uri<R>(request: &Request<R>) -> String {
+pub(crate) fn request_uri<R>(request: &Request<R>) -> String {
     let mut uri = String::from(if request.operation.is_admin { ADMIN_PREFIX } else { "" });
     for (segment, template) in request.segments().into_iter().zip(request.operation.path.split('/').skip(1)) {
         uri.push('/');

@@ -11,6 +11,7 @@ pub(crate) const STYLE: &str = concat!(
     include_str!("assets/components.css"),
     include_str!("assets/choices.css"),
     include_str!("assets/charts.css"),
+    include_str!("assets/overview.css"),
     include_str!("assets/operations.css"),
     include_str!("assets/pages.css"),
 );

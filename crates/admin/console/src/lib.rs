@@ -57,7 +57,6 @@ use crate::layout::Page;
 use crate::tenant::TenantKind;
 use crate::view::{Account, View};
 use admin_api::cluster::members;
-use admin_api::spend::{usage, usage_summary};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -147,7 +146,9 @@ async fn serve_page(State(console): State<Console>, request: Request) -> Respons
     let Some((admin, account)) = console.admin(&request) else {
         return cookie_auth::page(&console, &request, None).await;
     };
-    let view = View::new(admin, account, request.uri(), console.calendar.clone());
+    let mut view = View::new(admin, account, request.uri(), console.calendar.clone());
+    let authority = request.uri().authority().map(http::uri::Authority::as_str);
+    view.base_url = gateway_config::request_base_url(request.headers(), authority);
     if view.segments.is_empty() && !view.offers_page("") {
         let home = ["keys", "usage"].into_iter().find(|path| view.offers_page(path)).unwrap_or("me");
         return Redirect::to(&format!("/console/{home}")).into_response();
@@ -211,18 +212,20 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
 /// Handles `/console/files/{file}`, which downloads a usage export or a cluster backup from the admin API as the
 /// signed-in user.
 async fn download_file(State(console): State<Console>, request: Request) -> Response {
-    let Some((admin, _)) = console.admin(&request) else { return cookie_auth::page(&console, &request, None).await };
-    let query = request.uri().query().unwrap_or_default();
-    let export = |operation: admin_api::Operation, format| format!("{}?format={format}&{query}", operation.full_path());
-    let (uri, name) = match request.uri().path().trim_start_matches("/console/files/") {
-        "usage.csv" if query.contains("by=") => (export(usage_summary::GET.operation, "csv"), "usage.csv"),
-        "usage.csv" => (export(usage::LIST.operation, "csv"), "usage.csv"),
-        "usage.xlsx" => (export(usage_summary::GET.operation, "xlsx"), "usage.xlsx"),
-        "focus.csv" => (export(usage_summary::GET.operation, "focus"), "focus.csv"),
-        "ledger.backup" => (members::BACKUP.operation.full_path(), "ledger.backup"),
+    let Some((admin, account)) = console.admin(&request) else {
+        return cookie_auth::page(&console, &request, None).await;
+    };
+    let view = View::new(admin, account, request.uri(), console.calendar.clone());
+    let name = request.uri().path().trim_start_matches("/console/files/").to_owned();
+    let uri = match name.as_str() {
+        "usage.csv" | "usage.xlsx" | "focus.csv" => match spend::export_request(&view, &name) {
+            Ok(uri) => uri,
+            Err(error) => return error.into_response(),
+        },
+        "ledger.backup" => members::BACKUP.operation.full_path(),
         _ => return ConsoleError::not_found("There is no such file.").into_response(),
     };
-    let mut response = admin.send(Method::GET, &uri, Body::empty()).await;
+    let mut response = view.admin.send(Method::GET, &uri, Body::empty()).await;
     if !response.status().is_success() {
         return admin::read_error(response).await.into_response();
     }

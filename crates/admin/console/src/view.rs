@@ -21,6 +21,8 @@ pub(crate) struct View {
     /// The calendar for the time zone in the `quotas.time_zone` setting, which the console uses to display dates and
     /// times.
     pub(crate) calendar: Calendar,
+    /// The gateway's URL as the browser reaches it, without a trailing slash. Code samples use it.
+    pub(crate) base_url: String,
 }
 
 /// The signed-in user.
@@ -41,7 +43,7 @@ impl View {
         let query = pairs.map(|(name, value)| (name.into_owned(), value.trim().to_owned()));
         let mut query: BTreeMap<_, _> = query.filter(|(_, value)| !value.is_empty()).collect();
         let segments = current_path(parts, &mut query);
-        Self { admin, segments, dialog: query.remove("dialog"), query, account, calendar }
+        Self { admin, segments, dialog: query.remove("dialog"), query, account, calendar, base_url: String::new() }
     }
 
     /// Returns the view of `uri` for the admin key, without any admin routes.

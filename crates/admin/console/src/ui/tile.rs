@@ -24,13 +24,19 @@ pub(crate) struct Tile {
     previous: Option<(Option<f64>, Goal)>,
     trend: Vec<Option<f64>>,
     url: Option<String>,
+    note: String,
 }
 
 impl Tile {
     /// `value` is `None` if nothing was measured.
     pub(crate) fn new(label: &str, unit: Unit, value: Option<f64>) -> Self {
         let value = value.filter(|value| value.is_finite());
-        Self { label: label.to_owned(), unit, value, previous: None, trend: Vec::new(), url: None }
+        Self { label: label.to_owned(), unit, value, previous: None, trend: Vec::new(), url: None, note: String::new() }
+    }
+
+    /// Shows a short remark in place of the change from the previous period.
+    pub(crate) fn note(self, text: &str) -> Self {
+        Self { note: text.to_owned(), ..self }
     }
 
     /// Shows the change from the value of the previous period.
@@ -92,7 +98,7 @@ impl Render for Tile {
                 (None, _) => "No data",
                 (Some(value), Some((Some(previous), goal))) => (self.change(value, previous, goal)),
                 (Some(_), Some((None, _))) => "No earlier data",
-                (Some(_), None) => {}
+                (Some(_), None) => (self.note),
             } }
             @if !paths.line.is_empty() {
                 svg.sparkline.series-1 viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" {

@@ -109,7 +109,9 @@ impl<'a> TimeRange<'a> {
         let day = start.strftime("%b %-d");
         let title = match step_s {
             ..DAY_S => format!("{day}, {} to {}", start.strftime("%H:%M"), end.strftime("%H:%M %Z")),
-            DAY_S => day.to_string(),
+            DAY_S if start.time() == jiff::civil::Time::midnight() => day.to_string(),
+            // The days of statistics are UTC days.
+            DAY_S => format!("{day}, {} to {}", start.strftime("%H:%M"), end.strftime("%b %-d, %H:%M %Z")),
             _ => format!("{day} to {}", self.local(start_s + step_s - DAY_S).strftime("%b %-d")),
         };
         let [from, to] = [&start, &end].map(|time| url_segment(&time.timestamp().to_string()));

@@ -15,6 +15,8 @@ impl Unit {
     /// Formats a value in full, e.g. `1,234,567`.
     pub(crate) fn format(self, value: f64) -> String {
         match self {
+            // An average rate can be a fraction.
+            Self::Count if value > 0.0 && value < 10.0 => decimal(value, 2),
             Self::Count => count(value.round() as u64),
             Self::NanoUsd => cost(value.round() as i64),
             Self::Microseconds => took(value.round() as u64),
