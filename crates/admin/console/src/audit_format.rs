@@ -43,7 +43,7 @@ fn describe_fields(detail: &Value, before: &Value) -> String {
 
 /// Formats the numeric field `name` of an audit event as `(label, formatted value)`. `signed` is the field's value,
 /// which is shown as a time, price, dollar amount or count, depending on the field's name.
-fn format_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
+pub(crate) fn format_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
     let sign = if signed < 0 { "-" } else { "" };
     let number = signed.unsigned_abs();
     if ["until", "_at", "from"].iter().any(|end| name.ends_with(end)) {

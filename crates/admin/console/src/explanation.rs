@@ -1,45 +1,74 @@
 //! Explains the gateway's decision on a request. Administrators see this under Logs, and all users see their own
 //! requests under My usage.
 
-use crate::formatting::{count, money, or_dash, price_per_million, time, took};
+use crate::formatting::{count, money, or_dash, price_per_million, time, took, with_code_spans};
 use crate::layout::table;
 use admin_api::diagnostics::explanations::{AttemptAmounts, AttemptExplanation, LimitShare, RequestExplanation};
 use maud::{Markup, html};
 
-/// Renders the explanation of why a request was served, queued or rejected: a three-sentence summary, followed by the
-/// details.
+/// Renders the whole explanation, for a page that does not show the request's log entry.
 pub(crate) fn render(request: &RequestExplanation) -> Markup {
+    html! {
+        div.log-panel { h2 { "Explanation" } (summary(request)) dl {
+            dt { "Request ID" } dd { code { (request.id) } }
+            @for (label, name) in [("User", &request.user), ("Team", &request.team)] {
+                @if let Some(name) = name { dt { (label) } dd { (name) } }
+            }
+            dt { "Node" } dd { (request.node) }
+            @if let Some(limit) = &request.limit {
+                dt { "Limit" } dd { (or_dash(limit.of.as_ref())) ": " (limit.in_words) }
+            }
+        } }
+        div.log-panel { h2 { "Attempts" } (attempts_table(&request.tries)) }
+        (limit_usage(request))
+    }
+}
+
+/// Renders what happened to the request, why, and what the caller can do next.
+pub(crate) fn summary(request: &RequestExplanation) -> Markup {
+    html! { div.why {
+        @for sentence in &request.sentences { p { (with_code_spans(sentence)) } }
+        @if let Some(equal) = request.equal_refusals.filter(|equal| *equal > 1) {
+            p.hint { (count(equal)) " requests were rejected in the same way within the same 10 s." }
+        }
+        @if request.is_of_flood {
+            p.hint { "This request was one of many identical rejections. The details are from the first of them." }
+        }
+    } }
+}
+
+/// Renders what each attempt reserved and was charged, and its price.
+pub(crate) fn accounting(request: &RequestExplanation) -> Markup {
+    html! { details.disclosure { summary { "Reservations and prices" } (attempts_table(&request.tries)) } }
+}
+
+/// Renders the keys that used the limit which rejected or delayed the request.
+pub(crate) fn limit_usage(request: &RequestExplanation) -> Markup {
     let holders = request.held_by.as_deref().unwrap_or_default();
     let served_first = request.went_first.as_deref().unwrap_or_default();
+    let unknown = request.holders_unknown.unwrap_or(0);
     html! {
-        @for (index, sentence) in request.sentences.iter().enumerate() { p.verdict[index == 0] { (sentence) } }
-        dl {
-            dt { "request" } dd { code { (request.id) } }
-            @for (label, name) in [("user", &request.user), ("team", &request.team)] { @if let Some(name) = name { dt { (label) } dd { (name) } } }
-            dt { "node" } dd { (request.node) }
-            @if let Some(limit) = &request.limit { dt { "limit" } dd { (or_dash(limit.of.as_ref())) ": " (limit.in_words) } }
-            @if let Some(equal) = request.equal_refusals.filter(|equal| *equal > 1) {
-                dt { "identical rejections" } dd { (count(equal)) " within the same 10 s" }
-            }
-        }
-        @if request.is_of_flood { p.quiet { "This request was one of many identical rejections. The details are from the first of them." } }
-        h2 { "Attempts" } (attempts_table(&request.tries))
-        @if !holders.is_empty() {
+        @if !holders.is_empty() || unknown > 0 { div.log-panel {
             h2 { "Keys that used the limit" }
-            p.quiet { @if let Some(since) = request.held_since.value() { "Since " (time(since)) "." } @else { "At the time of the request." } }
-            (shares_table(holders))
-        }
-        @if let Some(unknown) = request.holders_unknown.filter(|unknown| *unknown > 0) {
-            p.quiet { (count(unknown)) " more requests that used the limit are still running and are not listed yet." }
-        }
-        @if !served_first.is_empty() { h2 { "Keys that were served while this request was queued" } (shares_table(served_first)) }
+            @if !holders.is_empty() { (shares_table(holders)) }
+            p.hint {
+                @if let Some(since) = request.held_since.value() { "Since " (time(since)) ". " }
+                @else { "At the time of the request. " }
+                @if unknown > 0 { "Running requests that are not listed yet: " (count(unknown)) ". " }
+                @if request.is_partial == Some(true) { "Only the requests closest in time were analyzed." }
+            }
+        } }
+        @if !served_first.is_empty() { div.log-panel {
+            h2 { "Keys that were served while this request was queued" } (shares_table(served_first))
+        } }
     }
 }
 
 fn attempts_table(attempts: &[AttemptExplanation]) -> Markup {
     let amounts = |amounts: Option<&AttemptAmounts>| match amounts {
         Some(amounts) => {
-            html! { (count(amounts.quota_tokens)) " tokens" @if amounts.cost_nano_usd > 0 { ", " (money(amounts.cost_nano_usd)) } }
+            let cost = amounts.cost_nano_usd;
+            html! { (count(amounts.quota_tokens)) " tokens" @if cost > 0 { ", " (money(cost)) } }
         }
         None => html! { "–" },
     };
@@ -47,7 +76,7 @@ fn attempts_table(attempts: &[AttemptExplanation]) -> Markup {
         let target = attempt.target.as_ref().filter(|_| attempt.target != attempt.model);
         vec![
             html! { (or_dash(attempt.model.as_ref())) @if let Some(target) = target { ", target " (target) } },
-            html! { span class=(if attempt.outcome == "served" { "good" } else { "bad" }) { (base::format::attempt_outcome(&attempt.outcome)) } " " (or_dash(attempt.status)) },
+            html! { (base::format::attempt_outcome(&attempt.outcome)) " " (or_dash(attempt.status)) },
             html! { (took(attempt.wait_us)) },
             amounts(attempt.reserved.as_ref()),
             amounts(attempt.charged.as_ref()),
@@ -65,7 +94,7 @@ fn shares_table(shares: &[LimitShare]) -> Markup {
     let row = |share: &LimitShare| {
         let owners: Vec<&str> = share.user.iter().chain(&share.team).map(String::as_str).collect();
         vec![
-            html! { @if let Some(key) = &share.key { (key) " " span.small { (owners.join(", ")) } } @else { "all others" } },
+            html! { (share.key.as_deref().unwrap_or("All others")) " " span.small { (owners.join(", ")) } },
             html! { (count(share.requests)) },
             html! { (share.in_words) " (" (share.percent) "%)" },
         ]

@@ -17,16 +17,16 @@ mod cookie_auth;
 mod device;
 mod explanation;
 mod error_page;
+mod filters;
 mod form;
 mod form_body;
 mod form_submit;
 mod formatting;
 mod gallery;
 mod guardrails;
-mod impact;
 mod layout;
-mod limit_history;
 mod live_updates;
+mod logs;
 mod model_price;
 mod model_status;
 mod models;
@@ -37,13 +37,13 @@ mod overview;
 mod playground;
 mod preview;
 mod replicas;
-mod requests;
 mod sample_data;
 mod search;
 mod shell;
 mod sign_in;
 mod sign_in_limit;
 mod spend;
+mod suggestions;
 mod tenant;
 mod tenant_dialog;
 mod tenant_page;
@@ -112,6 +112,8 @@ pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, auth: CookieAuth
         .route("/console/signed-in", get(sign_in::callback))
         .route("/console/sign-out", post(cookie_auth::sign_out))
         .route("/console/call", post(form_submit::submit))
+        .route("/console/suggestions", get(suggestions::serve))
+        .merge(logs::routes())
         .route("/console/files/{file}", get(download_file))
         .layer(from_fn(security_middleware::<C>))
         .with_state(console)
@@ -189,16 +191,14 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
         ["models"] => Ok(models::page(view).await),
         ["models", ..] => models::detail_page(view, &parts[1..].join("/")).await,
         ["usage"] => Ok(spend::page(view).await),
-        ["logs"] => Ok(requests::page(view).await),
-        ["logs", "recommendations"] => Ok(preview::advice_page(view).await),
-        ["logs", "impact"] => Ok(impact::page(view).await),
-        ["logs", id] => Ok(requests::detail_page(view, id).await),
+        ["logs"] => Ok(logs::page(view).await),
+        ["logs", id] => Ok(logs::detail_page(view, id).await),
         ["batches"] => Ok(batches::page(view).await),
+        ["batches", id] => batches::detail_page(view, id).await,
         ["guardrails"] => Ok(guardrails::page(view).await),
         ["guardrails", name] => guardrails::detail_page(view, name).await,
         ["alerts"] => Ok(alerts::page(view).await),
         ["audit"] => Ok(audit_log::page(view).await),
-        ["audit", "limits"] => Ok(limit_history::page(view).await),
         ["cluster"] => Ok(cluster::page(view).await),
         ["playground"] => Ok(playground::page(view).await),
         ["search"] => Ok(search::page(view).await),

@@ -71,6 +71,17 @@ pub(crate) fn scope_url(scope: &str) -> String {
 /// Translates the path of an earlier release into the current path, so that bookmarks keep working.
 pub(crate) fn current_path(segments: Vec<String>, query: &mut BTreeMap<String, String>) -> Vec<String> {
     let parts: Vec<&str> = segments.iter().map(String::as_str).collect();
+    let tab = match parts[..] {
+        ["requests", "advice"] => Some(("logs", "recommendations")),
+        ["requests", "damage"] => Some(("logs", "impact")),
+        ["logs", tab @ ("sessions" | "capture" | "recommendations" | "impact")] => Some(("logs", tab)),
+        ["changes", "ledger"] | ["audit", "limits"] => Some(("audit", "limits")),
+        _ => None,
+    };
+    if let Some((page, tab)) = tab {
+        query.insert("tab".to_owned(), tab.to_owned());
+        return vec![page.to_owned()];
+    }
     let current: &[&str] = match parts[..] {
         ["people"] => match query.remove("show").as_deref() {
             Some("teams") => &["teams"],
@@ -84,12 +95,13 @@ pub(crate) fn current_path(segments: Vec<String>, query: &mut BTreeMap<String, S
         ["money"] => &["usage"],
         ["requests"] => &["logs"],
         ["requests", "batches"] => &["batches"],
-        ["requests", "advice"] => &["logs", "recommendations"],
-        ["requests", "damage"] => &["logs", "impact"],
         ["requests", id] => &["logs", id],
         ["firewall"] => &["guardrails"],
-        ["changes"] => &["audit"],
-        ["changes", "ledger"] => &["audit", "limits"],
+        ["changes" | "audit"] => {
+            let cursor = query.remove("before");
+            query.extend(cursor.map(|cursor| ("after".to_owned(), cursor)));
+            &["audit"]
+        }
         ["find"] => &["search"],
         _ => &parts,
     };

@@ -196,7 +196,10 @@ impl<'a> Table<'a> {
                 @if self.is_complete() {
                     (count(start as u64 + 1)) "–" (count(end as u64)) " of " (count(total as u64))
                 }
-                @else { (end - start) " shown. To sort this list, narrow it with a search." }
+                @else {
+                    (end - start) " shown."
+                    @if self.search_hint.is_some() { " To sort this list, narrow it with a search." }
+                }
             }
             @if self.param("after").is_some() { a.button href=(self.url(&[("after", "")])) { "First" } }
             @if previous.is_some() || next.is_some() {

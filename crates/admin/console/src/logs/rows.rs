@@ -1,0 +1,55 @@
+//! The table of requests. On a phone, each row has two lines.
+
+use super::labels::{missing, request_url, status_badge};
+use crate::formatting::{count, money, time, took};
+use admin_api::diagnostics::request_logs::RequestLogEntry;
+use maud::{Markup, html};
+
+pub(super) fn table(label: &str, requests: &[RequestLogEntry]) -> Markup {
+    html! { div.wide { table.requests aria-label=(label) {
+        thead { tr {
+            @for title in ["Time", "Status", "Model", "API key", "Details"] { th scope="col" { (title) } }
+            @for title in ["Input", "Output", "TTFT", "Latency", "Cost"] { th.number scope="col" { (title) } }
+        } }
+        tbody { @for request in requests { (row(request)) } }
+    } } }
+}
+
+fn row(request: &RequestLogEntry) -> Markup {
+    let text = |value: Option<&String>| value.map_or_else(missing, |value| html! { (value) });
+    let has_usage = request.outcome == "success" || request.input_tokens > 0 || request.cost_nano_usd > 0;
+    let usage = |formatted: String| text(Some(&formatted).filter(|_| has_usage));
+    html! { tr data-request=(request.id) {
+        td.when { a href=(request_url(&request.id)) { (time(&request.at)) } }
+        td.status { (status_badge(&request.outcome, request.status)) }
+        td.model { (text(request.model.as_ref())) }
+        td.key {
+            @if request.key.is_none() && request.key_id.is_some() { "(deleted key)" }
+            @else { (text(request.key.as_ref())) }
+        }
+        td.details {
+            @for tag in tags(request) { span.request-tag { (tag) } }
+            @if let Some(error) = &request.error { (error.message) }
+        }
+        td.number { (usage(count(request.input_tokens))) }
+        td.number { (usage(count(request.output_tokens))) }
+        td.number { (text(request.ttft_us.map(took).as_ref())) }
+        td.number.latency { (text(Some(&took(request.latency_us)).filter(|_| request.latency_us > 0))) }
+        td.number.cost { (usage(money(request.cost_nano_usd))) }
+    } }
+}
+
+/// Returns the labels for everything that is unusual about a request.
+fn tags(request: &RequestLogEntry) -> Vec<String> {
+    let attempts = request.attempts.len();
+    let tags = [
+        (request.count > 1, format!("{} requests", count(request.count))),
+        (attempts > 1, format!("{attempts} attempts")),
+        (request.attempts.last().is_some_and(|attempt| attempt.fallback), "Fallback".to_owned()),
+        (request.queue_us > 50_000, format!("Queued {}", took(request.queue_us))),
+        (request.cache.as_deref() == Some("hit"), "Cache hit".to_owned()),
+        (request.batch, "Batch".to_owned()),
+        (request.captured, "Captured".to_owned()),
+    ];
+    tags.into_iter().filter_map(|(applies, tag)| applies.then_some(tag)).collect()
+}
