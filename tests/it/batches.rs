@@ -352,8 +352,12 @@ async fn message_batches_run_on_any_model_and_admins_see_and_cancel_them() {
     let id = make(&["c"]).await.json()["id"].as_str().unwrap().to_owned();
     let listed = crate::command::cli_json(&app.gateway, &["batch", "list", "--all-keys"]).await;
     assert_eq!((&listed[0]["id"], &listed[0]["status"]), (&json!(id), &json!("in_progress")));
-    let page = crate::console::signed_in(&app).await.get("/console/requests/batches").await.1;
-    assert!(page.contains(&format!("delete /batches/{id}")) && page.contains("0 of 1"), "{page}");
+    let console = crate::console::signed_in(&app).await;
+    let page = console.get("/console/requests/batches").await.1;
+    assert!(page.contains("In progress") && page.contains("0 of 1"), "{page}");
+    let page = console.get(&format!("/console/batches/{id}?dialog=cancel")).await.1;
+    assert!(page.contains(&format!("delete /batches/{id}")), "{page}");
+    assert_eq!(console.get("/console/batches/unknown").await.0, 404);
     crate::command::cli_json(&app.gateway, &["batch", "cancel", &id, "--all-keys"]).await;
     let batch = wait_for_end(&app.client, &format!("/v1/messages/batches/{id}")).await;
     assert_eq!(batch["request_counts"]["canceled"], 1);

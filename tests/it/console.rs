@@ -38,7 +38,7 @@ impl ConsoleClient {
         (response.status().as_u16(), response.text().await.unwrap())
     }
 
-    async fn post(&self, path: &str, fields: &[(&str, &str)], site: &str) -> Response {
+    pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)], site: &str) -> Response {
         let coded = |text: &str| text.bytes().map(|byte| format!("%{byte:02x}")).collect::<String>();
         let body: Vec<_> = fields.iter().map(|(name, value)| format!("{}={}", coded(name), coded(value))).collect();
         let request = self.client.post(format!("{}{path}", self.base_url)).header(COOKIE, &self.cookie);
@@ -109,6 +109,7 @@ async fn user_input_is_escaped_on_every_page() {
     assert_eq!(client.chat(&sized_body(MARKUP, "x", 50)).await.unwrap().status, 404);
     usage_rows(&app.client, 1).await;
     let admin = signed_in(&app).await;
+    wait_until(async || admin.get("/console/requests").await.1.contains("404 Rejected")).await;
     let find = "?find=%3Cimg%20src%3Dx%3E";
     for page in [
         "/money?by=tag",
@@ -200,9 +201,10 @@ async fn each_page_does_its_task_in_a_browser() {
     browser.press("Test and add").await;
     browser.wait_for_text("plain request succeeded").await;
     assert_eq!(app.client.chat(&sized_body("second", "x", 50)).await.unwrap().status, 200);
-    browser.open(&format!("{console}/changes")).await;
+    browser.open(&format!("{console}/changes?tab=versions")).await;
     browser.wait_for_text("second added").await;
     browser.press("Roll back").await;
+    browser.press("Roll back models").await;
     browser.wait_for_text("second removed").await;
     wait_until(async || app.client.chat(&sized_body("second", "x", 50)).await.unwrap().status == 404).await;
 
@@ -213,9 +215,9 @@ async fn each_page_does_its_task_in_a_browser() {
     browser.wait_for_text(" per day").await;
     wait_until(async || browser.url().await.contains("by=day&month=")).await;
     browser.open(&format!("{console}/requests")).await;
-    browser.fill("Request ID", response.header("x-request-id")).await;
-    browser.press("Search").await;
-    browser.wait_for_text("Upstream requests").await;
+    let search = "const input = document.querySelector('[name=id]'); input.value = 'ID'; input.form.requestSubmit()";
+    browser.run(&search.replace("ID", response.header("x-request-id"))).await;
+    browser.wait_for_text("Timeline").await;
     browser.throttle(0, 10_000_000).await;
 
     // Playground.
@@ -267,7 +269,8 @@ async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     admin(Method::PUT, "/prices/m", price(9_000_000)).await;
     browser.open(&format!("{console}/changes")).await;
     let changes = browser.wait_for_text("Undo").await;
-    assert!(changes.contains("extra give app") && changes.contains("input $9.00 per million"), "{changes}");
+    assert!(changes.contains("Temporary increase granted\tapp"), "{changes}");
+    assert!(changes.contains("Input $1.00 per million → $9.00 per million"), "{changes}");
     let time = browser.run("return document.querySelector('time').textContent.replace(/[0-9]/g, '0')").await;
     assert!(["00:00:00 UTC", "0000-00-00 00:00:00 UTC"].contains(&time.as_str().unwrap()), "{time}");
     browser.press("Undo").await;
@@ -400,8 +403,7 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
     admin.admin(Method::PATCH, path, Some(&json!({ "requests_per_day": 1 }))).await.unwrap();
     let client = cluster.clients[2].with_key(&key);
     wait_until(async || client.chat(&sized_body("m", "x", 50)).await.unwrap().status == 429).await;
-    let seen = first.get("/console/requests").await.1;
-    assert!(seen.contains("You exceeded your current quota"), "{seen}");
+    wait_until(async || first.get("/console/requests?key=search-prod").await.1.contains("429 Rate limited")).await;
 
     // Spend can be broken down by the key that incurred it.
     wait_until(async || first.get("/console/money?by=key").await.1.contains("by=model&amp;key=search%2Dprod")).await;
@@ -417,7 +419,7 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
     wait_until(async || {
         let now: String = store::format::rfc3339(base::clock::wall_us()).chars().take(19).collect();
         let past = first.get(&format!("/console/changes/ledger?at={now}")).await.1;
-        past.contains("key search-prod") && past.contains("requests per day")
+        past.contains(">search-prod</a>") && past.contains("requests per day")
     })
     .await;
     let before = first.get("/console/changes/ledger?at=2020-01-01T00:00").await.1;
@@ -463,7 +465,7 @@ async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
     );
     assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429, "nothing is saved yet");
     let page = admin.get(&format!("/console/requests/damage?limit={key}&from=1h+ago")).await.1;
-    assert!(page.contains(">Refund<"), "{page}");
+    assert!(page.contains("Refund usage</a>"), "{page}");
     let back = [("_call", "post /damage"), ("limit", &key), ("from", "1h ago")];
     assert_eq!(admin.post("/console/call", &back, "same-origin").await.status(), 303);
     assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);

@@ -30,6 +30,7 @@ mod command;
 mod config_plans;
 mod config_transfer;
 mod console;
+mod console_logs;
 mod console_overview;
 mod console_shell;
 mod console_spend;
