@@ -203,9 +203,11 @@ impl Node {
         let tracing_app = app.clone();
         let server = async move {
             let calendar = admin.calendar().clone();
+            let api_router = api::router(app.clone());
+            let inference = admin.guard_console_sessions(api_router.clone());
             let admin_router = admin::router(admin);
-            let console_router = console::router::<Arrival>(admin_router.clone(), door, calendar);
-            let router = api::router(app.clone()).merge(batches.router()).merge(admin_router).merge(console_router);
+            let console_router = console::router::<Arrival>(admin_router.clone(), inference, door, calendar);
+            let router = api_router.merge(batches.router()).merge(admin_router).merge(console_router);
             debug_assert_eq!(
                 admin::paths_without_rule(&router),
                 [""; 0],

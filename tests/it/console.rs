@@ -31,6 +31,11 @@ impl ConsoleClient {
         (response.status().as_u16(), Self { cookie, ..visitor })
     }
 
+    pub(crate) async fn post_json(&self, path: &str, body: &Value, site: &str) -> Response {
+        let request = self.client.post(format!("{}{path}", self.base_url)).header(COOKIE, &self.cookie);
+        request.header("sec-fetch-site", site).body(body.to_string()).send().await.unwrap()
+    }
+
     pub(crate) async fn get(&self, path: &str) -> (u16, String) {
         let response =
             self.client.get(format!("{}{path}", self.base_url)).header(COOKIE, &self.cookie).send().await.unwrap();
@@ -196,10 +201,12 @@ async fn each_page_does_its_task_in_a_browser() {
 
     // Models: add a model, test it, and undo the change.
     browser.open(&format!("{console}/models")).await;
-    browser.fill("Name", "second").await;
+    browser.press("Add model").await;
+    browser.press("OpenAI-compatible").await;
+    browser.fill("Model name", "second").await;
     browser.fill("Base URL", &app.upstream.base_url()).await;
-    browser.press("Test and add").await;
-    browser.wait_for_text("plain request succeeded").await;
+    browser.press("Test and add model").await;
+    browser.wait_for_text("Chat request").await;
     assert_eq!(app.client.chat(&sized_body("second", "x", 50)).await.unwrap().status, 200);
     browser.open(&format!("{console}/changes?tab=versions")).await;
     browser.wait_for_text("second added").await;
@@ -223,13 +230,12 @@ async fn each_page_does_its_task_in_a_browser() {
     // Playground.
     browser.open(&format!("{console}/playground")).await;
     browser.fill("API key", app.client.key()).await;
-    browser.fill("Prompt", "it's me").await;
-    assert!(browser.text().await.contains("it'\\''s me"));
+    browser.fill("Message", MARKUP).await;
     browser.press("Send").await;
-    wait_until(async || {
-        browser.run("return document.getElementById('answer').textContent.length").await.as_u64() > Some(0)
-    })
-    .await;
+    assert!(browser.wait_for_text("Cost $").await.contains(MARKUP));
+    assert_ne!(browser.run("return document.querySelector('.chat-text').textContent").await, "");
+    browser.press("View code").await;
+    browser.wait_for_text("title='\\''run'\\''").await;
 
     // The page reports that its node is down, and keeps showing its last content.
     browser.open(&console).await;

@@ -31,6 +31,7 @@ mod config_plans;
 mod config_transfer;
 mod console;
 mod console_logs;
+mod console_models;
 mod console_overview;
 mod console_shell;
 mod console_spend;

@@ -72,7 +72,7 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
         assert!(text.contains("100/min") && text.contains("override") && !text.contains("differs"), "{line}: {text}");
     }
     let (browser, console) = signed_in(node).await;
-    browser.open(&format!("{console}/models/m")).await;
+    browser.open(&format!("{console}/models/m?tab=limits")).await;
     browser.wait_for_text("Requests\t100 per minute\tOverride").await;
     browser.close().await;
     let version = get(client, "/config").await["version"].clone();

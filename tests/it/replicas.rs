@@ -327,7 +327,7 @@ async fn a_share_is_lent_its_team_goes_first_and_overbooking_is_rejected() {
     assert_eq!((&booked["team"], &booked["in_force"]), (&json!("evals"), &json!(false)));
 
     app.restart().await.unwrap();
-    let page = crate::console::signed_in(&app).await.get("/console/models/m").await.1;
+    let page = crate::console::signed_in(&app).await.get("/console/models/m?tab=targets").await.1;
     assert!(page.contains(&engine.address) && page.contains("evals") && page.contains("Reserve capacity"), "{page}");
     let left = cli_json(
         &app.gateway,

@@ -18,6 +18,9 @@ use store::identity::Caller;
 const EXEMPT_PATHS: [&str; 7] =
     ["/health", "/metrics", "/api/", "/console", "/externalscaler.", "/oauth/", "/.well-known/"];
 
+/// The console's route that calls a model, which is therefore not exempt.
+const PLAYGROUND_PATH: &str = "/console/playground/chat";
+
 /// Path fragments that identify `POST` endpoints which do not call a model. Usage reports do not count requests to
 /// these endpoints.
 const NOT_MODEL_CALLS: [&str; 5] = ["/files", "/batches", "/count_tokens", "/input_tokens", ":countTokens"];
@@ -25,7 +28,8 @@ const NOT_MODEL_CALLS: [&str; 5] = ["/files", "/batches", "/count_tokens", "/inp
 /// Returns `Ok` if the node's overload protection lets the request start immediately. Otherwise, returns `Err` with the
 /// `Stage` to pass to [`wait`], which queues the request.
 pub(super) fn try_start(app: &App, request: &Request) -> Result<(), Stage> {
-    if EXEMPT_PATHS.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
+    let path = request.uri().path();
+    if path != PLAYGROUND_PATH && EXEMPT_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
         app.overload.record_exempt();
         return Ok(());
     }

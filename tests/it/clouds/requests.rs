@@ -178,12 +178,12 @@ async fn the_console_adds_a_cloud_model_without_a_url_or_key() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ONE_OF_EACH, &[]).await;
     let (browser, console) = crate::console_overview::signed_in(&app.gateway).await;
-    browser.open(&format!("{console}/models")).await;
-    browser.fill("Name", "claude-opus-5").await;
-    browser.run("document.querySelector('[name=\"set.auth\"]').value = 'google'").await;
+    browser.open(&format!("{console}/models?dialog=create")).await;
+    browser.press("Vertex AI").await;
+    browser.fill("Model name", "claude-opus-5").await;
     browser.fill("Region", "eu").await;
-    browser.press("Test and add").await;
-    browser.wait_for_text("plain request succeeded").await;
+    browser.press("Test and add model").await;
+    browser.wait_for_text("Chat request").await;
     browser.close().await;
     assert_eq!(send_chat(&app.client, "claude-opus-5").await.text(), "hi");
     assert!(clouds.last().1.path.ends_with("/locations/eu/publishers/anthropic/models/claude-opus-5:rawPredict"));

@@ -119,6 +119,11 @@ impl Admin {
         Self { routes, cache: known, bearer, caller, notices: Mutex::default(), is_signed_out, has_sample_data }
     }
 
+    /// Returns a client that calls `routes` as the same user.
+    pub(crate) fn with_routes(self, routes: Router) -> Self {
+        Self { routes, ..self }
+    }
+
     /// Sends an in-process HTTP request to the gateway's API as the signed-in user, and returns the raw response. `uri`
     /// is the full path, including the API prefix.
     pub(crate) async fn send(&self, method: Method, uri: &str, body: Body) -> Response {

@@ -11,6 +11,8 @@ pub(crate) const STYLE: &str = concat!(
     include_str!("assets/components.css"),
     include_str!("assets/choices.css"),
     include_str!("assets/charts.css"),
+    include_str!("assets/models.css"),
+    include_str!("assets/playground.css"),
     include_str!("assets/overview.css"),
     include_str!("assets/operations.css"),
     include_str!("assets/pages.css"),
@@ -18,7 +20,10 @@ pub(crate) const STYLE: &str = concat!(
 );
 
 pub(crate) const SCRIPT: &str =
-    concat!(include_str!("assets/components.js"), include_str!("assets/forms.js"), include_str!("assets/pages.js"),
+    concat!(include_str!("assets/components.js"), include_str!("assets/forms.js"),
+    include_str!("assets/models.js"),
+    include_str!("assets/playground.js"),
+    include_str!("assets/pages.js"),
     include_str!("assets/logs.js"));
 
 /// A hash of both assets. It is part of their URLs, so that a browser does not use cached assets after an upgrade.

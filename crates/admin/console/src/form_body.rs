@@ -6,6 +6,8 @@
 //!
 //! The types `counts` (separated by commas), `lines` (one text per line) and `decimal` are also available.
 //!
+//! The type `list` is like `items`, but the order matters, so the array is always sent, even if it is empty.
+//!
 //! In an edit form, `_was.NAME` contains the stored value of the field `NAME`. An unchanged field is then omitted. An
 //! emptied field is sent as 0 if it is a limit, and as `null` otherwise.
 
@@ -20,6 +22,10 @@ use store::identity::parse_nano_usd;
 /// The maximum combined size of the form fields that contain JSON, in bytes. The limit is low because parsed JSON can
 /// take about a hundred times as much memory as its text.
 const JSON_BYTES_MAX: usize = 64 << 10;
+
+/// The names of a model's limits that keys, users and teams do not have.
+const MODEL_LIMITS: [&str; 5] =
+    ["tokens_per_sec", "tokens_per_min", "input_tokens_per_min", "output_tokens_per_min", "concurrent"];
 
 /// The non-empty values of one field.
 #[derive(Debug, Default)]
@@ -59,9 +65,13 @@ pub(crate) fn to_request_body(fields: &Fields) -> Result<Map<String, Value>, Con
         let kind = if name.contains("nano_usd") { "dollars" } else { "count" };
         body.insert(name.to_owned(), parse(name, kind, value)?);
     }
-    for (name, values) in changed_fields(fields) {
+    let lists: BTreeSet<&str> = fields.iter().map(|field| &*field.0).filter(|name| name.ends_with(":list")).collect();
+    // A list's items replace the empty list.
+    for (name, values) in lists.into_iter().map(|name| (name, Vec::new())).chain(changed_fields(fields)) {
         let (name, kind) = name.split_once(':').unwrap_or((name, ""));
         let value = match values.last() {
+            _ if kind == "list" => values.into(),
+            None if MODEL_LIMITS.contains(&name) => 0.into(),
             None if Limits::NAMES.contains(&name) => 0.into(),
             None => Value::Null,
             Some(_) if kind == "items" => values.into(),
@@ -190,6 +200,12 @@ mod tests {
             ("_was.scopes:items", "x"),
         ]);
         assert_eq!(Value::from(parsed.unwrap()), json!({ "tpm": 20, "rpm": 0, "tag": null, "models": ["a,b", "c"] }));
+    }
+
+    #[test]
+    fn a_list_keeps_its_order_and_can_be_emptied() {
+        let parsed = parse_body(&[("set.a:list", "z"), ("set.a:list", ""), ("set.a:list", "y"), ("set.b:list", "")]);
+        assert_eq!(Value::from(parsed.unwrap()), json!({ "set": { "a": ["z", "y"], "b": [] } }));
     }
 
     #[test]

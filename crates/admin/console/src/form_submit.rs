@@ -4,7 +4,7 @@
 //! Fields that start with `_` control the form:
 //!
 //! - `_call` is the method and path. `_of` replaces the `*` in the path.
-//! - `_back` is the page to return to.
+//! - `_back` is the page to return to. After a success, `_then` replaces it, with `_of` in place of a `*`.
 //! - `_name` and `_value` set a limit by name.
 //! - `_sure` indicates that the user confirmed the action.
 
@@ -13,12 +13,11 @@ use crate::admin::url_segment;
 use crate::cookie_auth::{self, safe_redirect};
 use crate::form::{self, Fields};
 use crate::form_body::to_request_body;
-use crate::formatting::or_dash;
 use crate::navigation::scope_url;
 use crate::ui::code_block;
 use crate::{confirmation, layout, preview};
 use admin_api::access::keys::{ApiKey, KeyWithSecret};
-use admin_api::models::definitions::{ModelTest, TargetTest, TargetTestCall};
+use admin_api::models::definitions::ModelTest;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use http::Method;
@@ -74,13 +73,14 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
     {
         return new_key_page(&details, &secret, path.starts_with("/me/")).into_response();
     }
+    let then = field_value("_then").replacen('*', &url_segment(field_value("_of")), 1);
+    let next = if then.is_empty() { &back } else { safe_redirect(&then) };
     if let Ok(ModelTest { tried, .. }) = ModelTest::deserialize(&response)
         && !tried.is_empty()
     {
-        return test_results_page(&tried, &back).into_response();
+        return crate::models::test_results_page(&tried, next).into_response();
     }
-    Redirect::to(if field_value("_then").is_empty() { &back } else { safe_redirect(field_value("_then")) })
-        .into_response()
+    Redirect::to(next).into_response()
 }
 
 /// Renders a page that shows `question` and lets the user confirm or cancel. The original form `fields` are included as
@@ -116,28 +116,6 @@ fn new_key_page(key: &ApiKey, secret: &str, is_own: bool) -> impl IntoResponse {
                 p { "Copy this key now. It will not be shown again." }
                 (code_block(secret, "API key"))
                 div.actions { a.button.primary href=(address) data-done { "Done" } }
-            }
-        },
-    )
-}
-
-/// Renders the results of testing a model's targets.
-fn test_results_page(targets: &[TargetTest], back: &str) -> impl IntoResponse {
-    let result = |call: &TargetTestCall| -> Markup {
-        html! { li class=(if call.works { "good" } else { "bad" }) {
-            (call.call) @if call.works { " request succeeded in " (call.took_ms) " ms" } @else { " request failed: " (or_dash(call.why.as_ref())) }
-        } }
-    };
-    layout::bare_page(
-        "Model test results",
-        &html! {
-            div.door {
-                h1 { "Model test results" }
-                @for target in targets {
-                    h2 { (target.target) }
-                    ul.plain { @for call in &target.calls { (result(call)) } }
-                }
-                div.actions { a.button.primary href=(back) data-done { "Continue" } }
             }
         },
     )

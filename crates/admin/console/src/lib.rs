@@ -27,8 +27,6 @@ mod guardrails;
 mod layout;
 mod live_updates;
 mod logs;
-mod model_price;
-mod model_status;
 mod models;
 mod my_usage;
 mod navigation;
@@ -36,7 +34,6 @@ mod outcomes;
 mod overview;
 mod playground;
 mod preview;
-mod replicas;
 mod sample_data;
 mod search;
 mod shell;
@@ -82,6 +79,8 @@ const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-
 #[derive(Clone, Debug)]
 pub(crate) struct Console {
     routes: Router,
+    /// The routes that clients call, to which the playground relays its requests.
+    inference: Router,
     auth: Arc<CookieAuth>,
     cache: Arc<FallbackCache>,
     sign_in_limit: Arc<sign_in_limit::SignInLimit>,
@@ -93,13 +92,19 @@ pub(crate) struct Console {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller(Extensions);
 
-/// Builds the router for the pages under `/console`, backed by the admin `routes`.
+/// Builds the router for the pages under `/console`, backed by the admin `routes`. The playground sends its requests
+/// to `inference`, which must reject console sessions that have ended.
 ///
 /// `C` is the type of the request extension that identifies the HTTP client to the admin routes. Times are shown in the
 /// calendar's time zone.
-pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, auth: CookieAuth, calendar: Calendar) -> Router {
-    let console =
-        Console { routes, auth: Arc::new(auth), cache: Arc::default(), sign_in_limit: Arc::default(), calendar };
+pub fn router<C: Clone + Send + Sync + 'static>(
+    routes: Router,
+    inference: Router,
+    auth: CookieAuth,
+    calendar: Calendar,
+) -> Router {
+    let auth = Arc::new(auth);
+    let console = Console { routes, inference, auth, cache: Arc::default(), sign_in_limit: Arc::default(), calendar };
     Router::new()
         .route("/console", get(serve_page))
         .route("/console/", get(serve_page))
@@ -112,6 +117,8 @@ pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, auth: CookieAuth
         .route("/console/signed-in", get(sign_in::callback))
         .route("/console/sign-out", post(cookie_auth::sign_out))
         .route("/console/call", post(form_submit::submit))
+        .route("/console/playground/chat", post(playground::relay::chat))
+        .route("/console/playground/chat/{request}", get(playground::relay::log_entry))
         .route("/console/suggestions", get(suggestions::serve))
         .merge(logs::routes())
         .route("/console/files/{file}", get(download_file))

@@ -190,12 +190,14 @@ const PUBLIC_ROUTES: [(&str, &str); 12] = [
 
 /// The method and path of the web console's routes. Their handlers call the admin API with the credential from the
 /// session cookie.
-const CONSOLE_ROUTES: [(&str, &str); 5] = [
+const CONSOLE_ROUTES: [(&str, &str); 7] = [
     ("get", "/console"),
     ("get", "/console/"),
     ("get", "/console/{*page}"),
     ("get", "/console/files/{file}"),
     ("post", "/console/call"),
+    ("post", "/console/playground/chat"),
+    ("get", "/console/playground/chat/{request}"),
 ];
 
 /// Returns every route that a node serves, with the credential that it requires. Model routes are served under several

@@ -4,8 +4,9 @@ use super::Admin;
 use super::principal::{Action, AdminPrincipal};
 use super::route::Access;
 use crate::error::AdminError;
+use axum::Router;
 use axum::extract::{FromRequestParts, Request, State};
-use axum::middleware::Next;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use engine::Arrival;
 use http::HeaderMap;
@@ -45,14 +46,30 @@ pub(super) async fn guard(State((admin, access)): State<(Admin, Access)>, reques
     }
 }
 
+impl Admin {
+    /// Wraps routes outside the admin API, so that they reject requests from a console session that has signed out.
+    pub fn guard_console_sessions(&self, routes: Router) -> Router {
+        let check = async |State(admin): State<Self>, request: Request, next: Next| {
+            if is_signed_out(&admin, request.extensions()) {
+                return AdminError::Unauthorized.into_response();
+            }
+            next.run(request).await
+        };
+        Router::new().fallback_service(routes).layer(from_fn_with_state(self.clone(), check))
+    }
+}
+
+fn is_signed_out(admin: &Admin, extensions: &http::Extensions) -> bool {
+    extensions.get::<ConsoleSession>().is_some_and(|session| admin.keys.is_revoked(&session.hash.0, &[]))
+}
+
 async fn authenticate(
     admin: &Admin,
     access: &Access,
     head: &Parts,
     client: Option<IpAddr>,
 ) -> Result<AdminPrincipal, AdminError> {
-    let session = head.extensions.get::<ConsoleSession>();
-    if session.is_some_and(|session| admin.keys.is_revoked(&session.hash.0, &[])) {
+    if is_signed_out(admin, &head.extensions) {
         return Err(AdminError::Unauthorized);
     }
     // LiteLLM's scripts also send the key without a scheme.

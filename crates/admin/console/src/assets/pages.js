@@ -1,4 +1,4 @@
-// Refreshes pages, shows times in the gateway's time zone, and calls models from the playground.
+// Refreshes pages, and shows times in the gateway's time zone.
 const main = () => document.getElementById('main');
 
 // A browser that does not know the zone shows UTC.
@@ -55,54 +55,7 @@ function listen(live, every) {
 }
 document.addEventListener('visibilitychange', watch);
 
-on('submit', '#play', (form, event) => { event.preventDefault(); play(form); });
-
-async function play(form) {
-  const answer = document.getElementById('answer'), button = form.querySelector('button');
-  const body = { model: form.model.value, messages: [{ role: 'user', content: form.prompt.value }], stream: true };
-  answer.textContent = '';
-  button.disabled = true;
-  try {
-    const said = await fetch('/v1/chat/completions', {
-      method: 'POST', body: JSON.stringify(body),
-      headers: { 'Content-Type': 'application/json', Authorization: `Bearer ${form.key.value.trim()}` },
-    });
-    if (!said.ok) { answer.textContent = (await said.json()).error?.message ?? said.status; return; }
-    const reader = said.body.pipeThrough(new TextDecoderStream()).getReader();
-    for (let rest = ''; ;) {
-      const { value, done } = await reader.read();
-      if (done) break;
-      const lines = (rest + value).split('\n');
-      rest = lines.pop();
-      for (const line of lines) {
-        if (!line.startsWith('data: {')) continue;
-        const part = JSON.parse(line.slice(6));
-        answer.textContent += part.choices?.[0]?.delta?.content ?? part.error?.message ?? '';
-      }
-    }
-  } catch (error) { answer.textContent += ` (interrupted: ${error.message})`; }
-  finally { button.disabled = false; }
-}
-
-function code() {
-  const form = document.getElementById('play');
-  if (!form) return;
-  const url = `${location.origin}/v1`, quoted = JSON.stringify;
-  const body = { model: form.model.value, messages: [{ role: 'user', content: form.prompt.value }] };
-  const shell = quoted(body).replaceAll("'", "'\\''");
-  document.getElementById('curl').textContent =
-    `curl ${url}/chat/completions -H "Authorization: Bearer $KEY" -H 'Content-Type: application/json' -d '${shell}'`;
-  document.getElementById('python').textContent =
-    `import os\nfrom openai import OpenAI\n\nclient = OpenAI(base_url=${quoted(url)}, api_key=os.environ["KEY"])\n` +
-    `answer = client.chat.completions.create(model=${quoted(body.model)}, messages=${quoted(body.messages)})\nprint(answer.choices[0].message.content)`;
-  document.getElementById('javascript').textContent =
-    `import OpenAI from 'openai';\n\nconst client = new OpenAI({ baseURL: ${quoted(url)}, apiKey: process.env.KEY });\n` +
-    `const answer = await client.chat.completions.create(${quoted(body)});\nconsole.log(answer.choices[0].message.content);`;
-}
-document.addEventListener('input', code);
-
 document.addEventListener('DOMContentLoaded', () => {
   formatTimes(document);
   watch();
-  code();
 });

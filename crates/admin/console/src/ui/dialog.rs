@@ -17,6 +17,7 @@ pub(crate) struct Dialog<'a> {
     call: String,
     submit_label: String,
     description: Option<String>,
+    skip_url: Option<String>,
     fields: Markup,
 }
 
@@ -24,12 +25,18 @@ impl<'a> Dialog<'a> {
     /// `call` is the admin route that receives the `fields`, e.g. `patch /keys/ID`.
     pub(crate) fn new(view: &'a View, title: &str, call: &str, fields: Markup) -> Self {
         let submit_label = "Save".to_owned();
-        Self { view, title: title.to_owned(), call: call.to_owned(), submit_label, description: None, fields }
+        let [title, call] = [title, call].map(str::to_owned);
+        Self { view, title, call, submit_label, description: None, skip_url: None, fields }
     }
 
     /// Replaces "Save", e.g. with "Create key".
     pub(crate) fn submit_label(self, label: &str) -> Self {
         Self { submit_label: label.to_owned(), ..self }
+    }
+
+    /// Replaces "Cancel" with a link that skips this step of a task.
+    pub(crate) fn skip_to(self, url: &str) -> Self {
+        Self { skip_url: Some(url.to_owned()), ..self }
     }
 
     pub(crate) fn description(self, text: &str) -> Self {
@@ -53,7 +60,8 @@ impl Render for Dialog<'_> {
                     div.dialog-body { (self.fields) }
                     div.dialog-footer {
                         output role="alert" {}
-                        a.button href=(back) data-close { "Cancel" }
+                        @if let Some(url) = &self.skip_url { a.button href=(url) { "Skip" } }
+                        @else { a.button href=(back) data-close { "Cancel" } }
                         button.primary { (self.submit_label) }
                     }
                 }

@@ -24,6 +24,7 @@ pub(crate) struct Field {
     values: Vec<String>,
     is_edit: bool,
     is_required: bool,
+    position: Option<usize>,
     placeholder: Option<String>,
     hint: Option<String>,
 }
@@ -37,6 +38,7 @@ impl Field {
             values: Vec::new(),
             is_edit: false,
             is_required: false,
+            position: None,
             placeholder: None,
             hint: None,
         }
@@ -76,6 +78,11 @@ impl Field {
     /// changes it, and emptying it removes the value.
     pub(crate) fn current<V: ToString>(self, values: impl IntoIterator<Item = V>) -> Self {
         Self { values: values.into_iter().map(|value| value.to_string()).collect(), is_edit: true, ..self }
+    }
+
+    /// Distinguishes fields that have the same name, such as the items of a list.
+    pub(crate) fn position(self, position: usize) -> Self {
+        Self { position: Some(position), ..self }
     }
 
     pub(crate) fn required(self) -> Self {
@@ -147,7 +154,7 @@ impl Field {
 impl Render for Field {
     fn render(&self) -> Markup {
         let member = self.name.split(':').next().unwrap_or_default();
-        let id = format!("field-{member}");
+        let id = format!("field-{member}{}", self.position.map(|position| format!("-{position}")).unwrap_or_default());
         html! { div.field data-field=(member) {
             (self.control(&id))
             @if self.is_edit && !matches!(self.control, Control::Secret) {
