@@ -15,11 +15,13 @@ export async function waitFor(subject, probe, timeoutMs = 60_000) {
   throw new Error(`Timed out waiting for ${subject}.`);
 }
 
-// Starts a program, and waits until it has written `readyFile`. The program gets an empty environment, so a gateway
+// Starts a program, and waits until it has written `readyFile`. The program inherits no environment, so a gateway
 // cannot pick up the API key of a real provider.
 export async function startProgram(bin, name, args, readyFile) {
   const folder = await mkdtemp(join(tmpdir(), 'console-'));
-  const child = spawn(resolve(bin, name), args, { cwd: folder, env: {}, stdio: ['ignore', 'ignore', 'pipe'] });
+  // Content capture requires an encryption key. A demo gateway creates its own.
+  const env = args.includes('--demo') ? {} : { TOKLIGENCE_SEAL_KEY: 'a key for browser checks' };
+  const child = spawn(resolve(bin, name), args, { cwd: folder, env, stdio: ['ignore', 'ignore', 'pipe'] });
   const kill = () => child.kill('SIGKILL');
   process.once('exit', kill);
   let log = '';
