@@ -80,16 +80,14 @@ export const interactions = [
     },
   },
   {
-    name: 'canceling a preview returns to the form with its input',
+    name: 'canceling a confirmation returns to the page and changes nothing',
     async run(page, { admin }) {
-      await page.goto('/console/keys/search-prod?dialog=edit');
-      const field = page.locator('dialog').getByLabel('Requests per minute');
-      await field.fill('1');
-      await page.keyboard.press('Enter');
+      await page.goto('/console/keys/search-prod?tab=settings');
+      await page.getByRole('button', { name: 'Revoke key' }).click();
       await page.locator('.door').getByText('Cancel').click();
       await page.locator('.door').waitFor({ state: 'detached' });
-      assert.equal(await field.inputValue(), '1');
-      assert.notEqual((await admin('GET', '/keys/search-prod')).rpm, 1);
+      assert.equal(await page.locator(':focus').innerText(), 'Revoke key');
+      assert.equal((await admin('GET', '/keys/search-prod')).revoked_at, null);
     },
   },
   {
@@ -99,7 +97,7 @@ export const interactions = [
       for (const name of ['with-clipboard', 'without-clipboard']) {
         await page.goto('/console/keys?dialog=create');
         await page.keyboard.type(`${name}\n`);
-        const secret = await page.locator('.door code').innerText();
+        const secret = await page.locator('.secret code').innerText();
         await page.evaluate(isRemoved => {
           window.clipboard = navigator.clipboard;
           if (isRemoved) Object.defineProperty(navigator, 'clipboard', { value: undefined });

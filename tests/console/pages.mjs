@@ -31,15 +31,5 @@ export const pages = sample => [
   { name: 'components-tables', path: '/components?tab=tables&sort=-spend' },
   { name: 'components-elements', path: '/components?tab=elements', prepare: page => page.click('.time-range summary') },
   { name: 'components-dialog', path: '/components?tab=elements&dialog=edit' },
-  { name: 'field-error', path: '/keys/search-prod?dialog=edit', prepare: save('many', '[aria-invalid]') },
-  { name: 'preview', path: '/keys/search-prod?dialog=edit', prepare: save('1', '.door') },
   { name: 'menu', path: '/keys', only: 'phone', prepare: page => page.getByLabel('Open menu').click() },
 ];
-
-function save(requestsPerMinute, expected) {
-  return async page => {
-    await page.locator('dialog').getByLabel('Requests per minute').fill(requestsPerMinute);
-    await page.keyboard.press('Enter');
-    await page.waitForSelector(expected);
-  };
-}

@@ -91,16 +91,15 @@ async fn only_admins_can_access_the_console() {
 
     // A rate limit is shown wherever the key is.
     let limited = client_with(&app, json!({ "name": "limited", "team": "search", "rpm": 30 })).await;
-    for (page, expected) in [("/people", ">30 RPM<"), ("/people/key:limited", "Rate limits: 30 RPM")] {
+    for (page, expected) in [("/people", ">30 / –<"), ("/people/key:limited?tab=limits", "\"Limit\">30<")] {
         let shown = admin.get(&format!("/console{page}")).await.1;
         assert!(shown.contains(expected), "{page}: {shown}");
     }
     let usage = ConsoleClient::new(&app.gateway, limited.key()).await.1.get("/console/me").await.1;
-    assert!(usage.contains("<h1>My usage</h1>") && usage.contains("Rate limits: 30 RPM"), "{usage}");
-    // Without a user, the page does not start with a stray period, whether or not the key has a team.
-    assert!(usage.contains("<p class=\"quiet\">Your requests are charged to team <strong>search</strong>."), "{usage}");
+    assert!(usage.contains("<h1>My usage</h1>") && usage.contains("\"Limit\">30<"), "{usage}");
+    assert!(usage.contains("<p>Your requests are charged to team search.</p>"), "{usage}");
     let usage = person.get("/console/me").await.1;
-    assert!(usage.contains("<h1>My usage</h1>") && !usage.contains("<p class=\"quiet\">."), "{usage}");
+    assert!(usage.contains("<h1>My usage</h1>") && !usage.contains("charged to team"), "{usage}");
 }
 
 #[tokio::test]
@@ -184,13 +183,14 @@ async fn each_page_does_its_task_in_a_browser() {
     assert_eq!(response.status, 200);
     usage_rows(&app.client, 1).await;
     browser.press("Done").await;
-    browser.wait_for_text("left of 200").await;
-    // Changing a limit requires confirmation, and previews the effect that the limit would have had.
-    browser.fill("tokens per day", "1").await;
-    browser.press("Save limit").await;
-    browser.wait_for_text("Out of 1 recorded request, this change would have rejected 1 more request").await;
-    browser.press("Confirm").await;
-    browser.wait_for_text("0 left of 1").await;
+    browser.press("Limits").await;
+    browser.wait_for_text("200,000").await;
+    // The dialog previews the effect that the limit would have had.
+    browser.press("Edit limits").await;
+    browser.fill("Tokens per day", "1").await;
+    browser.wait_for_text("1 more request rejected").await;
+    browser.press("Save").await;
+    browser.wait_for_text("Exhausted").await;
     assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429);
 
     // Overview: rejections appear automatically.
@@ -436,7 +436,7 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
     let confirmation = first.post("/console/call", &suspend, "same-origin").await.text().await.unwrap();
     assert!(confirmation.contains("until you resume it"), "{confirmation}");
     first.post("/console/call", &[&suspend[..], &[("_sure", "yes")]].concat(), "same-origin").await;
-    assert!(first.get("/console/people/key:search-prod").await.1.contains("Resume key"));
+    assert!(first.get("/console/people/key:search-prod?tab=settings").await.1.contains("Resume key"));
 }
 
 #[tokio::test]
@@ -466,7 +466,7 @@ async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
     let higher = [("_call", &*call), ("_name", "requests_per_day"), ("_value", "9")];
     let confirmation = admin.post("/console/call", &higher, "same-origin").await.text().await.unwrap();
     assert!(
-        confirmation.contains("Are you sure?") && confirmation.contains("would have served 1 more request"),
+        confirmation.contains("Change the limits of key Tom") && confirmation.contains("1 more request served"),
         "{confirmation}"
     );
     assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429, "nothing is saved yet");
@@ -486,7 +486,7 @@ async fn one_sign_in_works_on_every_node_and_a_node_can_be_drained_and_resumed()
     wait_until(async || nodes().await.matches(">Drain<").count() == 3).await;
     let drain = [("_call", "put /cluster/members/3/drain"), ("_back", "/console/cluster")];
     let confirmation = second.post("/console/call", &drain, "same-origin").await;
-    assert!(confirmation.status() == 200 && confirmation.text().await.unwrap().contains("Are you sure?"));
+    assert!(confirmation.status() == 200 && confirmation.text().await.unwrap().contains("Drain node 3?"));
     let confirmed = [&drain[..], &[("_sure", "yes")]].concat();
     assert_eq!(second.post("/console/call", &confirmed, "same-origin").await.status(), 303);
     wait_until(async || nodes().await.contains("Undrain")).await;

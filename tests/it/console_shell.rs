@@ -84,7 +84,7 @@ async fn a_dialog_is_prefilled_shows_errors_at_their_field_and_saves_only_change
     browser.open(&format!("{console}/keys/app?dialog=edit")).await;
     let values = "return [...document.querySelectorAll('dialog:modal label input:is(:not([type]), :checked)')]\
                   .map(input => input.value)";
-    assert_eq!(browser.run(values).await, json!(["app", "2.5", "", "60", "9000", "gpt-*"]));
+    assert_eq!(browser.run(values).await, json!(["app", "", "", "gpt-*", "", "", ""]));
 
     browser.fill("Name", "taken").await;
     browser.press("Save").await;
@@ -94,8 +94,12 @@ async fn a_dialog_is_prefilled_shows_errors_at_their_field_and_saves_only_change
     // A change that another admin makes in the meantime is kept.
     app.client.admin(Method::PATCH, "/keys/app", Some(&json!({ "tpm": 7_000 }))).await.unwrap();
     browser.fill("Name", "app").await;
-    browser.fill("Requests per minute", "").await;
     browser.click(".checklist [value=m]").await;
+    browser.press("Save").await;
+    wait_until(async || !browser.url().await.contains("dialog")).await;
+    browser.open(&format!("{console}/keys/app?dialog=limits")).await;
+    assert_eq!(browser.run(values).await.as_array().unwrap()[..4], ["2.5", "", "60", "7000"]);
+    browser.fill("Requests per minute", "").await;
     browser.press("Save").await;
     wait_until(async || !browser.url().await.contains("dialog")).await;
     let key = app.client.admin(Method::GET, "/keys/app", None).await.unwrap().1;

@@ -197,6 +197,7 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     browser.open(&console).await;
     let page = browser.wait_for_text("Your requests are charged to").await;
     assert!(page.contains("charged to team search") && !page.contains("Audit log"), "{page}");
+    browser.press("Create key").await;
     browser.fill("Name", "my-editor").await;
     browser.press("Create key").await;
     let page = browser.wait_for_text("It will not be shown again").await;
@@ -204,6 +205,8 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     assert_eq!(app.client.with_key(&key).chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
     browser.press("Done").await;
     browser.wait_for_text("Revoke one first").await;
+    browser.press("Change billing team").await;
+    browser.wait_for_text("Cancel").await;
     browser.run("document.querySelector('[name=team]').value = 'support'").await;
     browser.press("Save").await;
     browser.wait_for_text("charged to team support").await;

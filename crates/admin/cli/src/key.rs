@@ -10,12 +10,12 @@ pub(super) use name::NewName;
 use super::Context;
 use super::describe::{limits_cell, render_fields};
 use super::failure::Failure;
-use super::output::{list_cell, table, text_cell};
+use super::output::{is_sorted_by, list_cell, table, text_cell};
 use admin_api::access::keys::{
     self, ApiKey, KeySettings, KeyWithSecret, ListKeysQuery, RotateKeyRequest, UpdateKeyRequest,
 };
 use admin_api::{Patch, Request, Response};
-use base::format::plural;
+use base::format::{plural, signed_money};
 use clap::Subcommand;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -44,6 +44,10 @@ pub(super) enum KeyCommand {
         /// Show only keys whose name contains this text.
         #[arg(long, value_name = "TEXT")]
         find: Option<String>,
+        /// Field to sort by: name, status, team, spend, rpm, last_used, expires or created.
+        /// Prefix it with - for descending order, e.g. -spend. Spend is the spend in the current month.
+        #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
+        sort: Option<String>,
     },
     /// Set an expiration date on all API keys imported from another gateway.
     #[command(after_help = "Examples:\n  \
@@ -135,14 +139,16 @@ impl KeyCommand {
                 context.output.show(&created, render_created)?;
                 context.output.print_notes(&created.details.notes)
             }
-            KeyCommand::List { revoked, imported, find } => {
-                let query = ListKeysQuery { revoked, find, ..ListKeysQuery::default() };
+            KeyCommand::List { revoked, imported, find, sort } => {
+                let spend = is_sorted_by(sort.as_deref(), "spend");
+                let is_by_use = is_sorted_by(sort.as_deref(), "last_used");
+                let query = ListKeysQuery { revoked, find, sort, spend, ..ListKeysQuery::default() };
                 let mut keys = client.list(keys::LIST.with_query(&query)).await?;
                 if imported {
                     keys.retain(|key| key.origin.is_some());
                     return context.output.show(&keys, |keys| render_imported(keys));
                 }
-                context.output.show(&keys, |keys| render_list(keys))
+                context.output.show(&keys, |keys| render_list(keys, spend, is_by_use))
             }
             KeyCommand::ExpireImported { on } => expire_imported(context, on).await,
             KeyCommand::Suspend { key } => suspend(context, &key, true).await,
@@ -237,7 +243,7 @@ pub(super) fn render_created(created: &Response<KeyWithSecret>) -> String {
     format!("{}\n\nkey  {secret}\n\nSave this key now. It will not be shown again.", render_fields(created.json()))
 }
 
-fn render_list(keys: &[Response<ApiKey>]) -> String {
+fn render_list(keys: &[Response<ApiKey>], has_spend: bool, has_last_use: bool) -> String {
     let rows = keys.iter().map(|key| {
         [
             text_cell(key.id.as_str()),
@@ -253,24 +259,26 @@ fn render_list(keys: &[Response<ApiKey>]) -> String {
             text_cell(key.revoked_at.as_deref()),
             text_cell(key.suspended_at.as_deref()),
         ]
+        .into_iter()
+        .chain(key.month_spend_nano_usd.map(signed_money))
+        .chain(has_last_use.then(|| text_cell(key.last_used_on.as_deref())))
     });
-    table(
-        &[
-            "ID",
-            "PREFIX",
-            "NAME",
-            "TIER",
-            "PRIORITY",
-            "USER",
-            "TEAM",
-            "LIMITS",
-            "MODELS",
-            "EXPIRES",
-            "REVOKED",
-            "SUSPENDED",
-        ],
-        rows,
-    )
+    let head = [
+        "ID",
+        "PREFIX",
+        "NAME",
+        "TIER",
+        "PRIORITY",
+        "USER",
+        "TEAM",
+        "LIMITS",
+        "MODELS",
+        "EXPIRES",
+        "REVOKED",
+        "SUSPENDED",
+    ];
+    let head = head.into_iter().chain(has_spend.then_some("SPEND")).chain(has_last_use.then_some("LAST USED"));
+    table(&head.collect::<Vec<_>>(), rows)
 }
 
 #[cfg(test)]
@@ -306,7 +314,10 @@ mod tests {
         assert_eq!(serde_json::to_value(new.into_request()).unwrap(), expected);
         let error = KeyTestCli::try_parse_from("key update app --priority hihg".split(' ')).unwrap_err().to_string();
         assert!(error.contains("such as `high`"), "{error}");
-        assert!(render_list(&[json!({ "name": "app", "priority": 0 }).try_into().unwrap()]).contains("0 critical"));
+        assert!(
+            render_list(&[json!({ "name": "app", "priority": 0 }).try_into().unwrap()], false, false)
+                .contains("0 critical")
+        );
     }
 
     #[test]

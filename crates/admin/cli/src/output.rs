@@ -72,6 +72,11 @@ pub(super) fn table<R: IntoIterator<Item = String>>(head: &[&str], rows: impl In
     table.lines().map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
 }
 
+/// Returns whether the `--sort` option selects `field`, in either order. A list then shows that field as a column.
+pub(super) fn is_sorted_by(sort: Option<&str>, field: &str) -> bool {
+    sort.is_some_and(|sort| sort.trim_start_matches('-') == field)
+}
+
 /// Formats names and values as two columns, omitting empty values.
 pub(super) fn pairs<'a>(pairs: impl IntoIterator<Item = (&'a str, String)>) -> String {
     let pairs = pairs.into_iter().filter(|(_, value)| !value.is_empty() && value != "-");

@@ -16,7 +16,7 @@ use super::describe::{limits_cell, render_fields};
 use super::failure::Failure;
 use super::key::{NewName, clearable_field, send_suspension};
 use super::limits::Limits;
-use super::output::{table, text_cell};
+use super::output::{is_sorted_by, table, text_cell};
 use admin_api::access::owners::{ListOwnersQuery, OwnerSettings};
 use admin_api::access::users::{self, CreateUserRequest, UpdateUserRequest, User, UserSettings};
 use admin_api::{LimitsUpdate, Patch, Request, Response};
@@ -63,6 +63,10 @@ pub(super) enum UserCommand {
         /// Show only users whose name contains this text.
         #[arg(long, value_name = "TEXT")]
         find: Option<String>,
+        /// Field to sort by: name, status, team, role, spend, rpm or created.
+        /// Prefix it with - for descending order, e.g. -spend. Spend is the spend in the current month.
+        #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
+        sort: Option<String>,
     },
     /// Show a user's details and limits.
     Show {
@@ -232,10 +236,11 @@ impl UserCommand {
             UserCommand::Sync(args) => args.run(context).await,
             UserCommand::Suspend { user } => suspend(context, &user, true).await,
             UserCommand::Resume { user } => suspend(context, &user, false).await,
-            UserCommand::List { find } => {
-                let query = ListOwnersQuery { find, ..ListOwnersQuery::default() };
+            UserCommand::List { find, sort } => {
+                let spend = is_sorted_by(sort.as_deref(), "spend");
+                let query = ListOwnersQuery { find, sort, spend, ..ListOwnersQuery::default() };
                 let users = context.client.list(users::LIST.with_query(&query)).await?;
-                context.output.show(&users, |users| render_list(users))
+                context.output.show(&users, |users| render_list(users, spend))
             }
             UserCommand::Show { user } => show(context, users::GET.request().at(user)).await,
             UserCommand::Update(args) => show(context, args.into_request()).await,
@@ -290,7 +295,7 @@ async fn print_affected_keys(context: &Context, user: &str) -> Result<(), Failur
     Ok(())
 }
 
-fn render_list(users: &[Response<User>]) -> String {
+fn render_list(users: &[Response<User>], has_spend: bool) -> String {
     let rows = users.iter().map(|user| {
         [
             text_cell(user.id.as_str()),
@@ -301,6 +306,10 @@ fn render_list(users: &[Response<User>]) -> String {
             limits_cell(&user.limits),
             text_cell(user.suspended_at.as_deref()),
         ]
+        .into_iter()
+        .chain(user.month_spend_nano_usd.map(base::format::signed_money))
     });
-    table(&["ID", "NAME", "EMAIL", "ROLE", "TEAM", "LIMITS", "SUSPENDED"], rows)
+    let head =
+        ["ID", "NAME", "EMAIL", "ROLE", "TEAM", "LIMITS", "SUSPENDED"].into_iter().chain(has_spend.then_some("SPEND"));
+    table(&head.collect::<Vec<_>>(), rows)
 }

@@ -16,11 +16,13 @@ pub(crate) const STYLE: &str = concat!(
     include_str!("assets/overview.css"),
     include_str!("assets/operations.css"),
     include_str!("assets/pages.css"),
+    include_str!("assets/access.css"),
     include_str!("assets/logs.css"),
 );
 
 pub(crate) const SCRIPT: &str =
     concat!(include_str!("assets/components.js"), include_str!("assets/forms.js"),
+    include_str!("assets/access.js"),
     include_str!("assets/models.js"),
     include_str!("assets/playground.js"),
     include_str!("assets/pages.js"),

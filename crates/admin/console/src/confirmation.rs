@@ -1,157 +1,271 @@
-//! Builds the confirmation prompt for a change that could reject live traffic. The prompt shows how many requests of
-//! the last hour are affected, and from which keys.
+//! Decides which changes need a confirmation, and renders it. A confirmation names its action and object, and shows
+//! the recent traffic that the change affects.
 
 use crate::admin::Admin;
-use crate::formatting::{list_or_dash, money, or_dash, plural, text};
+use crate::form::Fields;
+use crate::formatting::{count, money, or_dash, plural, text};
 use crate::tenant::TenantKind;
-use admin_api::access::users;
+use crate::{layout, preview};
+use admin_api::access::{me, users};
 use admin_api::limits::pools::{self, ModelLimitsQuery};
 use admin_api::spend::corrections::MonthCorrection;
 use admin_api::spend::prices::SetPriceResult;
-use admin_api::spend::usage_summary::{self, UsageFilter, UsageGroup, UsageSummaryQuery};
+use admin_api::spend::usage_summary::{self, UsageFilter, UsageSummaryQuery};
 use admin_api::{Limits, Period};
+use axum::response::Html;
 use base::clock::wall_us;
 use http::Method;
+use maud::{Markup, html};
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 use store::format::rfc3339;
 
 const HOUR_US: u64 = 3_600_000_000;
-/// The maximum number of API keys that a confirmation prompt lists. The prompt shows the keys with the most requests in
-/// the last hour.
-const LISTED_MAX: usize = 20;
+/// The maximum number of API keys that a confirmation lists.
+const LISTED_MAX: usize = 10;
+const MAY_REJECT: &str = "With this limit, some requests may be rejected.";
 
-/// Fetches the usage totals for roughly the last hour, grouped by the field named in `by`, e.g. `key` or `model`.
-/// Returns `None` if usage data is unavailable.
-async fn recent_totals(admin: &Admin, by: &str, filter: UsageFilter) -> Option<Vec<UsageGroup>> {
-    // Round down to a quarter of an hour, for which totals are precomputed.
-    let from = (wall_us() - HOUR_US) / (HOUR_US / 4) * (HOUR_US / 4);
-    let period = Period { from: Some(rfc3339(from)), ..Period::default() };
-    let query = UsageSummaryQuery { period, by: Some(by.to_owned()), format: None, filter };
-    Some(admin.fetch_optional(usage_summary::GET.with_query(&query)).await?.sums)
+type Body = Map<String, Value>;
+
+#[derive(Debug)]
+pub(crate) struct Confirmation {
+    title: String,
+    /// The label of the button that confirms.
+    action: String,
+    is_destructive: bool,
+    details: Markup,
 }
 
-/// Returns the number of requests in the last hour for one API key, user, team or model, or `None` if usage data is
-/// unavailable. `by` is the entity type, e.g. `team`, and `id` is its ID or name.
-pub(crate) async fn recent_requests(admin: &Admin, by: &str, id: &str) -> Option<u64> {
-    let groups = recent_totals(admin, by, UsageFilter::default()).await?;
-    let is_match = |group: &&UsageGroup| group.of.iter().chain(group.name.value()).any(|name| name == id);
-    Some(groups.iter().find(is_match).map_or(0, |group| group.totals.calls))
+impl Confirmation {
+    /// For example, the `action` "Revoke key" and the `object` "support-bot" give the title "Revoke key support-bot?".
+    fn new(action: &str, object: &str, details: Markup) -> Self {
+        Self { title: format!("{action} {object}?"), action: action.to_owned(), is_destructive: false, details }
+    }
+
+    fn destructive(self) -> Self {
+        Self { is_destructive: true, ..self }
+    }
+
+    fn for_limits(object: &str, details: Markup) -> Self {
+        Self { action: "Save limits".to_owned(), ..Self::new("Change the limits of", object, details) }
+    }
+
+    /// Renders the page on which the user confirms or cancels. Confirming submits the original `fields` again.
+    pub(crate) fn page(&self, fields: &Fields, back: &str) -> Html<String> {
+        let body = html! { form.door.confirmation method="post" action="/console/call" {
+            h1 { (self.title) }
+            (self.details)
+            @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
+            input type="hidden" name="_sure" value="yes";
+            output role="alert" {}
+            div.actions {
+                a.button href=(back) data-close { "Cancel" }
+                button.primary.destructive[self.is_destructive] { (self.action) }
+            }
+        } };
+        layout::bare_page(&self.title, &body)
+    }
 }
 
-/// Returns the warning that the user must confirm before the console sends this admin API request, or `None` if the
-/// request needs no confirmation.
-pub(crate) async fn prompt_for(
-    admin: &Admin,
-    method: &Method,
-    path: &str,
-    body: &Map<String, Value>,
-) -> Option<String> {
+/// Returns what the user must confirm before the console sends this admin API request, if anything.
+pub(crate) async fn for_request(admin: &Admin, method: &Method, path: &str, body: &Body) -> Option<Confirmation> {
     let (list, item) = path.strip_prefix('/')?.split_once('/')?;
-    let decode = |segment: &str| percent_decode_str(segment).decode_utf8_lossy().into_owned();
+    let item = percent_decode_str(item).decode_utf8_lossy();
     let is_delete = *method == Method::DELETE;
-    if list == "me" && is_delete {
-        return Some("All requests with this key will be rejected. This cannot be undone.".to_owned());
-    }
-    if let ("users", Some(id)) = (list, item.strip_suffix("/forget")) {
-        return Some(format!(
-            "This permanently deletes the user and erases their personal data.{} Usage totals are kept. Copies can \
-             remain in caches, journals, logs and backups. To list them, run `gateway user forget` with the user's \
-             ID.{}",
-            describe_other_accounts(admin, &decode(id)).await,
-            describe_affected_keys(admin, &decode(id)).await
-        ));
-    }
-    if let ("quotas", Some((kind, id)), Some(models)) = (list, item.split_once(':'), body.get("models")) {
-        let calls = recent_requests(admin, kind, id)
-            .await
-            .filter(|calls| *calls > 0 && is_lowered(&Limits::default(), body))?;
-        return Some(format!(
-            "This {kind} made {} in the last hour. With this limit, some requests to {} may be rejected.",
-            plural(calls, "request"),
-            text(models)
-        ));
-    }
-    if path == "/usage/closed" {
-        return Some(
-            "This permanently closes the month and all earlier months. Later corrections will be recorded in the open month."
-                .to_owned(),
-        );
-    }
-    if list == "prices" && body.contains_key("from") {
-        return price_prompt(admin, path, body).await;
-    }
-    if list == "pools" && *method == Method::PUT {
-        return model_limit_prompt(admin, &decode(item), body).await;
-    }
-    if let Some(kind) = TenantKind::parse_plural(list) {
-        if item.contains('/') {
-            return None;
+    let preview = preview::for_change(admin, method.as_str(), path, body).await;
+    let sentence = |text: &str| html! { p { (text) } };
+    match (list, item.split('/').collect::<Vec<_>>().as_slice()) {
+        ("me", ["keys", id]) if is_delete => Some(for_own_key(admin, id).await),
+        ("users", [id, "forget"]) => Some(for_erasure(admin, id).await),
+        ("keys" | "users" | "teams", [name]) => {
+            for_tenant(admin, TenantKind::parse_plural(list)?, name, is_delete, body, preview).await
         }
-        return tenant_prompt(admin, kind, &decode(item), is_delete, body).await;
+        ("quotas", [scope]) => for_quotas(admin, scope, body, preview).await,
+        ("pools", _) => {
+            let details = match preview {
+                None if !is_delete => describe_model_limits(admin, &item, body).await,
+                preview => preview,
+            };
+            Some(Confirmation::for_limits(&format!("model {item}"), details?))
+        }
+        ("profiles", _) => Some(Confirmation::for_limits(&format!("profile {item}"), preview?)),
+        ("time-rules", _) if is_delete => {
+            let details = html! {
+                p { "The limits that it changes return to their normal values." }
+                (preview.unwrap_or_default())
+            };
+            Some(Confirmation::new("Delete schedule", &item, details).destructive())
+        }
+        ("time-rules", _) => Some(Confirmation::new("Save schedule", &item, preview?)),
+        ("usage", ["closed"]) => {
+            let details = sentence(
+                "This permanently closes the month and all earlier months. Later corrections will be recorded in the \
+                 open month.",
+            );
+            Some(Confirmation::new("Close month", &text(body.get("month")?), details).destructive())
+        }
+        ("prices", _) if body.contains_key("from") => {
+            let details = sentence(&describe_price(admin, path, body).await?);
+            Some(Confirmation::new("Change past prices", &format!("of {item}"), details))
+        }
+        ("models", _) if is_delete => {
+            let traffic = RecentTraffic::fetch(admin, model_filter(&item)).await;
+            let details = html! { p { "All requests for this model will be rejected." } (traffic.render(true)) };
+            Some(Confirmation::new("Delete model", &item, details).destructive())
+        }
+        ("cluster", ["members", node, "drain"]) if !is_delete => {
+            let details = sentence(
+                "The node will report that it is not ready, so load balancers will stop sending it requests until you \
+                 undrain it.",
+            );
+            Some(Confirmation::new("Drain node", node, details))
+        }
+        _ => None,
     }
-    if list == "models" && is_delete {
-        let name = decode(item);
-        let calls = recent_requests(admin, "model", &name).await;
-        let calls = calls.map_or_else(|| "an unknown number of requests".to_owned(), |calls| plural(calls, "request"));
-        return Some(format!(
-            "{name} received {calls} in the last hour. If you delete it, its requests will be rejected."
-        ));
-    }
-    (list == "cluster" && path.ends_with("/drain") && !is_delete)
-        .then(|| "The node will report that it is not ready, so load balancers will stop sending it requests until you undrain it.".to_owned())
 }
 
-/// Returns a sentence that lists the accounts that are erased with the user `id`. It is empty if there are none.
-async fn describe_other_accounts(admin: &Admin, id: &str) -> String {
-    let Ok(found) = admin.fetch(users::LIST_ACCOUNTS.request().at(id)).await else {
-        return " It also erases any end users and deleted users with the same email address.".to_owned();
+/// The name and number of requests of each API key in roughly the last hour, busiest first. It contains `None` if usage
+/// data is unavailable.
+struct RecentTraffic(Option<Vec<(String, u64)>>);
+
+impl RecentTraffic {
+    async fn fetch(admin: &Admin, filter: UsageFilter) -> Self {
+        // Round down to a quarter of an hour, for which totals are precomputed.
+        let from = (wall_us() - HOUR_US) / (HOUR_US / 4) * (HOUR_US / 4);
+        let period = Period { from: Some(rfc3339(from)), ..Period::default() };
+        let query = UsageSummaryQuery { period, by: Some("key".to_owned()), format: None, filter };
+        let summary = admin.fetch_optional(usage_summary::GET.with_query(&query)).await;
+        Self(summary.map(|summary| {
+            let groups = summary.sums.iter().filter(|group| group.totals.calls > 0);
+            let mut keys: Vec<_> =
+                groups.map(|group| (or_dash(group.name.value().or(group.key.as_ref())), group.totals.calls)).collect();
+            keys.sort_by_key(|(_, requests)| std::cmp::Reverse(*requests));
+            keys
+        }))
+    }
+
+    fn is_idle(&self) -> bool {
+        self.0.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    fn render(&self, lists_keys: bool) -> Markup {
+        let Some(keys) = &self.0 else { return html! { p.trouble { "Recent usage is unavailable right now." } } };
+        html! { div.recent-traffic {
+            p { strong { (plural(keys.iter().map(|key| key.1).sum(), "request")) } " in the last hour" }
+            @if lists_keys && !keys.is_empty() { dl {
+                @for (name, requests) in keys.iter().take(LISTED_MAX) { dt { (name) } dd { (count(*requests)) } }
+            } }
+            @if keys.len() > LISTED_MAX { p.hint { "and " (plural((keys.len() - LISTED_MAX) as u64, "more key")) } }
+        } }
+    }
+}
+
+fn model_filter(model: &str) -> UsageFilter {
+    UsageFilter { model: Some(model.to_owned()), ..UsageFilter::default() }
+}
+
+fn tenant_filter(kind: TenantKind, id: &str) -> UsageFilter {
+    let only = |wanted| (kind == wanted).then(|| id.to_owned());
+    let [key, user, team] = [TenantKind::Key, TenantKind::User, TenantKind::Team].map(only);
+    UsageFilter { key, user, team, ..UsageFilter::default() }
+}
+
+async fn for_own_key(admin: &Admin, id: &str) -> Confirmation {
+    let keys = admin.fetch(me::LIST_KEYS.request()).await.unwrap_or_default().keys;
+    let name = keys.iter().find(|key| key.id == id).map_or(id, |key| &key.name);
+    let details = html! { p { "All requests with this key will be rejected. This cannot be undone." } };
+    Confirmation::new("Revoke key", name, details).destructive()
+}
+
+/// Returns the name of a key, user or team, or `reference` if it cannot be fetched.
+async fn tenant_name(admin: &Admin, kind: TenantKind, reference: &str) -> String {
+    kind.fetch(admin, reference).await.map_or_else(|_| reference.to_owned(), |tenant| tenant.name().to_owned())
+}
+
+async fn for_erasure(admin: &Admin, id: &str) -> Confirmation {
+    let (name, accounts, keys) = tokio::join!(
+        tenant_name(admin, TenantKind::User, id),
+        admin.fetch(users::LIST_ACCOUNTS.request().at(id)),
+        describe_affected_keys(admin, id)
+    );
+    let others = accounts.map(|found| found.accounts.iter().skip(1).map(users::AccountSummary::describe).collect());
+    let others: Option<Vec<String>> = others.ok();
+    let details = html! {
+        p { "This permanently deletes the user and erases their personal data. Usage totals are kept." }
+        @match others {
+            None => p { "It also erases any end users and deleted users with the same email address." },
+            Some(others) => @if !others.is_empty() {
+                p { "It also erases these accounts, which have the same email address: " (others.join(", ")) "." }
+            },
+        }
+        (keys)
+        p.hint {
+            "Copies can remain in caches, journals, logs and backups. To list them, run "
+            code { "gateway user forget " (id) } "."
+        }
     };
-    let others: Vec<String> = found.accounts.iter().skip(1).map(users::AccountSummary::describe).collect();
-    if others.is_empty() {
-        return String::new();
-    }
-    format!(" It also erases these accounts, which have the same email address: {}.", others.join(", "))
+    Confirmation::new("Erase user", &name, details).destructive()
 }
 
-/// Returns the confirmation prompt for deleting or suspending an API key, user or team, or for lowering one of its
-/// limits. Returns `None` if the change needs no confirmation.
-async fn tenant_prompt(
+/// Returns the confirmation for deleting or suspending an API key, user or team, or for changing its limits.
+async fn for_tenant(
     admin: &Admin,
     kind: TenantKind,
-    name: &str,
+    reference: &str,
     is_delete: bool,
-    body: &Map<String, Value>,
-) -> Option<String> {
-    let tenant = kind.fetch(admin, name).await.ok()?;
-    let is_suspended = body.get("suspended").is_some_and(|suspended| *suspended == true);
-    if !is_delete && !is_suspended && !is_lowered(tenant.limits(), body) {
-        return None;
+    body: &Body,
+    preview: Option<Markup>,
+) -> Option<Confirmation> {
+    let noun = kind.name();
+    let lists_keys = kind != TenantKind::Key;
+    let traffic = RecentTraffic::fetch(admin, tenant_filter(kind, reference));
+    if !is_delete && body.get("suspended") != Some(&Value::Bool(true)) {
+        let tenant = kind.fetch(admin, reference).await.ok()?;
+        let details = match preview {
+            Some(preview) => preview,
+            None if !is_lowered(tenant.limits(), body) => return None,
+            None => {
+                let traffic = Some(traffic.await).filter(|traffic| !traffic.is_idle())?;
+                html! { p { (MAY_REJECT) } (traffic.render(lists_keys)) }
+            }
+        };
+        return Some(Confirmation::for_limits(&format!("{noun} {}", tenant.name()), details));
     }
-    let id = tenant.id();
-    let name = tenant.name();
-    let then = if is_delete {
-        "All of its requests will be rejected. This cannot be undone."
-    } else if is_suspended {
-        "All of its requests will be rejected until you resume it."
-    } else {
-        "With this limit, some requests may be rejected."
+    let (verb, effect) = match kind {
+        _ if !is_delete => ("Suspend", "All of its requests will be rejected until you resume it."),
+        TenantKind::Key => ("Revoke", "All of its requests will be rejected. This cannot be undone."),
+        _ => ("Delete", "Its API keys will be revoked. This cannot be undone."),
     };
-    let affected_keys =
-        if is_delete && kind == TenantKind::User { describe_affected_keys(admin, id).await } else { String::new() };
-    let then = format!("{then}{affected_keys}");
-    let calls = recent_requests(admin, kind.name(), id).await;
-    let top_keys = describe_top_keys(admin, kind, id).await;
-    match calls {
-        Some(0) if !is_delete && !is_suspended => None,
-        Some(calls) => Some(format!("{name} made {} in the last hour{top_keys}. {then}", plural(calls, "request"))),
-        None => Some(format!("Recent usage for {name} is unavailable right now. {then}")),
-    }
+    let (name, traffic) = tokio::join!(tenant_name(admin, kind, reference), traffic);
+    let details = html! {
+        p { (effect) }
+        @if is_delete && kind == TenantKind::User { (describe_affected_keys(admin, reference).await) }
+        (traffic.render(lists_keys))
+    };
+    Some(Confirmation::new(&format!("{verb} {noun}"), &name, details).destructive())
 }
 
-/// Returns the confirmation prompt for a request `body` that adds or lowers a limit of `model`. Returns `None` if no
-/// limit becomes stricter, or if the model received no requests in the last hour or its usage cannot be read.
-async fn model_limit_prompt(admin: &Admin, model: &str, body: &Map<String, Value>) -> Option<String> {
+async fn for_quotas(admin: &Admin, scope: &str, body: &Body, preview: Option<Markup>) -> Option<Confirmation> {
+    let (kind, reference) = scope.split_once(':')?;
+    let kind = TenantKind::parse(kind)?;
+    let details = match preview {
+        Some(preview) => preview,
+        None => {
+            let models = body.get("models").filter(|_| is_lowered(&Limits::default(), body))?;
+            let traffic = RecentTraffic::fetch(admin, tenant_filter(kind, reference)).await;
+            let traffic = Some(traffic).filter(|traffic| !traffic.is_idle())?;
+            html! {
+                p { "With this limit, some requests to " (text(models)) " may be rejected." }
+                (traffic.render(false))
+            }
+        }
+    };
+    Some(Confirmation::for_limits(&format!("{} {}", kind.name(), tenant_name(admin, kind, reference).await), details))
+}
+
+/// Describes the traffic of `model` if `body` adds or lowers one of its limits. Returns `None` if no limit becomes
+/// stricter, or if the model received no requests in the last hour.
+async fn describe_model_limits(admin: &Admin, model: &str, body: &Body) -> Option<Markup> {
     let current = admin.fetch(pools::GET.with_query(&ModelLimitsQuery { stale: true }).at(model)).await;
     // The form identifies limits by their field names.
     let limits = json!(current.unwrap_or_default().limits);
@@ -161,17 +275,13 @@ async fn model_limit_prompt(admin: &Admin, model: &str, body: &Map<String, Value
     if !body.iter().any(is_lower) {
         return None;
     }
-    let sums = recent_totals(admin, "key", UsageFilter { model: Some(model.to_owned()), ..Default::default() }).await?;
-    let calls: u64 = sums.iter().map(|sum| sum.totals.calls).sum();
-    let then = "With this limit, some requests may be queued or rejected.";
-    (calls > 0).then(|| {
-        format!("This model received {} in the last hour{}. {then}", plural(calls, "request"), format_busiest(sums))
-    })
+    let traffic = Some(RecentTraffic::fetch(admin, model_filter(model)).await).filter(|traffic| !traffic.is_idle())?;
+    Some(html! { p { "With this limit, some requests may be queued or rejected." } (traffic.render(true)) })
 }
 
-/// Returns the confirmation prompt for setting a backdated price. The prompt shows how past costs would change and
-/// which budgets would be exhausted. Returns `None` if no confirmation is needed.
-async fn price_prompt(admin: &Admin, path: &str, body: &Map<String, Value>) -> Option<String> {
+/// Describes how a backdated price would change past costs, and which budgets it would exhaust. Returns `None` if it
+/// affects no requests.
+async fn describe_price(admin: &Admin, path: &str, body: &Body) -> Option<String> {
     let mut body = Value::from(body.clone());
     body["dry_run"] = true.into();
     let preview = match admin.forward_form::<SetPriceResult>(Method::PUT, path, Some(&body)).await {
@@ -201,43 +311,24 @@ async fn price_prompt(admin: &Admin, path: &str, body: &Map<String, Value>) -> O
     })
 }
 
-/// Returns a message that lists the API keys that will stop working when the user `id` is deleted, and the team keys
-/// that will keep working. The message is empty if the keys cannot be fetched.
-async fn describe_affected_keys(admin: &Admin, id: &str) -> String {
-    let Ok(keys) = admin.fetch(users::LIST_KEYS.request().at(id)).await else { return String::new() };
-    let [revoked, kept] =
-        [keys.stop, keys.stay].map(|keys| list_or_dash(&keys.into_iter().map(|key| key.name).collect::<Vec<_>>()));
-    format!(" Keys that will stop working: {revoked}. Team keys that will keep working: {kept}.")
+/// Lists the API keys that will stop working when the user `id` is deleted, and the team keys that will keep working.
+async fn describe_affected_keys(admin: &Admin, id: &str) -> Markup {
+    let Ok(keys) = admin.fetch(users::LIST_KEYS.request().at(id)).await else { return html! {} };
+    let lists = [("Keys that will stop working", keys.stop), ("Team keys that will keep working", keys.stay)];
+    html! { @for (title, keys) in lists { @if !keys.is_empty() { p {
+        (title) ": " (keys.iter().take(LISTED_MAX).map(|key| key.name.as_str()).collect::<Vec<_>>().join(", "))
+        @if keys.len() > LISTED_MAX { " and " (count((keys.len() - LISTED_MAX) as u64)) " more" }
+        "."
+    } } } }
 }
 
 /// Returns whether the request `body` makes any limit stricter, either by lowering its current value in `limits` or by
 /// setting a limit that was unset.
-fn is_lowered(limits: &Limits, body: &Map<String, Value>) -> bool {
+fn is_lowered(limits: &Limits, body: &Body) -> bool {
     Limits::NAMES.iter().any(|name| {
         let current = limits.get(name).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
         body.get(*name).and_then(Value::as_u64).is_some_and(|limit| limit > 0 && limit < current)
     })
-}
-
-/// Lists the API keys of a user or team that made the most requests in the last hour, as a suffix for a confirmation
-/// prompt. Returns an empty string if `kind` is a key.
-async fn describe_top_keys(admin: &Admin, kind: TenantKind, id: &str) -> String {
-    let filter = match kind {
-        TenantKind::Key => return String::new(),
-        TenantKind::User => UsageFilter { user: Some(id.to_owned()), ..Default::default() },
-        TenantKind::Team => UsageFilter { team: Some(id.to_owned()), ..Default::default() },
-    };
-    format_busiest(recent_totals(admin, "key", filter).await.unwrap_or_default())
-}
-
-fn format_busiest(mut keys: Vec<UsageGroup>) -> String {
-    keys.sort_by_key(|key| std::cmp::Reverse(key.totals.calls));
-    let named: Vec<String> = keys
-        .iter()
-        .take(LISTED_MAX)
-        .map(|key| format!("{} from {}", key.totals.calls, or_dash(key.name.value())))
-        .collect();
-    if named.is_empty() { String::new() } else { format!(": {}", named.join(", ")) }
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@
 //!
 //! The type `list` is like `items`, but the order matters, so the array is always sent, even if it is empty.
 //!
+//! `a[].b` is member `b` of the only item of the array `a`.
+//!
 //! In an edit form, `_was.NAME` contains the stored value of the field `NAME`. An unchanged field is then omitted. An
 //! emptied field is sent as 0 if it is a limit, and as `null` otherwise.
 
@@ -89,7 +91,11 @@ pub(crate) fn to_request_body(fields: &Fields) -> Result<Map<String, Value>, Con
             }
         }
     }
-    Ok(body)
+    let to_member = |(name, value): (String, Value)| match name.strip_suffix("[]") {
+        Some(array) => (array.to_owned(), Value::from([value])),
+        None => (name, value),
+    };
+    Ok(body.into_iter().map(to_member).collect())
 }
 
 fn parse_field(name: &str, kind: &str, value: &str) -> Result<Value, String> {

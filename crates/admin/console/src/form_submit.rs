@@ -11,17 +11,14 @@
 use crate::Console;
 use crate::admin::url_segment;
 use crate::cookie_auth::{self, safe_redirect};
-use crate::form::{self, Fields};
+use crate::form;
 use crate::form_body::to_request_body;
-use crate::navigation::scope_url;
-use crate::ui::code_block;
-use crate::{confirmation, layout, preview};
-use admin_api::access::keys::{ApiKey, KeyWithSecret};
+use crate::{access, confirmation, layout};
+use admin_api::access::keys::KeyWithSecret;
 use admin_api::models::definitions::ModelTest;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use http::Method;
-use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -32,6 +29,8 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
     let Some((admin, _)) = console.admin(&request) else {
         return cookie_auth::page(&console, &request, Some("Your session has expired. Sign in again.")).await;
     };
+    let authority = request.uri().authority().map(http::uri::Authority::as_str);
+    let origin = gateway_config::request_base_url(request.headers(), authority);
     let fields = match form::read(request, FORM_BYTES_MAX).await {
         Ok(fields) => fields,
         Err(form_error) => return form_error.into_response(),
@@ -45,17 +44,10 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
         Ok(body) => body,
         Err(error) => return error.into_response(),
     };
-    if field_value("_sure").is_empty() {
-        // Prefer the preview, which is more informative than a request count.
-        let question = match preview::for_change(&admin, &method, &path, &body).await {
-            None => {
-                confirmation::prompt_for(&admin, &method, &path, &body).await.map(|question| html! { p { (question) } })
-            }
-            preview => preview,
-        };
-        if let Some(question) = question {
-            return confirmation_page(&question, &fields, &back).into_response();
-        }
+    if field_value("_sure").is_empty()
+        && let Some(confirmation) = confirmation::for_request(&admin, &method, &path, &body).await
+    {
+        return confirmation.page(&fields, &back).into_response();
     }
     let body = (method != Method::DELETE).then_some(Value::Object(body));
     let response: Value = match admin.forward_form(method, &path, body.as_ref()).await {
@@ -71,7 +63,8 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
     if let Ok(KeyWithSecret { key: Some(secret), details }) = KeyWithSecret::deserialize(&response)
         && !details.prefix.is_empty()
     {
-        return new_key_page(&details, &secret, path.starts_with("/me/")).into_response();
+        let is_own = path.starts_with("/me/");
+        return access::new_key::page(&admin, &origin, &details, &secret, is_own).await.into_response();
     }
     let then = field_value("_then").replacen('*', &url_segment(field_value("_of")), 1);
     let next = if then.is_empty() { &back } else { safe_redirect(&then) };
@@ -81,42 +74,4 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
         return crate::models::test_results_page(&tried, next).into_response();
     }
     Redirect::to(next).into_response()
-}
-
-/// Renders a page that shows `question` and lets the user confirm or cancel. The original form `fields` are included as
-/// hidden inputs, so confirming submits them again.
-fn confirmation_page(question: &Markup, fields: &Fields, back: &str) -> impl IntoResponse {
-    layout::bare_page(
-        "Are you sure?",
-        &html! {
-            form.door method="post" action="/console/call" {
-                h1 { "Are you sure?" }
-                (question)
-                @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
-                input type="hidden" name="_sure" value="yes";
-                output role="alert" {}
-                div.actions { a.button href=(back) data-close { "Cancel" } button.primary { "Confirm" } }
-            }
-        },
-    )
-}
-
-/// Renders the page that shows the secret of a new API key, which is never shown again. `is_own` is whether the key
-/// belongs to the signed-in user, and determines where the Done link leads.
-fn new_key_page(key: &ApiKey, secret: &str, is_own: bool) -> impl IntoResponse {
-    let address = match is_own {
-        true => "/console/me".to_owned(),
-        false => scope_url(&format!("key:{}", key.id)),
-    };
-    layout::bare_page(
-        "API key",
-        &html! {
-            div.door {
-                h1 { "API key for " (key.name) }
-                p { "Copy this key now. It will not be shown again." }
-                (code_block(secret, "API key"))
-                div.actions { a.button.primary href=(address) data-done { "Done" } }
-            }
-        },
-    )
 }

@@ -3,13 +3,13 @@
 //! The console gets all its data by calling the admin routes in-process as the signed-in user. A script can therefore
 //! do everything that a page does, with the same roles and the same audit log.
 
+mod access;
 mod admin;
 mod alerts;
 mod assets;
 mod audit_format;
 mod audit_log;
 mod batches;
-mod cache;
 mod chart;
 mod cluster;
 mod confirmation;
@@ -28,7 +28,6 @@ mod layout;
 mod live_updates;
 mod logs;
 mod models;
-mod my_usage;
 mod navigation;
 mod outcomes;
 mod overview;
@@ -42,11 +41,8 @@ mod sign_in_limit;
 mod spend;
 mod suggestions;
 mod tenant;
-mod tenant_dialog;
-mod tenant_page;
 mod traffic;
 mod ui;
-mod users;
 mod view;
 
 use crate::admin::{Admin, ConsoleError, FallbackCache};
@@ -117,6 +113,7 @@ pub fn router<C: Clone + Send + Sync + 'static>(
         .route("/console/signed-in", get(sign_in::callback))
         .route("/console/sign-out", post(cookie_auth::sign_out))
         .route("/console/call", post(form_submit::submit))
+        .route("/console/preview", post(preview::serve))
         .route("/console/playground/chat", post(playground::relay::chat))
         .route("/console/playground/chat/{request}", get(playground::relay::log_entry))
         .route("/console/suggestions", get(suggestions::serve))
@@ -189,12 +186,12 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
     let parts: Vec<&str> = view.segments.iter().map(String::as_str).collect();
     match parts[..] {
         [] => Ok(overview::page(view).await),
-        ["keys"] => Ok(users::page(view, TenantKind::Key).await),
-        ["keys", name] => tenant_page::page(view, TenantKind::Key, name).await,
-        ["teams"] => Ok(users::page(view, TenantKind::Team).await),
-        ["teams", name] => tenant_page::page(view, TenantKind::Team, name).await,
-        ["users"] => Ok(users::page(view, TenantKind::User).await),
-        ["users", name] => tenant_page::page(view, TenantKind::User, name).await,
+        ["keys"] => Ok(access::list::page(view, TenantKind::Key).await),
+        ["keys", name] => access::detail::page(view, TenantKind::Key, name).await,
+        ["teams"] => Ok(access::list::page(view, TenantKind::Team).await),
+        ["teams", name] => access::detail::page(view, TenantKind::Team, name).await,
+        ["users"] => Ok(access::list::page(view, TenantKind::User).await),
+        ["users", name] => access::detail::page(view, TenantKind::User, name).await,
         ["models"] => Ok(models::page(view).await),
         ["models", ..] => models::detail_page(view, &parts[1..].join("/")).await,
         ["usage"] => Ok(spend::page(view).await),
@@ -211,7 +208,7 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
         ["search"] => Ok(search::page(view).await),
         ["components"] => Ok(gallery::page(view)),
         ["device"] => Ok(device::page(view)),
-        ["me"] => Ok(my_usage::page(view).await),
+        ["me"] => Ok(access::my_usage::page(view).await),
         _ => Err(ConsoleError::not_found("There is no such page.")),
     }
 }

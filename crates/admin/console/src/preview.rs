@@ -1,120 +1,209 @@
-//! Previews the effect of a limit change on recent requests before it is saved. Also renders the Limit recommendations
-//! page, which replays the same requests.
+//! Previews the effect of a limit change by replaying recent requests.
+//!
+//! To show the preview in a dialog, wrap the dialog's fields in [`with_panel`]. The panel then updates as the user
+//! types, and the form is saved without a confirmation.
 
-use crate::admin::Admin;
-use crate::formatting::{count, money, time, took};
-use crate::layout::{Page, table};
-use crate::view::View;
-use admin_api::TimeRange;
-use admin_api::diagnostics::advice::{self, Advice, AdviceQuery, LimitAdvice};
+use crate::Console;
+use crate::admin::{Admin, ConsoleError, url_segment};
+use crate::form;
+use crate::form_body::to_request_body;
+use crate::formatting::{count, money, plural, time, took, with_code_spans};
+use crate::ui::{Tone, Unit, badge, icon};
 use admin_api::diagnostics::preview::{self, KeyPreview, Preview, PreviewChange, PreviewComparison, PreviewRequest};
-use http::Method;
+use admin_api::{Limits, TimeRange};
+use axum::extract::{Request, State};
+use axum::response::Html;
+use http::StatusCode;
+use icondata_lu::{LuCircleCheck, LuHistory, LuTriangleAlert};
 use maud::{Markup, html};
 use serde_json::{Map, Value};
-use store::identity::LIMITS;
 
-/// The maximum number of recent requests that the console replays to preview a limit change or to recommend limits. The
-/// CLI has no such cap and replays every request from the last seven days.
+/// The maximum number of recent requests that the console replays. The CLI replays all requests of the last seven days.
 const REQUESTS_MAX: u64 = 300_000;
-/// The maximum number of API keys listed in the preview table.
-const LINES_MAX: usize = 8;
+/// The maximum number of affected API keys that a preview lists.
+const KEYS_MAX: usize = 5;
+const FORM_BYTES_MAX: usize = 64 << 10;
 
-/// Renders a preview of how a limit change would have affected recent traffic. `method`, `path` and `body` describe the
-/// admin API request that would make the change. Returns `None` if the request is invalid, changes no limit, or would
-/// not have affected any recorded traffic.
-pub(crate) async fn for_change(
-    admin: &Admin,
-    method: &Method,
-    path: &str,
-    body: &Map<String, Value>,
-) -> Option<Markup> {
-    let (list, item) = path.strip_prefix('/')?.split_once('/')?;
-    let is_limit = |name: &String| {
-        LIMITS.iter().any(|row| row.name == name)
-            || ["tier", "priority", "priority_ceiling", "soft_quotas"].contains(&name.as_str())
+/// Places a dialog's `fields` next to the preview of their effect.
+pub(crate) fn with_panel(fields: &Markup) -> Markup {
+    html! { div.with-preview {
+        div.preview-fields { (fields) }
+        div.preview role="group" aria-labelledby="preview-title" {
+            input type="hidden" name="_sure" value="yes";
+            h3 #preview-title { "Effect on recent traffic" }
+            progress aria-label="Replaying recent requests" hidden {}
+            div.preview-result role="status" { (idle()) }
+        }
+    } }
+}
+
+fn idle() -> Markup {
+    placeholder("Change a limit to see which of the last 7 days' requests it would have rejected.")
+}
+
+fn placeholder(text: &str) -> Markup {
+    html! { div.preview-placeholder { (icon(LuHistory)) p { (with_code_spans(text)) } } }
+}
+
+/// Handles `POST /console/preview`, which returns the content of the panel for a form's current values.
+pub(crate) async fn serve(State(console): State<Console>, request: Request) -> Result<Html<String>, ConsoleError> {
+    let expired = || ConsoleError::new(StatusCode::UNAUTHORIZED, "Your session has expired. Sign in again.".to_owned());
+    let (admin, _) = console.admin(&request).ok_or_else(expired)?;
+    let fields = form::read(request, FORM_BYTES_MAX).await?;
+    let value = |name: &str| fields.iter().find(|field| field.0 == name).map_or("", |field| field.1.trim());
+    let (method, path) = value("_call").split_once(' ').unwrap_or_default();
+    let path = path.replacen('*', &url_segment(value("_of")), 1);
+    let content = match to_request_body(&fields) {
+        Err(error) => placeholder(&error.message),
+        Ok(body) if body.contains_key("profile") => placeholder("A change of profile cannot be previewed."),
+        Ok(body) if body.is_empty() || !changes_limit(&path, &body) => idle(),
+        Ok(body) => match run(&admin, method, &path, &body).await {
+            Ok(preview) => render(&preview),
+            Err(error) if error.status.is_client_error() => placeholder(&error.message),
+            Err(error) => unavailable(&error),
+        },
     };
-    let changes_limit = match list {
-        "pools" | "time-rules" => true,
-        "keys" | "users" | "teams" | "quotas" | "profiles" => !item.contains('/') && body.keys().any(is_limit),
-        _ => false,
-    };
-    if !changes_limit {
+    Ok(Html(content.into_string()))
+}
+
+/// Renders the preview of an admin API request for a confirmation. Returns `None` if the request is invalid, changes no
+/// limit, or would not have affected any recorded traffic.
+pub(crate) async fn for_change(admin: &Admin, method: &str, path: &str, body: &Map<String, Value>) -> Option<Markup> {
+    if !changes_limit(path, body) {
         return None;
     }
-    let change = PreviewChange { method: method.to_string(), path: path.to_owned(), body: Some(body.clone()) };
-    let request =
-        PreviewRequest { changes: vec![change], requests_max: Some(REQUESTS_MAX), time: TimeRange::default() };
-    match admin.call(preview::RUN.with_body(&request)).await {
-        Ok(preview) => (preview.requests_touched != 0).then(|| render_preview(&preview)),
+    match run(admin, method, path, body).await {
+        Ok(preview) => (preview.requests_touched != 0).then(|| html! { div.preview { (render(&preview)) } }),
         // If the change is invalid, the real call reports the error.
         Err(error) if error.status.is_client_error() => None,
-        Err(error) => Some(html! { p.trouble { "The preview is unavailable right now. " (error.message) } }),
+        Err(error) => Some(unavailable(&error)),
     }
 }
 
-fn render_preview(preview: &Preview) -> Markup {
-    let row = |key: &KeyPreview| {
-        let PreviewComparison { today: baseline, changed, range, is_close, .. } = &key.comparison;
-        let compare = |values: [u64; 2], range: Option<[u64; 2]>, format: fn(u64) -> String| {
-            let [baseline, changed] = values.map(format);
-            html! {
-                @if baseline == changed { (baseline) } @else { (baseline) " → " strong { (changed) } }
-                @if let Some([min, max]) = range.map(|range| range.map(format)) {
-                    @if !is_close && min != max { " (" (min) " to " (max) ")" }
-                }
-            }
-        };
-        let milliseconds = |ms: u64| took(ms.saturating_mul(1_000));
-        vec![
-            html! { (key.key) },
-            compare([baseline.refused, changed.refused], Some(range.refused), count),
-            compare([baseline.wait_median_ms, changed.wait_median_ms], Some(range.wait_median_ms), milliseconds),
-            compare([baseline.cost_nano_usd, changed.cost_nano_usd], None, money),
-        ]
+fn changes_limit(path: &str, body: &Map<String, Value>) -> bool {
+    let is_limit = |name: &String| {
+        Limits::NAMES.iter().chain(&["tier", "priority", "priority_ceiling", "soft_quotas"]).any(|limit| limit == name)
     };
-    let rows: Vec<Vec<Markup>> = preview.keys.iter().take(LINES_MAX).map(row).collect();
-    html! {
-        h2 { "Since " (time(&preview.from)) }
-        p { (preview.summary) }
-        (table(&["Key", "Rejected", "Waiting", "Cost"], true, &rows, &html! {}))
-        p.small { "Values show current limits → proposed limits. Waiting is the median queue time." }
-        (render_notes(&preview.notes))
+    match path.trim_start_matches('/').split_once('/') {
+        Some(("pools" | "time-rules", _)) => true,
+        Some(("keys" | "users" | "teams" | "quotas" | "profiles", item)) => {
+            !item.contains('/') && body.keys().any(is_limit)
+        }
+        _ => false,
     }
 }
 
-fn render_notes(notes: &[String]) -> Markup {
-    html! { @for note in notes { p.small { (note) } } }
+async fn run(admin: &Admin, method: &str, path: &str, body: &Map<String, Value>) -> Result<Preview, ConsoleError> {
+    let change = PreviewChange { method: method.to_owned(), path: path.to_owned(), body: Some(body.clone()) };
+    let request =
+        PreviewRequest { changes: vec![change], requests_max: Some(REQUESTS_MAX), time: TimeRange::default() };
+    admin.call(preview::RUN.with_body(&request)).await
 }
 
-/// Builds the "Limit recommendations" page, which suggests limit changes based on a replay of recent requests.
-pub(crate) async fn advice_page(view: &View) -> Page {
-    let query = AdviceQuery { requests_max: Some(REQUESTS_MAX), time: TimeRange::default() };
-    let live = match view.admin.call(advice::GET.with_query(&query)).await {
-        Err(error) => html! { p.trouble { (error.message) } },
-        Ok(advice) => render_advice(&advice),
-    };
-    Page::new("Limit recommendations", live).refresh_every(0)
+fn unavailable(error: &ConsoleError) -> Markup {
+    html! { p.trouble { "The preview is unavailable right now, but you can still save. " (error.message) } }
 }
 
-fn render_advice(advice: &Advice) -> Markup {
-    let limits = |limits: &[LimitAdvice]| limits.iter().map(|limit| html! { (limit.sentence) }).collect();
-    let queues = advice.waits_behind.iter().map(|queue| html! { (queue.sentence) });
-    let changes = advice.would_save.iter().map(|change| {
-        html! { (change.sentence) @if let Some(command) = &change.command { " " code { (command) } } }
-    });
-    let sections: [(&str, Vec<Markup>); 5] = [
-        ("Limits reached daily", limits(&advice.binds_daily)),
-        ("Limits reached occasionally", limits(&advice.binds_sometimes)),
-        ("Queue contention", queues.collect()),
-        ("Suggested changes", changes.collect()),
-        ("Limits never reached", limits(&advice.never_binds)),
-    ];
+fn is_affected(key: &&KeyPreview) -> bool {
+    let PreviewComparison { today, changed, .. } = &key.comparison;
+    today.refused != changed.refused || today.wait_p95_ms != changed.wait_p95_ms
+}
+
+fn render(preview: &Preview) -> Markup {
+    if preview.requests_touched == 0 {
+        return placeholder("These limits applied to no requests in the last 7 days, so there is nothing to replay.");
+    }
+    let affected: Vec<&KeyPreview> = preview.keys.iter().filter(is_affected).collect();
+    let is_estimate = affected.iter().any(|key| !key.comparison.is_close || !key.comparison.is_confirmed);
+    let (warnings, notes): (Vec<_>, Vec<_>) =
+        preview.notes.iter().partition(|note| note.starts_with("The preview ignores"));
     html! {
-        p { (count(advice.requests)) " requests since " (time(&advice.from)) ", replayed against the current limits." }
-        @for (title, items) in sections { @if !items.is_empty() {
-            h2 { (title) }
-            ul { @for item in items { li { (item) } } }
+        (headline(preview, &affected))
+        @if !affected.is_empty() { ul.preview-keys aria-label="Affected keys" {
+            @for key in affected.iter().take(KEYS_MAX) { (key_item(key)) }
         } }
-        (render_notes(&advice.notes))
+        @if affected.len() > KEYS_MAX {
+            p.hint {
+                @if preview.more_keys > 0 && affected.len() == preview.keys.len() { "At least " }
+                (plural((affected.len() - KEYS_MAX) as u64, "more key")) " affected"
+            }
+        }
+        @for warning in warnings { p.hint { (with_code_spans(warning)) } }
+        @if !notes.is_empty() { details.preview-notes {
+            summary { "Assumptions " @if is_estimate { (badge(Tone::Neutral, "Estimate")) } }
+            @for note in notes { p.hint { (with_code_spans(note)) } }
+        } }
+    }
+}
+
+/// Renders the most important effect. Rejections are summed by key, so that one key's gain cannot hide another's loss.
+fn headline(preview: &Preview, affected: &[&KeyPreview]) -> Markup {
+    let sum = |figure: fn(&PreviewComparison) -> u64| affected.iter().map(|key| figure(&key.comparison)).sum::<u64>();
+    let rejected = sum(|key| key.more_refused).max(preview.all.more_refused);
+    let served = sum(|key| key.served_after_all).max(preview.all.served_after_all);
+    let (tone, symbol, text) = match (rejected, served) {
+        (0, 0) if affected.is_empty() => ("good", LuCircleCheck, "No requests affected".to_owned()),
+        (0, 0) => ("warn", LuTriangleAlert, "Queue times change".to_owned()),
+        (0, _) => ("good", LuCircleCheck, format!("{} served", plural(served, "more request"))),
+        _ => ("bad", LuTriangleAlert, format!("{} rejected", plural(rejected, "more request"))),
+    };
+    let changed = if rejected > 0 { rejected } else { served };
+    let total = preview.requests_touched.max(changed);
+    html! { div.preview-headline {
+        strong class=(tone) { (icon(symbol)) (text) }
+        p {
+            @if changed > 0 { (Unit::Percent.format(changed as f64 * 100.0 / total as f64)) " of " } @else { "Out of " }
+            (plural(total, "request")) " since " (time(&preview.from))
+            @if rejected > 0 && served > 0 { ". " (plural(served, "more request")) " served for other keys." }
+        }
+    } }
+}
+
+fn key_item(key: &KeyPreview) -> Markup {
+    let PreviewComparison { today, changed, range, is_close, .. } = &key.comparison;
+    let compare = |label: &str, values: [u64; 2], range: Option<[u64; 2]>, format: fn(u64) -> String| {
+        let [before, after] = values.map(format);
+        let range = range.map(|range| range.map(format)).filter(|[min, max]| !is_close && min != max);
+        html! { @if before != after {
+            dt { (label) }
+            dd { (before) " → " strong { (after) } @if let Some([min, max]) = range { " (" (min) " to " (max) ")" } }
+        } }
+    };
+    let milliseconds = |ms: u64| took(ms.saturating_mul(1_000));
+    let median = [today.wait_median_ms, changed.wait_median_ms];
+    html! { li {
+        strong { (key.key) }
+        dl {
+            (compare("Rejected", [today.refused, changed.refused], Some(range.refused), count))
+            (compare("p50 queue time", median, Some(range.wait_median_ms), milliseconds))
+            (compare("p95 queue time", [today.wait_p95_ms, changed.wait_p95_ms], None, milliseconds))
+            (compare("Spend", [today.cost_nano_usd, changed.cost_nano_usd], None, money))
+        }
+    } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(name: &str, before: u64, after: u64) -> KeyPreview {
+        let mut comparison = PreviewComparison {
+            more_refused: after.saturating_sub(before),
+            served_after_all: before.saturating_sub(after),
+            ..PreviewComparison::default()
+        };
+        comparison.today.refused = before;
+        comparison.changed.refused = after;
+        KeyPreview { key: name.to_owned(), comparison, ..KeyPreview::default() }
+    }
+
+    #[test]
+    fn one_keys_gain_does_not_hide_the_rejections_of_another() {
+        let keys = vec![key("loser", 0, 5), key("winner", 5, 0), key("bystander", 2, 2)];
+        let html = render(&Preview { requests_touched: 20, keys, ..Preview::default() }).into_string();
+        for expected in ["5 more requests rejected", "25% of 20 requests", "5 more requests served", "loser"] {
+            assert!(html.contains(expected), "{expected}: {html}");
+        }
+        assert!(!html.contains("bystander"), "{html}");
     }
 }

@@ -28,12 +28,13 @@ pub(crate) enum Tenant {
 #[derive(Debug)]
 pub(crate) struct TenantList {
     pub(crate) tenants: Vec<Tenant>,
-    pub(crate) next: Option<String>,
+    /// The length of the whole list, if it is sorted.
+    pub(crate) total: Option<u64>,
 }
 
 impl TenantList {
-    fn new<T>(items: Vec<T>, next: Option<String>, variant: fn(Box<T>) -> Tenant) -> Self {
-        Self { tenants: items.into_iter().map(Box::new).map(variant).collect(), next }
+    fn new<T>(items: Vec<T>, total: Option<u64>, variant: fn(Box<T>) -> Tenant) -> Self {
+        Self { tenants: items.into_iter().map(Box::new).map(variant).collect(), total }
     }
 }
 
@@ -69,21 +70,26 @@ impl TenantKind {
 
     /// Fetches one page of keys, users or teams, depending on `self`. Returns `None` if the data is unavailable.
     pub(crate) async fn list(self, admin: &Admin, query: &ListOwnersQuery) -> Option<TenantList> {
+        let ListOwnersQuery { after, find, used, sort, limit, spend, team } = query.clone();
+        self.list_with(admin, ListKeysQuery { after, find, used, sort, limit, spend, team, ..Default::default() }).await
+    }
+
+    /// Like [`Self::list`], but also accepts the filters that apply only to keys.
+    pub(crate) async fn list_with(self, admin: &Admin, query: ListKeysQuery) -> Option<TenantList> {
+        let ListKeysQuery { after, find, used, sort, limit, spend, team, revoked: _, user: _ } = query.clone();
+        let owners = ListOwnersQuery { after, find, used, sort, limit, spend, team };
         match self {
             Self::Key => {
-                let ListOwnersQuery { after, find, used } = query.clone();
-                let list = admin
-                    .fetch_optional(keys::LIST.with_query(&ListKeysQuery { revoked: false, after, find, used }))
-                    .await;
-                list.map(|list| TenantList::new(list.keys, list.next, Tenant::Key))
+                let list = admin.fetch_optional(keys::LIST.with_query(&query)).await;
+                list.map(|list| TenantList::new(list.keys, list.total, Tenant::Key))
             }
             Self::User => {
-                let list = admin.fetch_optional(users::LIST.with_query(query)).await;
-                list.map(|list| TenantList::new(list.users, list.next, Tenant::User))
+                let list = admin.fetch_optional(users::LIST.with_query(&owners)).await;
+                list.map(|list| TenantList::new(list.users, list.total, Tenant::User))
             }
             Self::Team => {
-                let list = admin.fetch_optional(teams::LIST.with_query(query)).await;
-                list.map(|list| TenantList::new(list.teams, list.next, Tenant::Team))
+                let list = admin.fetch_optional(teams::LIST.with_query(&owners)).await;
+                list.map(|list| TenantList::new(list.teams, list.total, Tenant::Team))
             }
         }
     }
@@ -118,6 +124,16 @@ impl Tenant {
         format!("{}:{}", self.kind().name(), self.id())
     }
 
+    /// Returns the path of this key, user or team in the admin API, e.g. `/keys/ID`.
+    pub(crate) fn address(&self) -> String {
+        format!("/{}s/{}", self.kind().name(), self.id())
+    }
+
+    /// Returns the spend in the current month in nano-USD, if it was requested.
+    pub(crate) fn month_spend(&self) -> Option<i64> {
+        *shared_field!(self, month_spend_nano_usd)
+    }
+
     pub(crate) fn name(&self) -> &str {
         shared_field!(self, name)
     }
@@ -148,16 +164,6 @@ impl Tenant {
             Self::Key(key) => key.revoked_at.is_some(),
             Self::User(user) => user.removed_at.is_some(),
             Self::Team(team) => team.removed_at.is_some(),
-        }
-    }
-
-    /// Returns the name of the team that this key or user belongs to. Returns `None` if it has no team or is itself a
-    /// team.
-    pub(crate) fn team(&self) -> Option<&str> {
-        match self {
-            Self::Key(key) => key.team.as_deref(),
-            Self::User(user) => user.team.as_deref(),
-            Self::Team(_) => None,
         }
     }
 }

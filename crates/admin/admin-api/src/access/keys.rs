@@ -63,6 +63,24 @@ pub struct ListKeysQuery {
     /// Whether to include each key's `fullest_quota`, which is its quota or budget with the highest utilization.
     #[serde(default, skip_serializing_if = "is_false")]
     pub used: bool,
+    /// The field to sort by: `name`, `status`, `team`, `spend`, `rpm`, `last_used`, `expires` or `created`. Prefix it
+    /// with `-` for descending order. `spend` is the spend in the current month. In a sorted list, `after` is the
+    /// number of keys to skip. The default order is oldest first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sort: Option<String>,
+    /// The maximum number of keys on a page. The default is 500.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 500))]
+    pub limit: Option<u64>,
+    /// Whether to include `month_spend_nano_usd`.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub spend: bool,
+    /// The name or ID of the team whose keys to list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
+    /// The name, ID or email address of the user whose keys to list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 /// A new API key.
@@ -255,6 +273,9 @@ pub struct ApiKey {
     /// with `used=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fullest_quota: Option<QuotaStatus>,
+    /// The key's spend in the current month, in nano-USD. It is included only when you list keys with `spend=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub month_spend_nano_usd: Option<i64>,
     /// The warnings about settings that are valid but may be a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
@@ -306,6 +327,9 @@ pub struct KeyList {
     pub keys: Vec<ApiKey>,
     /// The `after` value for the next page, or `null` on the last page.
     pub next: Option<String>,
+    /// The number of keys on all pages. It is included only if you set `sort`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total: Option<u64>,
 }
 
 impl Page for KeyList {

@@ -17,6 +17,21 @@ pub struct ListOwnersQuery {
     /// utilization.
     #[serde(default, skip_serializing_if = "is_false")]
     pub used: bool,
+    /// The field to sort by: `name`, `status`, `spend`, `rpm` or `created`, and for users also `team` or `role`. Prefix
+    /// it with `-` for descending order. `spend` is the spend in the current month. In a sorted list, `after` is the
+    /// number of users or teams to skip. The default order is oldest first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sort: Option<String>,
+    /// The maximum number of users or teams on a page. The default is 500.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 500))]
+    pub limit: Option<u64>,
+    /// Whether to include `month_spend_nano_usd`.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub spend: bool,
+    /// The name or ID of a team. Only that team, or only its users, are listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
 }
 
 /// The settings that both users and teams have.

@@ -137,6 +137,9 @@ pub struct Team {
     /// with `used=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fullest_quota: Option<QuotaStatus>,
+    /// The team's spend in the current month, in nano-USD. It is included only when you list teams with `spend=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub month_spend_nano_usd: Option<i64>,
     /// The warnings about settings that are valid but may be a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
@@ -150,6 +153,9 @@ pub struct TeamList {
     pub teams: Vec<Team>,
     /// The `after` value for the next page, or `null` on the last page.
     pub next: Option<String>,
+    /// The number of teams on all pages. It is included only if you set `sort`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total: Option<u64>,
 }
 
 impl Page for TeamList {

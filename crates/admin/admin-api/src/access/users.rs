@@ -193,6 +193,9 @@ pub struct User {
     /// with `used=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fullest_quota: Option<QuotaStatus>,
+    /// The user's spend in the current month, in nano-USD. It is included only when you list users with `spend=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub month_spend_nano_usd: Option<i64>,
     /// The warnings about settings that are valid but may be a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
@@ -262,6 +265,9 @@ pub struct UserList {
     pub users: Vec<User>,
     /// The `after` value for the next page, or `null` on the last page.
     pub next: Option<String>,
+    /// The number of users on all pages. It is included only if you set `sort`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total: Option<u64>,
 }
 
 impl Page for UserList {

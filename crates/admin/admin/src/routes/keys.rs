@@ -9,6 +9,7 @@ pub(super) use view::{view, with_secret};
 
 use super::fields::{PathName, expected_version};
 use super::handler::{BodyInput, Input, Outcome, Reply};
+use super::listing::{ListRequest, Listing};
 use super::owners::effective_team;
 use super::principal::{Action, AdminPrincipal};
 use super::{Admin, dependents, key_grants, member_keys, permissions, quotas, time_rules, unpriced};
@@ -17,14 +18,13 @@ use admin_api::access::keys::{
     ApiKey, CreateKeyRequest, KeyList, KeyRevocation, KeyWithSecret, ListKeysQuery, PendingRevocation,
     RotateKeyRequest, UpdateKeyRequest,
 };
+use admin_api::access::owners::ListOwnersQuery;
 use axum::extract::State;
 use base::clock::cluster_wall_us;
 use http::StatusCode;
 use ledger::model::{Credential, Priority, Scope, ScopeKind};
 use store::format::rfc3339;
-use store::identity::{
-    IdempotentRequest, Key, KeyChange, KeyHash, KeyRef, ListPage, PAGE_SIZE, Role, StoreError, parse_id,
-};
+use store::identity::{IdempotentRequest, Key, KeyChange, KeyHash, KeyRef, Role, StoreError, parse_id};
 use store::usage::last_used;
 
 /// The default time for which an API key's old secret stays valid after a rotation, in seconds.
@@ -196,23 +196,22 @@ pub(super) async fn list(
     principal: AdminPrincipal,
     input: Input<ListKeysQuery>,
 ) -> Outcome<KeyList> {
-    let ListKeysQuery { revoked, after, find, used } = input.query()?;
-    let part = find.unwrap_or_default();
-    let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
-    let after = after.map(|text| parse_id(&text).ok_or_else(unknown)).transpose()?;
-    let keys = admin
-        .identity
-        .list_keys(revoked, ListPage { after, name_contains: part, team: principal.restricted_team()?, user: None })
-        .await?;
+    let ListKeysQuery { revoked, after, find, used, sort, limit, spend, team, user } = input.query()?;
+    let query = ListOwnersQuery { after, find, used, sort, limit, spend, team };
+    let request = ListRequest::new(&admin, &principal, ScopeKind::Key, query, user).await?;
+    let Listing { items, next, total } = request.keys(revoked).await?;
     let fullest = |key: &Key| {
         let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
         quotas::fullest_quota(&admin, &key.limits.to_tenant_limits(scope, key.version), &key.model_quotas)
     };
-    let with_quota = |key| ApiKey { fullest_quota: used.then(|| fullest(key)).flatten(), ..view(key) };
-    let mut keys: Vec<ApiKey> = keys.iter().map(with_quota).collect();
+    let with_usage = |(key, month_spend_nano_usd)| ApiKey {
+        fullest_quota: used.then(|| fullest(&key)).flatten(),
+        month_spend_nano_usd,
+        ..view(&key)
+    };
+    let mut keys: Vec<ApiKey> = items.into_iter().map(with_usage).collect();
     fill_last_used(&admin, &mut keys).await;
-    let next = if keys.len() == PAGE_SIZE as usize { keys.last().map(|key| key.id.clone()) } else { None };
-    Ok(Reply::ok(&KeyList { keys, next }))
+    Ok(Reply::ok(&KeyList { keys, next, total }))
 }
 
 pub(super) async fn show(

@@ -33,6 +33,7 @@ mod key_grants;
 mod keys;
 pub(crate) mod limit_fields;
 mod limit_impact;
+mod listing;
 mod litellm;
 mod marketplace;
 mod me;

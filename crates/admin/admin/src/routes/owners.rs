@@ -12,6 +12,7 @@ pub(super) use import::import_users;
 pub(super) use offboarding::{erase, list_accounts, list_keys, unlink};
 pub(super) use sync::sync;
 
+use super::listing::{ListRequest, Listing};
 use super::principal::{Action, AdminPrincipal};
 use super::{Admin, dependents, permissions, quotas, time_rules, unpriced};
 use crate::error::AdminError;
@@ -20,8 +21,7 @@ use admin_api::limits::quotas::QuotaStatus;
 use base::clock::wall_us;
 use ledger::model::{Credential, ScopeKind};
 use store::identity::{
-    IdempotentRequest, Limits, ListPage, MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef, PAGE_SIZE, Role,
-    StoreError, parse_id,
+    IdempotentRequest, Limits, MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef, Role, StoreError,
 };
 
 /// Looks up a user or team by the name or ID from the request path.
@@ -111,41 +111,22 @@ fn authorize_role_grant(admin: &Admin, principal: &AdminPrincipal, role: Role) -
     }
 }
 
-/// One page of users or teams.
-struct OwnerPage {
-    /// The users or teams on this page, each with the status of its most heavily used quota. The status is only filled
-    /// in if the request has the `used` query parameter.
-    owners: Vec<(Owner, Option<QuotaStatus>)>,
-    next: Option<String>,
-}
-
+/// Returns one page of users or teams. If the request has the `used` query parameter, each comes with the status of its
+/// most heavily used quota.
 async fn list_page(
     admin: &Admin,
     principal: &AdminPrincipal,
     kind: ScopeKind,
     query: ListOwnersQuery,
-) -> Result<OwnerPage, AdminError> {
-    let ListOwnersQuery { after, find, used } = query;
-    let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
-    let after = after.map(|after| parse_id(&after).ok_or_else(unknown)).transpose()?;
-    let part = find.unwrap_or_default();
-    let page = admin
-        .identity
-        .owners(kind, ListPage { after, name_contains: part, team: principal.restricted_team()?, user: None })
-        .await?;
-    let next = (page.len() == PAGE_SIZE as usize).then(|| page.last().map(|last| hex::encode(last.scope.id))).flatten();
-    let with_quota = |owner: Owner| {
-        let fullest = || {
-            quotas::fullest_quota(
-                admin,
-                &owner.limits.to_tenant_limits(owner.scope, owner.version),
-                &owner.model_quotas,
-            )
-        };
-        let quota = used.then(fullest).flatten();
-        (owner, quota)
+) -> Result<Listing<(Owner, Option<QuotaStatus>)>, AdminError> {
+    let used = query.used;
+    let Listing { items, next, total } = ListRequest::new(admin, principal, kind, query, None).await?.owners().await?;
+    let with_quota = |(owner, spend): (Owner, Option<i64>)| {
+        let limits = used.then(|| owner.limits.to_tenant_limits(owner.scope, owner.version));
+        let quota = limits.and_then(|limits| quotas::fullest_quota(admin, &limits, &owner.model_quotas));
+        ((owner, quota), spend)
     };
-    Ok(OwnerPage { owners: page.into_iter().map(with_quota).collect(), next })
+    Ok(Listing { items: items.into_iter().map(with_quota).collect(), next, total })
 }
 
 /// Updates a user or team, and returns the updated record and any warnings. If `keep` is true, schedules will not

@@ -6,7 +6,7 @@ use crate::describe::limits_cell;
 use crate::failure::Failure;
 use crate::key::{self, ACCESS_HEADING, NewName, send_suspension};
 use crate::limits::Limits;
-use crate::output::{table, text_cell};
+use crate::output::{is_sorted_by, table, text_cell};
 use admin_api::access::owners::{ListOwnersQuery, OwnerSettings};
 use admin_api::access::teams::{self, CreateTeamRequest, Team, TeamSettings, UpdateTeamRequest};
 use admin_api::{LimitsUpdate, Patch, Request, Response};
@@ -94,6 +94,10 @@ pub(crate) enum TeamCommand {
         /// Show only teams whose name contains this text.
         #[arg(long, value_name = "TEXT")]
         find: Option<String>,
+        /// Field to sort by: name, status, spend, rpm or created.
+        /// Prefix it with - for descending order, e.g. -spend. Spend is the spend in the current month.
+        #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
+        sort: Option<String>,
     },
     /// Show a team's details and limits.
     Show {
@@ -174,10 +178,11 @@ impl TeamCommand {
             TeamCommand::Create(args) => show(context, teams::CREATE.with_body(&args.into_request())).await,
             TeamCommand::Suspend { team } => suspend(context, &team, true).await,
             TeamCommand::Resume { team } => suspend(context, &team, false).await,
-            TeamCommand::List { find } => {
-                let query = ListOwnersQuery { find, ..ListOwnersQuery::default() };
+            TeamCommand::List { find, sort } => {
+                let spend = is_sorted_by(sort.as_deref(), "spend");
+                let query = ListOwnersQuery { find, sort, spend, ..ListOwnersQuery::default() };
                 let teams = context.client.list(teams::LIST.with_query(&query)).await?;
-                context.output.show(&teams, |teams| render_list(teams))
+                context.output.show(&teams, |teams| render_list(teams, spend))
             }
             TeamCommand::Show { team } => show(context, teams::GET.request().at(team)).await,
             TeamCommand::Update(args) => {
@@ -206,7 +211,7 @@ async fn suspend(context: &Context, team: &str, suspended: bool) -> Result<(), F
     send_suspension(context, teams::UPDATE.with_body(&body).at(team), &format!("team \"{team}\""), suspended).await
 }
 
-fn render_list(teams: &[Response<Team>]) -> String {
+fn render_list(teams: &[Response<Team>], has_spend: bool) -> String {
     let rows = teams.iter().map(|team| {
         [
             text_cell(team.id.as_str()),
@@ -214,6 +219,9 @@ fn render_list(teams: &[Response<Team>]) -> String {
             limits_cell(&team.limits),
             text_cell(team.suspended_at.as_deref()),
         ]
+        .into_iter()
+        .chain(team.month_spend_nano_usd.map(base::format::signed_money))
     });
-    table(&["ID", "NAME", "LIMITS", "SUSPENDED"], rows)
+    let head = ["ID", "NAME", "LIMITS", "SUSPENDED"].into_iter().chain(has_spend.then_some("SPEND"));
+    table(&head.collect::<Vec<_>>(), rows)
 }

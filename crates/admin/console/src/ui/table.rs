@@ -83,6 +83,8 @@ pub(crate) struct Table<'a> {
     /// Whether the admin API has already applied `find` and `after`.
     is_from_api: bool,
     next: Option<&'a str>,
+    /// The length of the whole list, if the admin API has also applied `sort` and `page`.
+    total: Option<usize>,
     empty: EmptyState,
 }
 
@@ -90,7 +92,8 @@ impl<'a> Table<'a> {
     /// `label` names the table for screen readers. `rows` is `None` if the data could not be fetched.
     pub(crate) fn new(view: &'a View, label: &'a str, columns: &'a [Column], rows: Option<Vec<Vec<Cell>>>) -> Self {
         let empty = EmptyState::new(LuInbox, "No results", "There is nothing to show yet.");
-        Self { view, label, columns, rows, prefix: "", search_hint: None, is_from_api: false, next: None, empty }
+        let total = None;
+        Self { view, label, columns, rows, prefix: "", search_hint: None, is_from_api: false, next: None, total, empty }
     }
 
     /// Adds a search box. `hint` is its label, e.g. `Search by name`.
@@ -102,6 +105,18 @@ impl<'a> Table<'a> {
     /// the response's cursor. The table is sortable only if the response contains the whole list.
     pub(crate) fn cursor(self, next: Option<&'a str>) -> Self {
         Self { is_from_api: true, next, ..self }
+    }
+
+    /// Returns the offset and the number of the rows that the URL selects, for an endpoint that sorts and pages.
+    pub(crate) fn requested_rows(view: &View) -> (u64, u64) {
+        let page = view.param("page").and_then(|page| page.parse::<u16>().ok()).unwrap_or(1);
+        (u64::from(page.saturating_sub(1)) * PAGE_SIZE as u64, PAGE_SIZE as u64)
+    }
+
+    /// Declares that the rows are the [`Self::requested_rows`] of a list of `total` rows, to which the endpoint has
+    /// applied `find` and `sort`.
+    pub(crate) fn total(self, total: u64) -> Self {
+        Self { is_from_api: true, total: Some(total as usize), ..self }
     }
 
     /// Prefixes the names of the query parameters, for a page with several tables.
@@ -146,7 +161,7 @@ impl<'a> Table<'a> {
         let is_match =
             |row: &&Vec<Cell>| term.as_deref().is_none_or(|term| row.iter().any(|cell| contains(cell, term)));
         let mut rows: Vec<_> = self.rows.iter().flatten().filter(is_match).collect();
-        if let Some((index, is_descending)) = self.order() {
+        if let Some((index, is_descending)) = self.order().filter(|_| self.total.is_none()) {
             rows.sort_by(|left, right| {
                 let [left, right] = [left, right].map(|row| row.get(index).and_then(|cell| cell.value.as_ref()));
                 let order = if is_descending { right.cmp(&left) } else { left.cmp(&right) };
@@ -213,7 +228,9 @@ impl Render for Table<'_> {
     fn render(&self) -> Markup {
         let rows = self.matching_rows();
         let requested = self.param("page").and_then(|page| page.parse::<usize>().ok()).unwrap_or(1);
-        let page = requested.clamp(1, rows.len().div_ceil(PAGE_SIZE).max(1));
+        let total = self.total.unwrap_or(rows.len());
+        let page = requested.clamp(1, total.div_ceil(PAGE_SIZE).max(1));
+        let skipped = if self.total.is_some() { 0 } else { (page - 1) * PAGE_SIZE };
         let term = self.param("find").filter(|_| self.search_hint.is_some());
         html! {
             @if let Some(hint) = self.search_hint.filter(|_| !rows.is_empty() || term.is_some()) {
@@ -226,13 +243,16 @@ impl Render for Table<'_> {
                         thead { tr { @for (index, column) in self.columns.iter().enumerate() {
                             (self.heading(index, column))
                         } } }
-                        tbody { @for row in rows.iter().skip((page - 1) * PAGE_SIZE).take(PAGE_SIZE) { tr {
+                        tbody { @for row in rows.iter().skip(skipped).take(PAGE_SIZE) { tr {
                             @for (column, cell) in self.columns.iter().zip(*row) {
                                 td.number[column.is_numeric] data-head=(column.title) { (cell.content) }
                             }
                         } } }
                     } }
-                    (self.footer(page, rows.len()))
+                    (self.footer(page, total))
+                } @else if total > 0 {
+                    (EmptyState::new(LuInbox, "This page is empty", "The list has fewer pages.")
+                        .action(html! { a.button href=(self.url(&[])) { "Go to the first page" } }))
                 } @else if let Some(term) = term {
                     (EmptyState::new(LuSearchX, "No matches", &format!("Nothing matches \"{term}\"."))
                         .action(html! { a.button href=(self.url(&[("find", "")])) { "Clear search" } }))

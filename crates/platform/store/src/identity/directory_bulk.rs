@@ -1,15 +1,41 @@
 //! Directory operations that affect many entries: profiles, and imports from spreadsheets and other gateways.
 
 use super::owners::OwnerRef;
+use super::store::Store;
 use super::{
     Actor, Identity, ImportEntry, Key, KeyHash, LimitsChange, ModelQuotaOwner, Owner, Profile, QuotaIncrease,
-    StoreError,
+    ReportSize, StoreError,
 };
 use futures_util::future::BoxFuture;
 use gateway_config::AllowedIps;
-use ledger::model::{QuotaKind, Scope};
+use ledger::model::{QuotaKind, Scope, ScopeKind};
 
 impl Identity {
+    /// Returns the keys with these IDs, in any order. Pass at most one page of IDs.
+    ///
+    /// # Errors
+    /// Returns a [`StoreError`] if the operation fails.
+    pub async fn keys_by_id(&self, ids: &[[u8; 16]]) -> Result<Vec<Key>, StoreError> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ids = ids.to_vec();
+        self.run_report(ReportSize::Page, |database| async move { Store::new(database).keys_by_id(&ids).await }).await
+    }
+
+    /// Returns the users or teams with these IDs, in any order. Pass at most one page of IDs.
+    ///
+    /// # Errors
+    /// Returns a [`StoreError`] if the operation fails.
+    pub async fn owners_by_id(&self, kind: ScopeKind, ids: &[[u8; 16]]) -> Result<Vec<Owner>, StoreError> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ids = ids.to_vec();
+        let list = move |database| async move { Store::new(database).owners_by_id(kind, &ids).await };
+        self.run_report(ReportSize::Page, list).await
+    }
+
     /// Returns all profiles (reusable sets of limits), ordered by name.
     ///
     /// # Errors

@@ -65,6 +65,7 @@ pub(in crate::routes) fn view(key: &Key) -> ApiKey {
         allowed_ips: allowed_ips.to_strings(),
         created_by_role: delegation.creator.map(|role| role.as_str().to_owned()),
         fullest_quota: None,
+        month_spend_nano_usd: None,
         notes: Vec::new(),
     }
 }

@@ -2,10 +2,11 @@
 
 use super::settings::parse_team_settings;
 use super::view::team_view;
-use super::{OwnerPage, apply_change, find, find_created, find_visible, list_page, new_owner, remove_owner};
+use super::{apply_change, find, find_created, find_visible, list_page, new_owner, remove_owner};
 use crate::format::join_list;
 use crate::routes::fields::{PathName, expected_version};
 use crate::routes::handler::{BodyInput, Input, Outcome, Reply};
+use crate::routes::listing::Listing;
 use crate::routes::principal::AdminPrincipal;
 use crate::routes::{Admin, permissions};
 use admin_api::access::owners::ListOwnersQuery;
@@ -39,9 +40,13 @@ pub(in crate::routes) async fn list(
     input: Input<ListOwnersQuery>,
 ) -> Outcome<TeamList> {
     let query = input.query()?;
-    let OwnerPage { owners, next } = list_page(&admin, &principal, ScopeKind::Team, query).await?;
-    let teams = owners.into_iter().map(|(team, fullest_quota)| Team { fullest_quota, ..team_view(&team) });
-    Ok(Reply::ok(&TeamList { teams: teams.collect(), next }))
+    let Listing { items, next, total } = list_page(&admin, &principal, ScopeKind::Team, query).await?;
+    let teams = items.into_iter().map(|((team, fullest_quota), month_spend_nano_usd)| Team {
+        fullest_quota,
+        month_spend_nano_usd,
+        ..team_view(&team)
+    });
+    Ok(Reply::ok(&TeamList { teams: teams.collect(), next, total }))
 }
 
 pub(in crate::routes) async fn show(

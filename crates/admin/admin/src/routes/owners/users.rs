@@ -2,11 +2,10 @@
 
 use super::settings::parse_user_settings;
 use super::view::user_view;
-use super::{
-    OwnerPage, apply_change, authorize_role_grant, find, find_created, find_visible, list_page, new_owner, remove_owner,
-};
+use super::{apply_change, authorize_role_grant, find, find_created, find_visible, list_page, new_owner, remove_owner};
 use crate::routes::fields::{PathName, expected_version};
 use crate::routes::handler::{BodyInput, Input, Outcome, Reply};
+use crate::routes::listing::Listing;
 use crate::routes::principal::{Action, AdminPrincipal};
 use crate::routes::{Admin, permissions};
 use admin_api::access::owners::ListOwnersQuery;
@@ -37,9 +36,13 @@ pub(in crate::routes) async fn list(
     input: Input<ListOwnersQuery>,
 ) -> Outcome<UserList> {
     let query = input.query()?;
-    let OwnerPage { owners, next } = list_page(&admin, &principal, ScopeKind::User, query).await?;
-    let users = owners.into_iter().map(|(user, fullest_quota)| User { fullest_quota, ..user_view(&user) });
-    Ok(Reply::ok(&UserList { users: users.collect(), next }))
+    let Listing { items, next, total } = list_page(&admin, &principal, ScopeKind::User, query).await?;
+    let users = items.into_iter().map(|((user, fullest_quota), month_spend_nano_usd)| User {
+        fullest_quota,
+        month_spend_nano_usd,
+        ..user_view(&user)
+    });
+    Ok(Reply::ok(&UserList { users: users.collect(), next, total }))
 }
 
 pub(in crate::routes) async fn show(

@@ -28,6 +28,7 @@ pub(super) fn user_view(user: &Owner) -> User {
         suspended_at: user.suspended_at.map(rfc3339),
         limits: limit_fields::view(&user.limits),
         fullest_quota: None,
+        month_spend_nano_usd: None,
         notes: Vec::new(),
     }
 }
@@ -55,6 +56,7 @@ pub(super) fn team_view(team: &Owner) -> Team {
         suspended_at: team.suspended_at.map(rfc3339),
         limits: limit_fields::view(&team.limits),
         fullest_quota: None,
+        month_spend_nano_usd: None,
         notes: Vec::new(),
     }
 }

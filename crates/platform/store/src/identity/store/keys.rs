@@ -113,6 +113,12 @@ impl Store {
         rows::key(&single_row(self.fetch_all(key_query(which)).await?)?)
     }
 
+    /// Returns the keys with these IDs, in any order. `ids` must not be empty.
+    pub(in crate::identity) async fn keys_by_id(&self, ids: &[[u8; 16]]) -> Result<Vec<Key>, StoreError> {
+        let query = sql_with_list("SELECT * FROM callers_with_access WHERE id IN ({})", ids.iter().copied());
+        self.fetch_all(query).await?.iter().map(rows::key).collect()
+    }
+
     /// Returns the requested page of keys, in creation order.
     pub(in crate::identity) async fn list_keys(
         &self,

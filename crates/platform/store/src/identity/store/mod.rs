@@ -65,9 +65,13 @@ fn name_filter(part: &str) -> (&'static str, Vec<Value>) {
     if part.is_empty() {
         return ("", Vec::new());
     }
+    ("AND (lower(name) LIKE $4 ESCAPE '!' OR name LIKE $5 ESCAPE '!') ", name_patterns(part).into())
+}
+
+/// Returns the `LIKE` patterns for names that contain `part`, in lowercase and as typed. The escape character is `!`.
+pub(crate) fn name_patterns(part: &str) -> [Value; 2] {
     let escaped: String = part.chars().flat_map(|c| "!%_".contains(c).then_some('!').into_iter().chain([c])).collect();
-    let values = [escaped.to_lowercase(), escaped].map(|part| Value::from(format!("%{part}%").as_str()));
-    ("AND (lower(name) LIKE $4 ESCAPE '!' OR name LIKE $5 ESCAPE '!') ", values.into())
+    [escaped.to_lowercase(), escaped].map(|part| Value::from(format!("%{part}%").as_str()))
 }
 
 /// The cursor and filters of a list request.

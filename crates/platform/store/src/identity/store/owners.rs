@@ -121,6 +121,18 @@ impl Store {
         rows.first().map(|row| rows::read_owner(scope.kind, row)).transpose()
     }
 
+    /// Returns the users or teams with these IDs, in any order. `ids` must not be empty.
+    pub(in crate::identity) async fn owners_by_id(
+        &self,
+        kind: ScopeKind,
+        ids: &[[u8; 16]],
+    ) -> Result<Vec<Owner>, StoreError> {
+        static QUERIES: LazyLock<[String; 2]> =
+            LazyLock::new(|| [&*USERS, &*TEAMS].map(|select| format!("{select} WHERE id IN ({{}})")));
+        let query = sql_with_list(&QUERIES[usize::from(kind == ScopeKind::Team)], ids.iter().copied());
+        self.fetch_all(query).await?.iter().map(|row| rows::read_owner(kind, row)).collect()
+    }
+
     pub(in crate::identity) async fn owners(
         &self,
         kind: ScopeKind,

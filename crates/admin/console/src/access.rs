@@ -1,0 +1,16 @@
+//! The pages for API keys, teams and users, and the My usage page.
+
+mod cache;
+mod code_samples;
+pub(crate) mod detail;
+mod dialogs;
+mod fields;
+mod limit_dialogs;
+mod limit_names;
+mod limit_table;
+mod limits;
+pub(crate) mod list;
+pub(crate) mod my_usage;
+pub(crate) mod new_key;
+mod parts;
+mod settings;

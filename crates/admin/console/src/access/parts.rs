@@ -1,0 +1,67 @@
+//! Small pieces of markup that several of the access pages use.
+
+use crate::navigation::scope_url;
+use crate::tenant::{Tenant, TenantKind};
+use crate::ui::{Tone, badge};
+use crate::view::View;
+use base::clock::wall_us;
+use jiff::Timestamp;
+use maud::{Markup, html};
+
+/// Returns whether the user's role can change keys, users or teams of this kind.
+pub(super) fn can_manage(view: &View, kind: TenantKind) -> bool {
+    !(view.is_read_only() || view.is_lead() && kind == TenantKind::Team)
+}
+
+/// Returns whether the user can change this key, user or team.
+pub(super) fn can_change(view: &View, tenant: &Tenant) -> bool {
+    can_manage(view, tenant.kind()) && !tenant.is_removed()
+}
+
+pub(super) fn status_badge(tenant: &Tenant) -> Markup {
+    let is_past = |at: &str| at.parse::<Timestamp>().is_ok_and(|at| at.as_microsecond() <= wall_us() as i64);
+    match tenant {
+        Tenant::Key(_) if tenant.is_removed() => badge(Tone::Neutral, "Revoked"),
+        _ if tenant.is_removed() => badge(Tone::Neutral, "Deleted"),
+        Tenant::Key(key) if key.expires_at.as_deref().is_some_and(is_past) => badge(Tone::Neutral, "Expired"),
+        _ if tenant.is_suspended() => badge(Tone::Warning, "Suspended"),
+        _ => badge(Tone::Success, "Active"),
+    }
+}
+
+/// Renders a link to the page of a user or team, if there is one.
+pub(super) fn owner_link(kind: TenantKind, id: Option<&str>, name: Option<&str>) -> Option<Markup> {
+    Some(html! { a href=(scope_url(&format!("{}:{}", kind.name(), id?))) { (name?) } })
+}
+
+/// Renders a secondary button that opens the dialog `name`.
+pub(super) fn dialog_button(view: &View, name: &str, label: &str) -> Markup {
+    html! { a.button href=(view.url_with(&[("dialog", name)])) data-opens=(name) { (label) } }
+}
+
+pub(super) fn section_heading(title: &str, actions: &Markup) -> Markup {
+    html! { div.access-heading { h2 { (title) } div.actions { (actions) } } }
+}
+
+/// Renders a card with a list of labeled values.
+pub(super) fn card(title: &str, actions: &Markup, rows: &[(&str, Markup)]) -> Markup {
+    html! { div.access-card {
+        (section_heading(title, actions))
+        dl { @for (label, value) in rows { dt { (label) } dd { (value) } } }
+    } }
+}
+
+/// Renders `value`, or the meaning of its absence.
+pub(super) fn value_or(value: Option<impl maud::Render>, absence: &str) -> Markup {
+    html! { @if let Some(value) = value { (value) } @else { span.quiet { (absence) } } }
+}
+
+pub(super) fn list_or(items: &[String], absence: &str) -> Markup {
+    value_or((!items.is_empty()).then(|| items.join(", ")), absence)
+}
+
+/// Returns the day of an RFC 3339 time in the gateway's time zone, e.g. `2027-01-31`.
+pub(super) fn date(view: &View, at: &str) -> String {
+    let wall_us = at.parse::<Timestamp>().ok().and_then(|at| u64::try_from(at.as_microsecond()).ok());
+    wall_us.map_or_else(|| at.to_owned(), |wall_us| view.calendar.date(wall_us).to_string())
+}
