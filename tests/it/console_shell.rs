@@ -56,7 +56,7 @@ async fn the_sidebar_shows_who_is_signed_in_and_the_pages_of_their_role() {
     for (role, title, paths) in [
         ("gateway_admin", "Gateway admin", format!(" {all}")),
         ("auditor", "Auditor", format!(" {}", all.replace(" /playground", ""))),
-        ("team_lead", "Team lead", "/logs /usage /me /keys /teams /users".to_owned()),
+        ("team_lead", "Team lead", "/logs /usage /me /playground /keys /teams /users".to_owned()),
         ("finance", "Finance", "/usage /me".to_owned()),
     ] {
         let name = format!("Ann & {role}");

@@ -65,9 +65,9 @@ impl View {
             None => path != "me",
             Some("root_admin" | "gateway_admin") => true,
             Some("auditor") => path != "playground",
-            Some("team_lead") => ["logs", "keys", "teams", "users", "usage", "me"].contains(&path),
+            Some("team_lead") => ["logs", "playground", "keys", "teams", "users", "usage", "me"].contains(&path),
             Some("finance") => ["usage", "me"].contains(&path),
-            Some(_) => path == "me",
+            Some(_) => ["playground", "me"].contains(&path),
         }
     }
 
