@@ -9,7 +9,7 @@ pub(crate) use destinations::test_result;
 use crate::admin::url_segment;
 use crate::formatting::{time, with_code_spans};
 use crate::layout::{Page, items};
-use crate::navigation::scope_url;
+use crate::overview::{Remedy, remedy};
 use crate::ui::{Cell, Column, EmptyState, Table, Tabs, Tone, badge, icon};
 use crate::view::View;
 use admin_api::diagnostics::alert_rules::{self, AlertRule, OpenModelAlert};
@@ -64,31 +64,32 @@ async fn active_tab(view: &View) -> Page {
     Page::new("Alerts", live).refresh_every(5)
 }
 
-fn row(text: &Markup, is_critical: bool, since: &str, (url, label): (String, &str)) -> Vec<Cell> {
+fn row(text: &Markup, is_critical: bool, since: &str, links: &[(&str, String)]) -> Vec<Cell> {
     let (tone, severity) = if is_critical { (Tone::Danger, "Critical") } else { (Tone::Warning, "Warning") };
     vec![
         Cell::markup(html! { div.alert-text { (text) } }),
         Cell::text(severity).display(badge(tone, severity)),
         Cell::text(since).display(time(since)),
-        Cell::markup(html! { div.cell-actions { a.button href=(url) { (label) } } }),
+        Cell::markup(html! { div.cell-actions { @for (label, url) in links { a.button href=(url) { (label) } } } }),
     ]
 }
 
 fn issue_row(issue: &Issue) -> Vec<Cell> {
-    let is_tenant = ["key:", "user:", "team:"].iter().any(|kind| issue.about.starts_with(kind));
-    let link = match issue.kind.as_str() {
-        _ if is_tenant => (format!("{}?tab=limits", scope_url(&issue.about)), "View limits"),
-        "alert_destination_failing" => ("/console/alerts?tab=destinations".to_owned(), "View destinations"),
-        "alert_rule_invalid" => ("/console/alerts?tab=rules".to_owned(), "View rules"),
-        kind if kind.starts_with("provider_") => ("/console/models".to_owned(), "View models"),
-        _ => ("/console".to_owned(), "View overview"),
+    let Remedy { links, is_complete } = match issue.kind.as_str() {
+        "alert_destination_failing" => {
+            Remedy { links: vec![("View destinations", "/console/alerts?tab=destinations".into())], is_complete: true }
+        }
+        "alert_rule_invalid" => {
+            Remedy { links: vec![("View rules", "/console/alerts?tab=rules".into())], is_complete: true }
+        }
+        _ => remedy(issue),
     };
     let text = html! {
         (with_code_spans(&issue.what))
         div.small { "Impact: " (with_code_spans(&issue.hits)) }
-        div.small { "Next step: " (with_code_spans(&issue.next)) }
+        @if !is_complete { div.small { "Next step: " (with_code_spans(&issue.next)) } }
     };
-    row(&text, issue.severity == "critical", &issue.since, link)
+    row(&text, issue.severity == "critical", &issue.since, &links)
 }
 
 fn model_alert_row(rule: &AlertRule, alert: &OpenModelAlert) -> Vec<Cell> {
@@ -97,8 +98,8 @@ fn model_alert_row(rule: &AlertRule, alert: &OpenModelAlert) -> Vec<Cell> {
         div.small { "Rule: " (rule.name) }
         @if !alert.undelivered.is_empty() { div.small.bad { "Not delivered yet to " (alert.undelivered.join(", ")) } }
     };
-    let link = (format!("/console/models/{}", url_segment(&alert.model)), "View model");
-    row(&text, alert.event == "error_rate", &alert.since, link)
+    let link = ("View model", format!("/console/models/{}", url_segment(&alert.model)));
+    row(&text, alert.event == "error_rate", &alert.since, &[link])
 }
 
 /// Returns the URL that opens the dialog `action` for the rule or destination `name`.

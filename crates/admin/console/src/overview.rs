@@ -13,6 +13,7 @@ use crate::view::View;
 use admin_api::diagnostics::stats::StatsGrouping;
 use base::clock::wall_us;
 use issues::Issues;
+pub(crate) use issues::{Remedy, remedy};
 use live::LiveState;
 use maud::{Markup, Render, html};
 use near_limits::NearLimits;

@@ -23,11 +23,11 @@ pub(super) struct Issues<'a> {
 
 /// What the console offers for an issue.
 #[derive(Debug, PartialEq, Eq)]
-struct Remedy {
+pub(crate) struct Remedy {
     /// The text and URL of each button.
-    links: Vec<(&'static str, String)>,
+    pub(crate) links: Vec<(&'static str, String)>,
     /// Whether the buttons replace the issue's next step, which names CLI commands.
-    is_complete: bool,
+    pub(crate) is_complete: bool,
 }
 
 impl<'a> Issues<'a> {
@@ -108,7 +108,7 @@ fn forecast_team(issue: &Issue) -> Option<&str> {
     Some(issue.what.split_once("team \"")?.1.rsplit_once("\" will exhaust")?.0)
 }
 
-fn remedy(issue: &Issue) -> Remedy {
+pub(crate) fn remedy(issue: &Issue) -> Remedy {
     let about = url_segment(&issue.about);
     let logs = |filter: String| ("View requests", format!("/console/logs?range=1h&{filter}"));
     let owner = issue.about.split_once(':').filter(|(kind, _)| ["key", "user", "team"].contains(kind));
@@ -124,7 +124,7 @@ fn remedy(issue: &Issue) -> Remedy {
         }
         ("limit_reached" | "client_loops", _) => complete(vec![rejections]),
         ("capacity_full", _) => complete(vec![
-            ("View queue", "#live-traffic".to_owned()),
+            ("View queue", "/console#live-traffic".to_owned()),
             ("View limits", format!("/console/models/{about}?tab=limits")),
         ]),
         ("budget_pace", Some(team)) => complete(vec![
