@@ -60,9 +60,13 @@ async function capture(page, gateway, view, file, problems) {
   const isCovered = await page.locator('dialog:modal, :popover-open').count() > 0;
   if (!isCovered) await page.evaluate(() => scrollTo(0, 0));
   // Hiding the caret would need an inline style.
-  await page.screenshot({ path: file, fullPage: !isCovered, caret: 'initial' });
+  await page.screenshot({ path: file, fullPage: !isCovered && !view.isCropped, caret: 'initial' });
   const excess = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
   if (excess > 0) problems.push(`The page is ${excess} px wider than the window.`);
+  const isClipped = element => element.clientWidth > 0 && element.scrollWidth > element.clientWidth;
+  for (const element of await page.locator('nav, .wide').all()) {
+    if (await element.evaluate(isClipped)) problems.push('A table or the menu is wider than its container.');
+  }
   await page.evaluate(axe.source);
   const { violations } = await page.evaluate(() => axe.run({ preload: false, resultTypes: ['violations'] }));
   for (const { id, help, nodes } of violations) {

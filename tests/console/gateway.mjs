@@ -14,7 +14,7 @@
 // The `gateway` argument of `run` has these members:
 //
 //   url, adminKey, sample            `sample` has the request IDs `served` and `rejected` if the gateway is seeded.
-//   admin(method, path, body)        Calls `/api/v1/admin` + path, and returns the JSON. Throws unless the status is 2xx.
+//   admin(method, path, body)        Calls `/api/v1/admin` + path, and returns the JSON. Throws on an error status.
 //   chat(key, model, prompt, extra)  Sends a chat request with `extra` in its body. Returns `{ status, id, text }`.
 //   keyFor(as)                       Returns an API key that signs in with that role.
 //   waitFor(subject, probe)          Polls `probe` until it returns a truthy value, and returns that value.

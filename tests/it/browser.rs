@@ -4,8 +4,6 @@
 //! endpoint.
 
 use crate::rig::TEST_TIMEOUT;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD as STANDARD;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
@@ -149,17 +147,6 @@ impl Browser {
         self.send_command(Method::POST, "/chromium/network_conditions", json!({ "network_conditions": conditions }))
             .await
             .unwrap();
-    }
-
-    pub(crate) async fn resize(&self, width: u32, height: u32) {
-        self.send_command(Method::POST, "/window/rect", json!({ "width": width, "height": height })).await.unwrap();
-    }
-
-    /// Returns a PNG screenshot of the page.
-    pub(crate) async fn screenshot(&self) -> Vec<u8> {
-        STANDARD
-            .decode(self.send_command(Method::GET, "/screenshot", Value::Null).await.unwrap().as_str().unwrap())
-            .unwrap()
     }
 
     pub(crate) async fn close(mut self) {

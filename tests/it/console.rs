@@ -106,6 +106,17 @@ async fn only_admins_can_access_the_console() {
 async fn user_input_is_escaped_on_every_page() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": NAME }))).await.unwrap();
+    let guardrail = json!({ "pattern": "<img", "mode": "monitor", "for": format!("team:{NAME}"), "allow": [MARKUP] });
+    for (path, body) in [
+        ("/firewall/rules/custom", guardrail),
+        ("/firewall/settings", json!({ "coding_agent": format!("team:{NAME}") })),
+        ("/alert-destinations/ops", json!({ "type": "slack" })),
+        ("/alert-rules/team", json!({ "events": ["finding"], "destinations": ["ops"], "team": NAME })),
+        ("/alert-rules/slow", json!({ "events": ["ttft"], "ttft_ms": 1, "destinations": ["ops"], "models": [MARKUP] })),
+    ] {
+        let (status, response) = app.client.admin(Method::PUT, path, Some(&body)).await.unwrap();
+        assert_eq!(status, 200, "{path}: {response}");
+    }
     let fields = json!({ "name": NAME, "team": NAME, "requests_per_day": 1, "tag": MARKUP });
     let client = client_with(&app, fields).await;
     assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
@@ -114,6 +125,7 @@ async fn user_input_is_escaped_on_every_page() {
     usage_rows(&app.client, 1).await;
     let admin = signed_in(&app).await;
     wait_until(async || admin.get("/console/requests").await.1.contains("404 Rejected")).await;
+    crate::console_pages::assert_all_escape(&admin, NAME).await;
     let find = "?find=%3Cimg%20src%3Dx%3E";
     for page in [
         "/money?by=tag",
@@ -154,6 +166,7 @@ async fn pages_render_without_the_database() {
     let (status, now) = admin.get("/console").await;
     assert!(status == 200 && now.contains("1 of 1") && !now.contains("Showing data from"), "{now}");
     assert!(admin.get("/console/requests").await.1.contains("You exceeded your current quota"));
+    crate::console_pages::assert_all_survive_an_outage(&admin).await;
     // Data that was never loaded is shown as unavailable, not as empty.
     let never = admin.get("/console/people?show=teams").await.1;
     assert!(never.contains("This data is unavailable right now") && !never.contains("No teams yet"), "{never}");
@@ -291,67 +304,6 @@ async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     })
     .await;
     browser.close().await;
-}
-
-/// Also checks a phone-sized window and dark mode. Set `SCREENSHOTS` to a directory to save screenshots.
-#[tokio::test]
-async fn every_page_fits_its_window() {
-    let folder = std::env::var_os("SCREENSHOTS").map(std::path::PathBuf::from);
-    let app = app().pool("gpt-5", |pool| pool.concurrent(8)).pool("claude-opus", |pool| pool).start().await.unwrap();
-    let price = json!({ "input_nano_usd_per_1k": 1_250_000, "output_nano_usd_per_1k": 10_000_000 });
-    for model in ["gpt-5", "claude-opus"] {
-        app.client.admin(Method::PUT, &format!("/prices/{model}"), Some(&price)).await.unwrap();
-    }
-    for (team, limit, calls) in [("search", 40, 33), ("support", 60, 21), ("research", 12, 13)] {
-        app.client.admin(Method::POST, "/teams", Some(&json!({ "name": team }))).await.unwrap();
-        let client =
-            client_with(&app, json!({ "name": format!("{team}-prod"), "team": team, "requests_per_day": limit })).await;
-        for call in 0..calls {
-            client.chat(&sized_body(["gpt-5", "claude-opus"][call % 2], "x", 900)).await.unwrap();
-        }
-    }
-    usage_rows(&app.client, 66).await;
-    let rejected = app.client.admin(Method::GET, "/why?key=research-prod", None).await.unwrap().1;
-    let request_page = format!("requests/{}", rejected["id"].as_str().unwrap());
-    for is_dark in [false, true] {
-        let browser = Browser::start(is_dark).await;
-        let console = format!("{}/console", app.gateway.base_url());
-        browser.open(&console).await;
-        browser.fill("Key", &app.gateway.admin_key().unwrap()).await;
-        browser.press("Sign in").await;
-        browser.wait_for_text("Budgets and quotas near their limit").await;
-        for (page, name) in [
-            ("", "now"),
-            ("people", "people"),
-            ("people/key:search-prod", "key"),
-            ("models", "models"),
-            ("models/gpt-5", "model"),
-            ("money?by=day", "days"),
-            ("money?by=team", "money"),
-            ("requests", "requests"),
-            (&request_page, "why"),
-            ("requests/advice", "advice"),
-            ("requests/damage?limit=key:research-prod&from=1h+ago", "damage"),
-            ("changes", "changes"),
-            ("cluster", "cluster"),
-            ("find?q=search", "search"),
-            ("playground", "playground"),
-        ] {
-            for (width, suffix) in [(1200, ""), (420, "-phone")] {
-                browser.resize(width, 900).await;
-                browser.open(&format!("{console}/{page}")).await;
-                let wider = browser.run("return document.documentElement.scrollWidth - window.innerWidth").await;
-                assert!(wider.as_i64().unwrap() <= 0, "{name} is {wider} pixels wider than a window of {width}");
-                let hidden = "return [...document.querySelectorAll('nav, .wide')].filter(it => it.scrollWidth > it.clientWidth).length";
-                assert_eq!(browser.run(hidden).await, 0, "a part of {name} is out of sight in a window of {width}");
-                let Some(folder) = &folder else { continue };
-                let theme = if is_dark { "-dark" } else { "" };
-                std::fs::create_dir_all(folder).unwrap();
-                std::fs::write(folder.join(format!("{name}{suffix}{theme}.png")), browser.screenshot().await).unwrap();
-            }
-        }
-        browser.close().await;
-    }
 }
 
 #[tokio::test]

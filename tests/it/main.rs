@@ -34,6 +34,7 @@ mod console_access;
 mod console_logs;
 mod console_models;
 mod console_overview;
+mod console_pages;
 mod console_shell;
 mod console_spend;
 mod containers;

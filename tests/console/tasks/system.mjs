@@ -13,7 +13,8 @@ async function submit(page, name) {
 async function addAlerts({ admin, webhook }) {
   await admin('PUT', '/alert-destinations/ops', { type: 'slack', url: `${webhook.url}/ops` });
   await admin('PUT', '/alert-destinations/automation', { type: 'webhook', url: `${webhook.url}/fail` });
-  await admin('PUT', '/alert-destinations/on-call', { type: 'pagerduty', url: webhook.url, routing_key: 'k'.repeat(32) });
+  const pagerDuty = { type: 'pagerduty', url: webhook.url, routing_key: 'k'.repeat(32) };
+  await admin('PUT', '/alert-destinations/on-call', pagerDuty);
   for (const name of ['ops', 'automation']) await admin('POST', `/alert-destinations/${name}/test`);
   const health = { events: ['error_rate', 'latency'], error_rate_percent: 5, latency_ms: 20_000, models: ['gpt-*'] };
   await admin('PUT', '/alert-rules/model-health', { ...health, destinations: ['ops', 'on-call'] });
@@ -86,7 +87,8 @@ export const interactions = [
     name: 'editing an alert rule keeps its other settings, and a new rule cannot replace it',
     async run(page, gateway) {
       await addAlerts(gateway);
-      const stored = async () => (await gateway.admin('GET', '/alert-rules')).rules.find(one => one.name === 'model-health');
+      const isEdited = rule => rule.name === 'model-health';
+      const stored = async () => (await gateway.admin('GET', '/alert-rules')).rules.find(isEdited);
       const { latency_ms: _, ...before } = await stored();
       await page.goto('/console/alerts?tab=rules');
       await page.getByLabel('Edit model-health').click();
@@ -159,13 +161,15 @@ export const interactions = [
       await field(page, 'Timeout (ms)').fill('2500');
       await submit(page, 'Save');
       const { kind, service, modes } = (await admin('GET', '/firewall')).rules.find(rule => rule.name === 'people');
-      assert.deepEqual([kind, service.url, service.deadline_ms, modes[0].mode], ['presidio', webhook.url, 2500, 'monitor']);
+      assert.deepEqual([kind, modes[0].mode], ['presidio', 'monitor']);
+      assert.deepEqual([service.url, service.deadline_ms], [webhook.url, 2500]);
     },
   },
   {
     name: 'search finds pages, objects and requests',
     async run(page, { sample }) {
-      for (const [term, result, url] of [['guard', 'Guardrails', /guardrails$/], ['PORT-pr', 'support-prod', /keys\/\w+$/]]) {
+      const searches = [['guard', 'Guardrails', /guardrails$/], ['PORT-pr', 'support-prod', /keys\/\w+$/]];
+      for (const [term, result, url] of searches) {
         await page.goto(`/console/search?q=${term}`);
         await page.locator('main').getByRole('link', { name: result }).click();
         await page.waitForURL(url);
