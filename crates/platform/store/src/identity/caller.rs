@@ -3,6 +3,7 @@
 use super::record::Record;
 use super::scopes::{Role, Scopes};
 use super::session_limits::SessionTerms;
+pub use crate::model_patterns::ModelPatterns;
 use gateway_config::AllowedIps;
 use ledger::model::{Priority, TenantLimits, Tenants};
 use market_protocol::pass::Pass;
@@ -170,41 +171,6 @@ impl Tier {
     }
 }
 
-/// The models that a key can use, as names or as patterns with one `*`. An empty list allows all models.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ModelPatterns(Arc<[Arc<str>]>);
-
-impl ModelPatterns {
-    /// Creates a list that allows any model matching one of `patterns`. An empty list allows all models.
-    pub fn new(patterns: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        Self(patterns.into_iter().map(|pattern| Arc::from(pattern.as_ref())).collect())
-    }
-
-    /// Returns whether `model` is allowed.
-    pub fn allows(&self, model: &str) -> bool {
-        self.0.is_empty() || self.0.iter().any(|pattern| matches(pattern, model))
-    }
-
-    /// Returns whether the list is empty, which allows all models.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Returns the patterns in their original form.
-    pub fn iter(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(AsRef::as_ref)
-    }
-}
-
-fn matches(pattern: &str, model: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == model,
-        Some((head, tail)) => {
-            model.len() >= head.len() + tail.len() && model.starts_with(head) && model.ends_with(tail)
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -215,17 +181,5 @@ mod tests {
         assert_eq!(pairs, [("internal", 1), ("partner", 3), ("standard", 5), ("external", 7)]);
         assert!(Tier::ALL.into_iter().all(|tier| Tier::parse(tier.as_str()) == Some(tier)));
         assert_eq!(Tier::parse("gold"), None);
-    }
-
-    #[test]
-    fn no_pattern_allows_every_model_and_a_star_matches_any_substring() {
-        assert!(ModelPatterns::default().allows("anything"));
-        let some = ModelPatterns::new(["gpt-4", "claude-*", "*-mini", "a*a"]);
-        for model in ["gpt-4", "claude-", "claude-opus", "gpt-4o-mini", "aa", "aba"] {
-            assert!(some.allows(model), "{model}");
-        }
-        for model in ["gpt-4o", "xclaude-1", "mini", "a", ""] {
-            assert!(!some.allows(model), "{model}");
-        }
     }
 }
