@@ -268,9 +268,14 @@ impl Row {
         self.get(column)
     }
 
-    fn get<T>(&self, column: &str) -> Result<T, sqlx::Error>
+    /// Reads a byte string without copying it.
+    pub(crate) fn blob(&self, column: &str) -> Result<&[u8], sqlx::Error> {
+        self.get::<Option<&[u8]>>(column)?.ok_or_else(|| decode_error(column, "is null"))
+    }
+
+    fn get<'r, T>(&'r self, column: &str) -> Result<T, sqlx::Error>
     where
-        T: for<'r> Decode<'r, Sqlite> + Type<Sqlite> + for<'r> Decode<'r, Postgres> + Type<Postgres>,
+        T: Decode<'r, Sqlite> + Type<Sqlite> + Decode<'r, Postgres> + Type<Postgres>,
         for<'c> &'c str: ColumnIndex<SqliteRow> + ColumnIndex<PgRow>,
     {
         match self {

@@ -1,7 +1,7 @@
 //! Queries for statistics: totals and time series, overall and by group.
 
 use super::measures::Measures;
-use super::scan::{GroupTotals, GroupValue, Grouping, Scan, Snapshot, StatsFilter};
+use super::scan::{GroupTotals, GroupValue, Grouping, Snapshot, StatsFilter};
 use super::table;
 use super::timeline::{Cover, MINUTE_US};
 use crate::db::Database;
@@ -99,49 +99,49 @@ pub enum StatsError {
 /// # Errors
 /// See [`StatsError`].
 pub async fn query(database: &Database, query: &StatsQuery) -> Result<StatsReport, StatsError> {
+    query_at(database, query, base::clock::wall_us() / MINUTE_US).await
+}
+
+/// Runs `query` in the minute `now`.
+pub(super) async fn query_at(database: &Database, query: &StatsQuery, now: u64) -> Result<StatsReport, StatsError> {
     let mut snapshot = Snapshot::new(database.begin_reading().await?).await?;
     let horizons = table::horizons(&mut snapshot.tx).await?;
-    let now = base::clock::wall_us() / MINUTE_US;
     let from = horizons.round_down(query.from_us / MINUTE_US);
     let to = horizons.round_up(query.to_us.div_ceil(MINUTE_US).min(now + 1)).max(from);
     let step = query.step_us.map(|us| us.div_ceil(MINUTE_US).max(1).next_multiple_of(horizons.resolution(from)));
     let bounds = point_bounds(from, to, step)?;
     let points = Cover::new(&bounds, to > now);
-    let slices = snapshot.totals(&query.filter, points.clone()).await?;
-    let mut report = StatsReport {
+    let series = |slices| Series::from_slices(slices, step.is_some());
+    let report = StatsReport {
         from_us: from * MINUTE_US,
         to_us: to * MINUTE_US,
         step_us: step.map(|step| step.saturating_mul(MINUTE_US)),
         point_starts_us: bounds.windows(2).filter(|_| step.is_some()).map(|pair| pair[0] * MINUTE_US).collect(),
         recorded_since_us: table::start_us(&mut snapshot.tx).await?,
-        total: Series::from_slices(slices, step.is_some()),
         ..StatsReport::default()
     };
-    let Some(by) = query.by else { return Ok(report) };
-    let mut scan = snapshot.run(Scan::new(&query.filter, Some(by), Cover::new(&[from, to], to > now))).await?;
-    let mut groups = rank(scan.take_groups());
-    report.omitted_groups = groups.len().saturating_sub(query.top.unwrap_or(usize::MAX));
-    groups.truncate(groups.len() - report.omitted_groups);
-    if step.is_some() && !groups.is_empty() {
-        let group_points = (groups.len() * points.slice_count()) as u64;
-        if group_points > GROUP_POINTS_MAX {
-            return Err(StatsError::TooManyGroupPoints(group_points));
-        }
-        let mut series = snapshot.run(Scan::new(&query.filter, Some(by), points).only(&groups)).await?.take_groups();
-        groups.iter_mut().for_each(|(value, totals)| *totals = series.remove(value).unwrap_or_default());
-    }
-    let group = |(value, totals): (GroupValue, GroupTotals)| Group {
-        value: match by {
-            Grouping::Model | Grouping::Target => String::from_utf8_lossy(&value).into_owned(),
-            Grouping::Key | Grouping::User | Grouping::Team => hex::encode(value),
-            Grouping::Tag => {
-                let hash = u64::from_le_bytes(value.try_into().unwrap_or_default());
-                scan.tag_names.get(&hash).cloned().unwrap_or_default()
-            }
-        },
-        series: Series::from_slices(totals.slices, step.is_some()),
+    let Some(by) = query.by else {
+        return Ok(StatsReport { total: series(snapshot.totals(&query.filter, points).await?), ..report });
     };
-    Ok(StatsReport { groups: groups.into_iter().map(group).collect(), ..report })
+    let mut groups = rank(snapshot.count_groups(&query.filter, by, Cover::new(&[from, to], to > now)).await?);
+    let omitted_groups = groups.len().saturating_sub(query.top.unwrap_or(usize::MAX));
+    groups.truncate(groups.len() - omitted_groups);
+    let group_points = (groups.len() * points.slice_count()) as u64;
+    if step.is_some() && group_points > GROUP_POINTS_MAX {
+        return Err(StatsError::TooManyGroupPoints(group_points));
+    }
+    let (total, slices) = snapshot.totals_and_groups(&query.filter, (by, &groups), points).await?;
+    let name = |value: GroupValue| match by {
+        Grouping::Model | Grouping::Target => String::from_utf8_lossy(&value).into_owned(),
+        Grouping::Key | Grouping::User | Grouping::Team => hex::encode(value),
+        Grouping::Tag => {
+            let hash = u64::from_le_bytes(value.try_into().unwrap_or_default());
+            snapshot.tag_names.get(&hash).cloned().unwrap_or_default()
+        }
+    };
+    let groups =
+        groups.into_iter().zip(slices).map(|((value, _), slices)| Group { value: name(value), series: series(slices) });
+    Ok(StatsReport { total: series(total), groups: groups.collect(), omitted_groups, ..report })
 }
 
 /// Returns the statistics of the requests between each two consecutive times in the ascending list `bounds_us`. Each
@@ -172,9 +172,9 @@ fn point_bounds(from: u64, to: u64, step: Option<u64>) -> Result<Vec<u64>, Stats
 }
 
 /// Removes the empty groups, and sorts the others by their number of requests and then of attempts.
-fn rank(groups: impl IntoIterator<Item = (GroupValue, GroupTotals)>) -> Vec<(GroupValue, GroupTotals)> {
+fn rank(mut groups: Vec<(GroupValue, GroupTotals)>) -> Vec<(GroupValue, GroupTotals)> {
     let empty = Measures::default();
-    let mut groups: Vec<_> = groups.into_iter().filter(|(_, totals)| totals.slices[0] != empty).collect();
+    groups.retain(|(_, totals)| totals.slices[0] != empty);
     groups.sort_by_cached_key(|(value, totals)| {
         let total = &totals.slices[0];
         (Reverse((total.requests(), total.counts.attempts, total.counts.usage_records)), value.clone())

@@ -3,11 +3,11 @@
 use super::layout::{Layout, caller_shard, id_shard, tag_shard};
 use super::measures::Measures;
 use super::page::{PageReader, Route, Source, tag_hash};
-use super::table::{self, corrupt_page};
+use super::table::{self, StoredPage, corrupt_page};
 use super::timeline::{Cover, LENGTHS, Run};
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
-use crate::identity::ModelPatterns;
+use crate::model_patterns::ModelPatterns;
 use crate::usage::decisions::CallerIds;
 use crate::usage::tags::OTHER;
 use jobs::blocking;
@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 /// The maximum number of periods that one statement reads from a sharded layout, which limits a query's memory.
 const PERIODS_MAX: u64 = 96;
+/// The index of the group that has all cells outside the selected groups.
+const REST: usize = 0;
 
 /// A label by which statistics are grouped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,30 +67,41 @@ pub(super) type GroupValue = Vec<u8>;
 pub(super) struct GroupTotals {
     /// The measures of each slice.
     pub(super) slices: Vec<Measures>,
-    /// The shards in which the group can have cells.
-    shards: BTreeSet<u64>,
+    /// One bit for each shard in which the scan found cells of the group.
+    shards: u64,
 }
 
 /// A consistent view of the statistics, from which several scans can read.
 pub(super) struct Snapshot {
     pub(super) tx: DbTransaction,
     inbox: Arc<Vec<Vec<u8>>>,
+    /// The names of the tags by hash, once a scan has needed them. A tag that is missing here was erased, or exceeded
+    /// the limit on tags, and counts as [`OTHER`].
+    pub(super) tag_names: Arc<HashMap<u64, String>>,
 }
 
 /// One pass over the statistics.
-pub(super) struct Scan {
+struct Scan {
     filter: StatsFilter,
     tag: Option<u64>,
     by: Option<Grouping>,
     layout: Layout,
     cover: Cover,
-    /// The names of the tags by hash, if the scan groups by tag. A tag that is missing here was erased, or exceeded the
-    /// limit on tags, and counts as [`OTHER`].
-    pub(super) tag_names: HashMap<u64, String>,
-    /// Whether cells outside the groups in `indexes` are skipped.
-    is_closed: bool,
+    tag_names: Arc<HashMap<u64, String>>,
+    purpose: Purpose,
     indexes: HashMap<GroupValue, usize>,
     groups: Vec<GroupTotals>,
+}
+
+/// What a scan adds up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// The counters and the cost of every group, which are enough to rank the groups.
+    Ranking,
+    /// All measures of the groups in `indexes`.
+    Groups,
+    /// All measures of the groups in `indexes`, and of the group [`REST`].
+    GroupsAndRest,
 }
 
 /// The effect of a page's source or route on its cells.
@@ -103,20 +116,59 @@ enum Selection {
 impl Snapshot {
     pub(super) async fn new(mut tx: DbTransaction) -> Result<Self, sqlx::Error> {
         let inbox = Arc::new(table::read_inbox(&mut tx).await?);
-        Ok(Self { tx, inbox })
+        Ok(Self { tx, inbox, tag_names: Arc::default() })
     }
 
     /// Returns the totals of all matching requests for each slice of `cover`.
     pub(super) async fn totals(&mut self, filter: &StatsFilter, cover: Cover) -> Result<Vec<Measures>, sqlx::Error> {
-        let count = cover.slice_count();
-        let group = self.run(Scan::new(filter, None, cover)).await?.groups.pop();
-        Ok(group.map_or_else(|| vec![Measures::default(); count], |group| group.slices))
+        let mut scan = self.run(Scan::new(filter, None, cover, Purpose::GroupsAndRest)).await?;
+        Ok(scan.groups.swap_remove(REST).slices)
     }
 
-    pub(super) async fn run(&mut self, mut scan: Scan) -> Result<Scan, sqlx::Error> {
-        if scan.by == Some(Grouping::Tag) || scan.tag.is_some() {
-            scan.tag_names = self.tag_names().await?;
+    /// Returns the counters and the cost of each group, without histograms.
+    pub(super) async fn count_groups(
+        &mut self,
+        filter: &StatsFilter,
+        by: Grouping,
+        cover: Cover,
+    ) -> Result<Vec<(GroupValue, GroupTotals)>, sqlx::Error> {
+        let Scan { indexes, mut groups, .. } = self.run(Scan::new(filter, Some(by), cover, Purpose::Ranking)).await?;
+        Ok(indexes.into_iter().map(|(value, index)| (value, std::mem::take(&mut groups[index]))).collect())
+    }
+
+    /// Returns the slices of all matching requests, and the slices of each of `groups`, which come from
+    /// [`Self::count_groups`]. The groups have no causes of rejections.
+    pub(super) async fn totals_and_groups(
+        &mut self,
+        filter: &StatsFilter,
+        (by, groups): (Grouping, &[(GroupValue, GroupTotals)]),
+        cover: Cover,
+    ) -> Result<(Vec<Measures>, Vec<Vec<Measures>>), sqlx::Error> {
+        // If the totals are in the same pages as the groups, one pass reads both.
+        let is_one_pass = smallest_layout(filter, None) == smallest_layout(filter, Some(by));
+        let purpose = if is_one_pass { Purpose::GroupsAndRest } else { Purpose::Groups };
+        let mut scan = Scan::new(filter, Some(by), cover.clone(), purpose);
+        for (value, totals) in groups {
+            let index = scan.add_group(value);
+            scan.groups[index].shards = totals.shards;
         }
+        let mut groups: Vec<_> = self.run(scan).await?.groups.into_iter().map(|group| group.slices).collect();
+        if !is_one_pass {
+            return Ok((self.totals(filter, cover).await?, groups));
+        }
+        let mut totals = groups.remove(REST);
+        for (index, slice) in groups.iter_mut().flat_map(|slices| slices.iter_mut().enumerate()) {
+            totals[index].add(slice);
+            slice.rejections.clear();
+        }
+        Ok((totals, groups))
+    }
+
+    async fn run(&mut self, mut scan: Scan) -> Result<Scan, sqlx::Error> {
+        if self.tag_names.is_empty() && (scan.by == Some(Grouping::Tag) || scan.tag.is_some()) {
+            self.tag_names = Arc::new(self.load_tag_names().await?);
+        }
+        scan.tag_names = self.tag_names.clone();
         // A filter must not find a tag that `user forget` has erased.
         if scan.tag.is_some_and(|tag| !scan.tag_names.contains_key(&tag)) {
             return Ok(scan);
@@ -131,8 +183,8 @@ impl Snapshot {
                 let rows = table::read_run(&mut self.tx, &part, scan.layout, shards.as_ref()).await?;
                 let add_rows = move || {
                     for row in rows {
-                        let (minute, page) = table::minute_and_page(&row)?;
-                        scan.add_page(&page, Some(minute)).ok_or_else(corrupt_page)?;
+                        let StoredPage { minute, shard, page } = StoredPage::read(&row)?;
+                        scan.add_page(page, Some((minute, shard))).ok_or_else(corrupt_page)?;
                     }
                     Ok::<_, sqlx::Error>(scan)
                 };
@@ -152,8 +204,9 @@ impl Snapshot {
             (Layout::Tags, _) if scan.tag.is_some() => Some(scan.tag.map(tag_shard).into_iter().collect()),
             _ if user.is_some() => Some([id_shard(user)].into()),
             (_, Some(key)) => Some(self.key_shards(key).await?),
-            _ if scan.is_closed && scan.groups.iter().all(|group| !group.shards.is_empty()) => {
-                Some(scan.groups.iter().flat_map(|group| group.shards.iter().copied()).collect())
+            _ if scan.purpose == Purpose::Groups => {
+                let bits = scan.groups.iter().fold(0, |bits, group| bits | group.shards);
+                Some((0..u64::BITS.into()).filter(|shard| bits >> shard & 1 == 1).collect())
             }
             _ => None,
         })
@@ -170,7 +223,7 @@ impl Snapshot {
         Ok(shards)
     }
 
-    async fn tag_names(&mut self) -> Result<HashMap<u64, String>, sqlx::Error> {
+    async fn load_tag_names(&mut self) -> Result<HashMap<u64, String>, sqlx::Error> {
         let rows = self.tx.fetch_all(sql("SELECT DISTINCT tag FROM usage_groups")).await?;
         let tags = rows.iter().map(|row| row.text("tag")).chain(["", OTHER].map(|tag| Ok(tag.to_owned())));
         tags.map(|tag| tag.map(|tag| (tag_hash(&tag), tag))).collect()
@@ -178,50 +231,45 @@ impl Snapshot {
 }
 
 impl Scan {
-    pub(super) fn new(filter: &StatsFilter, by: Option<Grouping>, cover: Cover) -> Self {
+    fn new(filter: &StatsFilter, by: Option<Grouping>, cover: Cover, purpose: Purpose) -> Self {
+        let rest = (purpose == Purpose::GroupsAndRest).then(|| GroupTotals::new(&cover));
         Self {
             tag: filter.tag.as_deref().map(tag_hash),
             layout: smallest_layout(filter, by),
             filter: filter.clone(),
             by,
             cover,
-            tag_names: HashMap::new(),
-            is_closed: false,
+            tag_names: Arc::default(),
+            purpose,
             indexes: HashMap::new(),
-            groups: Vec::new(),
+            groups: rest.into_iter().collect(),
         }
     }
 
-    /// Restricts the scan to groups that an earlier scan found.
-    pub(super) fn only(mut self, groups: &[(GroupValue, GroupTotals)]) -> Self {
-        for (value, totals) in groups {
-            if let Selection::Group(index) = self.select_group(value) {
-                self.groups[index].shards.clone_from(&totals.shards);
-            }
-        }
-        Self { is_closed: true, ..self }
-    }
-
-    /// Removes and returns the totals of all groups.
-    pub(super) fn take_groups(&mut self) -> HashMap<GroupValue, GroupTotals> {
-        self.indexes.drain().map(|(value, index)| (value, std::mem::take(&mut self.groups[index]))).collect()
-    }
-
-    /// Adds the matching cells of a page. `minute` is the start of the page's period, or `None` for a page of the
-    /// inbox. Returns `None` if the page is malformed.
-    fn add_page(&mut self, page: &[u8], minute: Option<u64>) -> Option<()> {
+    /// Adds the matching cells of a page. `place` is the start of the page's period and its shard, or `None` for a page
+    /// of the inbox. Returns `None` if the page is malformed.
+    fn add_page(&mut self, page: &[u8], place: Option<(u64, u64)>) -> Option<()> {
         let page = PageReader::open(page)?;
         let sources: Vec<Selection> = page.sources.iter().map(|source| self.select_source(source)).collect();
+        if sources.iter().all(|source| matches!(source, Selection::Skip)) {
+            return Some(());
+        }
         let routes: Vec<Selection> = page.routes.iter().map(|route| self.select_route(route)).collect();
-        let page_slice = minute.and_then(|minute| self.cover.slice_at(minute));
+        let page_slice = place.and_then(|(minute, _)| self.cover.slice_at(minute));
+        let shard_bit = place.map_or(Some(0), |(_, shard)| 1_u64.checked_shl(shard.try_into().ok()?))?;
         for cell in page.cells() {
             let cell = cell?;
-            let index = match (*sources.get(cell.source)?, *routes.get(cell.route)?) {
-                (Selection::Group(index), Selection::Match) | (Selection::Match, Selection::Group(index)) => index,
+            let group = match (*sources.get(cell.source)?, *routes.get(cell.route)?) {
+                (Selection::Group(index), Selection::Match) | (Selection::Match, Selection::Group(index)) => {
+                    &mut self.groups[index]
+                }
                 _ => continue,
             };
-            if let Some(slice) = page_slice.or_else(|| self.cover.slice_at(cell.minute)) {
-                self.groups[index].slices[slice].add_encoded(cell.measures, self.by.is_none())?;
+            let Some(slice) = page_slice.or_else(|| self.cover.slice_at(cell.minute)) else { continue };
+            group.shards |= shard_bit;
+            match self.purpose {
+                Purpose::Ranking => group.slices[slice].add_encoded_counts(&mut { cell.measures })?,
+                purpose => group.slices[slice].add_encoded(cell.measures, purpose == Purpose::GroupsAndRest)?,
             }
         }
         Some(())
@@ -238,21 +286,17 @@ impl Scan {
         {
             return Selection::Skip;
         }
-        let (selection, shard) = match (self.by, self.layout) {
-            (Some(Grouping::Key), _) => (self.select_id(key), Some(caller_shard(source.caller))),
-            (Some(Grouping::User), _) => (self.select_id(user), Some(caller_shard(source.caller))),
-            (Some(Grouping::Team), layout) => (self.select_id(team), (layout == Layout::Teams).then(|| id_shard(team))),
-            (Some(Grouping::Tag), layout) => {
+        match self.by {
+            Some(Grouping::Key) => self.select_id(key),
+            Some(Grouping::User) => self.select_id(user),
+            Some(Grouping::Team) => self.select_id(team),
+            Some(Grouping::Tag) => {
                 let tag = if self.tag_names.contains_key(&source.tag) { source.tag } else { tag_hash(OTHER) };
-                (self.select_group(&tag.to_le_bytes()), (layout == Layout::Tags).then(|| tag_shard(source.tag)))
+                self.select_group(&tag.to_le_bytes())
             }
-            (Some(Grouping::Model | Grouping::Target), _) => (Selection::Match, None),
-            (None, _) => (self.select_group(&[]), None),
-        };
-        if let Selection::Group(index) = selection {
-            self.groups[index].shards.extend(shard);
+            Some(Grouping::Model | Grouping::Target) => Selection::Match,
+            None => Selection::Group(REST),
         }
-        selection
     }
 
     fn select_route(&mut self, [model, pool, target]: &Route<&str>) -> Selection {
@@ -278,16 +322,24 @@ impl Scan {
     }
 
     fn select_group(&mut self, value: &[u8]) -> Selection {
-        if let Some(index) = self.indexes.get(value) {
-            return Selection::Group(*index);
+        match (self.indexes.get(value), self.purpose) {
+            (Some(index), _) => Selection::Group(*index),
+            (None, Purpose::Ranking) => Selection::Group(self.add_group(value)),
+            (None, Purpose::Groups) => Selection::Skip,
+            (None, Purpose::GroupsAndRest) => Selection::Group(REST),
         }
-        if self.is_closed {
-            return Selection::Skip;
-        }
+    }
+
+    fn add_group(&mut self, value: &[u8]) -> usize {
         self.indexes.insert(value.to_vec(), self.groups.len());
-        let slices = vec![Measures::default(); self.cover.slice_count()];
-        self.groups.push(GroupTotals { slices, shards: BTreeSet::new() });
-        Selection::Group(self.groups.len() - 1)
+        self.groups.push(GroupTotals::new(&self.cover));
+        self.groups.len() - 1
+    }
+}
+
+impl GroupTotals {
+    fn new(cover: &Cover) -> Self {
+        Self { slices: vec![Measures::default(); cover.slice_count()], shards: 0 }
     }
 }
 

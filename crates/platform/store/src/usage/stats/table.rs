@@ -149,7 +149,7 @@ pub(super) async fn pending(tx: &mut DbTransaction, level: usize, end: u64) -> R
     tx.fetch_all(query.bind(tier(level, true)).bind(end)).await?.iter().map(place).collect()
 }
 
-/// Returns the rows of `run`, which [`minute_and_page`] reads: its settled pages, and the pending pages of its own and
+/// Returns the rows of `run`, which [`StoredPage::read`] reads: its settled pages, and the pending pages of its own and
 /// all finer levels. `shards` is `None` for all shards.
 pub(super) async fn read_run(
     tx: &mut DbTransaction,
@@ -164,13 +164,22 @@ pub(super) async fn read_run(
     });
     let (condition, shards) = shards.map(|shards| shard_condition(shards.iter().copied(), 9)).unwrap_or_default();
     let query = dynamic_sql(format!(
-        "SELECT minute, page FROM stats_pages WHERE tier IN ($1, $2, $3, $4, $5) AND layout = $6 \
+        "SELECT minute, shard, page FROM stats_pages WHERE tier IN ($1, $2, $3, $4, $5) AND layout = $6 \
          AND minute >= $7 AND minute < $8 {condition}"
     ));
     let query = query.bind_all(tiers.map(Value::from)).bind(layout as u64);
     tx.fetch_all(query.bind(run.minutes.start).bind(run.minutes.end).bind_all(shards)).await
 }
 
-pub(super) fn minute_and_page(row: &Row) -> Result<(u64, Vec<u8>), sqlx::Error> {
-    Ok((row.unsigned("minute")?, page(row)?))
+/// A page in a row of [`read_run`].
+pub(super) struct StoredPage<'a> {
+    pub(super) minute: u64,
+    pub(super) shard: u64,
+    pub(super) page: &'a [u8],
+}
+
+impl<'a> StoredPage<'a> {
+    pub(super) fn read(row: &'a Row) -> Result<Self, sqlx::Error> {
+        Ok(Self { minute: row.unsigned("minute")?, shard: row.unsigned("shard")?, page: row.blob("page")? })
+    }
 }
