@@ -80,6 +80,13 @@ fn remaining<'a>(erasure: &'a Value, store: &str) -> Option<&'a str> {
     erasure["remaining"].as_array().unwrap().iter().find(|item| item["store"] == store)?["data"].as_str()
 }
 
+/// Returns the number of requests in the request log whose tag starts with `start`.
+async fn count_logged(app: &TestApp, start: &str) -> usize {
+    let (_, logs) = app.client.admin(Method::GET, "/logs", None).await.unwrap();
+    let tags = logs["requests"].as_array().unwrap().iter().filter_map(|entry| entry["tag"].as_str());
+    tags.filter(|tag| tag.starts_with(start)).count()
+}
+
 #[tokio::test]
 async fn every_table_and_data_directory_entry_is_classified_once() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
@@ -148,6 +155,7 @@ async fn check_erasure(app: &TestApp, database: &Database) {
     store_as_end_user(&chat, "bob@example.com", "bobsleigh").await;
     wait_until(async || count_rows(database, "batches WHERE kept_until IS NULL").await == 0).await;
     wait_until(async || count_rows(database, "usage_rejections").await > 0).await;
+    wait_until(async || count_logged(app, EMAIL).await == 2).await;
     create(&client, &lines(1).replace("l0", "zenobia waits")).await;
     app.upstream.wait_in_flight(1).await;
     let before = tables_containing(database, "zenobia").await;
@@ -160,6 +168,7 @@ async fn check_erasure(app: &TestApp, database: &Database) {
     assert_eq!(erasure["also_erased"].as_array().unwrap().len(), 1);
     assert_eq!(remaining(&erasure, "running_batches"), Some("Canceled batches that have not ended yet (1)"));
     assert_eq!(remaining(&erasure, "name_matches"), None);
+    assert_eq!([count_logged(app, EMAIL).await, count_logged(app, "forgotten ").await], [0, 2]);
     app.upstream.open();
     let files = node.data_dir().join("files");
     wait_until(async || count_rows(database, "batch_files WHERE purged_at IS NULL").await == 2).await;
@@ -281,12 +290,15 @@ async fn check_shared_names(app: &TestApp, database: &Database) {
             cli_json(node, &["user", "delete", user, "--yes"]).await;
         }
     }
+    wait_until(async || count_logged(app, EMAIL).await == 2).await;
     cli_json(node, &["user", "forget", "j1", "--yes"]).await;
     for table in ["usage_entries", "usage_groups"] {
         let query =
             format!("SELECT u.name FROM {table} AS t JOIN users AS u ON u.id = t.user_id WHERE t.tag = '{EMAIL}'");
         assert_eq!(Vec::from_iter(names_from(database, query).await), ["j2"], "{table}");
     }
+    let logs = cli_json(node, &["logs", "--tag", EMAIL]).await;
+    assert_eq!((&logs[0]["user"], &logs[1]), (&json!("j2"), &Value::Null));
 }
 
 #[tokio::test]

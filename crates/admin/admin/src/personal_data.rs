@@ -183,7 +183,7 @@ pub const DATA_STORES: &[DataStore] = &[
         entries: &[],
         treatment: Treatment::Remains {
             store: "decision_records",
-            data: "Names in the error messages of rejected requests, and tags and client programs in the request log",
+            data: "Names in the error messages of rejected requests, and client programs in the request log",
             reason: "These records are stored in packed pages. They are deleted after `usage.decisions_days`.",
         },
     },

@@ -5,6 +5,7 @@
 //! them. They are never read for admission and never cause a rejection.
 
 mod limit;
+mod log_erasure;
 mod log_filter;
 mod log_index;
 mod log_packer;
@@ -41,6 +42,7 @@ pub use refunds::{RefundRecord, claim_refund, delete_refund, list_refunds};
 pub use short_text::ShortText;
 pub use table::{SlotSize, request_logs, slot_sizes, slots};
 
+pub(crate) use log_erasure::TagReplacement;
 pub(super) use log_packer::{LogCollector, encode_log_record};
 pub(super) use maintenance::UnmergedSlots;
 pub(super) use packer::Packer;

@@ -8,6 +8,7 @@ use crate::db::sql::{dynamic_sql, sql};
 use crate::format;
 use crate::identity::key::hashed_origin;
 use crate::identity::owners::Owner;
+use crate::usage::decisions::TagReplacement;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -202,9 +203,9 @@ async fn find_name_matches(tx: &mut DbTransaction, names: &BTreeSet<String>) -> 
     Ok(matches.into_iter().collect())
 }
 
-/// Replaces the reporting tags in usage records that equal one of a user's `names` with a tag derived from
-/// `replacement`. An email address is replaced in all records, unless it has passed to another user. Any other name is
-/// replaced only in the user's own records.
+/// Replaces the reporting tags in usage records and in the request log that equal one of a user's `names` with a tag
+/// derived from `replacement`. An email address is replaced in all records, unless it has passed to another user. Any
+/// other name is replaced only in the user's own records.
 async fn rename_tags(
     tx: &mut DbTransaction,
     user: [u8; 16],
@@ -213,9 +214,9 @@ async fn rename_tags(
 ) -> Result<(), StoreError> {
     for held in names {
         let name = &held.name;
+        let only_user = (!name.contains('@') || !held.is_last_holder()).then_some(user);
         // Both conditions use `$2`, so that they take the same parameters.
-        let records =
-            if name.contains('@') && held.is_last_holder() { "(user_id = $2 OR TRUE)" } else { "user_id = $2" };
+        let records = if only_user.is_some() { "user_id = $2" } else { "(user_id = $2 OR TRUE)" };
         let found = dynamic_sql(format!("SELECT id, tag FROM usage_groups WHERE lower(tag) = lower($1) AND {records}"));
         let mut done = BTreeSet::new();
         for row in tx.fetch_all(found.bind(name.as_str()).bind(user)).await? {
@@ -229,6 +230,7 @@ async fn rename_tags(
                 let update = dynamic_sql(format!("UPDATE {table} SET tag = $3 WHERE tag = $1 AND {records}"));
                 tx.run(update.bind(tag.as_str()).bind(user).bind(new.as_str())).await?;
             }
+            TagReplacement { old: tag.into(), new: new.into(), user: only_user }.apply_to_log(tx).await?;
         }
     }
     Ok(())

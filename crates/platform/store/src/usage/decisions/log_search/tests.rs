@@ -3,9 +3,11 @@
 mod benchmark;
 
 use super::*;
+use crate::usage::decisions::tests::served;
 use crate::usage::decisions::{
     AttemptDetails, AttemptHead, CallerIds, DecisionRetention, LogDetails, LogError, LogHead, LogThresholds, LogUsage,
-    Outcome, Packer, RequestLog, ShortText, StatusFilter, add_decisions, maintenance, slot_sizes, table, tail_log,
+    Outcome, Packer, RequestLog, ShortText, StatusFilter, TagReplacement, add_decisions, maintenance, slot_sizes,
+    table, tail_log,
 };
 use std::collections::BTreeSet;
 
@@ -64,6 +66,15 @@ async fn ship(database: &Database, requests: &[LoggedRequest], decisions: &Packe
     let mut tx = database.begin().await.unwrap();
     add_decisions(&mut tx, requests[0].entry.node, decisions, &log).await.unwrap();
     tx.commit().await.unwrap();
+}
+
+/// Returns one decision for each request.
+fn decisions(requests: &[LoggedRequest]) -> Packer {
+    Packer::from_decisions(requests.iter().map(|LoggedRequest { entry, .. }| {
+        let mut decision = served(0, 0);
+        (decision.head.caller, decision.request, decision.at_us) = (entry.caller, entry.request, entry.arrival_us());
+        decision
+    }))
 }
 
 async fn databases(dir: &std::path::Path, server: &support::PostgresServer) -> [Database; 2] {
@@ -226,6 +237,45 @@ async fn an_absent_value_decodes_no_page_and_retention_removes_the_index() {
         let now_us = (NOON_MS + 86_400_000 + 15 * SLOT_MS) * 1_000;
         maintenance::remove(&database, DecisionRetention { days: 1, bytes: u64::MAX }, now_us).await.unwrap();
         assert_eq!(count(sql("SELECT count(*) AS n FROM request_log_index")).await, 5);
+    }
+}
+
+#[tokio::test]
+async fn replacing_a_tag_removes_it_from_the_pages_and_changes_nothing_else() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = support::PostgresServer::start().unwrap();
+    let tags = [(1, "ann"), (0, "ann"), (0, "anna"), (0, "ann@example.com"), (1, "ann@example.com")];
+    let tagged = |number: u64| {
+        let (key, tag) = tags[number as usize % tags.len()];
+        let mut one = request(1, number / 5 * SLOT_MS, number, caller(key, 2), "m", 200);
+        one.entry.tag = Some(tag.into());
+        one
+    };
+    for database in databases(dir.path(), &server).await {
+        let mut expected: Vec<LoggedRequest> = (0..350).rev().map(tagged).collect();
+        ship(&database, &expected, &decisions(&expected)).await;
+        let unchanged = async || {
+            let index = sql("SELECT CAST(sum(bytes - length(page)) AS BIGINT) AS n FROM decision_pages");
+            let index_bytes = database.fetch_optional(index).await.unwrap().unwrap().unsigned("n").unwrap();
+            (index_bytes, table::slots(&database, 0..u64::MAX).await.unwrap())
+        };
+        let before = unchanged().await;
+        let mut tx = database.begin().await.unwrap();
+        for (old, user) in [("ann", caller(0, 2).user), ("ann@example.com", None)] {
+            TagReplacement { old: old.into(), new: "erased".into(), user }.apply_to_log(&mut tx).await.unwrap();
+        }
+        tx.commit().await.unwrap();
+        for one in
+            expected.iter_mut().filter(|one| [1, 3, 4].contains(&(u128::from_be_bytes(one.entry.request) as u32 % 5)))
+        {
+            one.entry.tag = Some("erased".into());
+        }
+        let found = LogSearch::new(LogFilter::default(), 1_000).run(&database).await.unwrap().requests;
+        let content = |one: LoggedRequest| (one.head, LogEntry { head: 0, ..one.entry });
+        assert!(found.into_iter().map(content).eq(expected.into_iter().map(content)));
+        assert_eq!(unchanged().await, before);
+        let pages = database.fetch_all(sql("SELECT page FROM decision_pages")).await.unwrap();
+        assert!(pages.iter().all(|row| !String::from_utf8_lossy(row.blob("page").unwrap()).contains("ann@example")));
     }
 }
 

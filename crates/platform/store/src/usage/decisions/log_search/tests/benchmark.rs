@@ -10,7 +10,6 @@
 
 use super::*;
 use crate::db::sql::dynamic_sql;
-use crate::usage::decisions::tests::served;
 
 const COPIES: u64 = 100;
 const NODES: u64 = 3;
@@ -62,13 +61,7 @@ async fn fill(database: &Database, name: &str, count: u64, slots: u64) {
                 request(node, ms, *number, caller(pick(1, KEYS), TEAMS), &format!("model-{}", pick(2, 8)), status)
             };
             let requests: Vec<LoggedRequest> = numbers.iter().map(one).collect();
-            let decisions = requests.iter().map(|LoggedRequest { entry, .. }| {
-                let mut decision = served(0, 0);
-                (decision.head.caller, decision.request, decision.at_us) =
-                    (entry.caller, entry.request, entry.arrival_us());
-                decision
-            });
-            ship(database, &requests, &Packer::from_decisions(decisions)).await;
+            ship(database, &requests, &decisions(&requests)).await;
         }
     }
     for (table, columns) in [
