@@ -7,8 +7,9 @@ pub(super) use display::render_notice;
 use super::Context;
 use super::failure::Failure;
 use super::output::{self, sanitize};
+use super::time_range::{PastTime, range_between};
+use admin_api::Request;
 use admin_api::capture::{self, CaptureQuery, CaptureSubject, SetCapturePolicyRequest};
-use admin_api::{Request, TimeRange};
 use base::format::plural;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -92,23 +93,19 @@ pub(super) struct Filters {
     /// Name or ID of the team that was billed for the requests.
     #[arg(long, value_name = "NAME")]
     team: Option<String>,
-    /// Length of a time range that ends now, e.g. 1h.
-    #[arg(long, alias = "last", value_name = "DURATION", value_parser = crate::duration::parse)]
-    #[arg(conflicts_with_all = ["from", "to"])]
-    since: Option<Duration>,
-    /// Start of the time range, e.g. 14:10, 'yesterday at 14:10' or 2026-12-24T14:10:00Z.
-    #[arg(long, value_name = "TIME")]
-    from: Option<String>,
-    /// End of the time range, in the same formats as --from.
-    #[arg(long, value_name = "TIME")]
-    to: Option<String>,
+    /// Start of the time range, as a duration before now or as a time, e.g. 1h, 14:10, 'yesterday at 14:10' or
+    /// 2026-12-24T14:10:00Z. If you omit the time zone, the `quotas.time_zone` setting is used.
+    #[arg(long, visible_alias = "from", alias = "last", value_name = "TIME")]
+    since: Option<PastTime>,
+    /// End of the time range, in the same formats as --since.
+    #[arg(long, visible_alias = "to", value_name = "TIME")]
+    until: Option<PastTime>,
 }
 
 impl Filters {
     fn into_query(self) -> CaptureQuery {
-        let Self { key, user, team, since, from, to } = self;
-        let range = TimeRange { last_s: since.map(|since| since.as_secs()), from, to };
-        CaptureQuery { key, user, team, range, limit: None, after: None }
+        let Self { key, user, team, since, until } = self;
+        CaptureQuery { key, user, team, range: range_between(since, until), limit: None, after: None }
     }
 }
 
@@ -146,7 +143,7 @@ impl CaptureCommand {
                 let content = client.call_slow(capture::GET.request().at(request)).await?;
                 output.show(&content, |content| display::render_content(content))
             }
-            Self::Export { filters } => export(context, filters.into_query()).await,
+            Self::Export { filters } => export(context, filters).await,
         }
     }
 }
@@ -158,12 +155,9 @@ async fn change(context: &Context, request: Request<CaptureSubject>, result: &st
 }
 
 /// Writes each page as it arrives, so that the size of an export is not limited by memory.
-async fn export(context: &Context, mut query: CaptureQuery) -> Result<(), Failure> {
-    if let Some(last_s) = query.range.last_s.take() {
-        // The start must not move while the pages are fetched.
-        let start_us = base::clock::wall_us().saturating_sub(last_s.saturating_mul(1_000_000));
-        query.range.from = Some(store::format::rfc3339(start_us));
-    }
+async fn export(context: &Context, filters: Filters) -> Result<(), Failure> {
+    // The start must not move while the pages are fetched.
+    let mut query = Filters { since: filters.since.map(PastTime::pin), ..filters }.into_query();
     query.limit = Some(200);
     let mut total = 0;
     let mut unavailable = 0;

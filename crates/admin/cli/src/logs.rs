@@ -6,8 +6,9 @@ use super::Context;
 use super::duration::parse as parse_duration;
 use super::failure::Failure;
 use super::output::sanitize;
+use super::time_range::{PastTime, range_between};
 use admin_api::diagnostics::request_logs::{self as api, ListLogsQuery, RequestLogEntry};
-use admin_api::{Dollars, Request, Response, TimeRange};
+use admin_api::{Dollars, Request, Response};
 use clap::Args;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -57,10 +58,10 @@ struct Filters {
     /// Start of the time range, as a duration before now or as a time, e.g. 1h, 14:10, 'yesterday at 14:10' or
     /// 2026-12-24T14:10:00Z. If you omit the time zone, the `quotas.time_zone` setting is used.
     #[arg(long, visible_alias = "from", value_name = "TIME")]
-    since: Option<String>,
+    since: Option<PastTime>,
     /// End of the time range, in the same formats as --since.
     #[arg(long, visible_alias = "to", value_name = "TIME")]
-    until: Option<String>,
+    until: Option<PastTime>,
     /// Show only requests that did not succeed.
     #[arg(long)]
     errors: bool,
@@ -138,10 +139,8 @@ struct Filters {
 impl Filters {
     fn into_query(self) -> ListLogsQuery {
         let micros = |duration: Option<Duration>| duration.map(|all| all.as_micros().try_into().unwrap_or(u64::MAX));
-        // The server resolves a duration, because the clock of this machine can differ.
-        let time = |text: String| parse_duration(&text).map_or(text, |ago| format!("{}ms ago", ago.as_millis()));
         ListLogsQuery {
-            time: TimeRange { last_s: None, from: self.since.map(time), to: self.until.map(time) },
+            time: range_between(self.since, self.until),
             status: self.status,
             outcome: self.outcome,
             errors: self.errors,

@@ -4,7 +4,7 @@ mod display;
 
 use super::Context;
 use super::failure::Failure;
-use admin_api::TimeRange;
+use super::time_range::{PastTime, range_between};
 use admin_api::diagnostics::stats::{self, LimitStatsQuery, StatsGrouping, StatsOptions, StatsQuery};
 use clap::{Args, ValueEnum};
 use std::time::Duration;
@@ -16,17 +16,14 @@ use std::time::Duration;
                         gateway stats --team search --since 30m --step 1m\n  \
                         gateway stats --limits team:search --since 7d")]
 pub(super) struct StatsArgs {
-    /// Length of a time range that ends now, e.g. 15m or 7d. The default is 1h.
-    #[arg(long, alias = "last", value_name = "DURATION", value_parser = crate::duration::parse)]
-    #[arg(conflicts_with = "from")]
-    since: Option<Duration>,
-    /// Start of the time range, e.g. 14:10, 'yesterday at 14:10' or 2026-12-01. If you omit the time zone, the
-    /// `quotas.time_zone` setting is used.
-    #[arg(long, value_name = "TIME")]
-    from: Option<String>,
-    /// End of the time range, in the same formats as --from. Defaults to now.
-    #[arg(long, alias = "until", value_name = "TIME")]
-    to: Option<String>,
+    /// Start of the time range, as a duration before now or as a time, e.g. 1h, 14:10, 'yesterday at 14:10' or
+    /// 2026-12-24T14:10:00Z. If you omit the time zone, the `quotas.time_zone` setting is used. Defaults to one hour
+    /// before the end.
+    #[arg(long, visible_alias = "from", alias = "last", value_name = "TIME")]
+    since: Option<PastTime>,
+    /// End of the time range, in the same formats as --since. Defaults to now.
+    #[arg(long, visible_alias = "to", value_name = "TIME")]
+    until: Option<PastTime>,
     /// Interval between the rows of a time series, e.g. 1m, 1h or 1d.
     #[arg(long, value_name = "DURATION", value_parser = parse_step)]
     step: Option<Duration>,
@@ -96,8 +93,8 @@ fn parse_step(text: &str) -> Result<Duration, &'static str> {
 impl StatsArgs {
     /// Runs `gateway stats`. A user without an administrative role gets the statistics of their own requests.
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let Self { since, from, to, step, by, top, model, target, team, user, key, tag, limits, api_key: _ } = self;
-        let time = TimeRange { last_s: since.map(|since| since.as_secs()), from, to };
+        let Self { since, until, step, by, top, model, target, team, user, key, tag, limits, api_key: _ } = self;
+        let time = range_between(since, until);
         let step_s = step.map(|step| step.as_secs());
         if let Some(of) = limits {
             let query = LimitStatsQuery { of, step_s, time };

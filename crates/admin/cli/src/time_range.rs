@@ -1,4 +1,4 @@
-//! Shared code for commands that analyze recorded requests: the time range options, and waiting for the response.
+//! Shared code for commands that read recorded requests: the time range options, and waiting for the response.
 
 use super::Context;
 use super::failure::Failure;
@@ -28,6 +28,40 @@ impl TimeRangeArgs {
         let last_s = self.last.map(|last| last.as_secs());
         admin_api::TimeRange { last_s, from: self.from.clone(), to: self.to.clone() }
     }
+}
+
+/// The value of `--since` or `--until`.
+#[derive(Clone, Debug)]
+pub(super) enum PastTime {
+    /// A duration before now, e.g. `1h`.
+    Ago(Duration),
+    /// Any other text, e.g. `yesterday at 14:10`. The server parses it in its own time zone.
+    Text(String),
+}
+
+impl From<String> for PastTime {
+    fn from(text: String) -> Self {
+        crate::duration::parse(&text).map_or(Self::Text(text), Self::Ago)
+    }
+}
+
+impl PastTime {
+    /// Replaces a duration with the time that it currently refers to, so that it is the same for several calls.
+    pub(super) fn pin(self) -> Self {
+        let Self::Ago(duration) = self else { return self };
+        let us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        Self::Text(store::format::rfc3339(base::clock::wall_us().saturating_sub(us)))
+    }
+}
+
+/// Converts `--since` and `--until` to the admin API's time range.
+pub(super) fn range_between(since: Option<PastTime>, until: Option<PastTime>) -> admin_api::TimeRange {
+    let text = |time| match time {
+        // The server resolves a duration, because the clock of this machine can differ.
+        PastTime::Ago(duration) => format!("{}ms ago", duration.as_millis()),
+        PastTime::Text(text) => text,
+    };
+    admin_api::TimeRange { last_s: None, from: since.map(text), to: until.map(text) }
 }
 
 /// Sends a slow request and shows a spinner while waiting.
