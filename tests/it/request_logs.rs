@@ -1,13 +1,14 @@
 //! Tests `gateway logs` and `gateway rejections` as users and scripts run them.
 
 use crate::command::{cli_json, command, gateway, output_text, run};
-use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, client_with, wait_until};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, client_with, spawn_chat, wait_for_queued, wait_until};
+use crate::stats::assert_equals_usage_reports;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::process::Stdio;
 use std::time::Duration;
 use support::client::chat_body;
-use support::{ClusterBuilder, GatewayClient, GatewayProcess, PostgresServer, Reply, Script};
+use support::{ClusterBuilder, GatewayClient, GatewayProcess, PostgresServer, Reply, Script, Usage};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 /// Sends a chat request, and returns its ID.
@@ -101,6 +102,66 @@ async fn filters_select_requests_and_an_entry_shows_the_providers_error() {
 }
 
 #[tokio::test]
+async fn the_remaining_filters_select_the_requests_that_match() {
+    let usage = json!({"prompt_tokens": 40, "completion_tokens": 2, "prompt_tokens_details": {"cached_tokens": 32}});
+    let slow = Reply::tokens(2).usage(Usage::Raw(usage)).head_delay(Duration::from_millis(300));
+    let script = Script::from(Reply::tokens(2)).on_model("flaky", Reply::status(503));
+    let script = script.on_body("slow", slow).on_body("held", Reply::tokens(2).held());
+    let app = app().pool("m", |pool| pool.concurrent(1)).pool("flaky", |pool| pool.set("fallback", vec!["m"]));
+    let app = app.script(script).start().await.unwrap();
+    let node = &app.gateway;
+    let agent = client_with(&app, json!({ "name": "agent", "session_tokens": 100_000 })).await;
+    let id = |header: &str| header.to_owned();
+    let stream = agent.open_stream(&chat_body("m", "slow", 8), &[("x-tokligence-session", "run")]).await.unwrap();
+    let streamed = id(stream.finish().await.header("x-request-id"));
+    let rescued = send(&agent, "flaky", "x").await;
+    let held = spawn_chat(&agent, chat_body("m", "held", 8), &[]);
+    app.upstream.wait_in_flight(1).await;
+    let queued = spawn_chat(&agent, chat_body("m", "x", 8), &[]);
+    wait_for_queued(&app.client, 1).await;
+    // This command makes the queued request wait much longer than any other.
+    cli_json(node, &words("cache on key:test")).await;
+    app.upstream.open();
+    let [_, queued] = [held.await, queued.await].map(|reply| id(reply.unwrap().header("x-request-id")));
+    let [miss, hit] = [send(&app.client, "m", "cached").await, send(&app.client, "m", "cached").await];
+    let embeddings = agent.request(Method::POST, "/v1/embeddings").json(&json!({ "model": "missing", "input": "x" }));
+    let embeddings = id(agent.send(embeddings).await.unwrap().header("x-request-id"));
+    wait_for_entry(&app.client, &embeddings).await;
+
+    let attempt = logs(node, &rescued).await["attempts"][0].take();
+    let word = words(attempt["error"]["message"].as_str().unwrap())[0].to_uppercase();
+    let waited_us = logs(node, &queued).await["queue_us"].take();
+    let session = logs(node, &streamed).await["session_id"].take();
+    for (filters, expected) in [
+        ("--min-attempts 2".to_owned(), vec![&rescued]),
+        (format!("--error-message {word} --status 200"), vec![&rescued]),
+        ("--error-message nonexistent-word".to_owned(), vec![]),
+        (format!("--target {} --model flaky", attempt["target"].as_str().unwrap()), vec![&rescued]),
+        ("--session run".to_owned(), vec![&streamed]),
+        (format!("--session {}", session.as_str().unwrap()), vec![&streamed]),
+        ("--min-ttft 300ms".to_owned(), vec![&streamed]),
+        ("--min-cached-tokens 32".to_owned(), vec![&streamed]),
+        ("--min-cached-tokens 33".to_owned(), vec![]),
+        ("--cache hit".to_owned(), vec![&hit]),
+        ("--cache miss".to_owned(), vec![&miss]),
+        ("--endpoint-type embeddings".to_owned(), vec![&embeddings]),
+        ("--node 1 -n 1".to_owned(), vec![&embeddings]),
+        ("--node 2".to_owned(), vec![]),
+    ] {
+        assert_eq!(ids(&logs(node, &filters).await), expected, "{filters}");
+    }
+    let waited_us = waited_us.as_u64().filter(|us| *us > 0).unwrap();
+    for (us, is_found) in [(waited_us, true), (waited_us + 1, false)] {
+        assert_eq!(ids(&logs(node, &format!("--min-queue-time {us}us")).await).contains(&&*queued), is_found);
+    }
+    // Statistics also accept a duration or a time, under the same names.
+    for (range, requests) in [("--since 1h", 7), ("--since yesterday --until now", 7), ("--from 2h --to 1h", 0)] {
+        assert_eq!(ids(&logs(node, range).await).len(), requests, "{range}");
+        assert_eq!(cli_json(node, &words(&format!("stats {range}"))).await["total"]["requests"], requests, "{range}");
+    }
+}
+
+#[tokio::test]
 async fn leads_see_their_team_and_members_see_their_own_requests() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let node = &app.gateway;
@@ -113,8 +174,10 @@ async fn leads_see_their_team_and_members_see_their_own_requests() {
     }
     for (name, team) in [("ada", "red"), ("bob", "red"), ("eve", "blue")] {
         cli_json(node, &["user", "create", "--name", name, "--team", team]).await;
-        let client = client_with(&app, json!({ "name": name, "user": name })).await;
-        sent.push(send(&client, "m", "x").await);
+        let client = client_with(&app, json!({ "name": name, "user": name, "session_tokens": 100_000 })).await;
+        // Bob's session has the same name as a session in the other team.
+        let session = [("x-tokligence-session", if name == "ada" { "ada" } else { "run" })];
+        sent.push(client.chat_with(&chat_body("m", "x", 8), &session).await.unwrap().header("x-request-id").to_owned());
         keys.push(client.key().to_owned());
     }
     let lead = cli_json(node, &words("key create --name lead --user lead --scope admin")).await;
@@ -128,7 +191,9 @@ async fn leads_see_their_team_and_members_see_their_own_requests() {
     for (credential, filters, expected) in [
         (&lead, "", vec![&sent[1], &sent[0]]),
         (&lead, "--user bob", vec![&sent[1]]),
-        (&lead, "--key eve", vec![]),
+        (&lead, "--key bob --team red", vec![&sent[1]]),
+        (&lead, "--session run", vec![&sent[1]]),
+        (&ada, "--session ada", vec![&sent[0]]),
         (&ada, "", vec![&sent[0]]),
         (&ada, "--key ada", vec![&sent[0]]),
         (&format!("--admin-key {}", keys[1]), "", vec![&sent[1]]),
@@ -144,8 +209,34 @@ async fn leads_see_their_team_and_members_see_their_own_requests() {
     ] {
         assert!(output_text(&run_as(credential, filters).await).contains(message), "{filters}");
     }
-    let existing = output_text(&run_as(&ada, "--key eve").await);
-    assert_eq!(existing.replace("eve", "zoe"), output_text(&run_as(&ada, "--key zoe").await).replace("eve", "zoe"));
+    let eve = app.client.with_key(&keys[2]);
+    eve.chat_with(&chat_body("m", "x", 8), &[("x-tokligence-session", "eve")]).await.unwrap();
+    let eves_key = logs(node, &sent[2]).await["key_id"].as_str().unwrap().to_owned();
+    assert_eq!(
+        ids(&serde_json::from_slice(&run_as(&lead, &format!("--key {eves_key}")).await.stdout).unwrap()),
+        [""; 0]
+    );
+    // A name in another team gives the same error as a name that does not exist.
+    for (command, credential, name) in [
+        ("logs --key", &lead, "eve"),
+        ("logs --key", &ada, "eve"),
+        ("logs --user", &lead, "eve"),
+        ("logs --team", &lead, "blue"),
+        ("logs --session", &lead, "eve"),
+        ("logs --session", &ada, "eve"),
+        (&format!("logs --key {eves_key} --session"), &lead, "eve"),
+        (&format!("logs --key {eves_key} --session"), &ada, "eve"),
+        ("stats --key", &lead, "eve"),
+        ("stats --user", &lead, "eve"),
+        ("stats --team", &lead, "blue"),
+    ] {
+        let error = async |name: &str| {
+            let output = run(&words(&format!("{command} {name} {credential} --endpoint {endpoint}"))).await;
+            assert!(!output.status.success(), "{command} {name}");
+            (output.status.code(), output_text(&output).replace(&format!("\"{name}\""), "NAME"))
+        };
+        assert_eq!(error(name).await, error("zoe").await, "{command}");
+    }
     let member = app.client.with_key(&keys[0]);
     let tail = member.send(member.request(Method::GET, "/api/v1/me/logs/tail?after=tail")).await.unwrap().json();
     assert_eq!(ids(&tail["requests"]), [&sent[0]]);
@@ -183,7 +274,7 @@ async fn an_application_key_and_an_end_user_see_only_their_own_logs_and_statisti
 }
 
 #[tokio::test]
-async fn following_shows_a_request_that_a_node_stores_late_and_rejections_survive_the_restart() {
+async fn following_rejections_and_statistics_cover_three_nodes_across_a_restart() {
     let database = PostgresServer::start().unwrap();
     let script = Script::from(Reply::tokens(2)).on_body("held", Reply::tokens(2).held());
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).script(script);
@@ -231,4 +322,12 @@ async fn following_shows_a_request_that_a_node_stores_late_and_rejections_surviv
     assert_eq!((ids(&found), &found[0]["client"]), (vec![&*again, &*rejected], &json!("127.0.0.1")));
     let (_, local) = cluster.clients[0].admin(Method::GET, "/refusals", None).await.unwrap();
     assert_eq!((ids(&local["refusals"]), local["refusals"][0].get("node")), (vec![&*again], None));
+
+    assert_eq!(ids(&logs(&cluster.nodes[0], "--node 3 --errors").await), [&rejected]);
+    // The killed node may have lost its count of rejections for the usage reports, but never a usage record.
+    for (node, client) in cluster.nodes.iter().zip(&cluster.clients) {
+        let total = cli_json(node, &["stats"]).await["total"].take();
+        assert_eq!(json!([total["requests"], total["rejected"], total["output_tokens"]]), json!([6, 2, 8]));
+        assert_equals_usage_reports(client, false).await;
+    }
 }

@@ -33,24 +33,30 @@ fn group<'a>(stats: &'a Value, name: &str) -> &'a Value {
     &group.unwrap_or_else(|| panic!("no group {name} in {stats}"))["total"]
 }
 
-/// Returns the figures that statistics and usage reports share, by group. Groups without any are omitted.
-fn shared_figures(groups: impl Iterator<Item = (String, Value)>) -> BTreeMap<String, Value> {
-    groups.filter(|(_, figures)| figures.as_array().unwrap().iter().any(|figure| figure != 0)).collect()
+/// Returns the usage figures and the number of rejections by group. Groups without any are omitted.
+fn shared_figures<'a>(groups: impl Iterator<Item = (&'a str, Value, Value)>) -> BTreeMap<&'a str, (Value, Value)> {
+    let groups =
+        groups.filter(|(_, usage, rejected)| usage.as_array().unwrap().iter().chain([rejected]).any(|n| n != 0));
+    groups.map(|(name, usage, rejected)| (name, (usage, rejected))).collect()
 }
 
-async fn assert_equals_usage_reports(app: &TestApp) {
+/// Checks that statistics and usage reports have the same figures in every grouping.
+pub(crate) async fn assert_equals_usage_reports(client: &GatewayClient, compares_rejections: bool) {
+    let get = async |path: String| client.admin(Method::GET, &path, None).await.unwrap().1;
+    let rejected = |figures: &Value| if compares_rejections { figures["rejected"].clone() } else { json!(0) };
     for (by, usage_by) in [("model", "model"), ("target", "provider"), ("team", "team"), ("key", "key"), ("tag", "tag")]
     {
-        let usage = app.client.admin(Method::GET, &format!("/usage/summary?by={usage_by}"), None).await.unwrap().1;
-        let names = ["calls", "provider_errors", "prompt_tokens", "completion_tokens", "cost_nano_usd", "rejected"];
+        let usage = get(format!("/usage/summary?by={usage_by}")).await;
+        let names = ["calls", "provider_errors", "prompt_tokens", "completion_tokens", "cost_nano_usd"];
         let sums = usage["sums"].as_array().unwrap().iter();
-        let expected = shared_figures(sums.map(|sum| (sum["of"].as_str().unwrap().to_owned(), fields(sum, names))));
-        let stats = stats(app, &format!("?by={by}")).await;
-        let names = ["usage_records", "provider_errors", "input_tokens", "output_tokens", "cost_nano_usd", "rejected"];
+        let expected = shared_figures(sums.map(|sum| (sum["of"].as_str().unwrap(), fields(sum, names), rejected(sum))));
+        let stats = get(format!("/stats?by={by}")).await;
+        let names = ["usage_records", "provider_errors", "input_tokens", "output_tokens", "cost_nano_usd"];
         let groups = stats["groups"].as_array().unwrap().iter().map(|group| {
             let value = group["id"].as_str().or(group["name"].as_str()).unwrap_or_default();
-            (value.to_owned(), fields(&group["total"], names))
+            (value, fields(&group["total"], names), rejected(&group["total"]))
         });
+        assert!(!expected.is_empty(), "by {by}");
         assert_eq!(shared_figures(groups), expected, "by {by}");
     }
 }
@@ -99,11 +105,11 @@ async fn outcomes_are_counted_and_totals_equal_usage_reports_after_repricing_and
     })
     .await;
     app.restart().await.unwrap();
-    assert_equals_usage_reports(&app).await;
+    assert_equals_usage_reports(&app.client, true).await;
     let yesterday = store::format::rfc3339(base::clock::wall_us() - 86_400_000_000);
     let price = ["--input-usd-per-million", "7", "--output-usd-per-million", "11", "--from", &yesterday[..10]];
     cli_json(&app.gateway, &[&["model", "price", "set", "m"][..], &price[..]].concat()).await;
-    assert_equals_usage_reports(&app).await;
+    assert_equals_usage_reports(&app.client, true).await;
     let after = stats(&app, "").await;
     assert!(after["total"]["cost_nano_usd"].as_i64() > total["cost_nano_usd"].as_i64(), "{after}");
     assert_eq!(after["total"]["requests"], 12);
@@ -171,7 +177,9 @@ async fn limits_show_their_usage_and_rejections_to_those_who_may_see_them() {
         }
     }
     let lead = lead["key"].as_str().unwrap();
-    let other: Value = serde_json::from_slice(&as_key(lead, &["--key", "red-app"]).await.stdout).unwrap();
+    let red_id = cli_json(node, &["key", "show", "red-app"]).await["id"].take();
+    let other: Value =
+        serde_json::from_slice(&as_key(lead, &["--key", red_id.as_str().unwrap()]).await.stdout).unwrap();
     assert_eq!(other["total"]["requests"], 0);
     assert!(as_key(lead, &["--limits", "key:blue-app"]).await.status.success());
 

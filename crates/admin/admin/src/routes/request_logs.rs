@@ -1,6 +1,7 @@
 //! `/api/v1/admin/logs` and `/api/v1/me/logs`: searches and follows the request log, limited to what the viewer may
 //! see.
 
+pub(super) mod callers;
 mod filter;
 mod view;
 

@@ -98,26 +98,38 @@ fn check_extension(session: &SessionView, tokens: Option<u64>, cost: Option<u64>
 
 /// Finds the agent session whose ID or name is `name`. If the query specifies a `key`, a search by name covers only
 /// that API key's sessions.
-pub(super) async fn find(admin: &Admin, name: &str, SessionQuery { key }: SessionQuery) -> Result<Scope, AdminError> {
-    // Agents also give their sessions names that look like IDs.
-    let by_id = parse_id(name).map(session_scope);
-    if let Some(scope) = by_id.filter(|scope| admin.sessions.get(*scope).is_some()) {
+async fn find(admin: &Admin, name: &str, SessionQuery { key }: SessionQuery) -> Result<Scope, AdminError> {
+    if let Some(scope) = find_by_id(admin, name) {
         return Ok(scope);
     }
-    let key = find_key(admin, key).await?;
+    select_one(name, &list_by_name(admin, name, find_key(admin, key).await?))
+}
+
+/// Returns the session with the ID `text`, if it exists. Agents also give their sessions names that look like IDs.
+pub(super) fn find_by_id(admin: &Admin, text: &str) -> Option<Scope> {
+    parse_id(text).map(session_scope).filter(|scope| admin.sessions.get(*scope).is_some())
+}
+
+/// Returns the sessions with this name, of one API key or of all keys.
+pub(super) fn list_by_name(admin: &Admin, name: &str, key: Option<[u8; 16]>) -> Vec<SessionView> {
     let mut after = None;
     let mut found = Vec::new();
     loop {
         let page = admin.sessions.list(key, after, PAGE_SIZE);
-        found.extend(page.iter().filter(|session| display_name(session) == name).map(|session| session.scope));
+        let is_last = page.len() < PAGE_SIZE;
         after = page.last().map(|session| session.scope);
-        if page.len() < PAGE_SIZE {
-            break;
+        found.extend(page.into_iter().filter(|session| display_name(session) == name));
+        if is_last {
+            return found;
         }
     }
-    match found[..] {
-        [] => by_id.ok_or_else(|| AdminError::not_found("session", name)),
-        [scope] => Ok(scope),
+}
+
+/// Returns the only session in `found`. If there is none, `name` can be the ID of a session that has been dropped.
+pub(super) fn select_one(name: &str, found: &[SessionView]) -> Result<Scope, AdminError> {
+    match found {
+        [] => parse_id(name).map(session_scope).ok_or_else(|| AdminError::not_found("session", name)),
+        [session] => Ok(session.scope),
         _ => Err(AdminError::invalid(
             "key",
             format!(

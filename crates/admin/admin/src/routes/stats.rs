@@ -8,16 +8,14 @@ use super::explain_request::Viewer;
 use super::handler::{Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
 use super::relative_time::parse_range;
-use super::usage_summary::resolve_filter;
+use super::request_logs::callers::find_callers;
 use crate::error::AdminError;
 use admin_api::TimeRange;
 use admin_api::diagnostics::stats::{Stats, StatsGrouping, StatsOptions, StatsQuery};
-use admin_api::spend::usage_summary::UsageFilter;
 use axum::extract::State;
 use base::format::{duration, time};
 use std::ops::Range;
 use store::identity::{ReportSize, Role, StoreError};
-use store::usage::ReportFilter;
 use store::usage::decisions::CallerIds;
 use store::usage::stats::{self, Grouping, StatsError, StatsFilter, StatsReport};
 
@@ -31,12 +29,9 @@ pub(super) async fn show(
     input: Input<StatsQuery>,
 ) -> Outcome<Stats> {
     let StatsQuery { key, user, team, options } = input.query()?;
-    let owners = UsageFilter { key, user, team, ..UsageFilter::default() };
-    let ReportFilter { key, user, mut team, .. } = resolve_filter(&admin, owners).await?;
-    if let Some(own_team) = principal.restricted_team()? {
-        principal.require_view(team.or(Some(own_team)))?;
-        team = Some(own_team);
-    }
+    let names = [&key, &user, &team].map(Option::as_deref);
+    let CallerIds { key, user, team } = find_callers(&admin, Viewer::with_role(&principal)?, names).await?;
+    let team = principal.restricted_team()?.or(team);
     let shows_model_limits = principal.role.is_admin() || principal.role == Role::Auditor;
     let filter = StatsFilter { key, user, team, ..StatsFilter::default() };
     Ok(Reply::ok(&load(&admin, options, filter, shows_model_limits).await?))

@@ -1,15 +1,14 @@
-//! Converts the query parameters of the request log endpoints to a filter, and resolves the names in them.
+//! Converts the query parameters of the request log endpoints to a filter.
 
+use super::callers::{find_callers, find_session};
 use crate::error::AdminError;
 use crate::routes::explain_request::Viewer;
-use crate::routes::{Admin, relative_time, sessions};
+use crate::routes::{Admin, relative_time};
 use admin_api::diagnostics::request_logs::ListLogsQuery;
-use admin_api::limits::sessions::SessionQuery;
 use admin_api::{Dollars, TimeRange};
-use ledger::model::ScopeKind;
 use serde_json::Value;
-use store::identity::{KeyRef, OwnerRef, parse_id, parse_nano_usd};
-use store::usage::decisions::{CacheStatus, CallerIds, LogFilter, LogThresholds, Outcome, StatusFilter};
+use store::identity::parse_nano_usd;
+use store::usage::decisions::{CacheStatus, LogFilter, LogThresholds, Outcome, StatusFilter};
 
 pub(super) async fn from_query(admin: &Admin, viewer: Viewer, query: ListLogsQuery) -> Result<LogFilter, AdminError> {
     let (from_us, to_us) = read_times(admin, &query.time)?;
@@ -17,10 +16,10 @@ pub(super) async fn from_query(admin: &Admin, viewer: Viewer, query: ListLogsQue
     let status =
         query.status.as_deref().map(|text| StatusFilter::parse(text).ok_or_else(invalid_status)).transpose()?;
     let caches = [CacheStatus::Hit, CacheStatus::Miss, CacheStatus::Bypass, CacheStatus::Replay];
-    let caller = CallerIds {
-        key: find_key(admin, viewer, query.key.as_deref()).await?,
-        user: find_owner(admin, viewer, ScopeKind::User, query.user.as_deref()).await?,
-        team: find_owner(admin, viewer, ScopeKind::Team, query.team.as_deref()).await?,
+    let caller = find_callers(admin, viewer, [&query.key, &query.user, &query.team].map(Option::as_deref)).await?;
+    let session = match &query.session {
+        Some(name) => Some(find_session(admin, viewer, name, caller.key).await?),
+        None => None,
     };
     Ok(LogFilter {
         visible: viewer.visible_ids(),
@@ -31,7 +30,7 @@ pub(super) async fn from_query(admin: &Admin, viewer: Viewer, query: ListLogsQue
         status,
         outcome: choose("outcome", query.outcome.as_deref(), &Outcome::ALL, Outcome::as_str)?,
         cache: choose("cache", query.cache.as_deref(), &caches, |cache| cache.as_str().unwrap_or_default())?,
-        session: find_session(admin, viewer, query.session.as_deref(), caller.key).await?,
+        session,
         min: LogThresholds {
             latency_us: query.min_latency_us.unwrap_or(0),
             ttft_us: query.min_ttft_us.unwrap_or(0),
@@ -90,57 +89,4 @@ fn choose<T: Copy>(
     let names: Vec<&str> = choices.iter().copied().map(name).collect();
     let found = choices.iter().copied().find(|choice| name(*choice) == text);
     found.map(Some).ok_or_else(|| AdminError::invalid(field, format!("must be one of {}", names.join(", "))))
-}
-
-/// Resolves a key's name. An ID is not looked up, so it also finds the requests of a key that no longer exists.
-async fn find_key(admin: &Admin, viewer: Viewer, name: Option<&str>) -> Result<Option<[u8; 16]>, AdminError> {
-    let Some(name) = name else { return Ok(None) };
-    let key = match KeyRef::parse(name)? {
-        KeyRef::Id(id) => return Ok(Some(id)),
-        reference => admin.identity.key(&reference).await.map_err(AdminError::from_lookup(name))?,
-    };
-    // A member must not learn which key names exist.
-    if matches!(viewer, Viewer::Caller(_)) && !viewer.can_view(engine::decisions::caller_ids(&key.caller)) {
-        return Err(AdminError::not_found("key", name));
-    }
-    Ok(Some(key.caller.key_id))
-}
-
-/// Resolves the name of a user or a team. An ID is not looked up, so it also finds the requests of a deleted team.
-async fn find_owner(
-    admin: &Admin,
-    viewer: Viewer,
-    kind: ScopeKind,
-    name: Option<&str>,
-) -> Result<Option<[u8; 16]>, AdminError> {
-    let Some(name) = name else { return Ok(None) };
-    let field = store::format::kind(kind);
-    if matches!(viewer, Viewer::Caller(_)) {
-        let problem = format!("Only team leads and admins can filter by {field}. Omit it to see your own requests.");
-        return Err(AdminError::invalid(field, problem));
-    }
-    let id = match OwnerRef::parse(name) {
-        OwnerRef::Id(id) => id,
-        reference => admin.identity.owner(kind, &reference).await.map_err(AdminError::from_lookup(name))?.scope.id,
-    };
-    if kind == ScopeKind::Team && !viewer.can_view(CallerIds { team: Some(id), ..CallerIds::default() }) {
-        return Err(AdminError::Forbidden("As a team lead, you can only see your own team's requests.".to_owned()));
-    }
-    Ok(Some(id))
-}
-
-/// Resolves a session's name, among the sessions of `key` if it is set.
-async fn find_session(
-    admin: &Admin,
-    viewer: Viewer,
-    name: Option<&str>,
-    key: Option<[u8; 16]>,
-) -> Result<Option<[u8; 16]>, AdminError> {
-    let Some(name) = name else { return Ok(None) };
-    let key = match viewer {
-        // A member must not learn which session names other keys use.
-        Viewer::Caller(own) if parse_id(name).is_none() && key.is_none() => own.key,
-        _ => key,
-    };
-    Ok(Some(sessions::find(admin, name, SessionQuery { key: key.map(hex::encode) }).await?.id))
 }
