@@ -2,6 +2,7 @@
 
 use crate::circuits::gateway;
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, client_with, prompt_tokens, sized_body, wait_until};
+use crate::stores::Stores;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -90,6 +91,33 @@ async fn budget_alerts_reach_only_their_team_while_another_destination_fails() {
     assert!(deleted["notes"].to_string().contains("the alert rule \\\"overlap\\\""), "{deleted}");
     let rules = get(admin, "/alert-rules").await;
     assert_eq!(fields(rules["rules"].as_array().unwrap(), &["name"]), json!([["all"], ["sales"]]));
+}
+
+#[tokio::test]
+async fn alerts_are_delivered_during_a_database_outage_and_a_teams_alert_follows_afterward() {
+    let mut stores = Stores::start();
+    let mut app = stores.app().start().await.unwrap();
+    let admin = &app.client;
+    send(admin, Method::POST, "/teams", json!({ "name": "sales" })).await;
+    let ops = add_destination(admin, "ops", "webhook", &[503]).await;
+    let sales = add_destination(admin, "sales", "webhook", &[]).await;
+    succeed(admin, "alert rule set ops --to ops --events quota_reached").await;
+    succeed(admin, "alert rule set sales --to sales --team sales --events quota_reached").await;
+    let bot = client_with(&app, json!({ "name": "bot", "team": "sales", "tokens_per_day": 1_000 })).await;
+    assert_eq!(bot.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
+    wait_until(async || stores.redis.key_count().unwrap() > 0).await;
+
+    // After the restart, the node has its rules and destinations only from its own disk, and the key from Redis.
+    stores.postgres.kill().unwrap();
+    app.restart().await.unwrap();
+    assert_eq!(app.client.with_key(bot.key()).chat(&sized_body("m", "x", 750)).await.unwrap().status, 200);
+    let alerts = received(&ops, 2).await;
+    assert_eq!(fields(&alerts, &["percent", "used"]), json!([[80, 850], [80, 850]]), "the first delivery fails");
+    assert!(sales.calls().is_empty(), "only the database has the key's team");
+
+    stores.postgres.restart().unwrap();
+    assert_eq!(fields(&received(&sales, 1).await, &["id", "name"]), json!([[alerts[0]["id"], "bot"]]));
+    assert_eq!(ops.calls().len(), 2);
 }
 
 #[tokio::test]
