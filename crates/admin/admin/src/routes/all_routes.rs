@@ -190,12 +190,17 @@ const PUBLIC_ROUTES: [(&str, &str); 12] = [
 
 /// The method and path of the web console's routes. Their handlers call the admin API with the credential from the
 /// session cookie.
-const CONSOLE_ROUTES: [(&str, &str); 7] = [
+const CONSOLE_ROUTES: [(&str, &str); 12] = [
     ("get", "/console"),
     ("get", "/console/"),
     ("get", "/console/{*page}"),
     ("get", "/console/files/{file}"),
+    ("get", "/console/files/requests.csv"),
+    ("get", "/console/files/requests.jsonl"),
+    ("get", "/console/suggestions"),
     ("post", "/console/call"),
+    ("post", "/console/content"),
+    ("post", "/console/preview"),
     ("post", "/console/playground/chat"),
     ("get", "/console/playground/chat/{request}"),
 ];
