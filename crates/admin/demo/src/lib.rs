@@ -83,6 +83,7 @@ impl Demo {
         let state = match State::load(&node.data_dir).await? {
             Some(state) => state,
             None => {
+                state::mark_incomplete(&node.data_dir).await?;
                 let keys = setup::create_company(&node.app, &client, &node.admin_key, volume).await?;
                 extra_callers = setup::create_extra_keys(&node.app, &client, &node.admin_key, volume).await?;
                 State::new(keys, wall_us())

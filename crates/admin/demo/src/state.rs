@@ -8,8 +8,11 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// The file is empty until the sample data is complete.
 const FILE: &str = "demo.json";
+/// The file's content before the creation of the sample data starts. A start that fails this early can be repeated.
+const RESERVED: &str = "\"reserved\"";
+/// The file's content while the sample data is being created.
+const INCOMPLETE: &str = "\"incomplete\"";
 
 /// The secrets of the sample API keys, by key name.
 pub(crate) type Secrets = BTreeMap<String, String>;
@@ -19,7 +22,7 @@ pub(crate) type Secrets = BTreeMap<String, String>;
 pub enum DirectoryKind {
     /// The directory is empty or does not exist.
     Empty,
-    /// The directory contains complete sample data.
+    /// The directory contains complete sample data, or is reserved for it.
     Demo,
     /// The process exited while it was creating the sample data.
     IncompleteDemo,
@@ -33,11 +36,10 @@ pub enum DirectoryKind {
 ///
 /// Returns an error if the directory cannot be read.
 pub fn inspect_directory(dir: &Path) -> Result<DirectoryKind, DemoError> {
-    if let Ok(marker) = dir.join(FILE).metadata() {
-        let is_state = || std::fs::read(dir.join(FILE)).is_ok_and(|text| parse(&text).is_ok());
-        return Ok(match marker.len() {
-            0 => DirectoryKind::IncompleteDemo,
-            _ if is_state() => DirectoryKind::Demo,
+    if let Ok(text) = std::fs::read_to_string(dir.join(FILE)) {
+        return Ok(match text.as_str() {
+            INCOMPLETE => DirectoryKind::IncompleteDemo,
+            _ if parse(&text).is_ok() => DirectoryKind::Demo,
             _ => DirectoryKind::Other,
         });
     }
@@ -54,7 +56,13 @@ pub fn inspect_directory(dir: &Path) -> Result<DirectoryKind, DemoError> {
 ///
 /// Returns an error if the directory cannot be written.
 pub fn mark_directory(dir: &Path) -> Result<(), DemoError> {
-    write(dir, "")
+    write(dir, RESERVED)
+}
+
+/// Records that the creation of the sample data has started. [`State::save`] records that it is complete.
+pub(crate) async fn mark_incomplete(dir: &Path) -> Result<(), DemoError> {
+    let dir = dir.to_owned();
+    blocking::run(move || write(&dir, INCOMPLETE)).await
 }
 
 fn write(dir: &Path, text: &str) -> Result<(), DemoError> {
@@ -63,8 +71,8 @@ fn write(dir: &Path, text: &str) -> Result<(), DemoError> {
     written.map_err(|error| DemoError::File(path, error))
 }
 
-fn parse(text: &[u8]) -> std::io::Result<State> {
-    Ok(serde_json::from_slice(text)?)
+fn parse(text: &str) -> std::io::Result<Option<State>> {
+    Ok(if text == RESERVED { None } else { Some(serde_json::from_str(text)?) })
 }
 
 #[derive(Serialize, Deserialize)]
@@ -85,8 +93,7 @@ impl State {
     /// Returns `None` if the sample data has not been created yet.
     pub(crate) async fn load(dir: &Path) -> Result<Option<Self>, DemoError> {
         let path = dir.join(FILE);
-        let text = tokio::fs::read(&path).await;
-        let state = text.and_then(|text| (!text.is_empty()).then(|| parse(&text)).transpose());
+        let state = tokio::fs::read_to_string(&path).await.and_then(|text| parse(&text));
         state.map_err(|error| DemoError::File(path, error))
     }
 
