@@ -49,9 +49,9 @@ export const interactions = [
       const key = await page.getByRole('button', { name: 'Copy API key' }).getAttribute('data-copy');
       await page.goto('/console');
       await page.getByText('2 of 3 steps done').waitFor();
-      const command = await page.locator('.setup pre').innerText();
+      const command = await page.locator('.setup [data-language=curl] pre').innerText();
       assert.ok(command.startsWith(`curl ${gateway.url}/v1/chat/completions`), command);
-      const env = { PATH: process.env.PATH, KEY: key };
+      const env = { PATH: process.env.PATH, TOKLIGENCE_API_KEY: key };
       const { stdout } = await promisify(execFile)('sh', ['-c', command], { env });
       assert.equal(JSON.parse(stdout).choices.length, 1);
       // The page refreshes automatically.

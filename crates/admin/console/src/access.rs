@@ -1,7 +1,7 @@
 //! The pages for API keys, teams and users, and the My usage page.
 
 mod cache;
-mod code_samples;
+pub(crate) mod code_samples;
 pub(crate) mod detail;
 mod dialogs;
 mod fields;

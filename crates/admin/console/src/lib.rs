@@ -29,7 +29,6 @@ mod live_updates;
 mod logs;
 mod models;
 mod navigation;
-mod outcomes;
 mod overview;
 mod playground;
 mod preview;

@@ -79,28 +79,3 @@ fn card_table(label: &str, head: &[&str], text_columns: usize, rows: &[Vec<Marku
         } } } }
     } } }
 }
-
-/// Renders a table of the API keys that have queued requests, limited to `model` if one is given.
-pub(crate) fn queued_keys(
-    activity: Option<&admin_api::diagnostics::activity::Activity>,
-    model: Option<&str>,
-) -> Markup {
-    use crate::admin::url_segment;
-    use crate::formatting::{count, took};
-    use crate::layout::{items, table};
-    let row = |queue: &admin_api::diagnostics::activity::QueueActivity| {
-        vec![
-            html! {
-                a href=(format!("/console/keys/{}", url_segment(&queue.key_id))) {
-                    (queue.key.as_ref().unwrap_or(&queue.key_id))
-                }
-            },
-            html! { (queue.model) },
-            html! { (count(queue.waiting)) },
-            html! { (took(queue.longest_us)) },
-        ]
-    };
-    let queues = items(activity, |activity| &activity.waiting).iter();
-    let rows: Vec<_> = queues.filter(|queue| model.is_none_or(|model| queue.model == model)).map(row).collect();
-    table(&["Key", "Model", "Waiting", "Longest wait"], activity.is_some(), &rows, &html! { "No requests are queued." })
-}

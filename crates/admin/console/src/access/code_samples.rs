@@ -22,7 +22,7 @@ pub(super) fn sample_model<'a>(models: impl IntoIterator<Item = &'a CallerModel>
 /// Renders the base URL, and samples that call `model`. Without a `secret`, they read the key from the environment.
 ///
 /// Behind a proxy, `origin` can be wrong, so the script replaces it with the origin in the browser's address bar.
-pub(super) fn render(origin: &str, model: Option<&str>, secret: Option<&str>) -> Markup {
+pub(crate) fn render(origin: &str, model: Option<&str>, secret: Option<&str>) -> Markup {
     let samples = model.map(|model| [("curl", curl(origin, model, secret)), ("Python", python(origin, model, secret))]);
     html! { code-samples data-origin=(origin) {
         h3 { "Base URL" }

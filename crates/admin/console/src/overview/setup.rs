@@ -1,14 +1,14 @@
 //! The three steps that a new installation shows: add a model, create an API key and send a request.
 
+use crate::access::code_samples;
 use crate::traffic::Traffic;
-use crate::ui::{code_block, icon};
+use crate::ui::icon;
 use crate::view::View;
 use admin_api::access::keys::{self, ListKeysQuery};
 use admin_api::models::definitions;
 use admin_api::spend::usage::{self, ListUsageQuery};
 use icondata_lu::LuCheck;
 use maud::{Markup, Render, html};
-use store::format::shell_quote;
 
 /// The number of usage records from which an installation is in use, even if it has skipped a step.
 const RECORDS_IN_USE: u64 = 20;
@@ -56,18 +56,6 @@ impl<'a> Setup<'a> {
         [self.has_model, self.has_key, self.has_request]
     }
 
-    fn snippet(&self) -> String {
-        let messages = r#"[{"role": "user", "content": "Hello"}]"#;
-        let body = format!(r#"{{"model": {}, "messages": {messages}}}"#, serde_json::json!(self.model));
-        let lines = [
-            format!("curl {}", shell_quote(&format!("{}/v1/chat/completions", self.view.base_url))),
-            r#"-H "Authorization: Bearer $KEY""#.to_owned(),
-            r#"-H "Content-Type: application/json""#.to_owned(),
-            format!("-d {}", shell_quote(&body)),
-        ];
-        lines.join(" \\\n  ")
-    }
-
     /// Renders the step at `index`. `action` is the text and the URL of its button.
     fn step(&self, index: usize, title: &str, action: (&str, &str), content: &Markup) -> Markup {
         let is_done = self.steps()[index];
@@ -86,8 +74,8 @@ impl Render for Setup<'_> {
         let model = html! { p { "Connect OpenAI, Anthropic, Gemini, Azure, Bedrock or a self-hosted server." } };
         let key = html! { p { "Give each application its own key, with its own budget and rate limits." } };
         let request = html! {
-            p { "Set " code { "KEY" } " to your key and run this command, or use any OpenAI SDK." }
-            (code_block(&self.snippet(), "command"))
+            p { "Set " code { "TOKLIGENCE_API_KEY" } " to your key and run a sample. Any OpenAI SDK works." }
+            (code_samples::render(&self.view.base_url, Some(&self.model), None))
         };
         html! { div.summary-card.setup {
             div.summary-heading {
