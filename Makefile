@@ -275,17 +275,16 @@ bench-distance: ## Measure decision time, usable concurrency and failover with n
 	DISTANCE_AIMS=1 $(CARGO) test --workspace --test it -- cluster_distance::benchmark --nocapture
 
 bench-logs: services ## Measure searches of REQUESTS (10000000) logged requests in SQLite and PostgreSQL (needs 5 GB in TMPDIR)
-	LOG_REQUESTS=$(or $(REQUESTS),10000000) ONLY="$(ONLY)" $(CARGO) test --release -p tokligence-store --lib -- \
+	LOG_REQUESTS=$(or $(REQUESTS),10000000) ONLY="$(ONLY)" $(CARGO) test --profile queries -p tokligence-store --lib -- \
 		log_search::tests::benchmark --nocapture
 
 bench-reports: services ## Measure monthly reports over ROWS (10000000) records in SQLite and PostgreSQL (needs 15 GB in TMPDIR)
 	REPORT_ROWS=$(or $(ROWS),10000000) $(CARGO) test --config 'profile.dev.package.libsqlite3-sys.opt-level=3' -p tokligence-store --lib -- \
 		usage::tests::volume --nocapture
 
-bench-stats: services ## Measure statistics queries over REQUESTS (10000000) in DAYS (30), in SQLite and PostgreSQL
-	STATS_REQUESTS=$(or $(REQUESTS),10000000) STATS_DAYS=$(or $(DAYS),30) $(CARGO) test --config profile.dev.opt-level=3 \
-		--config profile.dev.debug-assertions=false --config 'profile.dev.package.libsqlite3-sys.opt-level=3' \
-		-p tokligence-store --lib -- usage::stats::tests::volume --nocapture
+bench-stats: services ## Measure statistics queries over REQUESTS (10000000) of KEYS (1000) in DAYS (30), in SQLite and PostgreSQL
+	STATS_REQUESTS=$(or $(REQUESTS),10000000) STATS_KEYS=$(or $(KEYS),1000) STATS_DAYS=$(or $(DAYS),30) ONLY="$(ONLY)" \
+		$(CARGO) test --profile queries -p tokligence-store --lib -- usage::stats::tests::volume --nocapture
 
 stats-load: ## Compare `gateway stats` with a load generator while a provider fails 25% and is slow for MINUTES (10)
 	STATS_SLOW_SECONDS=$$((60 * $(or $(MINUTES),10))) $(CARGO) test --workspace --test it -- stats::load --nocapture
