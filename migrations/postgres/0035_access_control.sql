@@ -495,14 +495,26 @@ CREATE TABLE request_log_index (
     entries BIGINT NOT NULL,
     first_shipped BIGINT NOT NULL,
     last_shipped BIGINT NOT NULL,
+    is_summarized BIGINT NOT NULL DEFAULT 0,
     terms BYTEA NOT NULL,
     status_terms BYTEA NOT NULL,
     shipped_before BYTEA,
     PRIMARY KEY (slot, node, id)
 );
 CREATE INDEX request_log_index_shipped ON request_log_index (node, last_shipped);
+CREATE INDEX request_log_index_unsummarized ON request_log_index (slot) WHERE is_summarized = 0;
+-- The terms of the summarized rows of `request_log_index`, by period of five minutes and by a hash of the caller.
+CREATE TABLE request_log_summaries (
+    first_slot BIGINT NOT NULL,
+    bucket BIGINT NOT NULL,
+    id BYTEA NOT NULL,
+    terms BYTEA NOT NULL,
+    status_terms BYTEA NOT NULL,
+    PRIMARY KEY (first_slot, bucket, id)
+);
 -- Hashes do not compress.
 ALTER TABLE request_log_index ALTER terms SET STORAGE EXTERNAL, ALTER status_terms SET STORAGE EXTERNAL;
+ALTER TABLE request_log_summaries ALTER terms SET STORAGE EXTERNAL, ALTER status_terms SET STORAGE EXTERNAL;
 
 -- Find the uses of a profile before it is deleted.
 CREATE INDEX teams_member_profile ON teams (member_profile) WHERE member_profile IS NOT NULL;

@@ -472,12 +472,23 @@ CREATE TABLE request_log_index (
     entries INTEGER NOT NULL,
     first_shipped INTEGER NOT NULL,
     last_shipped INTEGER NOT NULL,
+    is_summarized INTEGER NOT NULL DEFAULT 0,
     terms BLOB NOT NULL,
     status_terms BLOB NOT NULL,
     shipped_before BLOB,
     PRIMARY KEY (slot, node, id)
 );
 CREATE INDEX request_log_index_shipped ON request_log_index (node, last_shipped);
+CREATE INDEX request_log_index_unsummarized ON request_log_index (slot) WHERE is_summarized = 0;
+-- The terms of the summarized rows of `request_log_index`, by period of five minutes and by a hash of the caller.
+CREATE TABLE request_log_summaries (
+    first_slot INTEGER NOT NULL,
+    bucket INTEGER NOT NULL,
+    id BLOB NOT NULL,
+    terms BLOB NOT NULL,
+    status_terms BLOB NOT NULL,
+    PRIMARY KEY (first_slot, bucket, id)
+);
 
 -- Find the uses of a profile before it is deleted.
 CREATE INDEX teams_member_profile ON teams (member_profile) WHERE member_profile IS NOT NULL;

@@ -89,6 +89,7 @@ pub const DATA_STORES: &[DataStore] = &[
             "prices",
             "quota_repairs",
             "request_log_index",
+            "request_log_summaries",
             "roles",
             "spent_elsewhere",
             "state_origins",

@@ -13,6 +13,8 @@ mod migrate;
 mod migrate_tests;
 #[cfg(test)]
 pub(crate) mod query_plans;
+#[cfg(test)]
+pub(crate) mod query_timer;
 mod schema;
 pub mod sql;
 mod tables;

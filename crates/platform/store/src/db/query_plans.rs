@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// The tables that grow with use, which queries must therefore never scan in full. The short entries such as `k` and
 /// `tl` are the aliases under which these tables appear in query plans for API keys.
-const GROWING_TABLES: [&str; 30] = [
+const GROWING_TABLES: [&str; 31] = [
     "api_keys",
     "audit_events",
     "batch_files",
@@ -20,6 +20,7 @@ const GROWING_TABLES: [&str; 30] = [
     "idempotency",
     "outbox",
     "request_log_index",
+    "request_log_summaries",
     "responses",
     "stats_pages",
     "teams",

@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-const TABLES: [&str; 54] = [
+const TABLES: [&str; 55] = [
     "teams",
     "users",
     "more_teams",
@@ -77,6 +77,7 @@ const TABLES: [&str; 54] = [
     "usage_shipped",
     "decision_pages",
     "request_log_index",
+    "request_log_summaries",
     "quota_repairs",
     "firewall_counts",
     "firewall_refusals",

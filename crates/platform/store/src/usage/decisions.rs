@@ -13,6 +13,7 @@ mod log_page;
 mod log_reader;
 mod log_record;
 mod log_search;
+mod log_summary;
 mod log_tail;
 mod log_terms;
 mod maintenance;

@@ -1,10 +1,12 @@
 //! Searches the request log from the newest entry backward, one page of results at a time.
 //!
-//! The database searches the terms in the index, and only the pages that it selects are decoded.
+//! The database searches the terms in the summaries and then in the index, and only the pages that it selects are
+//! decoded.
 
 use super::log_filter::LogFilter;
 use super::log_reader::{LogReader, LoggedRequest};
 use super::log_record::LogEntry;
+use super::log_summary;
 use super::log_tail::{LogTail, TailCursor};
 use super::page::{SLOT_MS, SLOT_US, slot_for_request};
 use crate::db::Database;
@@ -171,9 +173,14 @@ impl Candidates {
         };
         let end = newest.unsigned("slot")? + 1;
         let start = end.saturating_sub(WINDOW_SLOTS).max(start);
+        let likely = log_summary::narrow(reader.database, reader.filter, start..end).await?;
+        if likely.is_empty() {
+            self.unsearched.end = start;
+            return Ok(());
+        }
         let select = "SELECT slot, entries FROM request_log_index WHERE slot >= $1 AND slot < $2";
         let order = format!("ORDER BY slot DESC LIMIT {CANDIDATES_MAX}");
-        for row in reader.database.fetch_all(reader.statement(select, &[start, end], &order)).await? {
+        for row in reader.database.fetch_all(reader.statement(select, &[likely.start, likely.end], &order)).await? {
             self.pending.push_back((row.unsigned("slot")?, row.unsigned("entries")?));
         }
         // All selected pages of a slot are loaded, including those that the limit omitted here.

@@ -20,9 +20,11 @@ const SUCCESS: u8 = 1;
 const ERROR: u8 = 2;
 const GATEWAY_ERROR: u8 = 3;
 const STATUS_OK: u16 = 200;
+/// The number of buckets into which a summary's terms are split by their caller hash.
+const BUCKETS: u32 = 32;
 
-/// The terms of one page.
-#[derive(Debug, PartialEq, Eq)]
+/// The terms of one page, or of one summary of many pages.
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct PageTerms {
     /// The terms of all entries, with the result code `SUCCESS` or `ERROR`.
     pub(super) terms: Vec<u8>,
@@ -84,6 +86,16 @@ fn concatenate(mut terms: Vec<u64>) -> Vec<u8> {
     bytes
 }
 
+/// Splits concatenated terms into the buckets of a summary, and removes the duplicates.
+pub(super) fn split_by_bucket(terms: &[u8]) -> impl Iterator<Item = (u64, Vec<u8>)> {
+    let mut buckets = vec![Vec::new(); BUCKETS as usize];
+    for term in terms.as_chunks::<7>().0 {
+        let term = term.iter().fold(0, |value, byte| value << 8 | u64::from(*byte));
+        buckets[((term >> 8) as u32 % BUCKETS) as usize].push(term);
+    }
+    (0..).zip(buckets).filter(|(_, terms)| !terms.is_empty()).map(|(bucket, terms)| (bucket, concatenate(terms)))
+}
+
 fn model_hash(name: &str) -> u16 {
     crc32fast::hash(name.as_bytes()) as u16
 }
@@ -128,13 +140,26 @@ impl TermCondition {
     /// Builds the condition that selects the pages that can have entries for `filter`. Its parameters follow the
     /// statement's first `parameters_before` parameters.
     pub(super) fn new(filter: &LogFilter, is_postgres: bool, parameters_before: usize) -> Self {
+        Self::for_callers(filter, &caller_clauses(filter), is_postgres, parameters_before)
+    }
+
+    /// Like [`Self::new`], for `request_log_summaries`. Returns `None` if the filter has no indexed condition.
+    pub(super) fn for_summaries(filter: &LogFilter, is_postgres: bool, parameters_before: usize) -> Option<Self> {
+        // A row has only one bucket, so it can be tested for only one clause. The first is the most selective.
+        let clauses = caller_clauses(filter);
+        let callers = clauses.first()?;
+        let mut buckets = String::from("-1");
+        for number in 1..=callers.len() {
+            buckets += &format!(", ${}", parameters_before + number);
+        }
+        let terms = Self::for_callers(filter, &clauses[..1], is_postgres, parameters_before + callers.len());
+        let values = callers.iter().map(|caller| Value::from(u64::from(caller % BUCKETS))).chain(terms.values);
+        Some(Self { text: format!(" AND bucket IN ({buckets}){}", terms.text), values: values.collect() })
+    }
+
+    fn for_callers(filter: &LogFilter, callers: &[Vec<u32>], is_postgres: bool, parameters_before: usize) -> Self {
         let model = filter.model.as_deref().map(model_hash);
         let results = result_clauses(filter);
-        let mut callers: Vec<Vec<u32>> = caller_hashes(filter.caller).map(|caller| vec![caller]).collect();
-        callers.extend(filter.visible.map(|ids| caller_hashes(ids).collect()));
-        if callers.is_empty() && (model.is_some() || results != [[ANY_RESULT]]) {
-            callers.push(vec![ANY_CALLER]);
-        }
         let mut condition = Self { text: String::new(), values: Vec::new() };
         for (callers, results) in callers.iter().flat_map(|callers| results.iter().map(move |all| (callers, all))) {
             let mut alternatives = String::from("1 = 0");
@@ -151,6 +176,17 @@ impl TermCondition {
         }
         condition
     }
+}
+
+/// Returns the caller hashes to search for. In each inner list, one hash must be found. The outer list is empty if the
+/// filter has no indexed condition.
+fn caller_clauses(filter: &LogFilter) -> Vec<Vec<u32>> {
+    let mut clauses: Vec<Vec<u32>> = caller_hashes(filter.caller).map(|caller| vec![caller]).collect();
+    clauses.extend(filter.visible.map(|ids| caller_hashes(ids).collect()));
+    if clauses.is_empty() && (filter.model.is_some() || result_clauses(filter) != [[ANY_RESULT]]) {
+        clauses.push(vec![ANY_CALLER]);
+    }
+    clauses
 }
 
 /// A column of terms, and the result code to find in it.

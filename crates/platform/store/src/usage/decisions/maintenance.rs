@@ -1,11 +1,12 @@
 //! Merges pages of decisions and enforces their age and size limits.
 
 use super::page::SLOT_US;
-use super::table;
+use super::{log_summary, table};
 use crate::db::Database;
-use crate::db::sql::sql;
+use crate::db::sql::{dynamic_sql, sql};
 use jobs::{Job, Jobs, Schedule};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 const SLOTS_PER_HOUR: u64 = 3_600_000_000 / SLOT_US;
@@ -30,15 +31,15 @@ pub struct DecisionRetention {
     pub bytes: u64,
 }
 
-/// Starts the job that deletes the oldest decision records when they exceed the age or size limit in `retention`. It is
-/// safe to run on every node.
+/// Starts the job that deletes the oldest decision records when they exceed the age or size limit in `retention`, and
+/// summarizes the request log's index. It is safe to run on every node.
 pub fn start_decision_cleanup(jobs: &Jobs, database: Database, retention: DecisionRetention) {
     // A starting node has more urgent queries.
     let schedule = Schedule::every(CLEANUP_INTERVAL).first_after(Duration::from_secs(10));
     jobs.schedule(Job::new("decision-retention").needs_database(), schedule, database, move |database| {
         Box::pin(async move {
             remove(database, retention, base::clock::wall_us()).await?;
-            Ok(())
+            Ok(log_summary::summarize(database, base::clock::wall_us() / SLOT_US).await?)
         })
     });
 }
@@ -47,29 +48,42 @@ pub fn start_decision_cleanup(jobs: &Jobs, database: Database, retention: Decisi
 /// `wall_us` is the current time.
 pub(super) async fn remove(database: &Database, retention: DecisionRetention, wall_us: u64) -> Result<(), sqlx::Error> {
     let by_age = (wall_us / SLOT_US).saturating_sub(retention.days.saturating_mul(24 * SLOTS_PER_HOUR));
-    let hours = sql("SELECT min(slot) AS first, CAST(sum(bytes) AS BIGINT) AS bytes FROM decision_pages \
-                     WHERE slot >= $1 GROUP BY slot / 360 ORDER BY 1 DESC");
     let mut free_bytes = retention.bytes;
     let mut first = by_age;
-    for hour in database.fetch_all(hours.bind(by_age)).await? {
-        let first_slot = hour.unsigned("first")?;
-        let bytes = hour.unsigned("bytes")?;
-        if bytes <= free_bytes {
-            free_bytes -= bytes;
-            continue;
-        }
-        let slots = table::slot_sizes(database, first_slot..(first_slot / SLOTS_PER_HOUR + 1) * SLOTS_PER_HOUR).await?;
-        let too_much =
-            slots.iter().rev().find(|slot| free_bytes.checked_sub(slot.bytes).map(|left| free_bytes = left).is_none());
-        first = too_much.map_or(first_slot, |slot| slot.number + 1);
+    if let Some(hour) = find_excess(database, by_age..u64::MAX, SLOTS_PER_HOUR, &mut free_bytes).await? {
+        let slots = hour..(hour / SLOTS_PER_HOUR + 1) * SLOTS_PER_HOUR;
+        first = find_excess(database, slots, 1, &mut free_bytes).await?.map_or(hour, |slot| slot + 1);
         tracing::info!("deleting decision records early because they exceed `usage.decisions_max_mb`");
-        break;
     }
     let delete = sql("DELETE FROM decision_pages WHERE (slot, node, id) IN \
                     (SELECT slot, node, id FROM decision_pages WHERE slot < $1 LIMIT $2)");
     let delete = delete.bind(first).bind(DELETE_BATCH_SIZE);
     while database.run(delete.clone()).await? == DELETE_BATCH_SIZE {}
-    super::log_index::remove_before(database, first).await
+    super::log_index::remove_before(database, first).await?;
+    log_summary::remove_before(database, first).await
+}
+
+/// Subtracts the size of each group of `length` slots from `free_bytes`, starting with the newest group in `slots`.
+/// Returns the first slot of the group that does not fit, or `None` if all groups fit.
+async fn find_excess(
+    database: &Database,
+    slots: Range<u64>,
+    length: u64,
+    free_bytes: &mut u64,
+) -> Result<Option<u64>, sqlx::Error> {
+    let sizes = dynamic_sql(format!(
+        "SELECT min(slot) AS first, CAST(sum(bytes) AS BIGINT) AS bytes FROM (\
+         SELECT slot, bytes FROM decision_pages WHERE slot >= $1 AND slot < $2 \
+         UNION ALL SELECT first_slot, length(terms) + length(status_terms) FROM request_log_summaries \
+         WHERE first_slot >= $1 AND first_slot < $2) AS sizes GROUP BY slot / {length} ORDER BY 1 DESC"
+    ));
+    for group in database.fetch_all(sizes.bind(slots.start).bind(slots.end)).await? {
+        match free_bytes.checked_sub(group.unsigned("bytes")?) {
+            Some(left) => *free_bytes = left,
+            None => return group.unsigned("first").map(Some),
+        }
+    }
+    Ok(None)
 }
 
 /// The ten-second time slots to which this node has recently written pages of decision records. They are tracked so

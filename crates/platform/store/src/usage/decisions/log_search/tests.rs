@@ -178,7 +178,10 @@ async fn every_filter_returns_exactly_its_entries_across_pages() {
     let mut all = traffic();
     for database in databases(dir.path(), &server).await {
         all.sort_by_key(|one| one.entry.node);
+        // The first day has summaries from two concurrent nodes, and then late pages. The second day has none.
         for shipment in all.chunks(225) {
+            let summarize = || log_summary::summarize(&database, NOON_MS / SLOT_MS + 9_000);
+            tokio::try_join!(summarize(), summarize()).unwrap();
             ship(&database, shipment, &Packer::default()).await;
         }
         all.sort_by_key(|one| std::cmp::Reverse(one.entry.request));
@@ -216,6 +219,7 @@ async fn an_absent_value_decodes_no_page_and_retention_removes_the_index() {
         assert_eq!(counted - count(pages).await, 20 * 7 * (8 + 12), "the index counts toward the size cap");
 
         database.run(sql("UPDATE decision_pages SET page = $1").bind([0xff])).await.unwrap();
+        let first_slot = NOON_MS / SLOT_MS;
         let all = LogFilter::default;
         assert!(LogSearch::new(all(), 50).run(&database).await.is_err());
         for filter in [
@@ -230,13 +234,36 @@ async fn an_absent_value_decodes_no_page_and_retention_removes_the_index() {
             LogFilter { caller: caller(0, 2), model: Some("large".to_owned()), ..all() },
             LogFilter { caller: caller(1, 2), status: StatusFilter::parse("200"), ..all() },
         ] {
+            database.run(sql("UPDATE request_log_index SET is_summarized = 0")).await.unwrap();
+            database.run(sql("DELETE FROM request_log_summaries")).await.unwrap();
             let search = LogSearch { time_max: Duration::MAX, ..LogSearch::new(filter, 50) };
             assert_eq!(search.run(&database).await.unwrap(), SearchResult::default(), "{search:?}");
+            log_summary::summarize(&database, first_slot + 100).await.unwrap();
+            let likely = log_summary::narrow(&database, &search.filter, first_slot..first_slot + 20).await.unwrap();
+            assert!(likely.is_empty(), "the summaries exclude all index rows: {search:?}");
         }
+        // A search that starts in the middle of a period finds the period's summary.
+        let present = LogFilter { caller: caller(1, 2), model: Some("large".to_owned()), ..all() };
+        let likely = log_summary::narrow(&database, &present, first_slot + 7..first_slot + 99).await.unwrap();
+        assert_eq!(likely, first_slot + 7..first_slot + 30);
 
         let now_us = (NOON_MS + 86_400_000 + 15 * SLOT_MS) * 1_000;
         maintenance::remove(&database, DecisionRetention { days: 1, bytes: u64::MAX }, now_us).await.unwrap();
         assert_eq!(count(sql("SELECT count(*) AS n FROM request_log_index")).await, 5);
+
+        let summaries = sql("SELECT CAST(coalesce(sum(length(terms) + length(status_terms)), 0) AS BIGINT) AS n \
+                             FROM request_log_summaries");
+        assert_eq!(count(summaries.clone()).await, 7 * (8 + 12), "the period has not expired completely");
+        // The summary counts toward the size cap, at the start of its period.
+        ship(&database, &pair(30), &Packer::default()).await;
+        log_summary::summarize(&database, first_slot + 100).await.unwrap();
+        let bytes = slot_sizes(&database, first_slot + 30..u64::MAX).await.unwrap()[0].bytes + 7 * (8 + 12);
+        for (bytes, pages) in [(bytes, 1), (bytes - 1, 0)] {
+            maintenance::remove(&database, DecisionRetention { days: 9, bytes }, now_us).await.unwrap();
+            assert_eq!(count(sql("SELECT count(*) AS n FROM decision_pages")).await, pages);
+        }
+        maintenance::remove(&database, DecisionRetention { days: 0, bytes }, now_us).await.unwrap();
+        assert_eq!(count(summaries).await, 0);
     }
 }
 

@@ -4,14 +4,13 @@
 //! totals. With `STATS_FILE`, the SQLite database is kept in that file, and a later run reuses it.
 
 use super::*;
+use crate::db::query_timer::QueryTime;
 use crate::db::sql::{Value, dynamic_sql};
-use std::time::Duration;
-use tokio::time::Instant;
 
 const BATCH: u64 = 32_768;
 /// The number of requests that stay in the inbox: half a minute at ten million requests per day.
 const INBOX_REQUESTS: u64 = 3_500;
-const QUERY_MAX: Duration = Duration::from_millis(200);
+const QUERY_MAX_US: u64 = 200_000;
 /// Just before the end of a day, a range needs the most periods.
 const END: u64 = START + 400 * DAY - 7;
 
@@ -117,7 +116,7 @@ fn selections() -> Vec<(String, StatsFilter, Option<Grouping>)> {
     all
 }
 
-/// Prints the median duration of each query, and returns the queries that took too long.
+/// Prints the median duration of each query in milliseconds, and returns the queries that took too long.
 async fn measure(database: &Database, total: u64, minutes: u64) -> Vec<String> {
     let engine = if database.is_postgres() { "postgres" } else { "sqlite" };
     let labels = RANGES.map(|(before, length, step, _)| match (before, step) {
@@ -125,7 +124,11 @@ async fn measure(database: &Database, total: u64, minutes: u64) -> Vec<String> {
         (0, _) => format!("{}h/{step}m", length / 60),
         _ => format!("past {}h", length / 60),
     });
-    print(&labels.iter().fold(format!("{:22}", format!("{engine}, ms")), |line, label| format!("{line}{label:>12}")));
+    print(
+        &labels
+            .iter()
+            .fold(format!("{:22}", format!("{engine} (elapsed/CPU)")), |line, label| format!("{line}{label:>12}")),
+    );
     let runs = if setting("STATS_REQUESTS").is_some() { 3 } else { 1 };
     let mut slow = Vec::new();
     for (name, filter, by) in selections() {
@@ -139,19 +142,18 @@ async fn measure(database: &Database, total: u64, minutes: u64) -> Vec<String> {
                 step_us: (step > 0).then_some(step * MINUTE_US),
                 top: Some(top),
             };
-            let mut durations = Vec::new();
+            let mut times = Vec::new();
             for _ in 0..runs {
-                let started = Instant::now();
-                let report = report::query_at(database, &wanted, END - 1).await.unwrap();
-                durations.push(started.elapsed());
+                let (report, time) = QueryTime::measure(database, report::query_at(database, &wanted, END - 1)).await;
+                let report = report.unwrap();
+                times.push(time);
                 if !name.starts_with("one") && before == 0 && length >= minutes {
                     assert_eq!(report.total.total.requests(), total, "{name}, {label}");
                 }
             }
-            durations.sort_unstable();
-            let median = durations[runs / 2];
-            line += &format!("{:12}", median.as_millis());
-            slow.extend((median > QUERY_MAX).then(|| format!("{engine}, {name}, {label}: {median:?}")));
+            let median = QueryTime::median(&times);
+            line += &format!("{median:>12}");
+            slow.extend((median.elapsed_us > QUERY_MAX_US).then(|| format!("{engine}, {name}, {label}: {median}")));
         }
         print(&line);
     }

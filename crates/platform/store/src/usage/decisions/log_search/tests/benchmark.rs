@@ -9,6 +9,7 @@
 #![expect(clippy::print_stderr, reason = "a benchmark prints its results")]
 
 use super::*;
+use crate::db::query_timer::QueryTime;
 use crate::db::sql::dynamic_sql;
 
 const COPIES: u64 = 100;
@@ -17,7 +18,9 @@ const NODES: u64 = 3;
 const KEYS: u64 = 10_000;
 const TEAMS: u64 = 200;
 const PAGE_SIZE: usize = 50;
-const FIRST_PAGE_MAX: Duration = Duration::from_secs(1);
+/// The number of slots since the index was last summarized, which is the job's interval.
+const JOB_SLOTS: u64 = 30;
+const FIRST_PAGE_MAX_US: u64 = 1_000_000;
 
 #[tokio::test]
 async fn indexed_filters_return_their_first_page_quickly() {
@@ -77,18 +80,27 @@ async fn fill(database: &Database, name: &str, count: u64, slots: u64) {
         }
     }
     ship(database, &[request(1, 0, 0, caller(KEYS, KEYS + 1), "rare", 503)], &Packer::default()).await;
+    let summarizing = log_summary::summarize(database, NOON_MS / SLOT_MS + (COPIES * slots).saturating_sub(JOB_SLOTS));
+    let (result, time) = QueryTime::measure(database, summarizing).await;
+    result.unwrap();
+    eprintln!("{name}: summarized in {time} ms (elapsed/CPU)");
     if database.is_postgres() {
-        database.run(sql("VACUUM ANALYZE decision_pages, request_log_index")).await.unwrap();
+        database.run(sql("VACUUM ANALYZE decision_pages, request_log_index, request_log_summaries")).await.unwrap();
     }
     let bytes: u64 = slot_sizes(database, 0..u64::MAX).await.unwrap().iter().map(|slot| slot.bytes).sum();
-    let index = sql("SELECT CAST(sum(length(terms) + length(status_terms)) AS BIGINT) AS n FROM request_log_index");
-    let index = database.fetch_optional(index).await.unwrap().unwrap().unsigned("n").unwrap();
+    let size = async |table: &str| {
+        let query =
+            format!("SELECT CAST(coalesce(sum(length(terms) + length(status_terms)), 0) AS BIGINT) AS n FROM {table}");
+        database.fetch_optional(dynamic_sql(query)).await.unwrap().unwrap().unsigned("n").unwrap()
+    };
+    let summaries = size("request_log_summaries").await;
+    let terms = size("request_log_index").await + summaries;
     let total = count * COPIES;
     let seconds = (boot_us() - started_us) / 1_000_000;
     eprintln!(
         "{name}: {total} requests in {seconds} s, {} bytes each, of which {} are terms",
-        bytes / total,
-        index / total
+        (bytes + summaries) / total,
+        terms / total
     );
 }
 
@@ -115,6 +127,7 @@ fn searches() -> Vec<(&'static str, LogFilter, Option<usize>)> {
         ("key: one of 10,000", key(active_key), Some(PAGE_SIZE)),
         ("key: rare", key(KEYS), Some(1)),
         ("key: absent", key(KEYS + 1), Some(0)),
+        ("key and status: absent", LogFilter { status: StatusFilter::parse("503"), ..key(active_key) }, Some(0)),
         (
             "team, model and status: absent",
             LogFilter { caller: team(1), status: StatusFilter::parse("503"), ..model("model-1") },
@@ -126,18 +139,17 @@ fn searches() -> Vec<(&'static str, LogFilter, Option<usize>)> {
 /// Runs each search without a time limit, and returns the names of the searches that took too long.
 async fn measure(database: &Database, name: &str) -> Vec<String> {
     let run = async |what: &str, search: LogSearch| {
-        let started_us = boot_us();
-        let result = search.run(database).await.unwrap();
-        let took = Duration::from_micros(boot_us() - started_us);
+        let (result, time) = QueryTime::measure(database, search.run(database)).await;
+        let result = result.unwrap();
         let cursor = if result.next.is_some() { ", with a cursor" } else { "" };
-        eprintln!("{name:16} {what:32} {:>6} ms  {} requests{cursor}", took.as_millis(), result.requests.len());
-        (result.requests.len(), took)
+        eprintln!("{name:16} {what:32} {time:>10} ms (elapsed/CPU)  {} requests{cursor}", result.requests.len());
+        (result.requests.len(), time.elapsed_us)
     };
     let mut slow = Vec::new();
     for (what, filter, expected) in searches() {
-        let (found, took) = run(what, LogSearch { time_max: Duration::MAX, ..LogSearch::new(filter, PAGE_SIZE) }).await;
+        let (found, us) = run(what, LogSearch { time_max: Duration::MAX, ..LogSearch::new(filter, PAGE_SIZE) }).await;
         assert!(expected.map_or(found > 0, |expected| found == expected), "{name} {what}: {found}");
-        slow.extend((took >= FIRST_PAGE_MAX).then(|| format!("{name} {what}")));
+        slow.extend((us >= FIRST_PAGE_MAX_US).then(|| format!("{name} {what}")));
     }
     let min = LogThresholds { latency_us: u64::MAX, ..LogThresholds::default() };
     run("latency: absent (not indexed)", LogSearch::new(LogFilter { min, ..LogFilter::default() }, PAGE_SIZE)).await;
