@@ -123,14 +123,14 @@ pub(super) async fn query_at(database: &Database, query: &StatsQuery, now: u64) 
     let Some(by) = query.by else {
         return Ok(StatsReport { total: series(snapshot.totals(&query.filter, points).await?), ..report });
     };
-    let mut groups = rank(snapshot.count_groups(&query.filter, by, Cover::new(&[from, to], to > now)).await?);
-    let omitted_groups = groups.len().saturating_sub(query.top.unwrap_or(usize::MAX));
-    groups.truncate(groups.len() - omitted_groups);
-    let group_points = (groups.len() * points.slice_count()) as u64;
+    let groups = rank(snapshot.count_groups(&query.filter, by, Cover::new(&[from, to], to > now)).await?);
+    let top = groups.len().min(query.top.unwrap_or(usize::MAX));
+    let omitted_groups = groups.len() - top;
+    let group_points = (top * points.slice_count()) as u64;
     if step.is_some() && group_points > GROUP_POINTS_MAX {
         return Err(StatsError::TooManyGroupPoints(group_points));
     }
-    let (total, slices) = snapshot.totals_and_groups(&query.filter, (by, &groups), points).await?;
+    let (total, slices) = snapshot.totals_and_groups(&query.filter, (by, &groups, top), points).await?;
     let name = |value: GroupValue| match by {
         Grouping::Model | Grouping::Target => String::from_utf8_lossy(&value).into_owned(),
         Grouping::Key | Grouping::User | Grouping::Team => hex::encode(value),

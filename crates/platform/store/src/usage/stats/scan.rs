@@ -89,6 +89,8 @@ struct Scan {
     cover: Cover,
     tag_names: Arc<HashMap<u64, String>>,
     purpose: Purpose,
+    /// One bit for each shard to read, if an earlier scan has found them.
+    shards: Option<u64>,
     indexes: HashMap<GroupValue, usize>,
     groups: Vec<GroupTotals>,
 }
@@ -136,21 +138,23 @@ impl Snapshot {
         Ok(indexes.into_iter().map(|(value, index)| (value, std::mem::take(&mut groups[index]))).collect())
     }
 
-    /// Returns the slices of all matching requests, and the slices of each of `groups`, which come from
-    /// [`Self::count_groups`]. The groups have no causes of rejections.
+    /// Returns the slices of all matching requests, and the slices of each of the first `top` groups. `groups` are all
+    /// groups from [`Self::count_groups`]. The groups have no causes of rejections.
     pub(super) async fn totals_and_groups(
         &mut self,
         filter: &StatsFilter,
-        (by, groups): (Grouping, &[(GroupValue, GroupTotals)]),
+        (by, groups, top): (Grouping, &[(GroupValue, GroupTotals)], usize),
         cover: Cover,
     ) -> Result<(Vec<Measures>, Vec<Vec<Measures>>), sqlx::Error> {
-        // If the totals are in the same pages as the groups, one pass reads both.
-        let is_one_pass = smallest_layout(filter, None) == smallest_layout(filter, Some(by));
-        let purpose = if is_one_pass { Purpose::GroupsAndRest } else { Purpose::Groups };
+        // One pass also adds up the totals, unless a smaller layout has them in far fewer cells.
+        let is_one_caller = filter.key.is_some() || filter.user.is_some();
+        let is_one_pass = is_one_caller || smallest_layout(filter, None) == smallest_layout(filter, Some(by));
+        let (purpose, needed) =
+            if is_one_pass { (Purpose::GroupsAndRest, groups) } else { (Purpose::Groups, &groups[..top]) };
         let mut scan = Scan::new(filter, Some(by), cover.clone(), purpose);
-        for (value, totals) in groups {
-            let index = scan.add_group(value);
-            scan.groups[index].shards = totals.shards;
+        scan.shards = Some(needed.iter().fold(0, |shards, (_, totals)| shards | totals.shards));
+        for (value, _) in &groups[..top] {
+            scan.add_group(value);
         }
         let mut groups: Vec<_> = self.run(scan).await?.groups.into_iter().map(|group| group.slices).collect();
         if !is_one_pass {
@@ -198,16 +202,15 @@ impl Snapshot {
 
     /// Returns the shards that can contain matching cells, or `None` for all shards.
     async fn shards(&mut self, scan: &Scan) -> Result<Option<BTreeSet<u64>>, sqlx::Error> {
+        if let Some(bits) = scan.shards {
+            return Ok(Some((0..u64::from(u64::BITS)).filter(|shard| bits >> shard & 1 == 1).collect()));
+        }
         let StatsFilter { key, user, team, .. } = scan.filter;
         Ok(match (scan.layout, key) {
             (Layout::Teams, _) if team.is_some() => Some([id_shard(team)].into()),
             (Layout::Tags, _) if scan.tag.is_some() => Some(scan.tag.map(tag_shard).into_iter().collect()),
             _ if user.is_some() => Some([id_shard(user)].into()),
             (_, Some(key)) => Some(self.key_shards(key).await?),
-            _ if scan.purpose == Purpose::Groups => {
-                let bits = scan.groups.iter().fold(0, |bits, group| bits | group.shards);
-                Some((0..u64::BITS.into()).filter(|shard| bits >> shard & 1 == 1).collect())
-            }
             _ => None,
         })
     }
@@ -241,6 +244,7 @@ impl Scan {
             cover,
             tag_names: Arc::default(),
             purpose,
+            shards: None,
             indexes: HashMap::new(),
             groups: rest.into_iter().collect(),
         }
