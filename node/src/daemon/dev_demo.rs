@@ -27,7 +27,7 @@ decisions_days = 45
 
 [log]
 format = "human"
-level = "warn"
+level = "warn,openraft=error,sqlx=error"
 "#;
 
 /// The arguments of `gatewayd dev` that select demo mode. The hidden ones are for tests and `make bench-console`.

@@ -17,11 +17,12 @@ const DOLLAR: u64 = 1_000_000_000;
 /// The share of its budget that [`TIGHT_TEAM`] has spent, in percent.
 const TIGHT_PERCENT: u64 = 96;
 
-/// The usage of past requests that falls into the current periods of their quotas.
+/// The usage of past requests that falls into the current and previous periods of their quotas.
 pub(crate) struct Charges {
     calendar: Calendar,
     current: Windows,
-    amounts: BTreeMap<(Scope, QuotaKind), (TenantLimits, u64)>,
+    /// The usage by owner, quota and period number.
+    amounts: BTreeMap<(Scope, QuotaKind, u64), (TenantLimits, u64)>,
 }
 
 impl Charges {
@@ -34,9 +35,11 @@ impl Charges {
         let mut counted = CountedQuotas { windows: self.calendar.windows(at_us), quotas: 0 };
         for tenant in caller.tenants.iter() {
             for (kind, _) in tenant.quotas.iter() {
-                if counted.windows.number_for(kind) == self.current.number_for(kind) {
+                let window = counted.windows.number_for(kind);
+                if window + 1 >= self.current.number_for(kind) {
                     counted.quotas |= CountedQuotas::bit(tenant.scope.kind, kind);
-                    self.amounts.entry((tenant.scope, kind)).or_insert((*tenant, 0)).1 += kind.units_for_request(spend);
+                    let (_, amount) = self.amounts.entry((tenant.scope, kind, window)).or_insert((*tenant, 0));
+                    *amount += kind.units_for_request(spend);
                 }
             }
         }
@@ -45,17 +48,14 @@ impl Charges {
 
     /// Adds the usage to the cluster's counters.
     pub(crate) async fn apply(self, leader: &Leader) -> Result<(), DemoError> {
-        // A period that has ended in the meantime must not pass its usage on to the next period.
-        let latest = leader.with_state(|state| state.windows());
-        let current = self.amounts.into_iter();
-        let current = current.filter(|((_, kind), _)| latest.number_for(*kind) <= self.current.number_for(*kind));
-        let adjustment = |((_, kind), (limits, amount)): (_, (_, u64))| Op::AdjustQuota {
+        // Unlike a manual adjustment, this operation counts usage that also has usage records.
+        let charge = |((_, kind, window), (limits, amount)): (_, (_, u64))| Op::RepriceQuota {
             limits,
             kind,
+            window,
             delta: amount.cast_signed(),
-            by: "sample data".into(),
         };
-        let ops: Vec<Op> = current.map(adjustment).collect();
+        let ops: Vec<Op> = self.amounts.into_iter().map(charge).collect();
         for ops in ops.chunks(200) {
             leader.propose(ops.to_vec()).await.map_err(DemoError::in_step("count sample usage toward budgets"))?;
         }
@@ -63,7 +63,7 @@ impl Charges {
     }
 }
 
-/// Waits until the cluster's counters are in the current day, because usage can only be added to current periods.
+/// Waits until the cluster's counters are in the current day, because usage cannot be added to a future period.
 pub(crate) async fn wait_for_ledger(leader: &Leader, calendar: &Calendar) -> Result<(), DemoError> {
     let waiting = async {
         while leader.with_state(|state| state.windows().day) < calendar.windows(base::clock::wall_us()).day {

@@ -21,10 +21,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::identity::Caller;
 use store::usage::decisions::ReachedLimit;
+use store::usage::stats::compact_backlog;
 
-/// The time that the database gets to store the journal's records. It is generous enough for a busy machine.
-const WAIT_MIN: Duration = Duration::from_secs(120);
-const WAIT_US_PER_BYTE: u64 = 20;
+/// The number of requests that are written at a time.
+const PART_SIZE_MIN: usize = 1_200;
+const WAIT_MAX: Duration = Duration::from_secs(30);
 /// The age up to which conversations are captured. It is less than the age of the capture policy.
 const CAPTURED_US: u64 = 6 * HOUR_US;
 
@@ -57,18 +58,26 @@ impl History {
         Self { app: app.clone(), traffic, callers, refilled_us: BTreeMap::new(), charges, captures: Vec::new() }
     }
 
-    /// Writes the requests of `period` to the journal, and returns their usage of quotas.
+    /// Writes the requests of `period`, and returns their usage of quotas. Each part is written only after the database
+    /// has received the previous part, so that no transaction blocks other writers for long.
     pub(crate) async fn write(mut self, period: Range<u64>) -> Result<Charges, DemoError> {
-        let write_all = move || {
-            let captured_from_us = period.end - CAPTURED_US;
-            self.traffic.requests(period).try_for_each(|request| self.write_request(&request, captured_from_us))?;
-            std::io::Result::Ok(self)
-        };
-        let written = blocking::run(write_all).await.map_err(DemoError::in_step("write to the usage journal"))?;
-        for capture in written.captures {
+        let app = self.app.clone();
+        let end_us = period.end;
+        let part_size = PART_SIZE_MIN.max(self.traffic.volume.requests_per_day as usize / 8);
+        let mut requests = self.traffic.requests(period).peekable();
+        while let Some(first_us) = requests.peek().map(|request| request.at_us) {
+            let part: Vec<SampleRequest> = blocking::in_place(|| requests.by_ref().take(part_size).collect());
+            let write_part = || part.iter().try_for_each(|request| self.write_request(request, end_us - CAPTURED_US));
+            blocking::in_place(write_part).map_err(DemoError::in_step("write to the usage journal"))?;
+            // If this fails, the background job compacts the statistics later, and reports any lasting problem.
+            let _ = compact_backlog(app.identity.database(), first_us).await;
+            wait_for_database(&app).await;
+        }
+        let _ = compact_backlog(app.identity.database(), end_us).await;
+        for capture in self.captures {
             capture.finish().await;
         }
-        Ok(written.charges)
+        Ok(self.charges)
     }
 
     fn write_request(&mut self, request: &SampleRequest, captured_from_us: u64) -> std::io::Result<()> {
@@ -121,14 +130,13 @@ impl History {
     }
 }
 
-/// Waits until the records in the journal are in the database.
-pub(crate) async fn wait_for_database(app: &App) -> Result<(), DemoError> {
-    let backlog = || blocking::in_place(|| app.journal.unshipped_bytes());
-    let timeout = WAIT_MIN + Duration::from_micros(backlog() * WAIT_US_PER_BYTE);
+/// Waits until the database has received the journal's records. After `WAIT_MAX`, it continues without them, because
+/// other requests can keep adding records.
+async fn wait_for_database(app: &App) {
     let waiting = async {
-        while backlog() > 0 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+        while blocking::in_place(|| app.journal.unshipped_bytes()) > 0 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(timeout, waiting).await.map_err(DemoError::in_step("write usage records to the database"))
+    let _ = tokio::time::timeout(WAIT_MAX, waiting).await;
 }

@@ -92,7 +92,6 @@ impl Demo {
         let traffic = Traffic { volume, created_us: state.created_us };
         let mut demo = Self { node, client, state, traffic, has_started: false };
         demo.write_history(extra_callers).await?;
-        history::wait_for_database(&demo.node.app).await?;
         Ok(demo)
     }
 

@@ -47,8 +47,10 @@ impl<'a> PastRequest<'a> {
     pub(crate) fn new(app: &'a App, request: &'a SampleRequest, caller: &'a Caller, is_captured: bool) -> Self {
         let workload = request.workload();
         let session = request.session.filter(|_| caller.session.is_some()).map(|number| {
-            let mut random = Random::new(("session", number));
-            (u128::from(random.number()) << 64 | u128::from(random.number())).to_be_bytes()
+            // A session's ID starts like the ID of its API key.
+            let mut id = caller.key_id;
+            id[8..].copy_from_slice(&Random::new(("session", number)).number().to_be_bytes());
+            id
         });
         let head = LogHead {
             endpoint: ShortText::new("chat"),

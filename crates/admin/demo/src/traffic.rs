@@ -34,7 +34,7 @@ pub struct Volume {
 
 impl Volume {
     /// Enough to compare the last week with the week before, and little enough for an unoptimized build.
-    pub const DEFAULT: Self = Self { days: 15, requests_per_day: 2_000, extra_keys: 0 };
+    pub const DEFAULT: Self = Self { days: 15, requests_per_day: 1_600, extra_keys: 0 };
 }
 
 /// A request as its client sends it.
@@ -174,7 +174,7 @@ mod tests {
         let days: Vec<usize> = hours.chunks(24).map(|day| day.iter().sum()).collect();
         assert!(hours.iter().all(|count| *count > 0), "{hours:?}");
         assert!(hours[15] > 3 * hours[3], "{hours:?}");
-        assert!(days[..5].iter().all(|count| (1_800..2_300).contains(count)), "{days:?}");
-        assert!(days[5..].iter().all(|count| *count < 1_400), "{days:?}");
+        assert!(days[..5].iter().all(|count| (1_400..1_900).contains(count)), "{days:?}");
+        assert!(days[5..].iter().all(|count| *count < 1_150), "{days:?}");
     }
 }

@@ -1,9 +1,12 @@
 //! A transaction on SQLite or PostgreSQL.
 
-use super::sql::{Query, Row};
+use super::sql::{Query, Row, Value, dynamic_sql};
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use sqlx::{Postgres, Sqlite, Transaction};
+
+/// The maximum number of rows that [`DbTransaction::insert_rows`] writes in one statement; a power of two.
+const INSERT_ROWS_MAX: usize = 32;
 
 /// A database transaction, which is rolled back when dropped.
 pub enum DbTransaction {
@@ -14,6 +17,27 @@ pub enum DbTransaction {
 }
 
 impl DbTransaction {
+    /// Inserts `rows` with few statements. `table` is the table's name followed by its columns, e.g. `t (a, b)`.
+    pub(crate) async fn insert_rows<const N: usize>(
+        &mut self,
+        table: &'static str,
+        rows: Vec<[Value; N]>,
+    ) -> Result<(), sqlx::Error> {
+        let mut rows = rows.into_iter();
+        let mut statement = (0, String::new());
+        while rows.len() > 0 {
+            // Powers of two keep the number of prepared statements small.
+            let count = (1 << rows.len().ilog2()).min(INSERT_ROWS_MAX);
+            if statement.0 != count {
+                let row = |row: usize| (1..=N).map(|column| format!("${}", row * N + column)).collect::<Vec<_>>();
+                let values: Vec<String> = (0..count).map(|number| format!("({})", row(number).join(", "))).collect();
+                statement = (count, format!("INSERT INTO {table} VALUES {}", values.join(", ")));
+            }
+            self.run(dynamic_sql(statement.1.clone()).bind_all(rows.by_ref().take(count).flatten())).await?;
+        }
+        Ok(())
+    }
+
     /// Runs a query and returns all rows.
     ///
     /// # Errors

@@ -8,6 +8,7 @@
 //!
 //! A query reads all stages in one snapshot, so its result does not depend on the job's progress.
 
+mod backlog;
 mod collect;
 mod compaction;
 mod histogram;
@@ -21,6 +22,7 @@ mod table;
 mod timeline;
 mod varint;
 
+pub use backlog::compact_backlog;
 pub use compaction::start_compaction;
 pub use histogram::Histogram;
 pub use measures::{Counts, Measures, RejectionCause};

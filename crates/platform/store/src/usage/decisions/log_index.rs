@@ -14,6 +14,10 @@ use std::collections::HashMap;
 /// The maximum number of rows that one statement deletes, which keeps lock times short.
 const DELETE_BATCH_SIZE: u64 = 200;
 
+/// The table, with the columns of [`PageIndex::into_row`].
+pub(super) const INDEX_TABLE: &str =
+    "request_log_index (slot, node, id, entries, first_shipped, last_shipped, terms, status_terms, shipped_before)";
+
 /// The shipping times of the entries that are being written, in milliseconds since the Unix epoch.
 pub(super) enum ShippingTimes {
     /// The entries are new, and all have this time.
@@ -86,17 +90,16 @@ impl PageIndex {
         Self { terms: PageTerms::new(heads, entries), requests: entries.iter().map(|entry| entry.request).collect() }
     }
 
-    /// Inserts the row, unless the page has no request log entries. Returns the size of the row's variable-length
-    /// columns, which counts toward `usage.decisions_max_mb`.
-    pub(super) async fn insert(
+    /// Returns the values for [`INDEX_TABLE`], and the size of the variable-length columns, which counts toward
+    /// `usage.decisions_max_mb`. Returns `None` if the page has no request log entries.
+    pub(super) fn into_row(
         self,
-        tx: &mut DbTransaction,
         (slot, node, id): (u64, u64, [u8; 8]),
         times: &ShippingTimes,
-    ) -> Result<u64, sqlx::Error> {
+    ) -> Option<([Value; 9], u64)> {
         let Self { terms: PageTerms { terms, status_terms }, mut requests } = self;
         if requests.is_empty() {
-            return Ok(0);
+            return None;
         }
         let shipped: Vec<u64> = match times {
             ShippingTimes::New(time) => vec![*time],
@@ -114,12 +117,9 @@ impl PageIndex {
             bytes
         });
         let bytes = terms.len() + status_terms.len() + before.as_ref().map_or(0, Vec::len);
-        let insert = sql("INSERT INTO request_log_index \
-                          (slot, node, id, entries, first_shipped, last_shipped, terms, status_terms, shipped_before) \
-                          VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)");
-        let insert = insert.bind(slot).bind(node).bind(id).bind(requests.len() as u64).bind(first).bind(last);
-        tx.run(insert.bind_all([Some(terms), Some(status_terms), before].map(Value::Bytes))).await?;
-        Ok(bytes as u64)
+        let [slot, node, entries, first, last] = [slot, node, requests.len() as u64, first, last].map(Value::from);
+        let [terms, status_terms, before] = [Some(terms), Some(status_terms), before].map(Value::Bytes);
+        Some(([slot, node, id.into(), entries, first, last, terms, status_terms, before], bytes as u64))
     }
 }
 

@@ -1,12 +1,12 @@
 //! SQL storage for pages of decisions. Pages are written in the same transaction as usage records and are read by time
 //! slot.
 
-use super::log_index::ShippingTimes;
+use super::log_index::{INDEX_TABLE, ShippingTimes};
 use super::log_record::RequestLog;
 use super::packer::{PackedPage, Packer};
 use super::page::Slot;
 use super::record::Decision;
-use crate::db::sql::{Row, decode_error, sql};
+use crate::db::sql::{Row, Value, decode_error, sql};
 use crate::db::{Database, DbTransaction};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -41,17 +41,22 @@ async fn insert_pages(
     times: &ShippingTimes,
 ) -> Result<BTreeMap<u64, (usize, usize)>, sqlx::Error> {
     let mut added: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
+    // A backlog of light traffic has thousands of pages. One statement for each would block other writers for seconds.
+    let mut index_rows = Vec::new();
+    let mut page_rows = Vec::new();
     for PackedPage { slot, entries, bytes, index } in pages {
         let mut id = [0; 8];
         getrandom::fill(&mut id).map_err(|error| std::io::Error::other(error.to_string()))?;
-        let insert =
-            sql("INSERT INTO decision_pages (slot, node, id, entries, bytes, page) VALUES ($1, $2, $3, $4, $5, $6)");
-        let size = bytes.len() as u64 + index.insert(tx, (slot, node, id), times).await?;
-        let insert = insert.bind(slot).bind(node).bind(id).bind(entries as u64).bind(size);
-        tx.run(insert.bind(&bytes[..])).await?;
+        let (index_row, index_bytes) = index.into_row((slot, node, id), times).unzip();
+        index_rows.extend(index_row);
+        let size = bytes.len() as u64 + index_bytes.unwrap_or(0);
+        let page = Value::Bytes(Some(bytes));
+        page_rows.push([slot.into(), node.into(), id.into(), (entries as u64).into(), size.into(), page]);
         let sum = added.entry(slot).or_default();
         *sum = (sum.0 + 1, sum.1 + entries);
     }
+    tx.insert_rows(INDEX_TABLE, index_rows).await?;
+    tx.insert_rows("decision_pages (slot, node, id, entries, bytes, page)", page_rows).await?;
     Ok(added)
 }
 

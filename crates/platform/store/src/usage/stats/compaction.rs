@@ -16,6 +16,9 @@ const INTERVAL: Duration = Duration::from_secs(30);
 const INBOX_BYTES_MAX: u64 = 2 << 20;
 /// The number of minutes for which a finished period stays pending, because its last requests are still running.
 const GRACE_MINUTES: u64 = 5;
+/// The coarsest level whose finished periods take data directly from the inbox, which is the hour. A backlog then needs
+/// no transaction for each of its periods. The pages of a day are too large to rewrite for each part of the inbox.
+const DIRECT_LEVEL_MAX: usize = 2;
 
 /// The pages that are about to be added to one place, by shard.
 type Additions = BTreeMap<u64, Vec<Vec<u8>>>;
@@ -30,7 +33,7 @@ pub fn start_compaction(jobs: &Jobs, database: Database) {
 
 /// Empties the inbox, and settles the periods that have finished at the minute `now`.
 pub(super) async fn compact(database: &Database, now: u64) -> Result<(), sqlx::Error> {
-    while drain_inbox(database).await? {}
+    while drain_inbox(database, now).await? {}
     for (level, length) in LENGTHS.into_iter().enumerate().skip(1) {
         let end = (now + 1).saturating_sub(length + GRACE_MINUTES);
         let due = table::pending(&mut database.begin_reading().await?, level, end).await?;
@@ -42,19 +45,25 @@ pub(super) async fn compact(database: &Database, now: u64) -> Result<(), sqlx::E
 }
 
 /// Moves a part of the inbox into pages. Returns whether the inbox may have more.
-async fn drain_inbox(database: &Database) -> Result<bool, sqlx::Error> {
+async fn drain_inbox(database: &Database, now: u64) -> Result<bool, sqlx::Error> {
     let mut tx = database.begin().await?;
     let horizons = table::lock(&mut tx).await?;
     let inbox = table::take_inbox(&mut tx, INBOX_BYTES_MAX).await?;
     let is_full = inbox.iter().map(|page| page.len() as u64).sum::<u64>() >= INBOX_BYTES_MAX;
-    for (place, pages) in blocking::run(move || distribute(&inbox, horizons)).await.ok_or_else(corrupt_page)? {
+    let places = blocking::run(move || distribute(&inbox, horizons, now)).await.ok_or_else(corrupt_page)?;
+    let occupied = table::occupied(&mut tx, &places.keys().copied().collect::<Vec<_>>()).await?;
+    let (known, new): (Vec<_>, Vec<_>) = places.into_iter().partition(|(place, _)| occupied.contains(place));
+    for (place, pages) in known {
         add(&mut tx, place, pages).await?;
     }
+    let merge_new = move || new.into_iter().map(|(place, pages)| Some((place, merge(pages, Pages::new())?))).collect();
+    let new: Option<Vec<(Place, Pages)>> = blocking::run(merge_new).await;
+    table::insert(&mut tx, new.ok_or_else(corrupt_page)?).await?;
     tx.commit().await.map(|()| is_full)
 }
 
-/// Splits pages of the inbox into the settled pages of level 0 and the pending pages of level 1, in every layout.
-fn distribute(inbox: &[Vec<u8>], horizons: Horizons) -> Option<BTreeMap<Place, Additions>> {
+/// Splits pages of the inbox into the pages of every layout at the minute `now`.
+fn distribute(inbox: &[Vec<u8>], horizons: Horizons, now: u64) -> Option<BTreeMap<Place, Additions>> {
     let merged = page::merge(inbox)?;
     let merged = PageReader::open(&merged)?;
     let mut places: BTreeMap<Place, Additions> = BTreeMap::new();
@@ -67,12 +76,25 @@ fn distribute(inbox: &[Vec<u8>], horizons: Horizons) -> Option<BTreeMap<Place, A
         }
         for ((minute, shard), cells) in pages {
             let page = cells.encode()?;
-            for place in destinations(0, layout, minute, horizons) {
+            for place in inbox_destinations(layout, minute, horizons, now) {
                 places.entry(place).or_default().entry(shard).or_default().push(page.clone());
             }
         }
     }
     Some(places)
+}
+
+/// Returns where the inbox's data of `minute` goes. It skips the pending pages of short periods that have finished.
+fn inbox_destinations(layout: Layout, minute: u64, horizons: Horizons, now: u64) -> Vec<Place> {
+    let mut places: Vec<Place> = destinations(0, layout, minute, horizons).collect();
+    let is_due = |place: &mut Place| {
+        place.level <= DIRECT_LEVEL_MAX && place.minute + LENGTHS[place.level] + GRACE_MINUTES <= now
+    };
+    // The pending place is last.
+    while let Some(due) = places.pop_if(is_due) {
+        places.extend(destinations(due.level, layout, due.minute, horizons));
+    }
+    places
 }
 
 /// Returns where the data of a period at `level` goes: to the level's settled pages unless they have expired, and to

@@ -138,6 +138,30 @@ pub(super) async fn write(tx: &mut DbTransaction, place: Place, pages: Pages) ->
     Ok(())
 }
 
+/// Stores pages at places that have none yet.
+pub(super) async fn insert(tx: &mut DbTransaction, places: Vec<(Place, Pages)>) -> Result<(), sqlx::Error> {
+    let rows = places.into_iter().flat_map(|(place, pages)| {
+        pages.into_iter().map(move |(shard, page)| {
+            let [tier, layout, minute] = place.key();
+            [tier, layout, minute, shard.into(), (page.len() as u64).into(), Value::Bytes(Some(page))]
+        })
+    });
+    tx.insert_rows("stats_pages (tier, layout, minute, shard, bytes, page)", rows.collect()).await
+}
+
+/// Returns those of `places` that have pages. `places` must be sorted.
+pub(super) async fn occupied(tx: &mut DbTransaction, places: &[Place]) -> Result<BTreeSet<Place>, sqlx::Error> {
+    let mut found = BTreeSet::new();
+    for group in places.chunk_by(|a, b| (a.level, a.is_pending, a.layout) == (b.level, b.is_pending, b.layout)) {
+        let query = sql("SELECT DISTINCT minute FROM stats_pages \
+                         WHERE tier = $1 AND layout = $2 AND minute >= $3 AND minute <= $4");
+        for row in tx.fetch_all(query.bind_all(group[0].key()).bind(group[group.len() - 1].minute)).await? {
+            found.insert(Place { minute: row.unsigned("minute")?, ..group[0] });
+        }
+    }
+    Ok(found)
+}
+
 /// Returns the places of the pending pages at `level` whose period starts before `end`, oldest first.
 pub(super) async fn pending(tx: &mut DbTransaction, level: usize, end: u64) -> Result<Vec<Place>, sqlx::Error> {
     let query = sql("SELECT DISTINCT minute, layout FROM stats_pages WHERE tier = $1 AND minute < $2 ORDER BY 1, 2");
