@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring tracing manifests ci clean console-check
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring tracing manifests ci clean console-check
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -260,6 +260,9 @@ bench-rivals: ## Compare the gateway with LiteLLM, Portkey and agentgateway (AGE
 
 bench-company: ## Measure reports over a million requests, and 100,000 end users on one key (ONLY=year or people)
 	@ONLY="$(ONLY)" bash tests/bench/company.sh
+
+bench-console: ## Time every console page with a million requests and 10,000 keys (DATA=dir keeps the data; ONLY=regex)
+	@ONLY="$(ONLY)" DATA="$(DATA)" bash tests/bench/console.sh
 
 bench-preview: ## Compare previews with real runs, and store 100 million decisions (needs BENCH_TRACE=file; ONLY=previews or decisions)
 	@[ -n "$(BENCH_BIN)" ] || $(CARGO) build --release

@@ -42,6 +42,7 @@ mod conventions;
 mod crash;
 mod decisions;
 mod degraded;
+mod demo;
 mod departments;
 mod deploy;
 mod diagnostics;
