@@ -99,10 +99,10 @@ export const interactions = [
       await page.goto('/console/usage?tab=closing');
       await page.getByRole('link', { name: 'Close month' }).click();
       // Last month cannot be closed in the first hour of this month.
-      const [month] = await page.getByLabel('Month', { exact: true }).selectOption({ index: 1 });
+      const [month] = await page.getByRole('combobox', { name: 'Month' }).selectOption({ index: 1 });
       await page.getByRole('button', { name: 'Close month' }).click();
       await page.getByText('This permanently closes').waitFor();
-      await page.locator('dialog').last().getByRole('button', { name: /Close month|Confirm/ }).click();
+      await page.locator('dialog').last().getByRole('button', { name: 'Close month' }).click();
       const name = new Date(`${month}-15`).toLocaleString('en-US', { month: 'long', year: 'numeric' });
       await page.getByRole('heading', { name: `Closed through ${name}` }).waitFor();
     },

@@ -39,6 +39,7 @@ pub(crate) async fn page(view: &View) -> Page {
         LiveState::fetch(view),
         NearLimits::fetch(view),
     );
+    let has_streams = traffic.stats.as_ref().is_some_and(|stats| stats.total.ttft.count > 0);
     let content = html! {
         div.status-line { (issues.status()) (live.summary()) }
         (issues)
@@ -46,7 +47,8 @@ pub(crate) async fn page(view: &View) -> Page {
         @if !traffic.is_empty() && traffic.stats.is_some() {
             (traffic.tiles())
             div.charts {
-                (traffic.requests_chart()) (traffic.spend_chart()) (traffic.latency_chart()) (traffic.ttft_chart())
+                (traffic.requests_chart()) (traffic.spend_chart()) (traffic.latency_chart())
+                @if has_streams { (traffic.ttft_chart()) } @else { (traffic.speed_chart()) }
             }
             div.charts {
                 (rankings::models(view, &range, traffic.stats.as_ref()))

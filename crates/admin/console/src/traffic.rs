@@ -139,11 +139,14 @@ impl Traffic {
     /// statistics are unavailable.
     pub(crate) fn tiles(&self) -> Markup {
         let Some(stats) = &self.stats else { return html! { div.chart { (EmptyState::unavailable()) } } };
+        // The first and the last point are incomplete, and would look like a drop in traffic.
+        let complete = stats.points.get(1..stats.points.len().saturating_sub(1)).unwrap_or_default();
+        let trend = if complete.iter().any(|point| has_traffic(&point.figures)) { complete } else { &stats.points };
         let tile = |label, unit, measure: Measure, goal, url: Option<String>| {
             let mut tile = Tile::new(label, unit, measure(&stats.total));
             tile = tile.previous(self.previous.as_ref().and_then(measure), goal);
             if !self.is_empty() {
-                tile = tile.trend(stats.points.iter().map(|point| measure(&point.figures)));
+                tile = tile.trend(trend.iter().map(|point| measure(&point.figures)));
             }
             url.into_iter().fold(tile, |tile, url| tile.link(&url))
         };

@@ -29,7 +29,7 @@ pub(crate) fn render(origin: &str, model: Option<&str>, secret: Option<&str>) ->
         (code_block(&format!("{origin}/v1"), "base URL"))
         @if let Some(samples) = samples {
             div.sample-heading {
-                h3 { "Send a request" }
+                h3 { "Sample request" }
                 div.segments { @for (index, (language, _)) in samples.iter().enumerate() {
                     button type="button" data-sample=(language) aria-pressed=(index == 0) { (language) }
                 } }

@@ -26,12 +26,16 @@ impl<'a> NearLimits<'a> {
     }
 
     fn item(&self, entry: &QuotaListEntry, quota: &QuotaStatus) -> Markup {
-        let kind = entry.scope.split(':').next().unwrap_or_default();
+        let kind = match entry.scope.split(':').next() {
+            Some("team") => "Team",
+            Some("user") => "User",
+            _ => "API key",
+        };
         let amount = |number| quota_amount(&quota.quota, number);
         html! { li {
             div {
                 a href={ (scope_url(&entry.scope)) "?tab=limits" } { (entry.name.as_ref().unwrap_or(&entry.scope)) }
-                p.small { (kind) " " (quota_title(quota)) }
+                p.small { (kind) " · " (quota_title(quota)) }
             }
             div {
                 (amount(quota.used.saturating_add(quota.pending))) " of " (amount(quota.limit))

@@ -121,6 +121,18 @@ impl<'a> Timeline<'a> {
         values
     }
 
+    /// Returns the values for a sparkline. The current bucket is incomplete and would look like a drop, so it is
+    /// included only if there is no earlier usage.
+    pub(super) fn trend(&self, metric: Metric) -> Vec<Option<f64>> {
+        let period = &self.selection.period;
+        let mut values = self.values(metric);
+        let has_earlier = values.iter().rev().skip(1).flatten().any(|value| *value > 0.0);
+        if has_earlier && period.last_day() >= period.today {
+            values.pop();
+        }
+        values
+    }
+
     fn bucket(&self, start: Date) -> Bucket {
         let selection = self.selection;
         let time = self.time(start);

@@ -82,7 +82,7 @@ impl<'a> Report<'a> {
     fn tile(&self, totals: &[UsageGroup], metric: Metric, goal: Goal) -> Tile {
         Tile::new(metric.0, metric.1, Some(sum(totals, metric)))
             .previous(self.previous.as_deref().map(|previous| sum(previous, metric)), goal)
-            .trend(self.timeline.values(metric))
+            .trend(self.timeline.trend(metric))
     }
 
     fn spend_tiles(&self, totals: &[UsageGroup]) -> Vec<Tile> {
@@ -95,12 +95,12 @@ impl<'a> Report<'a> {
                 Some(*sum)
             });
             let tile = Tile::new("Month forecast", Unit::NanoUsd, Some(forecast as f64));
-            tiles.push(tile.note("At the current rate").trend(cumulative));
+            tiles.push(tile.note("At the daily average").trend(cumulative));
         }
         tiles.extend([REQUESTS, INPUT, OUTPUT].map(|metric| self.tile(totals, metric, Goal::Neither)));
         let tile = Tile::new("Cost per request", Unit::NanoUsd, Some(average(totals)));
         let tile = tile.previous(self.previous.as_deref().map(average), Goal::Lower);
-        tiles.push(tile.trend(self.timeline.values(per_request)));
+        tiles.push(tile.trend(self.timeline.trend(per_request)));
         tiles
     }
 

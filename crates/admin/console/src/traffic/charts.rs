@@ -50,7 +50,12 @@ impl Traffic {
     }
 
     pub(crate) fn ttft_chart(&self) -> Markup {
-        self.percentile_chart("Time to first token", |figures| &figures.ttft)
+        const TITLE: &str = "Time to first token";
+        if self.stats.as_ref().is_some_and(|stats| stats.total.ttft.count == 0) {
+            let empty = EmptyState::new(LuChartColumn, "No streams in this period", "Only streams have a first token.");
+            return html! { figure.chart { figcaption { strong { (TITLE) } } (empty) } };
+        }
+        self.percentile_chart(TITLE, |figures| &figures.ttft)
     }
 
     pub(crate) fn tokens_chart(&self) -> Markup {

@@ -42,6 +42,8 @@ pub(super) fn percent(value: f64) -> String {
 pub(super) struct Paths {
     pub(super) line: String,
     pub(super) area: String,
+    /// The points without a neighbor, which need a larger mark than the line gives them.
+    pub(super) dots: String,
 }
 
 impl Paths {
@@ -54,6 +56,9 @@ impl Paths {
             let (Some(Some(first)), Some(Some(last))) = (run.first(), run.last()) else { continue };
             let pairs: Vec<String> = run.iter().flatten().map(|(x, y)| format!("{x:.2} {y:.2}")).collect();
             let pairs = pairs.join("L");
+            if run.len() == 1 {
+                paths.dots.push_str(&format!("M{pairs}h0"));
+            }
             // The empty segment makes a single point visible as a dot.
             paths.line.push_str(&format!("M{pairs}h0"));
             paths.area.push_str(&format!("M{:.2} 100L{pairs}L{:.2} 100Z", first.0, last.0));
@@ -79,5 +84,6 @@ mod tests {
     fn a_missing_value_interrupts_the_line() {
         let paths = Paths::new(&[Some(0.0), Some(2.0), None, Some(1.0)], Axis::new(2.0, 1.0));
         assert_eq!(paths.line, "M12.50 100.00L37.50 0.00h0M87.50 50.00h0");
+        assert_eq!(paths.dots, "M87.50 50.00h0");
     }
 }

@@ -108,6 +108,7 @@ impl Chart {
                 g class=(color) {
                     @if self.kind == ChartKind::Area { path.area d=(paths.area) {} }
                     path.line d=(paths.line) {}
+                    @if !paths.dots.is_empty() { path.line.dots d=(paths.dots) {} }
                 }
             }
         } }

@@ -103,6 +103,7 @@ impl Render for Tile {
             @if !paths.line.is_empty() {
                 svg.sparkline.series-1 viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" {
                     path.area d=(paths.area) {} path.line d=(paths.line) {}
+                    @if !paths.dots.is_empty() { path.line.dots d=(paths.dots) {} }
                 }
             }
         } }
