@@ -12,9 +12,11 @@ const follow = (page, name) => page.getByRole('link', { name, exact: true }).fir
 const figure = (page, label) => page.locator(`dt:text-is("${label}") + dd`).first().innerText();
 const tile = (page, label) => page.locator(`.tile:has(.tile-label:has-text("${label}")) .tile-value`).innerText();
 
-// Submits the open dialog, and waits for the page that follows.
+// Submits a form, and waits for the page that follows.
 async function save(page, name = 'Save') {
-  await Promise.all([page.waitForEvent('load'), dialog(page).getByRole('button', { name, exact: true }).click()]);
+  await page.getByRole('button', { name, exact: true }).waitFor();
+  await page.waitForLoadState();
+  await Promise.all([page.waitForEvent('load'), press(page, name)]);
 }
 
 async function addModel({ admin, provider }, name, set = {}) {
@@ -69,6 +71,7 @@ const balanced = (name, query, prepare) => ({ name, path: `/models${query}`, set
 
 export const pages = () => [
   { name: 'models-demo', path: '/models', gateway: 'demo' },
+  { name: 'model-demo', path: '/models/gpt-5', gateway: 'demo' },
   balanced('models-aliases', '?tab=aliases'),
   balanced('model-metrics', '/llama-4?range=1h'),
   ...TABS.map(tab => balanced(`model-${tab}`, `/llama-4?tab=${tab}`)),
@@ -143,6 +146,7 @@ export const interactions = [
       assert.match(await page.locator('.target-health').innerText(), /Elevated errors.*Attempts\s+4\s+Failed\s+25%/s);
       await page.getByRole('row', { name: PROVIDER_ERROR }).getByRole('link', { name: '400' }).click();
       await page.waitForURL(/\/console\/logs\?model=measured/);
+      assert.equal(await page.locator('tbody tr').count(), 1);
     },
   },
   {
@@ -173,7 +177,7 @@ export const interactions = [
       assert.ok((await gateway.admin('GET', '/target-keys')).target_keys.some(key => key.target === 'edited'));
       await follow(page, 'Disable target edited-2');
       await save(page, 'Disable target');
-      await Promise.all([page.waitForEvent('load'), press(page, 'Enable target')]);
+      await save(page, 'Enable target');
       await follow(page, 'Delete target edited-2');
       await save(page, 'Delete target');
       assert.deepEqual((await stored()).targets.map(target => target.name), ['edited']);

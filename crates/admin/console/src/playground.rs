@@ -27,7 +27,7 @@ pub(crate) async fn page(view: &View) -> Page {
             div.chat {
                 @if !can_chat { (key_request(view, me.as_ref())) }
                 div #chat-messages role="log" aria-label="Conversation" tabindex="0" {
-                    @let note = "Requests count toward limits and budgets, and appear in the logs.";
+                    @let note = "Requests count toward your limits and budgets.";
                     (EmptyState::new(LuMessageSquare, "Start a conversation", note))
                 }
                 (composer())
@@ -90,7 +90,7 @@ fn settings(view: &View, model: Field, can_chat: bool) -> Markup {
     let efforts = [("", "Default"), ("low", "Low"), ("medium", "Medium"), ("high", "High")];
     html! { form #chat-settings method="dialog" aria-label="Chat settings" data-plain {
         (model)
-        (Field::text_area("System prompt", "system").placeholder("You are a helpful assistant."))
+        (Field::text_area("System prompt", "system").placeholder("None"))
         div.field-row {
             (number("Temperature", "temperature", "0", Some("2"), "any"))
             (number("Top P", "top_p", "0", Some("1"), "any"))

@@ -83,16 +83,19 @@ fn upstream_errors<'a>(requests: impl Iterator<Item = &'a RequestLogEntry>) -> V
     let mut rows = BTreeMap::new();
     for attempt in attempts.filter(|attempt| !attempt.fallback && attempt.outcome != "canceled") {
         let Some(error) = &attempt.error else { continue };
-        let status = attempt.status.filter(|status| *status >= 400).map(|status| status.to_string());
-        let row = rows.entry((status.clone(), &error.code)).or_insert_with(|| ErrorRow {
-            title: match (status, &error.code) {
+        let status = attempt.status.filter(|status| *status >= 400);
+        // This code replaces a missing provider code, so it does not tell errors apart.
+        let code = error.code.as_deref().filter(|code| *code != "upstream_error");
+        let row = rows.entry((status, code)).or_insert_with(|| ErrorRow {
+            title: match (status, code) {
                 (Some(status), Some(code)) => format!("{status} {code}"),
-                (status, code) => status.or_else(|| code.clone()).unwrap_or_else(|| "No code".to_owned()),
+                (Some(status), None) => format!("HTTP {status}"),
+                (None, code) => code.unwrap_or("No code").to_owned(),
             },
             is_rejection: false,
             details: error.message.clone(),
             count: 0,
-            filter: match &error.code {
+            filter: match code {
                 Some(code) => format!("error_code={}", url_segment(code)),
                 None => format!("error_message={}", url_segment(&error.message.chars().take(60).collect::<String>())),
             },

@@ -3,7 +3,7 @@
 use super::aliases;
 use super::connection::{chooser, create_dialog, selected_provider};
 use super::controls::{Step, model_url, steps};
-use super::health::OpenCircuits;
+use super::health::{Health, OpenCircuits};
 use super::pricing::PriceIndex;
 use super::providers::Provider;
 use crate::formatting::{plural, price_per_million};
@@ -11,7 +11,7 @@ use crate::layout::{Page, items};
 use crate::traffic::{ERROR_RATE, Filter, GroupTotals, P95_LATENCY, REQUESTS, with_range};
 use crate::ui::{Cell, Column, EmptyState, RangePreset, Table, Tabs, TimeRange, Tone, Unit, badge, dialog_link};
 use crate::view::View;
-use admin_api::diagnostics::stats::StatsGrouping;
+use admin_api::diagnostics::stats::{StatsFigures, StatsGrouping};
 use admin_api::models::circuits;
 use admin_api::models::definitions::{self, ModelList, ModelListEntry, ModelSummary};
 use admin_api::spend::prices::{self, ModelPrice};
@@ -69,7 +69,7 @@ async fn models_page(view: &View) -> Page {
         vec![
             Cell::text(name).display(html! { a href=(url) { (name) } (fallbacks(model)) }),
             provider_cell(model),
-            Cell::number(health as u8, "").display(html! { (health) }),
+            health_cell(health, totals.get(name)),
             totals.cell(name, Unit::Count, REQUESTS),
             totals.cell(name, Unit::Percent, ERROR_RATE),
             totals.cell(name, Unit::Microseconds, P95_LATENCY),
@@ -98,6 +98,17 @@ fn problems(list: Option<&ModelList>) -> Markup {
 
 fn fallbacks(model: &ModelSummary) -> Markup {
     html! { @if !model.fallback.is_empty() { div.small { "Falls back to " (model.fallback.join(", ")) } } }
+}
+
+/// Retries and fallbacks can keep the error rate low while many attempts fail, so a warning shows the failed attempts.
+fn health_cell(health: Health, figures: Option<&StatsFigures>) -> Cell {
+    let failed = figures.and_then(|figures| figures.attempt_error_rate).filter(|_| health == Health::ElevatedErrors);
+    Cell::number(health as u8, "").display(html! {
+        (health)
+        @if let Some(rate) = failed {
+            div.small { (Unit::Percent.format((rate * 100.0).round())) " of attempts failed" }
+        }
+    })
 }
 
 fn provider_cell(model: &ModelSummary) -> Cell {

@@ -240,7 +240,8 @@ fn dialog<'a>(view: &'a View, model: &str, call: &str, price: Option<&ModelPrice
         Some(price) if price.source == "builtin" => {
             "A built-in list price applies. Saving replaces it with a custom price."
         }
-        _ => "Without a price, requests cost $0 and budgets do not limit them.",
+        Some(_) => "The new price replaces the current price.",
+        None => "Without a price, requests cost $0 and budgets do not limit them.",
     };
     let dialog = Dialog::new(view, &format!("Set the price of {model}"), call, fields).description(description);
     if is_setup { dialog.submit_label("Save and continue").skip_to(&next) } else { dialog }

@@ -126,6 +126,7 @@ fn target_dialog<'a>(view: &'a View, model: &ModelDetails, entry: &TargetSetting
                 "This opens the target's circuit breaker. Until you enable the target again, its requests will go to "
                 "other targets or to fallback models. If there are none, the requests will be rejected."
             }
+            p.hint { "Targets of other models that have the same name will also be disabled." }
         };
         let call = format!("put /circuits/{}", url_segment(name));
         return Some(
