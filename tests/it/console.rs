@@ -153,7 +153,7 @@ async fn pages_render_without_the_database() {
     assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
     usage_rows(&app.client, 1).await;
     let admin = signed_in(&app).await;
-    let pages = ["/people", "/money", "/requests", "/changes"];
+    let pages = ["/people", "/money", "/requests", "/changes", "/models", "/models/m"];
     for page in pages {
         assert!(!admin.get(&format!("/console{page}")).await.1.contains("class=\"trouble\""), "{page}");
     }
