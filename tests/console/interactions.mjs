@@ -76,7 +76,7 @@ export const interactions = [
     async run(page) {
       await page.goto('/console/teams/search?dialog=edit');
       await page.keyboard.press('Enter');
-      await page.waitForURL(/\/console\/teams\/search$/);
+      await page.waitForURL(/\/console\/teams\/[0-9a-f]{32}$/);
     },
   },
   {

@@ -142,11 +142,12 @@ export const interactions = [
       await admin('POST', '/keys', { name: 'nightly', budget_usd: 20, expires_in_s: 600 });
       const submit = label => Promise.all([page.waitForEvent('load'), press(dialog(page), label)]);
       await page.goto('/console/keys/nightly?tab=settings&dialog=edit');
+      await dialog(page).getByLabel('Name').fill('nightly-sync');
       await dialog(page).getByLabel('Team').fill('support');
       await dialog(page).getByLabel('Other model or pattern').fill('gpt-*');
       await dialog(page).getByLabel('Expires').selectOption('Never');
       await submit('Save');
-      const key = await admin('GET', '/keys/nightly');
+      const key = await admin('GET', '/keys/nightly-sync');
       assert.deepEqual([key.team, key.models, key.expires_at], ['support', ['gpt-*'], null]);
       await follow(page, 'Enable cache');
       await submit('Enable cache');

@@ -101,7 +101,7 @@ pub(crate) async fn detail_page(view: &View, id: &str) -> Result<Page, ConsoleEr
     let live = html! { (summary(&batch)) (DangerZone::default().action("Cancel batch", effect, cancel)) };
     let dialog = (can_cancel && view.is_dialog_open("cancel")).then(|| {
         let body = html! { p { (effect) " You cannot resume a canceled batch." } (progress(&batch.request_counts)) };
-        Dialog::new(view, "Cancel this batch?", &call, body).submit_label("Cancel batch")
+        Dialog::new(view, &format!("Cancel batch {}?", batch.id), &call, body).submit_label("Cancel batch")
     });
     Ok(Page::new(TITLE, live).with_dialog(dialog))
 }

@@ -30,7 +30,7 @@ pub(crate) fn with_panel(fields: &Markup) -> Markup {
         div.preview-fields { (fields) }
         div.preview role="group" aria-labelledby="preview-title" {
             input type="hidden" name="_sure" value="yes";
-            h3 #preview-title { "Effect on recent traffic" }
+            h3 #preview-title { "If these limits had applied to recent traffic" }
             progress aria-label="Replaying recent requests" hidden {}
             div.preview-result role="status" { (idle()) }
         }
@@ -152,11 +152,17 @@ fn headline(preview: &Preview, affected: &[&KeyPreview]) -> Markup {
     html! { div.preview-headline {
         strong class=(tone) { (icon(symbol)) (text) }
         p {
-            @if changed > 0 { (Unit::Percent.format(changed as f64 * 100.0 / total as f64)) " of " } @else { "Out of " }
+            @if changed > 0 { (Unit::Percent.format(rounded_percent(changed, total))) " of " } @else { "Out of " }
             (plural(total, "request")) " since " (time(&preview.from))
             @if rejected > 0 && served > 0 { ". " (plural(served, "more request")) " served for other keys." }
         }
     } }
+}
+
+/// Returns a percentage with one decimal place, or with all of them if it would round to 0.
+fn rounded_percent(part: u64, total: u64) -> f64 {
+    let percent = part as f64 * 100.0 / total as f64;
+    if percent < 0.1 { percent } else { (percent * 10.0).round() / 10.0 }
 }
 
 fn key_item(key: &KeyPreview) -> Markup {

@@ -25,11 +25,11 @@ pub(super) fn sample_model<'a>(models: impl IntoIterator<Item = &'a CallerModel>
 pub(crate) fn render(origin: &str, model: Option<&str>, secret: Option<&str>) -> Markup {
     let samples = model.map(|model| [("curl", curl(origin, model, secret)), ("Python", python(origin, model, secret))]);
     html! { code-samples data-origin=(origin) {
-        h3 { "Base URL" }
+        p.sample-heading { "Base URL" }
         (code_block(&format!("{origin}/v1"), "base URL"))
         @if let Some(samples) = samples {
             div.sample-heading {
-                h3 { "Sample request" }
+                "Sample request"
                 div.segments { @for (index, (language, _)) in samples.iter().enumerate() {
                     button type="button" data-sample=(language) aria-pressed=(index == 0) { (language) }
                 } }
@@ -46,7 +46,7 @@ fn curl(origin: &str, model: &str, secret: Option<&str>) -> String {
     format!(
         "curl {origin}/v1/chat/completions \\\n  -H \"Authorization: Bearer {}\" \\\n  \
          -H \"Content-Type: application/json\" \\\n  \
-         -d '{{\"model\": {model}, \"messages\": [{{\"role\": \"user\", \"content\": \"Hello\"}}]}}'",
+         -d '{{\n    \"model\": {model},\n    \"messages\": [{{\"role\": \"user\", \"content\": \"Hello\"}}]\n  }}'",
         secret.unwrap_or("$TOKLIGENCE_API_KEY")
     )
 }
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_model_name_cannot_end_its_quotes() {
-        assert!(curl("", "a'; rm \"b", None).contains(r#"'{"model": "a'\''; rm \"b", "#));
+        assert!(curl("", "a'; rm \"b", None).contains(r#""model": "a'\''; rm \"b","#));
         assert!(python("", "a\"b", None).contains(r#"model="a\"b","#));
     }
 }

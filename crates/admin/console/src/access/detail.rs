@@ -3,7 +3,7 @@
 use super::parts::{can_change, can_manage, date, dialog_button, owner_link, status_badge};
 use super::{cache, dialogs, limit_dialogs, limits, list, settings};
 use crate::admin::ConsoleError;
-use crate::formatting::time;
+use crate::formatting::{money, rate_limits, time};
 use crate::layout::Page;
 use crate::shell::role_title;
 use crate::tenant::{Tenant, TenantKind};
@@ -99,7 +99,7 @@ async fn dialog<'a>(view: &'a View, tenant: &Tenant) -> Option<Dialog<'a>> {
 fn summary(view: &View, tenant: &Tenant) -> Markup {
     let link = |kind, id: &Option<String>, name: &Option<String>| owner_link(kind, id.as_deref(), name.as_deref());
     let text = |text: &str| html! { (text) };
-    let facts = match tenant {
+    let mut facts = match tenant {
         Tenant::Key(key) => vec![
             ("Key", Some(html! { code { (key.prefix) "…" } })),
             ("Team", link(TenantKind::Team, &key.team_id, &key.team)),
@@ -115,6 +115,9 @@ fn summary(view: &View, tenant: &Tenant) -> Markup {
         ],
         Tenant::Team(_) => vec![("Created", Some(text(&date(view, tenant.created_at()))))],
     };
+    let limits = tenant.limits();
+    facts.push(("Monthly budget", (limits.budget_nano_usd > 0).then(|| text(&money(limits.budget_nano_usd)))));
+    facts.push(("Rate limits", rate_limits(|name| limits.get(name)).as_deref().map(text)));
     let noun = tenant.kind().name();
     html! {
         ul.access-facts {
@@ -133,11 +136,16 @@ async fn usage(view: &View, tenant: &Tenant, range: &TimeRange<'_>) -> Markup {
     let filter = Filter { key, user, team, ..Filter::default() };
     let (traffic, limits) =
         tokio::join!(Traffic::fetch(view, range, &filter, Some(by)), LimitCharts::fetch(view, range, &filter));
+    if traffic.stats.is_none() || traffic.is_empty() {
+        return html! { (traffic) };
+    }
     html! {
-        (traffic)
-        @if limits.stats.is_some() && !limits.is_empty() && !traffic.is_empty() {
-            h2 { "Usage against limits" }
-            (limits)
+        (traffic.tiles())
+        div.charts { (traffic.requests_chart()) (traffic.spend_chart()) }
+        @if limits.stats.is_some() && !limits.is_empty() { h2 { "Usage against limits" } (limits) }
+        h2 { "Performance" }
+        div.charts {
+            (traffic.latency_chart()) (traffic.ttft_chart()) (traffic.tokens_chart()) (traffic.rejections_chart())
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::fields;
 use super::parts::date;
+use crate::navigation::scope_url;
 use crate::shell::role_title;
 use crate::tenant::{Tenant, TenantKind};
 use crate::ui::{Dialog, Field};
@@ -62,7 +63,12 @@ pub(super) async fn edit<'a>(view: &'a View, tenant: &Tenant) -> Dialog<'a> {
         Tenant::User(user) => user_fields(view, user).await,
         Tenant::Team(team) => team_fields(view, team).await,
     };
-    let fields = html! { (Field::input("Name", "name").current(Some(tenant.name())).required()) (rest) };
+    let fields = html! {
+        // The page's URL can contain the old name.
+        input type="hidden" name="_then" value={ (scope_url(&tenant.scope())) (view.query_with(&[])) };
+        (Field::input("Name", "name").current(Some(tenant.name())).required())
+        (rest)
+    };
     Dialog::new(view, &format!("Edit {}", tenant.kind().name()), &format!("patch {}", tenant.address()), fields)
 }
 

@@ -59,8 +59,8 @@ pub(super) fn models(member: &str, mut names: Vec<String>, current: Option<&[Str
     html! { div.model-choice {
         (field)
         input name={ (member) ":items" } aria-label="Other model or pattern" autocomplete="off"
-            placeholder="Other model or pattern, e.g. gpt-*";
-        p.hint { "Select none to allow all models." }
+            placeholder="Other model or pattern, e.g. gpt-*" pattern="[^,]*" title="Enter one model or pattern.";
+        p.hint { "Select none to allow all models" @if member == "models" { " that the team can use" } "." }
     } }
 }
 

@@ -2,7 +2,7 @@
 
 use super::dialogs;
 use super::limit_names::quota_label;
-use super::parts::{can_manage, date, owner_link, status_badge};
+use super::parts::{can_manage, date, default_models, owner_link, status_badge};
 use crate::chart::gauge;
 use crate::formatting::{cost, count, money, quota_amount, rate_limits};
 use crate::layout::Page;
@@ -19,7 +19,7 @@ use maud::{Markup, html};
 const NAME: Column = Column::text("Name").sortable("name");
 const STATUS: Column = Column::text("Status").sortable("status");
 const TEAM: Column = Column::text("Team").sortable("team");
-const SPEND: Column = Column::number("Month's spend / budget").sortable("spend");
+const SPEND: Column = Column::number("Monthly spend / budget").sortable("spend");
 const RATES: Column = Column::number("RPM / TPM").sortable("rpm");
 const MODELS: Column = Column::text("Models");
 const CREATED: Column = Column::text("Created").sortable("created");
@@ -122,7 +122,7 @@ fn row(view: &View, tenant: &Tenant) -> Vec<Cell> {
             key_owner_cell(key),
             spend,
             rates,
-            models_cell(&key.models),
+            models_cell(&key.models, default_models(key)),
             Cell::optional(key.last_used_on.as_deref()),
             Cell::optional(key.expires_at.as_ref().map(|at| date(view, at)).as_deref()),
         ],
@@ -133,7 +133,7 @@ fn row(view: &View, tenant: &Tenant) -> Vec<Cell> {
             let email = email.as_ref().map(|email| html! { (email) });
             vec![name(email), status, team, Cell::text(role_title(role)), spend, rates, created]
         }
-        Tenant::Team(team) => vec![name(None), status, spend, rates, models_cell(&team.member_models), created],
+        Tenant::Team(team) => vec![name(None), status, spend, rates, models_cell(&team.member_models, "All"), created],
     }
 }
 
@@ -179,9 +179,9 @@ fn rates_cell(tenant: &Tenant) -> Cell {
     })
 }
 
-fn models_cell(models: &[String]) -> Cell {
+fn models_cell(models: &[String], default: &str) -> Cell {
     Cell::markup(html! { @match models {
-        [] => span.quiet { "All" },
+        [] => span.quiet { (default) },
         [first, others @ ..] => span title=(models.join(", ")) {
             (first) @if !others.is_empty() { span.quiet { " +" (others.len()) } }
         },

@@ -34,7 +34,7 @@ const MODEL_COLUMNS: [Column; 7] = [
     Column::text("Model").sortable("name"),
     Column::number("Input ($ per 1M)"),
     Column::number("Output ($ per 1M)"),
-    Column::number("Month's requests").sortable("requests"),
+    Column::number("Requests this month").sortable("requests"),
     Column::number("Errors").sortable("errors"),
     Column::number("Tokens").sortable("tokens"),
     Column::number("Spend").sortable("spend"),

@@ -4,6 +4,7 @@ use crate::navigation::scope_url;
 use crate::tenant::{Tenant, TenantKind};
 use crate::ui::{Tone, badge};
 use crate::view::View;
+use admin_api::access::keys::ApiKey;
 use base::clock::wall_us;
 use jiff::Timestamp;
 use maud::{Markup, html};
@@ -27,6 +28,11 @@ pub(super) fn status_badge(tenant: &Tenant) -> Markup {
         _ if tenant.is_suspended() => badge(Tone::Warning, "Suspended"),
         _ => badge(Tone::Success, "Active"),
     }
+}
+
+/// Describes the models that a key without its own list can use.
+pub(super) fn default_models(key: &ApiKey) -> &'static str {
+    if key.team_id.is_some() { "Same as team" } else { "All" }
 }
 
 /// Renders a link to the page of a user or team, if there is one.

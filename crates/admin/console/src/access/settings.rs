@@ -1,7 +1,7 @@
 //! The Settings tab of a key, user or team, which ends with the danger zone.
 
 use super::cache;
-use super::parts::{can_change, card, dialog_button, list_or, owner_link, value_or};
+use super::parts::{can_change, card, default_models, dialog_button, list_or, owner_link, value_or};
 use crate::admin::url_segment;
 use crate::formatting::time;
 use crate::layout::button;
@@ -38,7 +38,7 @@ fn specific_rows(tenant: &Tenant) -> Vec<(&'static str, Markup)> {
         Tenant::Key(key) => vec![
             ("Team", link(TenantKind::Team, &key.team_id, &key.team)),
             ("User", link(TenantKind::User, &key.user_id, &key.user)),
-            ("Allowed models", list_or(&key.models, "All")),
+            ("Allowed models", list_or(&key.models, default_models(key))),
             ("Scopes", list_or(&key.scopes, "All model endpoints")),
             ("Priority", html! { (key.priority) " (" (key.tier) " tier)" }),
             ("Allowed IP addresses", list_or(&key.allowed_ips, "Any")),

@@ -15,6 +15,7 @@ function showError(form, message, name) {
   (field?.querySelector('.field-error') ?? form.querySelector('output')).replaceChildren(...parts);
   const control = field?.querySelector('input, select, textarea');
   control?.setAttribute('aria-invalid', 'true');
+  control?.closest('details')?.setAttribute('open', '');
   control?.focus();
 }
 
