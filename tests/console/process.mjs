@@ -27,6 +27,10 @@ export async function startProgram(bin, name, args, readyFile) {
   let log = '';
   child.stderr.on('data', chunk => { log += chunk; });
   const closed = new Promise(done => { child.once('close', done); });
+  // Any other exit is a failure of the program.
+  child.once('close', (code, signal) => {
+    if (signal !== 'SIGKILL') console.log(`${name} exited with ${signal ?? code}:\n${log}`);
+  });
   const stop = async () => {
     kill();
     process.off('exit', kill);
@@ -37,7 +41,7 @@ export async function startProgram(bin, name, args, readyFile) {
   try {
     await once(child, 'spawn');
     const ready = await waitFor(`${name} to start`, () => {
-      if (child.exitCode !== null) throw new Error(`${name} exited:\n${log}`);
+      if (child.exitCode !== null) throw new Error(`${name} did not start.`);
       return read(readyFile);
     }, 240_000);
     return { ready, read, stop };

@@ -30,7 +30,7 @@ function inspect(page, url) {
     return {
       html,
       status: response.status,
-      notices: all('.trouble', notice => notice.textContent),
+      notices: all('#live > .trouble', notice => notice.textContent),
       tabs: all('.tabs a:not([aria-current])', tab => tab.getAttribute('href')),
       buttons: all('.button, button', button => button.textContent.trim()),
       calls: all('[name=_call]', input => input.value),

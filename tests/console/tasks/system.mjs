@@ -7,6 +7,8 @@ const choose = (page, name) => dialog(page).getByRole('radio', { name: new RegEx
 const row = (page, text) => page.locator('tbody tr').filter({ hasText: text });
 
 async function submit(page, name) {
+  await dialog(page).waitFor();
+  await page.waitForLoadState();
   await Promise.all([page.waitForEvent('load'), dialog(page).getByRole('button', { name, exact: true }).click()]);
 }
 
@@ -48,6 +50,8 @@ export const pages = () => [
   { name: 'guardrails-add', path: '/guardrails?dialog=create' },
   { name: 'guardrails-settings', path: '/guardrails?tab=settings' },
   { name: 'guardrails-test', path: '/guardrails?tab=test', prepare: testSample },
+  { name: 'alerts-active', path: '/alerts', gateway: 'demo' },
+  { name: 'guardrails-demo', path: '/guardrails', gateway: 'demo' },
   { name: 'denied', path: '/cluster', as: 'finance', status: 403, only: 'light' },
 ];
 
@@ -134,7 +138,7 @@ export const interactions = [
       await page.getByLabel('Sample text').fill('<b>Blue Sky</b>');
       await testSample(page);
       assert.match(await page.locator('[data-result]').innerText(), /Blocked by projects\s+<b>Blue Sky<\/b>/);
-      await page.getByRole('link', { name: 'projects' }).click();
+      await page.getByRole('link', { name: 'projects', exact: true }).click();
       await page.getByRole('link', { name: 'Add override' }).click();
       await field(page, 'Scope').fill('team:legal');
       await submit(page, 'Add override');
@@ -156,8 +160,7 @@ export const interactions = [
       await dialog(page).getByLabel(/^Type/).selectOption('Presidio');
       await field(page, 'Service URL').fill(webhook.url);
       await submit(page, 'Add guardrail');
-      await page.getByRole('link', { name: 'people' }).click();
-      await page.getByRole('link', { name: 'Edit guardrail' }).click();
+      await page.getByLabel('Edit people').click();
       await field(page, 'Timeout (ms)').fill('2500');
       await submit(page, 'Save');
       const { kind, service, modes } = (await admin('GET', '/firewall')).rules.find(rule => rule.name === 'people');

@@ -21,13 +21,13 @@ pub(crate) fn check_access(view: &View, page: Page) -> Result<Page, ConsoleError
 }
 
 pub(crate) fn render(view: &View, error: &ConsoleError) -> Response {
-    let (title, symbol, advice) = match error.status {
-        StatusCode::NOT_FOUND => ("Not found", LuSearchX, "Check the address, or use the menu to find the page."),
-        StatusCode::FORBIDDEN => ("Access denied", LuLock, "If you need this page, contact an administrator."),
-        status if status.is_server_error() => ("Page unavailable", LuCloudOff, "Reload the page to try again."),
-        _ => ("Request failed", LuSearchX, "Correct the address and try again."),
+    let (title, symbol, summary) = match error.status {
+        StatusCode::NOT_FOUND => ("Not found", LuSearchX, "This page does not exist"),
+        StatusCode::FORBIDDEN => ("Access denied", LuLock, "You do not have access to this page"),
+        status if status.is_server_error() => ("Page unavailable", LuCloudOff, "This data is unavailable right now"),
+        _ => ("Request failed", LuSearchX, "This address is not valid"),
     };
-    let message = EmptyState::new(symbol, &error.message, advice)
+    let message = EmptyState::new(symbol, summary, &error.message)
         .action(html! { a.button href="/console" { "Go to the home page" } });
     let page = Page::new(title, html! { div.data-table.error-page { (message) } }).refresh_every(0);
     (error.status, layout::full_page(view, page)).into_response()

@@ -12,7 +12,7 @@ pub(crate) use sample::test_result;
 
 use crate::formatting::{count, or_dash};
 use crate::layout::{Page, items};
-use crate::ui::{Cell, Column, RangePreset, Table, Tabs, TimeRange, dialog_link};
+use crate::ui::{Cell, Column, RangePreset, Table, Tabs, TimeRange, Tone, badge, dialog_link, icon};
 use crate::view::View;
 use admin_api::guardrails::rules::{self, Guardrail, GuardrailList};
 use admin_api::guardrails::stats::GuardrailStats;
@@ -24,12 +24,13 @@ use std::collections::BTreeMap;
 /// The last tab is for the roles that can make changes.
 const TABS: [(&str, &str); 4] =
     [("rules", "Guardrails"), ("matches", "Matches"), ("settings", "Settings"), ("test", "Test")];
-const COLUMNS: [Column; 5] = [
+const COLUMNS: [Column; 6] = [
     Column::text("Guardrail").sortable("name"),
     Column::text("Type").sortable("type"),
     Column::text("Mode").sortable("mode"),
     Column::text("Scope"),
     Column::number("Matches").sortable("matches"),
+    Column::number("Actions"),
 ];
 /// The built-in guardrails that are listed before the national ID numbers.
 const COMMON: [&str; 8] =
@@ -59,6 +60,7 @@ async fn list_tab(view: &View) -> Page {
     };
     let enabled = rules.iter().filter(|rule| labels::is_enabled(rule)).count();
     let rows = list.as_ref().map(|list| rows(list, stats.as_ref()));
+    let columns = &COLUMNS[..COLUMNS.len() - usize::from(!can_edit)];
     let content = html! {
         @if let Some(list) = &list { (node_notices(list)) }
         (matches::tiles(list.as_ref().map(|_| enabled), stats.as_ref()))
@@ -69,7 +71,7 @@ async fn list_tab(view: &View) -> Page {
             }
             a.button href=(view.url_with(&[("dialog", "all")])) data-opens="all" { "Monitor all guardrails" }
         } }
-        (Table::new(view, "Guardrails", &COLUMNS, rows).searchable("Search guardrails"))
+        (Table::new(view, "Guardrails", columns, rows).searchable("Search guardrails"))
     };
     let dialog = match &list {
         Some(list) if view.is_dialog_open("create") => Some(dialogs::create(view, list).await),
@@ -101,16 +103,26 @@ fn rows(list: &GuardrailList, stats: Option<&GuardrailStats>) -> Vec<Vec<Cell>> 
 
 fn row(rule: &Guardrail, found: Option<u64>) -> Vec<Cell> {
     let title = labels::title(rule);
+    let (category, symbol) = labels::category(rule);
     let mode = labels::default_mode(rule);
     let overrides = rule.modes.get(1..).unwrap_or_default();
     vec![
-        Cell::text(&format!("{title} {}", rule.name)).display(html! {
-            a href=(labels::url(&rule.name)) { (title) }
-            div.small { @if rule.kind == "built_in" { code { (rule.name) } } @else { (labels::description(rule)) } }
-            @if labels::is_unreachable(rule) { div.small.bad { "The service is not responding." } }
-        }),
-        Cell::text(labels::type_name(&rule.kind)),
-        Cell::text(labels::mode_name(mode)).display(labels::mode_badge(mode)),
+        Cell::text(&format!("{title} {}", rule.name)).display(html! { div.cell-with-icon {
+            span.cell-icon { (icon(symbol)) }
+            div {
+                a href=(labels::url(&rule.name)) { (title) }
+                div.small {
+                    @if rule.kind == "built_in" { code { (rule.name) } } @else { (labels::description(rule)) }
+                }
+                @if labels::is_unreachable(rule) { div.small.bad { "The service is not responding." } }
+            }
+        } }),
+        Cell::text(category),
+        if mode == "disabled" && labels::is_enabled(rule) {
+            Cell::text("Overrides only").display(badge(Tone::Info, "Overrides only"))
+        } else {
+            Cell::text(labels::mode_name(mode)).display(labels::mode_badge(mode))
+        },
         Cell::markup(html! {
             @if mode != "disabled" { div { "All requests" } } @else if overrides.is_empty() { span.missing { "–" } }
             @for one in overrides.iter().take(3) {
@@ -119,5 +131,8 @@ fn row(rule: &Guardrail, found: Option<u64>) -> Vec<Cell> {
             @if overrides.len() > 3 { div.small { (overrides.len() - 3) " more" } }
         }),
         found.map_or_else(|| Cell::optional(None), |found| Cell::number(found, &count(found))),
+        Cell::markup(html! { div.cell-actions {
+            a.button href={ (labels::url(&rule.name)) "?dialog=edit" } aria-label={ "Edit " (rule.name) } { "Edit" }
+        } }),
     ]
 }

@@ -216,12 +216,3 @@ pub(crate) fn button(view: &View, call: &str, fields: &[(&str, &str)], name: &st
         },
     )
 }
-
-/// Renders a text input named `name` with its `label`. `hint` is the placeholder text.
-pub(crate) fn field(label: &str, name: &str, hint: &str) -> Markup {
-    html! { label { (label) input name=(name) placeholder=(hint) autocomplete="off"; } }
-}
-
-pub(crate) fn required_field(label: &str, name: &str, hint: &str) -> Markup {
-    html! { label { (label) input name=(name) placeholder=(hint) autocomplete="off" required; } }
-}

@@ -121,7 +121,7 @@ fn type_fields(kind: &str) -> Markup {
 }
 
 fn add_dialog<'a>(view: &'a View, all: &[AlertDestination]) -> Dialog<'a> {
-    let name = Field::input("Name", "_of").required().hint("Use letters, digits, - and _, e.g. ops-channel.");
+    let name = Field::input("Name", "_of").required().hint("Use letters, digits, hyphens and underscores.");
     let fields = html! {
         (unique_name(name, all.iter().map(|destination| destination.name.as_str())))
         (type_fields("slack"))

@@ -77,7 +77,7 @@ pub(crate) async fn page(view: &View, name: &str) -> Result<Page, ConsoleError> 
 
 fn settings_list(rule: &Guardrail) -> Markup {
     html! { dl.property-card {
-        dt { "Mode" } dd { (labels::mode_badge(labels::default_mode(rule))) }
+        dt { "Default mode" } dd { (labels::mode_badge(labels::default_mode(rule))) }
         dt { "Name" } dd { code { (rule.name) } }
         dt { "Type" } dd { (labels::type_name(&rule.kind)) }
         dt { "Scans" } dd { (labels::name_in(&labels::DIRECTIONS, &rule.looks_at)) }

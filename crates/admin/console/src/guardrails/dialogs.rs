@@ -89,7 +89,7 @@ pub(super) async fn create<'a>(view: &'a View, list: &GuardrailList) -> Dialog<'
     let types = if view.is_root() { &TYPES[..] } else { &TYPES[..EXTERNAL_START] };
     let kinds: Vec<&str> = types.iter().map(|(kind, _)| *kind).collect();
     let (custom, external) = kinds.split_at(EXTERNAL_START);
-    let name = Field::input("Name", "_of").required().hint("Use lowercase letters, digits and _.");
+    let name = Field::input("Name", "_of").required().hint("Use lowercase letters, digits and underscores.");
     let fields = html! {
         (unique_name(name, list.rules.iter().map(|rule| rule.name.as_str()).chain(["all"])))
         (Field::select("Type", "_type", types))

@@ -3,6 +3,8 @@
 use crate::admin::url_segment;
 use crate::ui::{Tone, badge};
 use admin_api::guardrails::rules::{Guardrail, GuardrailScope};
+use icondata_core::IconData;
+use icondata_lu::{LuBraces, LuContact, LuCreditCard, LuIdCard, LuKeyRound, LuPlug, LuShieldAlert};
 use maud::Markup;
 
 /// The value, name and effect of each mode.
@@ -53,6 +55,19 @@ pub(super) fn title(rule: &Guardrail) -> String {
 
 pub(super) fn type_name(kind: &str) -> &str {
     if kind == "built_in" { "Built-in" } else { name_in(&TYPES, kind) }
+}
+
+/// Returns the name and the icon of a guardrail's category.
+pub(super) fn category(rule: &Guardrail) -> (&str, &'static IconData) {
+    match rule.name.as_str() {
+        _ if rule.service.is_some() => (type_name(&rule.kind), LuPlug),
+        _ if rule.kind != "built_in" => (type_name(&rule.kind), LuBraces),
+        "email" | "end_user" | "phone" | "phone_digits" | "ip_address" => ("Personal data", LuContact),
+        "card" | "iban" => ("Financial data", LuCreditCard),
+        "api_key" | "api_key_named" | "private_key" => ("Secret", LuKeyRound),
+        "prompt_injection" => ("Attack", LuShieldAlert),
+        _ => ("National ID", LuIdCard),
+    }
 }
 
 /// Returns the mode for the requests that no override applies to.

@@ -249,7 +249,9 @@ impl Render for Table<'_> {
                             }
                         } } }
                     } }
-                    (self.footer(page, total))
+                    @if self.search_hint.is_some() || total > PAGE_SIZE || !self.is_complete() {
+                        (self.footer(page, total))
+                    }
                 } @else if total > 0 {
                     (EmptyState::new(LuInbox, "This page is empty", "The list has fewer pages.")
                         .action(html! { a.button href=(self.url(&[])) { "Go to the first page" } }))
