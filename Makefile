@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring tracing manifests ci clean console-check
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds conformance frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring tracing manifests ci clean console-check console-short
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -210,10 +210,13 @@ docs: ## Build the manual as a searchable site in target/docs (needs mdbook)
 docs-reference: ## Regenerate the manual's reference pages from the code
 	UPDATE_DOCS=1 $(CARGO) test --workspace --lib --bins --test it -- reference the_manuals_table
 
-screenshots: ## Retake the manual's screenshots of the console
-	SCREENSHOTS=$(CURDIR)/target/screenshots $(CARGO) test -p tokligence-node --test it -- console::every_page_fits_its_window
-	cp target/screenshots/now.png docs/images/overview.png
-	cp target/screenshots/key.png docs/images/key.png
+screenshots: ## Retake the manual's screenshots of the console (needs npm and Chromium)
+	@CARGO="$(CARGO)" ONLY='^manual-' OUT=target/screenshots sh tests/console/run.sh
+	for name in overview logs model; do cp target/screenshots/manual-$$name-light.png docs/images/$$name.png; done
+
+# Uses the programs that `make test` has built.
+console-short:
+	@BIN="$${CARGO_TARGET_DIR:-target}/debug" ONLY='task: |role: |^(overview|logs|keys|model)-phone' sh tests/console/run.sh
 
 console-check: ## Screenshot every console page and check it with axe-core (needs npm and Chromium; ONLY=regex)
 	@CARGO="$(CARGO)" sh tests/console/run.sh
@@ -233,7 +236,7 @@ clippy: ## Lint the Rust code
 clippy-sabotage: ## Lint the deliberate defects that `make jepsen-self-test` enables
 	$(CARGO) clippy -p tokligence-node --features sabotage -- -D warnings
 
-lint-scripts: ## Lint and type-check the Python and shell scripts
+lint-scripts: ## Lint the Python, shell and JavaScript files
 	@sh tests/lint/run.sh
 
 deny: ## Check dependency bans, licenses and sources (ADVISORIES=1 also downloads and checks security advisories)

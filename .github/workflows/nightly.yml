@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [sdk, agents, frameworks, clouds, admin-client, clippy-sabotage, doc-tests]
+        suite: [sdk, agents, frameworks, clouds, admin-client, clippy-sabotage, doc-tests, console-check]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

@@ -1,15 +1,17 @@
 #!/bin/sh
-# Runs ruff, mypy and shellcheck on every script that is not listed in unlinted.txt.
+# Runs ruff, mypy and shellcheck on every script that is not listed in unlinted.txt, and oxlint on the console's
+# JavaScript.
 set -eu
 cd "$(dirname "$0")/../.."
 
-if ! command -v shellcheck >/dev/null; then
-    echo "This needs ShellCheck. Run 'make services', or install it with your package manager." >&2
+if ! command -v shellcheck >/dev/null || ! command -v npm >/dev/null; then
+    echo "This needs ShellCheck and npm. Install them with your package manager." >&2
     exit 2
 fi
 tools=$PWD/target/lint
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
 "$tools/bin/pip" install --quiet --disable-pip-version-check ruff==0.17.8 mypy==2.5.0
+npm install --prefix "$tools" --no-audit --no-fund --loglevel error oxlint@1.99.0 >/dev/null
 
 # Prints the scripts with the given file extension.
 scripts() {
@@ -18,6 +20,8 @@ scripts() {
 }
 
 scripts sh | xargs shellcheck
+"$tools/node_modules/.bin/oxlint" --deny-warnings --allow no-useless-spread \
+    tests/console crates/admin/console/src/assets
 scripts py | xargs "$tools/bin/ruff" check --quiet --no-cache --line-length 120
 # Scripts import their neighbors by file name, so each folder is checked separately. Third-party packages are not
 # installed here; the make target that runs a folder's scripts checks their use. An unlinted script provides types
