@@ -87,7 +87,7 @@ export const interactions = [
       await page.goto('/console/logs');
       await selectFilter(page, 'Outcome', 'Rejected');
       await selectFilter(page, 'API key', 'research-prod');
-      assert.equal(await rows(page).count(), 2);
+      assert.equal(await rows(page).filter({ hasText: '6 requests per day (key:research-prod)' }).count(), 2);
       await rows(page).first().click();
       assert.match(await page.locator('.why').innerText(), /limit of 6 requests per day/);
       await page.getByRole('heading', { name: 'Keys that used the limit' }).waitFor();

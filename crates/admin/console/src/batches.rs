@@ -34,11 +34,12 @@ pub(crate) async fn page(view: &View) -> Page {
 fn row(batch: &BatchSummary) -> Vec<Cell> {
     let (tone, label) = status(batch);
     let BatchRequestCounts { total, completed, failed } = batch.request_counts;
+    let prefix = batch.id.split('_').next().unwrap_or_default();
     let suffix = batch.id.get(batch.id.len().saturating_sub(8)..).unwrap_or(&batch.id);
     let cost = batch.tokligence.cost_nano_usd;
     let url = format!("/console/batches/{}", url_segment(&batch.id));
     vec![
-        Cell::markup(html! { a href=(url) { code { "batch_…" (suffix) } } }),
+        Cell::markup(html! { a href=(url) { code { (prefix) "_…" (suffix) } } }),
         Cell::text(label).display(badge(tone, label)),
         Cell::number((completed + failed) * 1_000 / total.max(1), "").display(progress(&batch.request_counts)),
         Cell::text(&batch.model),

@@ -102,17 +102,6 @@ fn shares_table(shares: &[LimitShare]) -> Markup {
     table(&["Key", "Requests", "Share of the limit"], true, &shares.iter().map(row).collect::<Vec<_>>(), &html! {})
 }
 
-/// Renders the search form in which a user enters a request ID or time to see why the request was rejected or delayed.
-/// The form submits to `page`, and `id` prefills its input.
-pub(crate) fn search_form(page: &str, id: Option<&str>) -> Markup {
-    html! {
-        form.row method="get" action=(page) data-plain {
-            label { "Request ID or time" input name="why" placeholder="req_… or yesterday at 14:10" value=[id]; }
-            button { "Explain" }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,9 +1,10 @@
 //! The endpoint that lists the audit log.
 
-use crate::{Endpoint, NoBody, Tag};
+use crate::{Endpoint, NoBody, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 const TAG: Tag = Tag { name: "Audit log", description: "See who changed what, and when." };
 
@@ -44,6 +45,9 @@ pub struct ListAuditQuery {
     /// The exclusive end of the time range.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
+    /// Whether to include `names` in each entry.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub names: bool,
 }
 
 /// One page of the audit log.
@@ -80,4 +84,7 @@ pub struct AuditEntry {
     pub name: Option<String>,
     /// The values that were set, which depend on the action.
     pub detail: Value,
+    /// The current names of the users and teams that `detail` refers to, by ID. They are included only on request.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub names: BTreeMap<String, String>,
 }

@@ -6,12 +6,14 @@ use crate::error::AdminError;
 use admin_api::access::audit::{AuditEntry, AuditLog, ListAuditQuery};
 use axum::extract::State;
 use ledger::model::{Scope, ScopeKind};
+use serde_json::Value;
 use store::audit_filter::AuditFilter;
 use store::format::rfc3339;
 use store::identity::{AuditEvent, KeyRef, OwnerRef, PAGE_SIZE, StoreError, parse_id};
 
 pub(super) async fn list(State(admin): State<Admin>, input: Input<ListAuditQuery>) -> Outcome<AuditLog> {
-    let ListAuditQuery { before, limit, actor, action, target_kind, target, from, to } = input.query()?;
+    let ListAuditQuery { before, limit, actor, action, target_kind, target, from, to, names: has_names } =
+        input.query()?;
     let from_us = relative_time::read_instant(&admin, from.as_deref(), "from")?;
     let to_us = relative_time::read_instant(&admin, to.as_deref(), "to")?;
     if from_us.zip(to_us).is_some_and(|(from_us, to_us)| from_us >= to_us) {
@@ -23,13 +25,26 @@ pub(super) async fn list(State(admin): State<Admin>, input: Input<ListAuditQuery
     };
     let filter = AuditFilter { actor, action, target_kind, target, target_ids, from_us, to_us };
     let (events, next) = admin.identity.audit_events(filter, before, limit.unwrap_or(PAGE_SIZE.into())).await?;
-    let scopes: Vec<_> = events.iter().filter_map(|event| scope_by_id(&event.target_name)).collect();
+    let owners = |detail: &Value| if has_names { owners_in(detail) } else { Vec::new() };
+    let scopes =
+        events.iter().flat_map(|event| owners(&event.detail).into_iter().chain(scope_by_id(&event.target_name)));
+    let scopes: Vec<_> = scopes.collect();
     let names = admin.identity.names(&scopes).await;
     let entry = |AuditEvent { id, at, actor, action, target_kind, target_id, target_name, detail }| {
         let name = scope_by_id(&target_name).and_then(|scope| names.get(&scope)).cloned();
-        AuditEntry { id, at: rfc3339(at), actor, action, target_kind, target_id, target_name, name, detail }
+        let named = |scope: Scope| Some((hex::encode(scope.id), names.get(&scope)?.clone()));
+        let names = owners(&detail).into_iter().filter_map(named).collect();
+        AuditEntry { id, at: rfc3339(at), actor, action, target_kind, target_id, target_name, name, detail, names }
     };
     Ok(Reply::ok(&AuditLog { events: events.into_iter().map(entry).collect(), next }))
+}
+
+/// Returns the users and teams that an entry's details specify, before and after the change.
+fn owners_in(detail: &Value) -> Vec<Scope> {
+    let fields = [("user", ScopeKind::User), ("team", ScopeKind::Team)];
+    let owners =
+        |values: &Value| fields.map(|(name, kind)| Some(Scope { kind, id: parse_id(values[name].as_str()?)? }));
+    [detail, &detail["before"]].into_iter().flat_map(owners).flatten().collect()
 }
 
 /// Returns the IDs of the key, the user and the team that have this name or ID.

@@ -46,7 +46,9 @@ fn fields(value: &Value) -> Fields<'_> {
 
 fn is_unset(name: &str, value: &Value) -> bool {
     let is_limit = Limits::NAMES.contains(&name) || name == "concurrent" || name.contains("tokens_per_");
-    value.is_null() || *value == "" || value.as_array().is_some_and(Vec::is_empty) || is_limit && *value == 0
+    // Without a price for cached input, the input price applies.
+    let is_optional = is_limit || name == "cached_input_nano_usd_per_1k";
+    value.is_null() || *value == "" || value.as_array().is_some_and(Vec::is_empty) || is_optional && *value == 0
 }
 
 /// Returns the label of a field and its formatted value.
@@ -65,6 +67,7 @@ fn describe(name: &str, value: &Value, detail: &Value) -> (String, String) {
     let word = |word: &str| match word {
         "rpm" | "rps" | "tpm" | "url" | "id" | "api" | "ttl" => word.to_uppercase(),
         "ips" => "IPs".to_owned(),
+        "dialect" => "API format".to_owned(),
         word => word.to_owned(),
     };
     let mut label = label.split(' ').map(word).collect::<Vec<_>>().join(" ");
@@ -85,7 +88,15 @@ fn change(name: &str, before: Option<&Value>, after: &Value, detail: &Value) -> 
 
 /// Returns the changes that an audit entry records.
 pub(super) fn in_entry(entry: &AuditEntry) -> Vec<Change> {
-    let detail = &entry.detail;
+    let mut detail = entry.detail.clone();
+    for path in ["/user", "/team", "/before/user", "/before/team"] {
+        if let Some(owner) = detail.pointer_mut(path)
+            && let Some(name) = owner.as_str().and_then(|id| entry.names.get(id))
+        {
+            *owner = name.as_str().into();
+        }
+    }
+    let detail = &detail;
     let before = fields(&detail["before"]);
     let mut after = fields(detail);
     let is_suspended = Value::Bool(!detail["suspended_at"].is_null());
@@ -121,13 +132,16 @@ pub(super) fn between(before: &Value, after: &Value) -> Vec<Change> {
 
 /// Renders the first changes for a table cell.
 pub(super) fn summary(changes: &[Change]) -> Markup {
+    // A value whose earlier value is unknown may not have changed, so it is not shown next to certain changes.
+    let certain = changes.iter().take_while(|change| change.before.is_some()).count();
+    let shown = if certain > 0 { certain } else { changes.len() }.min(SUMMARY_MAX);
     html! { @if changes.is_empty() { span.missing { "–" } } @else { div.change-summary {
-        @for change in changes.iter().take(SUMMARY_MAX) { span {
+        @for change in &changes[..shown] { span {
             (change.label) " "
             @if let Some(before) = &change.before { del { (before) } " → " ins { (change.after) } }
             @else { b { (change.after) } }
         } }
-        @if changes.len() > SUMMARY_MAX { span { "+" (changes.len() - SUMMARY_MAX) " more" } }
+        @if changes.len() > shown { span { "+" (changes.len() - shown) " more" } }
     } } }
 }
 

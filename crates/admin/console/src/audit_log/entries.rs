@@ -34,7 +34,7 @@ const COLUMNS: [Column; 6] = [
 ];
 
 pub(super) async fn page(view: &View, tabs: &Markup) -> Page {
-    let query = ListAuditQuery { limit: Some(PAGE_SIZE as u64), ..Default::default() };
+    let query = ListAuditQuery { limit: Some(PAGE_SIZE as u64), names: true, ..Default::default() };
     let mut request =
         view.forward_params(audit::LIST.with_query(&query), |name| FILTERS.iter().any(|filter| filter.name == name));
     request.query.extend(view.owned_param("after").map(|after| ("before".to_owned(), after)));
@@ -62,7 +62,8 @@ pub(super) async fn page(view: &View, tabs: &Markup) -> Page {
 /// Fetches the entry whose dialog the URL opens. It need not be on the current page.
 async fn selected_entry(view: &View) -> Option<AuditEntry> {
     let id: u64 = view.param("entry").filter(|_| view.is_dialog_open("entry"))?.parse().ok()?;
-    let query = ListAuditQuery { before: Some(id.saturating_add(1)), limit: Some(1), ..Default::default() };
+    let query =
+        ListAuditQuery { before: Some(id.saturating_add(1)), limit: Some(1), names: true, ..Default::default() };
     view.admin.fetch_optional(audit::LIST.with_query(&query)).await?.events.pop().filter(|entry| entry.id == id)
 }
 

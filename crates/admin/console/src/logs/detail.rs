@@ -1,6 +1,6 @@
 //! The page of one request: its result, explanation, timeline and captured content.
 
-use super::labels::{failure, missing, object_link, owner_link, status_badge};
+use super::labels::{error_message, failure, missing, object_link, owner_link, status_badge};
 use super::search::{sees_all, sees_only_own};
 use super::{conversation, fallback, timeline};
 use crate::admin::url_segment;
@@ -138,7 +138,7 @@ fn error_notice(request: &RequestLogEntry) -> Markup {
         (icon(LuCircleAlert))
         div {
             strong { (title) } @if let Some(code) = &error.code { " " code { (code) } }
-            p { (error.message) }
+            p { (error_message(request).unwrap_or_default()) }
         }
     } }
 }

@@ -1,10 +1,11 @@
-//! The status badges and object links that the tabs of Logs share.
+//! The status badges, error messages and object links that the tabs of Logs share.
 
 use crate::admin::{ConsoleError, url_segment};
 use crate::formatting::with_code_spans;
 use crate::navigation::scope_url;
 use crate::ui::{EmptyState, Tone, badge};
 use crate::view::View;
+use admin_api::diagnostics::request_logs::RequestLogEntry;
 use icondata_lu::LuCircleAlert;
 use maud::{Markup, html};
 
@@ -22,6 +23,22 @@ pub(super) fn status_badge(outcome: &str, status: u16) -> Markup {
         other => (Tone::Neutral, other),
     };
     badge(tone, &if status == 0 { label.to_owned() } else { format!("{status} {label}") })
+}
+
+/// Returns the error message of a request. The log's message for a limit does not specify the limit.
+pub(super) fn error_message(request: &RequestLogEntry) -> Option<String> {
+    let error = request.error.as_ref()?;
+    let mut message = error.message.clone();
+    if error.source != "gateway" {
+        return Some(message);
+    }
+    if let Some(first) = message.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    Some(match request.limit.as_ref().filter(|_| request.outcome == "rejected") {
+        Some(limit) => format!("{}: {} ({})", message.trim_end_matches('.'), limit.in_words, limit.of),
+        None => message,
+    })
 }
 
 pub(super) fn missing() -> Markup {

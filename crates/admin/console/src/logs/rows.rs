@@ -1,6 +1,6 @@
 //! The table of requests. On a phone, each row has two lines.
 
-use super::labels::{missing, request_url, status_badge};
+use super::labels::{error_message, missing, request_url, status_badge};
 use crate::formatting::{count, money, time, took};
 use admin_api::diagnostics::request_logs::RequestLogEntry;
 use maud::{Markup, html};
@@ -8,7 +8,7 @@ use maud::{Markup, html};
 pub(super) fn table(label: &str, requests: &[RequestLogEntry]) -> Markup {
     html! { div.wide { table.requests aria-label=(label) {
         thead { tr {
-            @for title in ["Time", "Status", "Model", "API key", "Details"] { th scope="col" { (title) } }
+            @for title in ["Time", "Status", "Model", "API key", "Team", "Details"] { th scope="col" { (title) } }
             @for title in ["Input", "Output", "TTFT", "Latency", "Cost"] { th.number scope="col" { (title) } }
         } }
         tbody { @for request in requests { (row(request)) } }
@@ -27,9 +27,10 @@ fn row(request: &RequestLogEntry) -> Markup {
             @if request.key.is_none() && request.key_id.is_some() { "(deleted key)" }
             @else { (text(request.key.as_ref())) }
         }
+        td.team { (text(request.team.as_ref())) }
         td.details {
             @for tag in tags(request) { span.request-tag { (tag) } }
-            @if let Some(error) = &request.error { (error.message) }
+            @if let Some(message) = error_message(request) { (message) }
         }
         td.number { (usage(count(request.input_tokens))) }
         td.number { (usage(count(request.output_tokens))) }

@@ -51,7 +51,7 @@ pub(super) const FILTERS: [Filter; 24] = [
     Filter::pinned("key", "API key", Input::Name("key")),
     Filter::pinned("team", "Team", Input::Name("team")),
     Filter::pinned("user", "User", Input::Name("user")),
-    Filter::extra("error_code", "Error code", Input::Text("e.g. rate_limit_exceeded")),
+    Filter::extra("error_code", "Error code", Input::Text("e.g. model_not_found")),
     Filter::extra("error_message", "Error message", Input::Text("Contains")),
     Filter::extra("target", "Target", Input::Text("Any")),
     Filter::extra("tag", "Tag", Input::Text("Any")),

@@ -10,23 +10,39 @@ use std::ops::Range;
 /// Shorter waits are the time that admission itself takes.
 const QUEUE_US_MIN: u64 = 1_000;
 
-/// Returns the queue time before each attempt. The log has only the total, which the explanation breaks down.
-fn waits(request: &RequestLogEntry, explanation: Option<&RequestExplanation>) -> Vec<u64> {
-    let sent = explanation.iter().flat_map(|it| &it.tries).filter(|attempt| attempt.took_us.is_some());
-    let waits: Vec<u64> = sent.map(|attempt| attempt.wait_us).collect();
-    if waits.len() == request.attempts.len() {
-        return waits;
+/// Returns whether the gateway ended the request itself, without an attempt or after its last attempt.
+fn is_ended_by_gateway(request: &RequestLogEntry) -> bool {
+    request.attempts.last().is_none_or(|attempt| attempt.outcome != request.outcome)
+}
+
+/// Returns the queue time before each attempt, and after the last attempt.
+///
+/// The log has only the total. The explanation adds the waits for a limit. The rest is the time that admission itself
+/// took, which goes into the earliest gaps between the attempts.
+fn waits(request: &RequestLogEntry, explanation: Option<&RequestExplanation>) -> (Vec<u64>, u64) {
+    let tries = explanation.map_or(&[][..], |explanation| &explanation.tries);
+    let (sent, unsent): (Vec<_>, Vec<_>) = tries.iter().partition(|attempt| attempt.took_us.is_some());
+    let mut waits: Vec<u64> = sent.iter().map(|attempt| attempt.wait_us).collect();
+    if waits.len() != request.attempts.len() {
+        waits = vec![0; request.attempts.len()];
     }
-    let wait =
-        |attempt: &RequestLogAttempt| if attempt.number == 1 { request.queue_us.min(attempt.start_us) } else { 0 };
-    request.attempts.iter().map(wait).collect()
+    let has_last_wait = is_ended_by_gateway(request);
+    let last_wait = unsent.last().filter(|_| has_last_wait).map_or(0, |attempt| attempt.wait_us);
+    let mut rest = request.queue_us.saturating_sub(waits.iter().sum::<u64>() + last_wait);
+    let mut previous_end = 0;
+    for (attempt, wait) in request.attempts.iter().zip(&mut waits) {
+        let added = rest.min(attempt.start_us.saturating_sub(previous_end + *wait));
+        *wait += added;
+        rest -= added;
+        previous_end = attempt.start_us + attempt.duration_us;
+    }
+    (waits, if has_last_wait { last_wait + rest } else { 0 })
 }
 
 pub(super) fn render(request: &RequestLogEntry, explanation: Option<&RequestExplanation>) -> Markup {
     let ends = request.attempts.iter().map(|attempt| attempt.start_us + attempt.duration_us);
     let total_us = ends.fold(request.latency_us.max(request.queue_us), u64::max).max(1);
-    let waits = waits(request, explanation);
-    let last_wait = request.queue_us.saturating_sub(waits.iter().sum());
+    let (waits, last_wait) = waits(request, explanation);
     let queue = |end_us: u64, wait_us: u64| {
         html! { @if wait_us >= QUEUE_US_MIN {
             li {
@@ -42,7 +58,7 @@ pub(super) fn render(request: &RequestLogEntry, explanation: Option<&RequestExpl
             (attempt_step(request, attempt, total_us))
         }
         (queue(total_us, last_wait))
-        @if request.attempts.last().is_none_or(|attempt| attempt.outcome != request.outcome) {
+        @if is_ended_by_gateway(request) {
             @let is_cached = matches!(request.cache.as_deref(), Some("hit" | "replay"));
             li {
                 div.step {
@@ -110,6 +126,7 @@ fn track(total_us: u64, bars: &[(&str, Range<u64>)]) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use admin_api::diagnostics::explanations::AttemptExplanation;
 
     #[test]
     fn each_step_is_placed_at_its_time() {
@@ -138,6 +155,10 @@ mod tests {
             r#""series-good" x="70.0%" width="30.0%""#,
         ];
         assert_eq!(bars, expected);
+        // The time that admission takes is in the log's total, but not in the explanation.
+        let attempt = AttemptExplanation { took_us: Some(40_000), ..Default::default() };
+        let explanation = RequestExplanation { tries: vec![attempt; 2], ..Default::default() };
+        assert_eq!(waits(&request, Some(&explanation)), (vec![20_000, 0], 0));
         assert!(html.contains(">Fallback<") && html.contains("First token at 70 ms"), "{html}");
     }
 }
