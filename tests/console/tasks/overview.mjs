@@ -101,8 +101,8 @@ export const interactions = [
       // Last month cannot be closed in the first hour of this month.
       const [month] = await page.getByRole('combobox', { name: 'Month' }).selectOption({ index: 1 });
       await page.getByRole('button', { name: 'Close month' }).click();
-      await page.getByText('This permanently closes').waitFor();
-      await page.locator('dialog').last().getByRole('button', { name: 'Close month' }).click();
+      await page.getByRole('dialog', { name: `Close month ${month}?` })
+        .getByRole('button', { name: 'Close month' }).click();
       const name = new Date(`${month}-15`).toLocaleString('en-US', { month: 'long', year: 'numeric' });
       await page.getByRole('heading', { name: `Closed through ${name}` }).waitFor();
     },

@@ -30,7 +30,7 @@ pub(crate) async fn page(view: &View) -> Page {
     // A team lead cannot read the corrections of other teams.
     let tabs = Tabs::new(view, &TABS[..if view.is_lead() { 3 } else { 4 }]).keeping(&SHARED_PARAMS);
     let selection = Selection::new(view, wall_us());
-    let actions = html! { (selection.period) (export::menu(&selection)) };
+    let actions = html! { div.usage-actions { (selection.period) (export::menu(&selection)) } };
     let page = match tabs.selected() {
         "closing" => closing::page(view, selection.period.today).await,
         "caching" => Page::new(TITLE, caching::content(&selection).await).with_actions(actions),

@@ -61,7 +61,7 @@ impl Ranking {
         let content = match stats {
             None => EmptyState::unavailable().render(),
             Some(_) if rows.is_empty() => self.empty.render(),
-            Some(_) => card_table(self.title, &head, 1, &rows),
+            Some(_) => html! { div.ranking { (card_table(self.title, &head, 1, &rows)) } },
         };
         card(self.title, Some((&format!("All {}", self.path), &format!("/console/{}", self.path))), &content)
     }

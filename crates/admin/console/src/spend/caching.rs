@@ -61,8 +61,8 @@ pub(super) async fn content(selection: &Selection<'_>) -> Markup {
         @if let Some(total) = total { (tiles(total, response, prompt)) }
         (table)
         @if total.is_some() { p.hint {
-            "Savings are estimates. A response cache hit saves the model's average cost per uncached request, if hits "
-            "are free. A cached input token saves its discount at the current price, before any cache write fees."
+            "The estimates count a response cache hit as free, and as saving the model's average cost per request. "
+            "Prompt cache savings use current prices, and exclude cache write fees."
         } }
         @for note in stats.iter().flat_map(|stats| &stats.notes) { p.hint { (with_code_spans(note)) } }
     }

@@ -86,8 +86,9 @@ impl<'a> Report<'a> {
     }
 
     fn spend_tiles(&self, totals: &[UsageGroup]) -> Vec<Tile> {
-        let average = |groups| sum(groups, SPEND) / sum(groups, REQUESTS);
-        let per_request: Metric = ("", Unit::NanoUsd, |totals| totals.cost_nano_usd as f64 / totals.calls as f64);
+        let average = |groups| sum(groups, SPEND) * 1e3 / sum(groups, REQUESTS);
+        let per_thousand: Metric =
+            ("", Unit::NanoUsd, |totals| totals.cost_nano_usd as f64 * 1e3 / totals.calls as f64);
         let mut tiles = vec![self.tile(totals, SPEND, Goal::Neither)];
         if let Some(forecast) = self.selection.period.forecast(sum(totals, SPEND) as i64) {
             let cumulative = self.timeline.values(SPEND).into_iter().scan(0.0, |sum, value| {
@@ -98,9 +99,9 @@ impl<'a> Report<'a> {
             tiles.push(tile.note("At the daily average").trend(cumulative));
         }
         tiles.extend([REQUESTS, INPUT, OUTPUT].map(|metric| self.tile(totals, metric, Goal::Neither)));
-        let tile = Tile::new("Cost per request", Unit::NanoUsd, Some(average(totals)));
+        let tile = Tile::new("Cost per 1K requests", Unit::NanoUsd, Some(average(totals)));
         let tile = tile.previous(self.previous.as_deref().map(average), Goal::Lower);
-        tiles.push(tile.trend(self.timeline.trend(per_request)));
+        tiles.push(tile.trend(self.timeline.trend(per_thousand)));
         tiles
     }
 
@@ -126,10 +127,10 @@ impl<'a> Report<'a> {
                 div.tiles { @for tile in tiles { (tile) } }
                 (self.timeline.chart(self.metric))
             }
-            @if self.shows_outcomes { (table::outcomes(selection, groups)) } @else {
+            div.usage-table { @if self.shows_outcomes { (table::outcomes(selection, groups)) } @else {
                 @let total = totals.map_or(0.0, |totals| sum(totals, SPEND));
                 (table::spend(selection, groups, total, self.budgets.as_ref()))
-            }
+            } }
             @if has_more {
                 @let order = if selection.by.is_time() { "latest" } else { "most expensive" };
                 p.hint { "The table has the " (count(ROWS_MAX as u64)) " " (order) " rows. Exports contain all rows." }

@@ -152,6 +152,7 @@ fn cause_name(cause: &RejectionStats) -> String {
             let owner = owner.map_or_else(|| limit.of.clone(), |(kind, name)| format!("{kind} {name}"));
             format!("{} ({owner})", limit.in_words)
         }
+        None if cause.code == "firewall_blocked" => "Blocked by a guardrail".to_owned(),
         None => cause.code.clone(),
     }
 }
