@@ -6,9 +6,9 @@
 use super::decisions::LogEntry;
 use super::record::{Intent, SettledAttempt};
 use crate::db::DbTransaction;
-use crate::db::sql::dynamic_sql;
+use crate::db::sql::{Query, positional_sql};
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The placeholder that replaces a request's reporting tag once the daily limit on distinct tags has been reached.
 pub(super) const OTHER: &str = "other";
@@ -102,18 +102,31 @@ pub(super) async fn load_key_tags(
     for keys in keys.chunks(KEYS_MAX) {
         // Pad to a power of two by repeating the last key, which keeps the number of prepared statements small.
         let count = keys.len().next_power_of_two();
-        let placeholders = (1..=count).map(|index| format!("${index}")).collect::<Vec<_>>().join(", ");
-        // A key without a tag inherits the tag of its user or its team.
-        let query = dynamic_sql(format!(
-            "SELECT k.id, coalesce(k.tag, u.tag, t.tag) AS tag FROM api_keys AS k LEFT JOIN users AS u ON u.id = k.user_id \
-             LEFT JOIN teams AS t ON t.id = coalesce(k.team_id, u.team_id) WHERE k.id IN ({placeholders}) \
-             AND coalesce(k.tag, u.tag, t.tag) IS NOT NULL"
-        ));
+        let query = key_tags_statement(count);
         for row in tx.fetch_all((0..count).fold(query, |query, at| query.bind(keys[at.min(keys.len() - 1)]))).await? {
             tags.insert(row.bytes("id")?, row.text("tag")?.into());
         }
     }
     Ok(tags)
+}
+
+/// Returns the statement that looks up `count` keys, which must be a power of two. The texts are built once and cached.
+fn key_tags_statement(count: usize) -> Query {
+    const STATEMENTS: usize = KEYS_MAX.ilog2() as usize + 1;
+    static TEXTS: [OnceLock<[String; 2]>; STATEMENTS] = [const { OnceLock::new() }; STATEMENTS];
+    let text = |placeholders: String| {
+        // A key without a tag inherits the tag of its user or its team.
+        format!(
+            "SELECT k.id, coalesce(k.tag, u.tag, t.tag) AS tag FROM api_keys AS k \
+             LEFT JOIN users AS u ON u.id = k.user_id LEFT JOIN teams AS t ON t.id = coalesce(k.team_id, u.team_id) \
+             WHERE k.id IN ({placeholders}) AND coalesce(k.tag, u.tag, t.tag) IS NOT NULL"
+        )
+    };
+    let [numbered, unnumbered] = TEXTS[count.ilog2() as usize].get_or_init(|| {
+        let numbered: Vec<String> = (1..=count).map(|index| format!("${index}")).collect();
+        [numbered.join(", "), vec!["?"; count].join(", ")].map(text)
+    });
+    positional_sql(numbered, unnumbered)
 }
 
 #[cfg(test)]
