@@ -17,6 +17,7 @@ from typing import Any
 LIMIT_MS = 300
 RUNS = 5
 RANGES = ("24h", "7d", "30d")
+JOBS = {"stats-compaction", "decision-retention"}
 DATA, ONLY = pathlib.Path(sys.argv[1]), sys.argv[2]
 URL = f"http://{json.loads((DATA / 'ready.json').read_text())['address']}"
 KEYS = json.loads((DATA / "demo.json").read_text())["keys"]
@@ -25,7 +26,8 @@ ROLES = {"admin": KEYS["maya-laptop"], "lead": KEYS["priya-laptop"]}
 # These pages are timed in addition to those in the role's menu, if the menu has their section.
 MORE_PAGES = (
     *("keys/search-prod", "keys/key-1", "teams/search", "users/user-0", "models/gpt-5", "guardrails/email"),
-    *("keys?find=99", "keys?dialog=create", "users?find=99", "usage?by=key", "usage?by=user", "usage?by=model", "usage?by=tag"),
+    *("keys?find=99", "keys?dialog=create", "users?find=99"),
+    *("usage?by=key", "usage?by=user", "usage?by=model", "usage?by=tag"),
     *("logs?errors=true", "logs?key=key-1", "logs?model=llama-3.3-70b", "logs?min_attempts=3"),
 )
 
@@ -35,9 +37,9 @@ def api(path: str, role: str = "admin") -> Any:
     return json.load(urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request))
 
 
-def wait_for_statistics() -> None:
-    """Waits until the loaded statistics are stored as they would be after 30 real days."""
-    while not any(job["name"] == "stats-compaction" and job["last_success"] for job in api("/doctor")["jobs"]):
+def wait_for_jobs() -> None:
+    """Waits until the statistics and the request log are stored as they would be after 30 real days."""
+    while not JOBS <= {job["name"] for job in api("/doctor")["jobs"] if job["last_success"]}:
         time.sleep(2)
 
 
@@ -75,7 +77,7 @@ def urls(browser: Browser, role: str) -> Iterator[str]:
 
 
 def main() -> int:
-    wait_for_statistics()
+    wait_for_jobs()
     print(f"{api('/stats?last_s=2764800')['total']['requests']:,} requests\n  median  slowest     size")
     medians = []
     for role, key in ROLES.items():

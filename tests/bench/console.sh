@@ -8,19 +8,27 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
 data=${DATA:-$DIR/data}
-volume=(--demo-days 30)
+
+# start_demo OPTION..: starts the gateway, waits until its data is complete, and sets `gateway` to its process ID.
+start_demo() {
+    rm -f "$data/ready.json"
+    "$BIN/gatewayd" dev --demo --demo-days 30 --no-browser --listen 127.0.0.1:0 --data-dir "$data" "$@" \
+        >"$DIR/gateway.log" 2>&1 &
+    gateway=$!
+    PIDS="$PIDS $gateway"
+    until [ -s "$data/ready.json" ]; do
+        kill -0 "$gateway" 2>/dev/null || die "the gateway exited: $(tail -n 20 "$DIR/gateway.log")"
+        sleep 0.5
+    done
+}
+
 if [ ! -s "$data/demo.json" ]; then
-    # Because of weekends and growth, 30 days have a little more traffic than 20 of the latest weekdays.
-    volume+=(--demo-requests $((${BENCH_REQUESTS:-1000000} / 20)) --demo-keys "${BENCH_KEYS:-10000}")
     say "bench: loading the data"
+    # Because of weekends and growth, 30 days have a little more traffic than 20 of the latest weekdays.
+    start_demo --demo-requests $((${BENCH_REQUESTS:-1000000} / 20)) --demo-keys "${BENCH_KEYS:-10000}"
+    say "bench: loaded the data in $SECONDS s"
+    # The background jobs that index the data run soon after a start.
+    stop "$gateway"
 fi
-rm -f "$data/ready.json"
-"$BIN/gatewayd" dev --demo --no-browser --listen 127.0.0.1:0 --data-dir "$data" "${volume[@]}" >"$DIR/gateway.log" 2>&1 &
-gateway=$!
-PIDS="$PIDS $gateway"
-until [ -s "$data/ready.json" ]; do
-    kill -0 "$gateway" 2>/dev/null || die "the gateway exited: $(tail -n 20 "$DIR/gateway.log")"
-    sleep 0.5
-done
-say "bench: the gateway was ready after $SECONDS s"
+start_demo
 python3 "$HERE/console.py" "$data" "${ONLY:-}"
