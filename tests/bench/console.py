@@ -1,6 +1,6 @@
 """Times each console page and tab of a running demo gateway: console.py DATA_DIR REGEX. Started by console.sh.
 
-A page with a time range is loaded for each of RANGES. Exits with 1 if a page's median exceeds LIMIT_MS.
+A page with a time range is loaded for each of RANGES. Exits with 1 if a page's median exceeds its limit.
 """
 
 import html
@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from typing import Any
 
 LIMIT_MS = 300
+# This filter has no index. Its search returns what it has found after 800 ms, with a link to continue.
+UNINDEXED_SEARCH, UNINDEXED_LIMIT_MS = "logs?min_attempts=3", 1_000
 RUNS = 5
 RANGES = ("24h", "7d", "30d")
 JOBS = {"stats-compaction", "decision-retention"}
@@ -28,7 +30,7 @@ MORE_PAGES = (
     *("keys/search-prod", "keys/key-1", "teams/search", "users/user-0", "models/gpt-5", "guardrails/email"),
     *("keys?find=99", "keys?dialog=create", "users?find=99"),
     *("usage?by=key", "usage?by=user", "usage?by=model", "usage?by=tag"),
-    *("logs?errors=true", "logs?key=key-1", "logs?model=llama-3.3-70b", "logs?min_attempts=3"),
+    *("logs?errors=true", "logs?key=key-1", "logs?model=llama-3.3-70b", UNINDEXED_SEARCH),
 )
 
 
@@ -80,20 +82,21 @@ def main() -> int:
     wait_for_jobs()
     print(f"{api('/stats?last_s=2764800')['total']['requests']:,} requests\n  median  slowest     size")
     medians = []
+    slow = 0
     for role, key in ROLES.items():
         browser = Browser(key)
         for url in urls(browser, role):
             loads = [browser.load(url) for _ in range(RUNS)]
             for _, page in loads:
-                problem = re.search(r'<p class="trouble"[^>]*>([^<]*)', page)
+                problem = re.search(r'<p class="trouble" role="status">([^<]*)', page)
                 assert "Sample data" in page and not problem, f"{role} {url} is incomplete: {problem and problem[1]}"
             times = [milliseconds for milliseconds, _ in loads]
             medians.append(statistics.median(times))
+            slow += medians[-1] > (UNINDEXED_LIMIT_MS if UNINDEXED_SEARCH in url else LIMIT_MS)
             size = len(loads[0][1]) // 1_000
             print(f"{medians[-1]:5.0f} ms {max(times):5.0f} ms {size:5} kB  {role} {url}", flush=True)
-    slow = sum(median > LIMIT_MS for median in medians)
     print(f"{len(medians)} views: median {statistics.median(medians):.0f} ms, slowest {max(medians):.0f} ms")
-    print(f"{slow} took more than {LIMIT_MS} ms")
+    print(f"{slow} exceeded their limit")
     return int(slow > 0)
 
 

@@ -5,7 +5,7 @@ export const pages = sample => [
   { name: 'logs', path: '/logs' },
   { name: 'request', path: `/logs/${sample.served}` },
   { name: 'rejected-request', path: `/logs/${sample.rejected}` },
-  { name: 'recommendations', path: '/logs/recommendations' },
+  { name: 'recommendations', path: '/logs/recommendations?run=true' },
   { name: 'impact', path: '/logs/impact?limit=key:research-prod&from=1h+ago' },
   { name: 'usage', path: '/usage?by=day' },
   { name: 'my-usage', path: '/me', as: 'lead' },

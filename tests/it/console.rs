@@ -411,7 +411,8 @@ async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
     let page = admin.get(&format!("/console/requests/{last}")).await.1;
     assert!(page.contains(limit) && page.contains("Keys that used the limit"), "{page}");
     assert!(person.get(&format!("/console/me?why={last}")).await.1.contains(limit));
-    assert!(admin.get("/console/requests/advice").await.1.contains("Limits reached daily"));
+    assert!(admin.get("/console/requests/advice").await.1.contains("run=true"));
+    assert!(admin.get("/console/requests/advice?run=true").await.1.contains("Limits reached daily"));
 
     let key = app.client.admin(Method::GET, &format!("/why?id={last}"), None).await.unwrap().1["key_id"].take();
     let (key, call) = (format!("key:{}", key.as_str().unwrap()), format!("patch /keys/{}", key.as_str().unwrap()));

@@ -31,6 +31,12 @@ const QUEUE_COLUMNS: [Column; 4] = [
 ];
 
 pub(super) async fn page(view: &View, tabs: Markup) -> Page {
+    if view.param("run").is_none() {
+        let description = "The gateway will replay recent requests against your limits. This can take a few seconds.";
+        let start = EmptyState::new(LuLightbulb, "Find limits that need attention", description)
+            .action(html! { a.button.primary href=(view.url_with(&[("run", "true")])) { "Analyze requests" } });
+        return Page::new("Logs", html! { div.data-table { (start) } }).with_header(tabs).refresh_every(0);
+    }
     let query = AdviceQuery { requests_max: Some(REQUESTS_MAX), time: TimeRange::default() };
     let live = match view.admin.call(advice::GET.with_query(&query)).await {
         Ok(advice) => render(view, &advice),
