@@ -179,6 +179,11 @@ async fn every_api_format_is_readable_when_plain_streamed_cut_or_served_by_a_fal
     let exported =
         Vec::from_iter(lines.iter().rev().map(|line| (line["request_id"].as_str().unwrap(), &line["request"])));
     assert_eq!(exported, Vec::from_iter(sent.iter().map(|(id, _, _, body)| (id.as_str(), body))));
+    for (until, is_listed) in [("now", true), ("1h", false)] {
+        let list =
+            run(&[&["capture", "list", "--since", "yesterday", "--until", until], &as_reader[..]].concat()).await;
+        assert!(list.status.success() && output_text(&list).contains(&sent[0].0) == is_listed, "{list:?}");
+    }
     let page = admin(&reader, Method::GET, &format!("/capture/export?limit=1&after={}", sent[2].0), Value::Null).await;
     assert_eq!(json!([page["requests"][0]["request_id"], page["next"]]), json!([sent[1].0, sent[1].0]));
 }

@@ -57,8 +57,8 @@ impl TagReplacement {
         let position = if is_postgres { "position($4 IN p.page)" } else { "instr(p.page, $4)" };
         let query = dynamic_sql(format!(
             "SELECT p.slot, p.node, p.id, p.page FROM request_log_index AS i CROSS JOIN decision_pages AS p \
-             WHERE (i.slot, i.node, i.id) > ($1, $2, $3) AND p.slot = i.slot AND p.node = i.node AND p.id = i.id{terms} \
-             AND {position} > 0 ORDER BY i.slot, i.node, i.id LIMIT {BATCH_PAGES}"
+             WHERE (i.slot, i.node, i.id) > ($1, $2, $3) AND p.slot = i.slot AND p.node = i.node \
+             AND p.id = i.id{terms} AND {position} > 0 ORDER BY i.slot, i.node, i.id LIMIT {BATCH_PAGES}"
         ));
         query.bind_all(values).bind_all(term_values)
     }
