@@ -61,6 +61,12 @@ pub fn positional_sql(numbered: &'static str, unnumbered: &'static str) -> Query
     Query { text: Cow::Borrowed(numbered), unnumbered: Some(Cow::Borrowed(unnumbered)), values: Vec::new() }
 }
 
+/// Returns the `LIKE` patterns for names that contain `part`, in lowercase and as typed. The escape character is `!`.
+pub(crate) fn name_patterns(part: &str) -> [Value; 2] {
+    let escaped: String = part.chars().flat_map(|c| "!%_".contains(c).then_some('!').into_iter().chain([c])).collect();
+    [escaped.to_lowercase(), escaped].map(|part| Value::from(format!("%{part}%").as_str()))
+}
+
 /// A value that is bound to a parameter.
 #[derive(Clone, Debug)]
 pub enum Value {

@@ -59,7 +59,6 @@ pub use scopes::{Role, RouteGroup, Scopes};
 pub use secret::{KeyHash, Secret};
 pub use session_limits::SessionTerms;
 pub use soft_quotas::{SoftQuotas, parse_quota, quota_name};
-pub(crate) use store::name_patterns;
 pub use store::{
     Actor, AuditEvent, IdempotentRequest, ImportEntry, ImportedKey, ImportedOwner, ListPage, ListPriceSetting,
     PAGE_SIZE, Profile, StoreError, StoredPrice,

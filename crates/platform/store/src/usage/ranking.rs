@@ -5,8 +5,7 @@
 use super::period::Period;
 use super::rollups;
 use crate::db::Database;
-use crate::db::sql::{Value, dynamic_sql};
-use crate::identity::name_patterns;
+use crate::db::sql::{Value, dynamic_sql, name_patterns};
 use ledger::model::ScopeKind;
 use std::collections::HashMap;
 

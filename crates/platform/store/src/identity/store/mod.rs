@@ -39,7 +39,7 @@ pub use profiles::Profile;
 pub use quota_increases::QuotaIncrease;
 pub(super) use rows::KeyMatch;
 
-use crate::db::sql::{Query, Row, Value, sql};
+use crate::db::sql::{Query, Row, Value, name_patterns, sql};
 use crate::db::{Database, DbTransaction};
 use crate::identity::federated::SignInRejection;
 use ledger::model::ScopeKind;
@@ -66,12 +66,6 @@ fn name_filter(part: &str) -> (&'static str, Vec<Value>) {
         return ("", Vec::new());
     }
     ("AND (lower(name) LIKE $4 ESCAPE '!' OR name LIKE $5 ESCAPE '!') ", name_patterns(part).into())
-}
-
-/// Returns the `LIKE` patterns for names that contain `part`, in lowercase and as typed. The escape character is `!`.
-pub(crate) fn name_patterns(part: &str) -> [Value; 2] {
-    let escaped: String = part.chars().flat_map(|c| "!%_".contains(c).then_some('!').into_iter().chain([c])).collect();
-    [escaped.to_lowercase(), escaped].map(|part| Value::from(format!("%{part}%").as_str()))
 }
 
 /// The cursor and filters of a list request.
