@@ -206,5 +206,8 @@ pub(super) const BLOCKING: &[(&str, &[&str])] = &[
     ),
     ("Deliberate: log lines are written synchronously, so that a crash loses none.", &["node/src/daemon/log.rs"]),
     ("Uses the async `Command` of Tokio.", &["services/marketplace/src/accounts.rs: send_verification"]),
-    ("Is compiled only for tests.", &["crates/platform/store/src/db/query_plans.rs"]),
+    (
+        "Is compiled only for tests.",
+        &["crates/platform/store/src/db/query_plans.rs", "crates/platform/store/src/db/query_timer.rs"],
+    ),
 ];
