@@ -110,7 +110,7 @@ impl<'a> Period<'a> {
         };
         let shift = match month(from).zip(self.to.and_then(month)) {
             Some((first, end)) => (end - first).months(),
-            None => (to.date() - from.date()).checked_add(i64::from(to.time() > from.time()).days()).ok()?,
+            None => ((to.date() - from.date()).get_days() + i32::from(to.time() > from.time())).days(),
         };
         let [from, to] = [from, to].map(|time| time.checked_sub(shift).ok());
         (from? < to?).then(|| query(from, to))
