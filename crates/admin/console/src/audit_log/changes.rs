@@ -184,7 +184,7 @@ mod tests {
             "before": { "rpm": 60, "budget_nano_usd": 0, "priority": 4, "suspended": false },
         });
         let entry = AuditEntry { target_kind: "key".to_owned(), detail, ..Default::default() };
-        let expected = ["Budget per month: None > $20.00", "Priority: 4 > 0", "RPM: 60 > None", "Suspended: No > Yes"];
+        let expected = ["Budget per month: None > $20.00", "RPM: 60 > None", "Suspended: No > Yes", "Priority: 4 > 0"];
         assert_eq!(lines(in_entry(&entry)), expected);
     }
 
