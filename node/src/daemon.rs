@@ -196,7 +196,11 @@ async fn serve(mut plan: StartupPlan, files_max: Option<u64>, cores: Cores) -> a
     let mut serving = node.serve(cores)?;
     let stop_demo = tokio_util::sync::CancellationToken::new();
     let console_link = match demo {
-        Some(demo) => demo.start(serving.address(), &data_dir, stop_demo.clone()).await?,
+        // The first signal takes effect once the sample data is complete, so that the next start can use the data.
+        Some(demo) => tokio::select! {
+            link = demo.start(serving.address(), &data_dir, stop_demo.clone()) => link?,
+            () = stop.wait_second() => return Ok(ExitCode::from(EXIT_UNCLEAN)),
+        },
         None => None,
     };
     let ready = ready::ReadyFile::write(&data_dir, serving.address(), node_id)?;

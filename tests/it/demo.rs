@@ -106,6 +106,7 @@ async fn a_restart_fills_in_the_time_since_the_last_run() {
 
 #[tokio::test]
 async fn a_demo_does_not_use_a_directory_with_real_data() {
+    let _ = rustls::crypto::ring::default_provider().install_default();
     let mut node = GatewayBuilder::dev(GATEWAYD).start().await.unwrap();
     let (_, console) = ConsoleClient::new(&node, &node.admin_key().unwrap()).await;
     assert!(!console.get("/console/keys").await.1.contains("Sample data"));
