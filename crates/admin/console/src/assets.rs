@@ -20,13 +20,15 @@ pub(crate) const STYLE: &str = concat!(
     include_str!("assets/logs.css"),
 );
 
-pub(crate) const SCRIPT: &str =
-    concat!(include_str!("assets/components.js"), include_str!("assets/forms.js"),
+pub(crate) const SCRIPT: &str = concat!(
+    include_str!("assets/components.js"),
+    include_str!("assets/forms.js"),
     include_str!("assets/access.js"),
     include_str!("assets/models.js"),
     include_str!("assets/playground.js"),
     include_str!("assets/pages.js"),
-    include_str!("assets/logs.js"));
+    include_str!("assets/logs.js")
+);
 
 /// A hash of both assets. It is part of their URLs, so that a browser does not use cached assets after an upgrade.
 pub(crate) static VERSION: LazyLock<String> = LazyLock::new(|| {

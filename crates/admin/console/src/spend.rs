@@ -5,6 +5,7 @@ mod caching;
 mod chart;
 mod closing;
 mod export;
+mod metric;
 mod period;
 mod report;
 mod selection;

@@ -51,7 +51,8 @@ pub(super) async fn tab(view: &View) -> Page {
 
 fn row(view: &View, rule: &AlertRule) -> Vec<Cell> {
     let settings = &rule.settings;
-    let (tone, status) = if rule.open_alerts.is_empty() { (Tone::Success, "Enabled") } else { (Tone::Danger, "Firing") };
+    let (tone, status) =
+        if rule.open_alerts.is_empty() { (Tone::Success, "Enabled") } else { (Tone::Danger, "Firing") };
     let scope = match &settings.team {
         Some(team) => format!("Team {team}"),
         None if settings.models.is_empty() => "Entire gateway".to_owned(),

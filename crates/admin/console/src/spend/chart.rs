@@ -1,6 +1,6 @@
 //! Usage by day or month, split by the selected grouping.
 
-use super::report::Metric;
+use super::metric::Metric;
 use super::selection::Selection;
 use crate::ui::{Bucket, Chart, ChartKind, Series, Tone};
 use admin_api::spend::usage_summary::{UsageFilter, UsageGroup, UsageTotals};

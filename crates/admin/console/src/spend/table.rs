@@ -1,7 +1,7 @@
 //! The tables that break usage down by group.
 
 use super::budgets::Budgets;
-use super::report::{INPUT, Metric, OUTCOMES, OUTPUT, REQUESTS, SPEND};
+use super::metric::{INPUT, Metric, OUTCOMES, OUTPUT, REQUESTS, SPEND};
 use super::selection::Selection;
 use crate::chart::{bar, gauge};
 use crate::formatting::{cost, money};
