@@ -88,7 +88,7 @@ impl Render for LiveState {
     fn render(&self) -> Markup {
         let Some(activity) = &self.activity else { return html! {} };
         let rejections = activity.refused.iter().map(rejection_row).collect();
-        let tables: [(&str, &[&str], usize, Vec<Vec<Markup>>); 3] = [
+        let tables: [(&str, &[&str], usize, Vec<_>); 3] = [
             ("Models in use", &["Model", "Running", "Token burst used", "Queued"], 3, self.model_rows()),
             ("API keys in use", &["Key", "Model", "Queued", "Longest wait", "Running"], 2, key_rows(activity)),
             ("Rejected in the last 5 minutes", &["Key or address", "Error code", "Requests"], 2, rejections),

@@ -97,7 +97,10 @@ impl<'a> Timeline<'a> {
             Some((by.label(group), by_time(&report.sums)))
         };
         let named = ranked.iter().filter(|group| group.of.as_ref().is_some_and(|value| !value.is_empty()));
-        let requests: Vec<_> = named.take(SEPARATE_SERIES_MAX).map(|group| fetch(group)).collect();
+        let mut requests = Vec::new();
+        for group in named.take(SEPARATE_SERIES_MAX) {
+            requests.push(fetch(group));
+        }
         join_all(requests).await.into_iter().flatten().collect()
     }
 
