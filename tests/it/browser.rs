@@ -92,6 +92,13 @@ impl Browser {
         tokio::time::timeout(TEST_TIMEOUT, press).await.unwrap_or_else(|_| panic!("`{name}` cannot be pressed"));
     }
 
+    /// Clicks the submit button whose text is `name`, and waits until the next page has replaced the current one.
+    pub(crate) async fn submit(&self, name: &str) {
+        self.run("window.isBeforeSubmit = true").await;
+        self.press(name).await;
+        crate::rig::wait_until(async || self.run("return window.isBeforeSubmit").await.is_null()).await;
+    }
+
     /// Clicks the element that matches a CSS selector. Use this for elements without text.
     pub(crate) async fn click(&self, selector: &str) {
         let found =

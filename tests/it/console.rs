@@ -282,7 +282,7 @@ async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     browser.fill("Key", &app.gateway.admin_key().unwrap()).await;
     browser.press("Sign in").await;
     browser.wait_for_text("Add $50.00 until Monday").await;
-    browser.press("Add $50.00 until Monday").await;
+    browser.submit("Add $50.00 until Monday").await;
     wait_until(async || client.chat(&sized_body("m", "x", 50)).await.unwrap().status == 200).await;
 
     admin(Method::PUT, "/prices/m", price(9_000_000)).await;
@@ -371,7 +371,7 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
         "{of_key}"
     );
 
-    assert!(of_key.contains("by=day&amp;from=20"), "its days begin with the last three months: {of_key}");
+    assert!(of_key.contains("by=day&amp;key=search%2Dprod"), "another grouping keeps the filter: {of_key}");
 
     // The page shows the ledger's state at a past time.
     wait_until(async || {

@@ -39,7 +39,7 @@ async fn a_list_is_sorted_across_its_pages() {
 
 #[tokio::test]
 async fn every_role_sees_inherited_limits_and_only_its_own_actions() {
-    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let app = app().pool("m", |pool| pool).set("seal.key", "sixteen characters and more").start().await.unwrap();
     admin(&app, Method::POST, "/teams", json!({ "name": "R&D", "budget_usd": 500 })).await;
     admin(&app, Method::POST, "/users", json!({ "name": "ann", "team": "R&D", "tpm": 9_000 })).await;
     let client = client_with(&app, json!({ "name": "bot", "user": "ann", "rpm": 30, "tag": "<img src=x>" })).await;

@@ -129,14 +129,15 @@ async fn usage_records_and_rejections_replace_a_request_log_that_is_off() {
 #[tokio::test]
 async fn the_audit_log_is_filtered_and_follows_a_renamed_key() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    call(&app, Method::POST, "/teams", json!({ "name": "100%" })).await;
+    call(&app, Method::POST, "/teams", json!({ "name": "r_and_d" })).await;
     call(&app, Method::POST, "/keys", json!({ "name": "old", "rpm": 60, "requests_per_day": 5 })).await;
     call(&app, Method::POST, "/quotas/key:old/adjust", json!({ "quota": "requests_per_day", "delta": 1 })).await;
-    call(&app, Method::PATCH, "/keys/old", json!({ "name": "new", "rpm": 30, "team": "100%" })).await;
+    call(&app, Method::PATCH, "/keys/old", json!({ "name": "new", "rpm": 30, "team": "r_and_d" })).await;
     for (query, expected) in [
         ("target=new", vec!["key.update", "quota.adjust", "key.create"]),
         ("target=new&target_kind=key&limit=1", vec!["key.update"]),
-        ("target=%25", vec!["team.create"]),
+        ("target=_", vec!["team.create"]),
+        ("target=%25", vec![]),
         ("target=OLD&action=key.create&actor=ADMIN&from=1h+ago", vec!["key.create"]),
         ("actor=ann", vec![]),
         ("to=1h+ago", vec![]),
@@ -149,7 +150,7 @@ async fn the_audit_log_is_filtered_and_follows_a_renamed_key() {
     let admin = signed_in(&app).await;
     let page = admin.get("/console/audit?action=key.update").await.1;
     assert!(page.contains("RPM <del>60</del> → <ins>30</ins>") && !page.contains("Team created"), "{page}");
-    assert!(page.contains("Team <del>None</del> → <ins>100%</ins>"), "{page}");
+    assert!(page.contains("Team <del>None</del> → <ins>r_and_d</ins>"), "{page}");
     let id = call(&app, Method::GET, "/audit?action=key.update", Value::Null).await["events"][0]["id"].take();
     let older = admin.get(&format!("/console/changes?before={id}")).await.1;
     assert!(older.contains("API key created") && !older.contains("API key updated"), "{older}");

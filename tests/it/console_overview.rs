@@ -5,7 +5,7 @@ use crate::rig::{
     GATEWAYD, app, client_with, join_replies, sized_body, spawn_chat, usage_rows, wait_for_queued, wait_until,
 };
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use support::{ClusterBuilder, GatewayProcess, Reply};
 
 pub(crate) async fn signed_in(node: &GatewayProcess) -> (Browser, String) {
@@ -16,6 +16,10 @@ pub(crate) async fn signed_in(node: &GatewayProcess) -> (Browser, String) {
     browser.press("Sign in").await;
     browser.wait_for_text("rejected in the last 5 min").await;
     (browser, console)
+}
+
+fn has_params(url: &str, params: &[&str]) -> bool {
+    params.iter().all(|param| url.contains(param))
 }
 
 #[tokio::test]
@@ -40,11 +44,16 @@ async fn requests_queued_on_any_node_are_visible_on_every_other_node() {
     .await;
     browser.wait_for_text("batch\tm\t2\t").await;
     browser.press("m").await;
-    let page = browser.wait_for_text("Queue time").await;
-    assert!(page.contains("Limits: 1 concurrent") && page.contains("Healthy"), "{page}");
+    browser.press("Limits").await;
+    let page = browser.wait_for_text("Right now: 1 running").await;
+    assert!(page.contains("Concurrent requests\t1\t") && page.contains("batch\t2\t"), "{page}");
     cluster.upstream.open();
     assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
-    browser.wait_for_text("Last 3 requests: p50").await;
+    let has_requests = async || admin.admin(Method::GET, "/stats", None).await.unwrap().1["total"]["requests"] == 3;
+    wait_until(has_requests).await;
+    browser.press("Metrics").await;
+    let page = browser.wait_for_text("Queue time").await;
+    assert!(page.contains("Healthy"), "{page}");
     browser.close().await;
 }
 
@@ -63,35 +72,30 @@ async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_o
         browser.type_text(&format!("{text}\u{e007}")).await;
     };
     search("EARCH").await;
-    let page = browser.wait_for_text("Name\tType\tTeam").await;
-    for line in ["search-prod\tkey\tsearch", "search\tteam", "search-model\tmodel"] {
+    let page = browser.wait_for_text("Name\tType\tTeam").await.split_whitespace().collect::<Vec<_>>().join(" ");
+    for line in ["search-prod API key search", "search Team", "search-model Model"] {
         assert!(page.contains(line), "{line}: {page}");
     }
     search(response.header("x-request-id")).await;
-    browser.wait_for_text("Upstream requests").await;
+    browser.wait_for_text("Timeline").await;
     search("<b>none").await;
     browser.wait_for_text("has <b>none in its name").await;
 
-    for (list, nearest) in [("keys", "1 of 4, requests per day"), ("teams", "1 of 50, requests per day")] {
+    for (list, nearest) in [("keys", "Requests per day: 1 / 4"), ("teams", "Requests per day: 1 / 50")] {
         browser.open(&format!("{console}/people?show={list}")).await;
         browser.wait_for_text(nearest).await;
     }
-    browser.open(&format!("{console}/people/team:search")).await;
-    browser.fill("Allowed regions", "eu").await;
-    browser.press("Save").await;
-    wait_until(async || {
-        app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"] == json!(["eu"])
-    })
-    .await;
-    browser.press("Allow all regions").await;
-    wait_until(async || app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"][0].is_null())
-        .await;
-    wait_until(async || !browser.text().await.contains("Allow all regions")).await;
+    for (regions, expected) in [("eu", json!("eu")), ("", Value::Null)] {
+        browser.open(&format!("{console}/people/team:search?tab=settings&dialog=edit")).await;
+        browser.fill("Allowed regions", regions).await;
+        browser.submit("Save").await;
+        assert_eq!(app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"][0], expected);
+    }
     browser.open(&format!("{console}/money?by=month")).await;
-    browser.click(".chart a:last-child").await;
-    wait_until(async || browser.url().await.contains("by=day&month=")).await;
+    browser.click(".chart a.bucket:last-of-type").await;
+    wait_until(async || has_params(&browser.url().await, &["by=day", "month=20"])).await;
     browser.click("td a").await;
-    wait_until(async || browser.url().await.contains("by=team&from=")).await;
+    wait_until(async || has_params(&browser.url().await, &["by=team", "from=20"])).await;
     browser.press("search").await;
     browser.wait_for_text("search-prod").await;
     browser.close().await;

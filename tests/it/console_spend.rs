@@ -25,7 +25,8 @@ async fn with_spend() -> TestApp {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     call(&app, Method::POST, "/teams", json!({ "name": "search", "budget_usd": 10 })).await;
     call(&app, Method::POST, "/teams", json!({ "name": "support" })).await;
-    let price = json!({ "input_nano_usd_per_1k": 0, "output_nano_usd_per_1k": 0, "request_nano_usd": 1_000_000_000 });
+    // A request has 7 input tokens and 37 output tokens, which cost $1 together.
+    let price = json!({ "input_nano_usd_per_1k": 90_000_000_000_u64, "output_nano_usd_per_1k": 10_000_000_000_u64 });
     call(&app, Method::PUT, "/prices/m", price).await;
     for (team, requests) in [("search", 3), ("support", 1)] {
         let client = client_with(&app, json!({ "name": format!("{team}-prod"), "team": team })).await;
@@ -101,12 +102,11 @@ async fn a_new_installation_shows_the_steps_that_remain() {
     let app = app().pool("it's", |pool| pool).start().await.unwrap();
     let admin = signed_in(&app).await;
     let page = admin.get("/console").await.1;
-    assert!(page.contains("1 of 3 steps done") && !page.contains("tile-value"), "{page}");
+    // The test gateway starts with a model and an API key.
+    assert!(page.contains("2 of 3 steps done") && !page.contains("tile-value"), "{page}");
     assert!(page.contains(&format!("{}/v1/chat/completions", app.gateway.base_url())), "{page}");
     assert!(page.contains(r"&quot;it'\''s&quot;"), "the model name is quoted for the shell: {page}");
-    let client = client_with(&app, json!({ "name": "app" })).await;
-    assert!(admin.get("/console").await.1.contains("2 of 3 steps done"));
-    assert_eq!(client.chat(&sized_body("it's", "x", 50)).await.unwrap().status, 200);
+    assert_eq!(app.client.chat(&sized_body("it's", "x", 50)).await.unwrap().status, 200);
     wait_until(async || {
         let page = admin.get("/console").await.1;
         !page.contains("Get started") && page.contains("tile-value\">1<")
