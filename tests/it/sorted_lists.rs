@@ -114,6 +114,9 @@ async fn lists_are_sorted_across_pages_and_a_lead_sees_only_their_team() {
     let (_, page) = as_lead("/keys?find=k-&sort=-spend&spend=true").await;
     assert_eq!(joined_names(&page["keys"]), "k-c k-B");
     assert_eq!((&page["keys"][1]["month_spend_nano_usd"], &page["total"]), (&json!(0), &json!(2)));
-    assert_eq!(as_lead("/keys?team=blue&sort=name").await.0, 403);
+    // The response does not reveal whether a name exists in another team.
+    for (filter, status) in [("team=blue", 403), ("team=none", 403), ("user=ann", 404), ("user=none", 404)] {
+        assert_eq!(as_lead(&format!("/keys?{filter}&sort=name")).await.0, status, "{filter}");
+    }
     assert_eq!(joined_names(&as_lead("/teams?sort=name").await.1["teams"]), "red");
 }

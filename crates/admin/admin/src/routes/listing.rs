@@ -1,16 +1,17 @@
 //! Filters, sorts and pages the lists of API keys, users and teams.
 
 use super::Admin;
+use super::explain_request::Viewer;
 use super::principal::AdminPrincipal;
-use super::usage_summary::resolve_filter;
+use super::request_logs::callers::find_callers;
 use crate::error::AdminError;
 use admin_api::access::owners::ListOwnersQuery;
-use admin_api::spend::usage_summary::UsageFilter;
 use base::clock::{cluster_wall_us, wall_us};
 use ledger::model::ScopeKind;
 use std::collections::HashMap;
 use store::identity::{Key, ListPage, Owner, PAGE_SIZE, ReportSize, parse_id};
-use store::usage::{Month, ReportFilter, SortField, SortedList, SpendFilter, spend_by_id};
+use store::usage::decisions::CallerIds;
+use store::usage::{Month, SortField, SortedList, SpendFilter, spend_by_id};
 
 type Id = [u8; 16];
 
@@ -44,12 +45,9 @@ impl<'a> ListRequest<'a> {
     ) -> Result<Self, AdminError> {
         let ListOwnersQuery { after, find, sort, limit, spend: has_spend, team, used: _ } = query;
         let (field, is_descending) = parse_sort(kind, sort.as_deref().unwrap_or("created"))?;
-        let ReportFilter { user, team, .. } =
-            resolve_filter(admin, UsageFilter { user, team, ..UsageFilter::default() }).await?;
+        let names = [None, user.as_deref(), team.as_deref()];
+        let CallerIds { user, team, .. } = find_callers(admin, Viewer::with_role(principal)?, names).await?;
         let own_team = principal.restricted_team()?;
-        if team.is_some() && own_team.is_some() {
-            principal.require_view(team)?;
-        }
         let month = Month::from_wall_us(wall_us(), &admin.quotas.calendar).ok_or(AdminError::Internal)?;
         let list = SortedList {
             kind,

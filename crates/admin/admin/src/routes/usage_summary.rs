@@ -106,7 +106,7 @@ fn parse_groupings(text: &str) -> Result<Vec<GroupBy>, AdminError> {
 }
 
 /// Converts the filter of a usage query to a `ReportFilter` by resolving its key, user and team names to IDs.
-pub(super) async fn resolve_filter(admin: &Admin, filter: UsageFilter) -> Result<ReportFilter, AdminError> {
+async fn resolve_filter(admin: &Admin, filter: UsageFilter) -> Result<ReportFilter, AdminError> {
     let UsageFilter { key, user, team, model, provider, tag, top } = filter;
     let key = match key {
         Some(name) => {

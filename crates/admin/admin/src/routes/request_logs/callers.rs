@@ -1,4 +1,4 @@
-//! Resolves the names of keys, users, teams and sessions in the filters of the request log and the statistics.
+//! Resolves the names of keys, users, teams and sessions in the filters of the request log, statistics and lists.
 //!
 //! A name that the viewer cannot see gives the same response as a name that does not exist. An ID is not looked up, so
 //! it also finds the requests of a key, user or team that was deleted or has left the viewer's team.
