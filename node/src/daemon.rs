@@ -95,7 +95,8 @@ pub fn main() -> ExitCode {
             written.map(|()| ExitCode::SUCCESS).map_err(|error| vec![format!("{}: {error}", dir.display())])
         }
         DaemonCommand::Serve(args) => args.load().and_then(|loaded| {
-            let data = DataDir::open(&loaded.config.raft.node.data_dir).map_err(format_error_chain)?;
+            let data =
+                dev_demo::open_regular_directory(&loaded.config.raft.node.data_dir).map_err(format_error_chain)?;
             run(StartupPlan {
                 ignored: loaded.ignored_settings(),
                 config: loaded.config,

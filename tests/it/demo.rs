@@ -119,4 +119,18 @@ async fn a_demo_does_not_use_a_directory_with_real_data() {
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(message.contains("is not empty and was not created by --demo"), "{message}");
     assert!(!node.data_dir().join("demo.json").exists());
+
+    // Real data does not join sample data either, even if the sample data is incomplete.
+    std::fs::write(node.data_dir().join("demo.json"), r#""incomplete""#).unwrap();
+    let config = tempfile::NamedTempFile::with_suffix(".toml").unwrap();
+    let settings =
+        "[http]\nlisten = \"127.0.0.1:0\"\n[identity]\nadmin_key = \"an admin key that is long enough for a test\"\n";
+    std::fs::write(&config, format!("{settings}[node]\ndata_dir = {:?}\n", node.data_dir())).unwrap();
+    for mode in ["dev", "serve"] {
+        let mut command = tokio::process::Command::new(GATEWAYD);
+        command.args([mode, "--config"]).arg(config.path()).kill_on_drop(true);
+        let output = tokio::time::timeout(TEST_TIMEOUT, command.output()).await.unwrap().unwrap();
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && message.contains("contains sample data"), "{mode}: {message}");
+    }
 }

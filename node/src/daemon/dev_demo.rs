@@ -68,10 +68,11 @@ pub(super) fn warn_about_environment() {
     }
 }
 
-/// Locks the data directory of plain dev mode, unless it belongs to a demo.
+/// Locks a data directory for real data, unless it belongs to a demo.
 pub(super) fn open_regular_directory(path: &Path) -> anyhow::Result<DataDir> {
-    if matches!(demo::inspect_directory(path), Ok(DirectoryKind::Demo)) {
-        bail!("the data directory {} contains sample data; add --demo, or choose another directory", path.display());
+    if matches!(demo::inspect_directory(path), Ok(DirectoryKind::Demo | DirectoryKind::IncompleteDemo)) {
+        let path = path.display();
+        bail!("the data directory {path} contains sample data; run `gatewayd dev --demo`, or choose another directory");
     }
     DataDir::open(path)
 }
