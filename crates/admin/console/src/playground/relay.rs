@@ -1,7 +1,8 @@
 //! Relays the playground's requests with the session's credential, which a script cannot read from the cookie.
 //!
 //! A chat request goes to the gateway's own Chat Completions route, so it is authenticated, limited and logged like a
-//! request from any other client.
+//! request from any other client. The exception is load shedding, which cannot read the session cookie and gives the
+//! request the lowest priority.
 
 use crate::Console;
 use crate::admin::url_segment;
