@@ -28,7 +28,7 @@ ROLES = {"admin": KEYS["maya-laptop"], "lead": KEYS["priya-laptop"]}
 # These pages are timed in addition to those in the role's menu, if the menu has their section.
 MORE_PAGES = (
     *("keys/search-prod", "keys/key-1", "teams/search", "users/user-0", "models/gpt-5", "guardrails/email"),
-    *("keys?find=99", "keys?dialog=create", "users?find=99"),
+    *("keys?find=99", "keys?sort=-spend", "keys?dialog=create", "users?find=99"),
     *("usage?by=key", "usage?by=user", "usage?by=model", "usage?by=tag"),
     *("logs?errors=true", "logs?key=key-1", "logs?model=llama-3.3-70b", UNINDEXED_SEARCH),
 )
