@@ -216,7 +216,7 @@ screenshots: ## Retake the manual's screenshots of the console (needs npm and Ch
 
 # Uses the programs that `make test` has built.
 console-short:
-	@BIN="$${CARGO_TARGET_DIR:-target}/debug" ONLY='task: |role: |^(overview|logs|keys|model)-phone' sh tests/console/run.sh
+	@BIN="$${CARGO_TARGET_DIR:-target}/debug" ONLY='task: |role: ' sh tests/console/run.sh
 
 console-check: ## Screenshot every console page and check it with axe-core (needs npm and Chromium; ONLY=regex)
 	@CARGO="$(CARGO)" sh tests/console/run.sh
