@@ -45,6 +45,8 @@ fn the_environment_is_read_only_where_documented() {
         "crates/admin/cli/src/import/source.rs",
         "crates/platform/config-loader/src/file_args.rs",
         "node/src/daemon/dev.rs",
+        // Reads only the names, to warn that a demo ignores them.
+        "node/src/daemon/dev_demo.rs",
         "node/src/daemon/log.rs",
         "node/src/daemon/migrate.rs",
     ];
