@@ -193,7 +193,8 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     browser.press("Sign in with company").await;
     sign_in_at_provider(&browser, "ann").await;
     // Users see only their own data, create keys within their team's limits, and choose which team is charged.
-    browser.wait_for_text("API keys").await;
+    browser.wait_for_text("You do not have access to this page").await;
+    assert_eq!(browser.url().await, format!("{console}/people"));
     browser.open(&console).await;
     let page = browser.wait_for_text("Your requests are charged to").await;
     assert!(page.contains("charged to team search") && !page.contains("Audit log"), "{page}");
@@ -223,7 +224,7 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     browser.fill("Key", &leads).await;
     browser.press("Sign in").await;
     let page = browser.wait_for_text("my-editor").await;
-    assert!(page.contains("Usage & spend") && !page.contains("of-others") && !page.contains("Logs\n"), "{page}");
+    assert!(page.contains("Usage & spend") && !page.contains("of-others") && !page.contains("Audit log"), "{page}");
     browser.close().await;
 
     // An administrator at the identity provider is also an administrator of the gateway.
