@@ -31,7 +31,7 @@ pub(crate) async fn page(admin: &Admin, origin: &str, key: &ApiKey, secret: &str
 
 /// Returns a model that both the key and its team allow.
 async fn allowed_model(admin: &Admin, key: &ApiKey, is_own: bool) -> Option<String> {
-    // A user's own models are already restricted to those of their team.
+    // A user's model list already contains only the models that the user's team allows.
     let team = async { admin.fetch(teams::GET.request().at(key.team_id.as_ref().filter(|_| !is_own)?)).await.ok() };
     let (me, team) = tokio::join!(admin.fetch(me::GET.request()), team);
     let models = me.unwrap_or_default().models;

@@ -21,7 +21,7 @@ pub(super) struct Issues<'a> {
     circuits: Vec<CircuitBreaker>,
 }
 
-/// What the console offers for an issue.
+/// The actions that the console offers for an issue.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Remedy {
     /// The text and URL of each button.

@@ -30,14 +30,14 @@ fn metric_column(metric: Metric, sort_name: &'static str) -> Column {
     Column::number(metric.0).sortable(sort_name)
 }
 
-/// Renders `part` as a percentage of `whole`, next to `picture`.
-fn share_cell(part: f64, whole: f64, picture: &Markup) -> Cell {
+/// Renders `part` as a percentage of `whole`, next to `meter`.
+fn share_cell(part: f64, whole: f64, meter: &Markup) -> Cell {
     let percent = part * 100.0 / whole;
     if !percent.is_finite() || percent < 0.0 {
         return Cell::optional(None);
     }
     let text = if percent > 0.0 && percent < 1.0 { "<1%".to_owned() } else { Unit::Percent.format(percent.floor()) };
-    Cell::number((percent * 1e3) as i128, "").display(html! { span.share { (picture) span { (text) } } })
+    Cell::number((percent * 1e3) as i128, "").display(html! { span.share { (meter) span { (text) } } })
 }
 
 fn budget_cells(budget: Option<&QuotaStatus>, forecast: Option<i64>) -> [Cell; 3] {

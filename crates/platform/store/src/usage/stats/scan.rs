@@ -95,7 +95,7 @@ struct Scan {
     groups: Vec<GroupTotals>,
 }
 
-/// What a scan adds up.
+/// The measures that a scan adds up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     /// The counters and the cost of every group, which are enough to rank the groups.
