@@ -15,7 +15,7 @@ import urllib.request
 from collections.abc import Callable
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-IMAGE = "tokligence-gateway:0.1.0"
+IMAGE = "tokligence-gateway:0.2.0"
 # What the packages of the distribution stand in for.
 BASES = {"debian:bookworm-slim": ["ca-certificates", "openssl"], "postgres:17": ["postgresql"], "redis:8": ["redis-server"]}
 POSTGRES = """#!/bin/sh

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 /// The contents of `ready.json`, which exists while the node is serving, e.g.
-/// `{"address":"127.0.0.1:8081","node_id":1,"pid":4711,"version":"0.1.0"}`.
+/// `{"address":"127.0.0.1:8081","node_id":1,"pid":4711,"version":"0.2.0"}`.
 #[derive(Debug, Serialize)]
 struct ReadyInfo {
     address: SocketAddr,

@@ -13,7 +13,7 @@ use std::path::Path;
 const OVERRIDE: &str = "GATEWAY_COMMIT";
 const SHOWN_DIGITS: usize = 12;
 
-/// Expands to the version with its commit, e.g. `"0.1.0 (b02cc41c0f3a)"`, or to `"0.1.0"` if the commit is unknown.
+/// Expands to the version with its commit, e.g. `"0.2.0 (b02cc41c0f3a)"`, or to `"0.2.0"` if the commit is unknown.
 #[proc_macro]
 pub fn version(_: TokenStream) -> TokenStream {
     expand(|commit| {
