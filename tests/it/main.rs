@@ -84,6 +84,7 @@ mod malformed_data;
 mod managed_stores;
 mod manual;
 mod market;
+mod matrix;
 mod mcp;
 mod mcp_limits;
 mod members;

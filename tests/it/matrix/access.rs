@@ -1,0 +1,1 @@
+//! Matrix tests of identities, limits and prices.

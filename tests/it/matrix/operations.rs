@@ -1,0 +1,1 @@
+//! Matrix tests of observability, MCP and administration features.

@@ -1,0 +1,1 @@
+//! Matrix tests of request types and routing features.
