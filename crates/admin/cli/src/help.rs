@@ -57,12 +57,11 @@ pub(super) fn command() -> Command {
         .filter(|arg| matches!(arg.get_long(), Some("yes" | "confirm")))
         .map(|arg| arg.clone().hide(false).help_heading("Confirmation"))
         .collect();
-    let roles = admin::route_roles();
     let template = template(&root);
     let complete = |leaf: Command, path: &str| {
         // clap does not propagate a global option to a command that already has an option with the same ID.
         let leaf = if PROMPTING_COMMANDS.contains(&path) { leaf.args(confirmation.clone()) } else { leaf };
-        required_roles::with_required_role(leaf, path, &roles)
+        required_roles::with_required_role(leaf, path)
     };
     map_leaves(root, "", &complete).help_template(template)
 }

@@ -2,7 +2,6 @@
 
 use super::help::is_within;
 use clap::Command;
-use store::identity::Role;
 
 const NO_ROLE_NOTE: &str = "No role is required to run this command.";
 const DISK_ACCESS_NOTE: &str = "Requires direct access to the node's data directory or database.";
@@ -136,13 +135,16 @@ const ROUTES: &[(&str, &str)] = &[
     ("man", NO_ROLE_NOTE),
 ];
 
+/// The roles that can use each route in `ROUTES`, as lines of the form `ROUTE: ROLES`. Calling `admin::route_roles`
+/// instead would link every admin handler into the CLI.
+const ROUTE_ROLES: &str = include_str!("route_roles.txt");
+
 /// Appends the required role to the help of the command at `path`.
-pub(super) fn with_required_role(command: Command, path: &str, roles: &[(String, Vec<Role>)]) -> Command {
+pub(super) fn with_required_role(command: Command, path: &str) -> Command {
     let rows = ROUTES.iter().filter(|(start, _)| is_within(path, start));
     let Some((_, route)) = rows.max_by_key(|(start, _)| start.len()) else { return command };
-    let name = |role: &Role| if *role == Role::TeamLead { "team_lead (own team only)" } else { role.as_str() };
-    let line = match roles.iter().find(|(known, _)| known == route) {
-        Some((_, roles)) => format!("Allowed roles: {}.", roles.iter().map(name).collect::<Vec<_>>().join(", ")),
+    let line = match ROUTE_ROLES.lines().find_map(|line| line.strip_prefix(route)?.strip_prefix(": ")) {
+        Some(roles) => format!("Allowed roles: {roles}."),
         None => (*route).to_owned(),
     };
     let before = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
@@ -152,6 +154,24 @@ pub(super) fn with_required_role(command: Command, path: &str, roles: &[(String,
 #[cfg(test)]
 mod tests {
     use super::*;
+    use store::identity::Role;
+
+    #[test]
+    fn the_role_reference_matches_the_route_table() {
+        let name = |role: &Role| if *role == Role::TeamLead { "team_lead (own team only)" } else { role.as_str() };
+        let mut routes = admin::route_roles();
+        routes.retain(|(route, _)| ROUTES.iter().any(|(_, used)| used == route));
+        routes.sort_by(|left, right| left.0.cmp(&right.0));
+        let mut expected =
+            "# Generated from the admin route table. Run `make docs-reference` to rewrite this file.\n".to_owned();
+        for (route, roles) in routes {
+            expected += &format!("{route}: {}\n", roles.iter().map(name).collect::<Vec<_>>().join(", "));
+        }
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/src/route_roles.txt"), expected).unwrap();
+        }
+        assert_eq!(ROUTE_ROLES, expected, "route_roles.txt is out of date: run `make docs-reference` twice");
+    }
 
     #[test]
     fn every_command_shows_the_roles_of_an_existing_route() {
