@@ -70,7 +70,11 @@ async fn connect_http2(upstream: &str, ca_file: &Path) -> anyhow::Result<http2::
     let name = ServerName::from(stream.peer_addr()?.ip());
     let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
     ensure!(stream.get_ref().1.alpn_protocol() == Some(b"h2"), "{upstream} does not support HTTP/2");
-    let (sender, driver) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    // h2 closes a connection whose unread small frames exceed a budget of half this window. With the default window,
+    // that happens as soon as the proxy falls behind on thousands of streams.
+    builder.initial_connection_window_size(1 << 30);
+    let (sender, driver) = builder.handshake(TokioIo::new(stream)).await?;
     // The sender reports any error of the connection.
     tokio::spawn(driver);
     Ok(sender)
