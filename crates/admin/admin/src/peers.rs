@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use store::identity::parse_id;
+use store::identity::{StoredMcpServer, parse_id};
 
 /// A request that one node sends to another. The request is transmitted as a single string, its name, which identifies
 /// the call and includes any arguments. The response is JSON.
@@ -70,6 +70,8 @@ calls_without_arguments! {
     ReloadCaptureCall("capture/reload") -> bool;
     /// Makes the node reload the MCP servers, and returns whether it succeeded.
     ReloadMcpCall("mcp-servers/reload") -> bool;
+    /// Returns the version of each MCP server in the database by name, or `None` if the node cannot read the database.
+    McpVersionsCall("mcp-servers/versions") -> Option<BTreeMap<String, u64>>;
     /// Returns one checksum of all models in the node's configuration file.
     ConfigChecksumCall("file-models/sum") -> String;
     /// Returns a hash of each model in the node's configuration file.
@@ -148,6 +150,35 @@ impl PeerCall for CaptureContentCall {
     }
 }
 
+/// A peer call that returns an MCP server from the database, with its secrets still encrypted. The response is `None`
+/// if the server does not exist or the receiving node cannot read the database.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct McpServerCall {
+    pub(crate) server: String,
+}
+
+impl PeerCall for McpServerCall {
+    type Response = Option<StoredMcpServer>;
+
+    fn name(&self) -> String {
+        format!("mcp-server/{}", self.server)
+    }
+}
+
+/// A peer call that removes a user's rejected requests from the receiving node's memory.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct EraseRejectionsCall {
+    pub(crate) user: [u8; 16],
+}
+
+impl PeerCall for EraseRejectionsCall {
+    type Response = ();
+
+    fn name(&self) -> String {
+        format!("erase-rejections/{}", hex::encode(self.user))
+    }
+}
+
 /// A call that this node has received.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum IncomingCall {
@@ -157,6 +188,8 @@ pub(crate) enum IncomingCall {
     CaptureCounts(CaptureCountsCall),
     ReloadCapture(ReloadCaptureCall),
     ReloadMcp(ReloadMcpCall),
+    McpVersions(McpVersionsCall),
+    McpServer(McpServerCall),
     ConfigChecksum(ConfigChecksumCall),
     ConfigModels(ConfigModelsCall),
     Database(DatabaseCall),
@@ -167,6 +200,7 @@ pub(crate) enum IncomingCall {
     ReachableNodes(ReachableNodesCall),
     InvalidateCache(InvalidateCacheCall),
     Rejections(RejectionsCall),
+    EraseRejections(EraseRejectionsCall),
 }
 
 impl IncomingCall {
@@ -179,6 +213,7 @@ impl IncomingCall {
             CaptureCountsCall::NAME => Self::CaptureCounts(CaptureCountsCall),
             ReloadCaptureCall::NAME => Self::ReloadCapture(ReloadCaptureCall),
             ReloadMcpCall::NAME => Self::ReloadMcp(ReloadMcpCall),
+            McpVersionsCall::NAME => Self::McpVersions(McpVersionsCall),
             ConfigChecksumCall::NAME => Self::ConfigChecksum(ConfigChecksumCall),
             ConfigModelsCall::NAME => Self::ConfigModels(ConfigModelsCall),
             DatabaseCall::NAME => Self::Database(DatabaseCall),
@@ -190,6 +225,8 @@ impl IncomingCall {
             _ => match name.split_once('/')? {
                 ("caches", id) => Self::InvalidateCache(InvalidateCacheCall { id: parse_id(id)? }),
                 ("capture", id) => Self::CaptureContent(CaptureContentCall { request: parse_id(id)? }),
+                ("erase-rejections", id) => Self::EraseRejections(EraseRejectionsCall { user: parse_id(id)? }),
+                ("mcp-server", server) => Self::McpServer(McpServerCall { server: server.to_owned() }),
                 ("refusals", filter) => Self::Rejections(RejectionsCall { filter_json: filter.to_owned() }),
                 _ => return None,
             },

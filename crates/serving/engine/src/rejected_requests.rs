@@ -36,6 +36,8 @@ pub struct RejectedRequest {
     pub message: Arc<str>,
     /// The ID and name of the API key, or `None` if the key was not identified.
     pub key: Option<([u8; 16], Arc<str>)>,
+    /// The ID of the caller's user.
+    pub user: Option<[u8; 16]>,
     /// The client's IP address.
     pub client: Option<IpAddr>,
     /// The name of the pool (the configured model or wildcard pattern) that the request was for, if known.
@@ -79,6 +81,7 @@ impl RejectedRequests {
             reason,
             message: error.describe(subject).into(),
             key: context.caller.as_ref().map(|caller| (caller.key_id, caller.key_name.clone())),
+            user: context.caller.as_ref().and_then(|caller| caller.user),
             client: context.arrival.client,
             model: context.pool.clone(),
             limit_owner,
@@ -125,6 +128,11 @@ impl RejectedRequests {
             let count: u64 = others.iter().map(|burst| burst.count).sum();
             tracing::warn!(count, keys_and_reasons = others.len(), "additional requests were rejected");
         }
+    }
+
+    /// Removes the rejected requests of `user`, which contain names and IP addresses.
+    pub fn erase_user(&self, user: [u8; 16]) {
+        self.0.recent.lock().retain(|rejected| rejected.user != Some(user));
     }
 
     /// Returns up to `limit` rejected requests that match `predicate`, newest first.

@@ -5,7 +5,7 @@
 
 use crate::doctor::findings::scope_argument;
 use crate::format;
-use crate::peers::{self, RejectionsCall};
+use crate::peers::{self, EraseRejectionsCall, RejectionsCall};
 use admin_api::diagnostics::rejections::{Rejection, RejectionList};
 use engine::App;
 use engine::rejected_requests::RejectedRequest;
@@ -39,8 +39,10 @@ pub(crate) struct RejectionFilter {
 
 impl RejectionFilter {
     fn matches(&self, request: &RejectedRequest) -> bool {
-        let has_key =
-            |key: &String| request.key.as_ref().is_some_and(|(id, name)| Some(*id) == self.key_id || **name == **key);
+        // The name may have passed to another key, so it is compared only if the ID could not be looked up.
+        let has_key = |key: &String| {
+            request.key.as_ref().is_some_and(|(id, name)| self.key_id.map_or(**name == **key, |wanted| wanted == *id))
+        };
         self.id.as_ref().is_none_or(|id| request.id.to_string() == *id)
             && self.key.as_ref().is_none_or(has_key)
             && self.reason.as_ref().is_none_or(|reason| request.reason == *reason)
@@ -50,13 +52,18 @@ impl RejectionFilter {
 /// Returns the matching rejections in this node's memory, newest first.
 pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Rejection> {
     let requests = app.rejected_requests.latest(filter.most, |request| filter.matches(request));
-    let scopes: BTreeSet<Scope> = requests.iter().filter_map(|request| request.limit_owner).collect();
+    let scope_for_key = |id: &[u8; 16]| Scope { kind: ScopeKind::Key, id: *id };
+    let keys = requests.iter().filter_map(|request| request.key.as_ref().map(|(id, _)| scope_for_key(id)));
+    let scopes: BTreeSet<Scope> = requests.iter().filter_map(|request| request.limit_owner).chain(keys).collect();
     let names = app.identity.names(&scopes.into_iter().collect::<Vec<_>>()).await;
     let rejections = requests.iter().map(|request| Rejection {
         at: rfc3339(request.at_us),
         client: request.client.map(|address| address.to_string()),
         id: request.id.to_string(),
-        key: request.key.as_ref().map(|(_, name)| name.to_string()),
+        key: request
+            .key
+            .as_ref()
+            .map(|(id, name)| names.get(&scope_for_key(id)).cloned().unwrap_or_else(|| name.to_string())),
         key_id: request.key.as_ref().map(|(id, _)| hex::encode(id)),
         limit_of: request.limit_owner.map(|scope| scope_argument(scope, names.get(&scope))),
         message: request.message.to_string(),
@@ -66,6 +73,23 @@ pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Re
         status: request.status,
     });
     rejections.collect()
+}
+
+/// Removes a user's rejections from the memory of all nodes. Returns a note for each node that did not confirm.
+pub(crate) async fn erase_user(app: &App, leader: &Leader, user: [u8; 16]) -> Vec<String> {
+    app.rejected_requests.erase_user(user);
+    // Nodes of earlier releases do not support the call.
+    if !app.admission.has_release(4) {
+        return Vec::new();
+    }
+    let note = |(node, _): (u64, Option<()>)| {
+        format!(
+            "Node {node} did not respond. If it is running, `gateway rejections` can still show the user's recent \
+             requests from its memory. Restart the node, or run this command again."
+        )
+    };
+    let nodes = peers::query_all(leader, EraseRejectionsCall { user }, PEER_TIMEOUT).await;
+    nodes.into_iter().filter(|(_, response)| response.is_none()).map(note).collect()
 }
 
 /// Returns the matching rejections of this node or of all nodes, newest first.

@@ -1,9 +1,10 @@
 //! This node's copy of the MCP servers. The copy is also kept on disk, so that a node that starts while the database is
-//! down can serve tool calls.
+//! down can serve tool calls. A node that is cut off from the database reads the servers through another node, so that
+//! it stops serving revoked grants.
 
 use super::entry::ServerEntry;
 use crate::alerting::SecretCipher;
-use crate::peers::{self, ReloadMcpCall};
+use crate::peers::{self, McpServerCall, McpVersionsCall, ReloadMcpCall};
 use engine::App;
 use engine::mcp_servers::McpSnapshot;
 use gateway_config::encryption;
@@ -23,6 +24,9 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum time that startup waits for the database.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum time to wait for the nodes' lists of versions. It is shorter than `PEER_TIMEOUT`, so that a node can
+/// confirm a change even if a third node is unresponsive.
+const VERSIONS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The servers, by name.
 pub(crate) type Entries = BTreeMap<String, Arc<ServerEntry>>;
@@ -54,10 +58,10 @@ impl Registry {
         // After a failure, the job tries again.
         let _ = tokio::time::timeout(STARTUP_TIMEOUT, registry.reload()).await;
         let jobs = registry.app().jobs();
-        let job = Job::new("mcp-settings").needs_database();
+        let job = Job::new("mcp-settings").uses_database();
         jobs.schedule(job, Schedule::every(REFRESH_INTERVAL), registry.clone(), |registry| {
             Box::pin(async move {
-                registry.reload().await?;
+                registry.refresh().await?;
                 if *registry.0.needs_write.lock().await {
                     Err(format!("failed to write {FILE}").into())
                 } else {
@@ -87,24 +91,73 @@ impl Registry {
     /// Loads the servers that have changed in the database, and returns all servers.
     pub(crate) async fn reload(&self) -> Result<Arc<Entries>, StoreError> {
         let mut needs_write = self.0.needs_write.lock().await;
-        let identity = &self.0.app.identity;
+        let (kept, outdated) = self.compare(self.stored_versions().await?);
+        let mut changed = Vec::new();
+        for name in outdated {
+            changed.extend(self.0.app.identity.mcp_server(&name).await?);
+        }
+        self.update(kept, changed, &mut needs_write).await;
+        Ok(self.entries())
+    }
+
+    /// Loads the servers that have changed, through another node if this node cannot read the database.
+    pub(crate) async fn refresh(&self) -> Result<(), StoreError> {
+        match self.reload().await {
+            Ok(_) => Ok(()),
+            Err(error) => self.reload_through_peer().await.ok_or(error),
+        }
+    }
+
+    /// Returns the version of each server in the database. This takes no lock, because other nodes call it while they
+    /// hold their own.
+    pub(crate) async fn stored_versions(&self) -> Result<BTreeMap<String, u64>, StoreError> {
+        let statuses = self.0.app.identity.mcp_statuses().await?;
+        Ok(statuses.into_iter().map(|(name, status)| (name, status.version)).collect())
+    }
+
+    /// Loads the servers that have changed through a node that can read the database. Returns `None` if that fails.
+    async fn reload_through_peer(&self) -> Option<()> {
+        // Nodes of earlier releases do not support the calls.
+        if !self.0.app.admission.has_release(4) {
+            return None;
+        }
+        let mut needs_write = self.0.needs_write.lock().await;
+        let responses = peers::query_all(&self.0.leader, McpVersionsCall, VERSIONS_TIMEOUT).await;
+        let (node, versions) = responses.into_iter().find_map(|(node, versions)| Some((node, versions.flatten()?)))?;
+        let (kept, outdated) = self.compare(versions);
+        let mut changed = Vec::new();
+        for server in outdated {
+            let mut responses =
+                peers::query_nodes(&self.0.leader, vec![node], McpServerCall { server }, PEER_TIMEOUT).await;
+            changed.push(responses.pop()?.1.flatten()?);
+        }
+        self.update(kept, changed, &mut needs_write).await;
+        Some(())
+    }
+
+    /// Returns the loaded servers that are still at their version in `versions`, and the names of the other servers.
+    fn compare(&self, versions: BTreeMap<String, u64>) -> (Entries, Vec<String>) {
         let current = self.entries();
         let mut kept = Entries::new();
-        let mut changed = Vec::new();
-        for (name, status) in identity.mcp_statuses().await? {
-            match current.get(&name).filter(|entry| entry.stored.version == status.version) {
+        let mut outdated = Vec::new();
+        for (name, version) in versions {
+            match current.get(&name).filter(|entry| entry.stored.version == version) {
                 Some(entry) => _ = kept.insert(name, entry.clone()),
-                None => changed.extend(identity.mcp_server(&name).await?),
+                None => outdated.push(name),
             }
         }
-        if !changed.is_empty() || kept.len() != current.len() {
+        (kept, outdated)
+    }
+
+    /// Puts `kept` and `changed` into effect if they differ from the loaded servers, and updates the file.
+    async fn update(&self, kept: Entries, changed: Vec<StoredMcpServer>, needs_write: &mut bool) {
+        if !changed.is_empty() || kept.len() != self.entries().len() {
             *needs_write = true;
             self.replace(kept, changed).await;
         }
         if *needs_write {
             *needs_write = !self.write_file().await;
         }
-        Ok(self.entries())
     }
 
     /// Makes all nodes load a change. Returns a note for each node that did not confirm.
@@ -115,7 +168,7 @@ impl Registry {
         let note = |(node, _): (u64, _)| {
             format!(
                 "Node {node} did not confirm the change. It will apply the change within {} seconds after it can \
-                 reach the database.",
+                 reach the database or another node.",
                 REFRESH_INTERVAL.as_secs()
             )
         };

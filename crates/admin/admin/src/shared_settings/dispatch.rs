@@ -94,7 +94,13 @@ impl SharedSettings {
             IncomingCall::CaptureContent(call) => call.response(&capture_sync::serve_content(app, call.request).await),
             IncomingCall::CaptureCounts(call) => call.response(&app.capture.counts()),
             IncomingCall::ReloadCapture(call) => call.response(&app.capture.policies.reload().await.is_ok()),
-            IncomingCall::ReloadMcp(call) => call.response(&self.mcp.reload().await.is_ok()),
+            IncomingCall::ReloadMcp(call) => call.response(&self.mcp.refresh().await.is_ok()),
+            IncomingCall::McpVersions(call) => call.response(&self.mcp.stored_versions().await.ok()),
+            IncomingCall::McpServer(call) => call.response(&app.identity.mcp_server(&call.server).await.ok().flatten()),
+            IncomingCall::EraseRejections(call) => {
+                app.rejected_requests.erase_user(call.user);
+                call.response(&())
+            }
             IncomingCall::ConfigChecksum(call) => {
                 call.response(&config_drift::checksum(&config_drift::local_model_hashes(app)))
             }

@@ -168,6 +168,7 @@ impl ToolCall {
             reason: code,
             message: rejection.message.as_str().into(),
             key: Some((self.caller.key_id, self.caller.key_name.clone())),
+            user: self.caller.user,
             client: self.context.arrival.client,
             model: self.context.pool.clone(),
             limit_owner,

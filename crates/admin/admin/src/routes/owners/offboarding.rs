@@ -2,6 +2,7 @@
 
 use super::view::user_view;
 use super::{find, find_visible, remove_owner};
+use crate::doctor::rejections;
 use crate::error::AdminError;
 use crate::personal_data::{self, Leftovers};
 use crate::routes::Admin;
@@ -100,6 +101,7 @@ pub(in crate::routes) async fn erase(
     for user in &accounts {
         leftovers.running_batches += batches.erase_user(user, cluster_wall_us()).await.map_err(StoreError::Down)?;
         captures.erase_user(user.scope.id, cluster_wall_us()).await.map_err(StoreError::Down)?;
+        notes.extend(rejections::erase_user(&admin.app, admin.capacity.leader(), user.scope.id).await);
         if let Some(key) = user.end_user_key() {
             let unknown = admin.app.conversations.remove_for_end_user(key, user.scope.id).await;
             leftovers.unattributed_responses += unknown.map_err(StoreError::Down)?;
