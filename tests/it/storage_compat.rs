@@ -1,7 +1,7 @@
 //! Tests that this build can open everything that earlier builds stored, without losing data.
 //!
-//! `tests/golden/stored` has one folder per storage format, named after the format's first commit.
-//! `RECORD=PATH_OF_GATEWAYD NAME=COMMIT` records such a folder with the given build. An existing folder is never
+//! `tests/golden/stored` has one folder per release, named after its commit. `RECORD=PATH_OF_GATEWAYD NAME=COMMIT` records
+//! such a folder with the given build. Add its name to `tests/support/src/stored.rs`. An existing folder is never
 //! recorded again.
 
 use crate::command::{GATEWAY, cli_json, output_text};
@@ -21,7 +21,7 @@ const ADMIN_KEY: &str = "adm_stored-0123456789abcdef0123456789abcdef";
 const UNUSED_UPSTREAM: &str = "http://127.0.0.1:9";
 
 /// The admin API paths of the state that an administrator can see.
-const STATE_PATHS: [&str; 11] = [
+const STATE_PATHS: [&str; 15] = [
     "/keys?revoked=true",
     "/users",
     "/teams",
@@ -33,6 +33,10 @@ const STATE_PATHS: [&str; 11] = [
     "/sessions",
     "/firewall",
     "/time-rules",
+    "/profiles",
+    "/caches",
+    "/config/history",
+    "/batches",
 ];
 
 /// The fields that change over time or differ from day to day.
@@ -59,6 +63,9 @@ const VOLATILE_FIELDS: [&str; 14] = [
 fn config(data: &Path, upstream: &str) -> Config {
     let loopback = |name: &str| Pool::new(name, "").set("dialect", "loopback").rps(10_000);
     Config::one_node(data, ADMIN_KEY)
+        // Earlier releases reject this setting.
+        .without("usage", "low_disk_percent")
+        .set("batches.retention_days", 3_650)
         .set("cluster.snapshot_entries", 50)
         .set("idempotency.ttl_hours", 1_000_000)
         .set("responses.retention_hours", 1_000_000)
@@ -118,6 +125,9 @@ async fn fill(node: &GatewayProcess) -> Value {
         "pool set shared --input-tokens-per-min 9000000",
         "firewall set email monitor",
         "time-rule set night --from 22:00 --to 06:00 --set quick.max_rpm=600",
+        "profile set basic --rpm 6000 --budget-usd-total 40",
+        "team create --name lab --tag cc-7 --member-profile basic",
+        "cache on team:lab --ttl 12h --price-percent 10",
     ] {
         cli_json(node, &line.split(' ').collect::<Vec<_>>()).await;
     }
@@ -131,11 +141,14 @@ async fn fill(node: &GatewayProcess) -> Value {
         "key create --name hourly --tag research --requests-per-week 90000 --tokens-per-hour 9000000 --input-tpm 9000000 \
          --time-zone Asia/Tokyo",
         "key create --name capped --tokens-total 9000000",
+        "key create --name grouped",
     ] {
         secrets.push(cli_json(node, &line.split_whitespace().collect::<Vec<_>>()).await["key"].clone());
     }
     cli_json(node, &["key", "revoke", "old", "--yes"]).await;
-    json!({"app": secrets[0], "lent": secrets[1], "revoked": secrets[2], "agent": secrets[3], "hourly": secrets[4], "capped": secrets[5]})
+    cli_json(node, &["quota", "set", "key:grouped", "--models", "quick", "--budget-usd", "9"]).await;
+    let names = ["app", "lent", "revoked", "agent", "hourly", "capped", "grouped"];
+    Value::Object(names.into_iter().map(str::to_owned).zip(secrets).collect())
 }
 
 fn client_for(client: &GatewayClient, keys: &Value, name: &str) -> GatewayClient {
@@ -153,7 +166,9 @@ async fn serve(client: &GatewayClient, count: usize) {
 /// Sends requests whose usage records have extra data: a session, a tag, hourly usage and a firewall match.
 async fn serve_more(admin: &GatewayClient, keys: &Value) {
     let texts = ["an agent's", "write to ann@example.com"];
-    for (name, text) in ["agent", "hourly", "capped"].into_iter().flat_map(|name| texts.map(|text| (name, text))) {
+    for (name, text) in
+        ["agent", "hourly", "capped", "grouped"].into_iter().flat_map(|name| texts.map(|text| (name, text)))
+    {
         let run = [("x-tokligence-session", "run-1")];
         let headers = if name == "agent" { &run[..] } else { &[] };
         let reply = client_for(admin, keys, name).chat_with(&chat_body("quick", text, 20), headers).await.unwrap();
@@ -169,6 +184,24 @@ async fn create_replayable_results(client: &GatewayClient) -> Value {
         client.request(Method::POST, "/v1/responses").json(&json!({"model": "quick", "input": "remember me"}));
     let response = client.send(request).await.unwrap().json();
     json!({"once": once.json(), "response": response})
+}
+
+/// Returns the results of a Message Batch as text.
+async fn batch_results(client: &GatewayClient, id: &str) -> String {
+    let path = format!("/v1/messages/batches/{id}/results");
+    client.request(Method::GET, &path).send().await.unwrap().text().await.unwrap()
+}
+
+/// Adds a model with an alias, and runs a batch of two requests on the alias. Returns the batch's ID and results.
+async fn run_batch_on_added_model(node: &GatewayProcess, client: &GatewayClient) -> Value {
+    cli_json(node, &["model", "add", "added", "--dialect", "loopback"]).await;
+    cli_json(node, &["alias", "set", "short", "added"]).await;
+    let requests = ["first", "second"].map(|name| json!({"custom_id": name, "params": chat_body("short", name, 20)}));
+    let create = client.request(Method::POST, "/v1/messages/batches").json(&json!({"requests": requests}));
+    let batch = client.send(create).await.unwrap().json();
+    let id = batch["id"].as_str().unwrap();
+    wait_until(async || batch_results(client, id).await.matches("succeeded").count() == 2).await;
+    json!({"id": id, "results": batch_results(client, id).await})
 }
 
 /// Records the data of a node that is killed with requests in flight, then restarts and shuts down cleanly.
@@ -199,10 +232,11 @@ async fn record(binary: &str, to: &Path) {
     cli_json(&node, &["circuit", "open", "slow"]).await;
     serve(&client_for(&admin, &keys, "app"), 10).await;
     let again = create_replayable_results(&client_for(&admin, &keys, "app")).await;
-    usage_rows(&admin, 2 * 40 + 6 + 3 + 10 + 2).await;
+    let batch = run_batch_on_added_model(&node, &client_for(&admin, &keys, "lent")).await;
+    usage_rows(&admin, 2 * 40 + 8 + 3 + 10 + 2 + 2).await;
     std::fs::create_dir_all(to).unwrap();
     cli_json(&node, &["cluster", "backup", to.join("ledger.backup").to_str().unwrap()]).await;
-    let seen = json!({"keys": keys, "again": again, "seen": admin_state(&admin).await});
+    let seen = json!({"keys": keys, "again": again, "batch": batch, "seen": admin_state(&admin).await});
     node.sigterm().unwrap();
     node.wait_exit(TEST_TIMEOUT * 2).await.unwrap();
     std::fs::write(to.join("seen.json"), format!("{seen:#}\n")).unwrap();
@@ -222,7 +256,7 @@ async fn record_stores(binary: &str, to: &Path) {
     serve(&client_for(&admin, &keys, "app"), 5).await;
     serve_more(&admin, &keys).await;
     let again = create_replayable_results(&client_for(&admin, &keys, "app")).await;
-    usage_rows(&admin, 5 + 6 + 2).await;
+    usage_rows(&admin, 5 + 8 + 2).await;
     let seen = json!({"keys": keys, "again": again, "seen": admin_state(&admin).await});
     std::fs::write(to.join("postgres.json"), format!("{seen:#}\n")).unwrap();
     let mut values = String::new();
@@ -287,7 +321,13 @@ async fn a_data_directory_from_an_earlier_build_opens_without_loss() {
         let app = client_for(&client, &then["keys"], "app");
         let headers = [("idempotency-key", "k-1")];
         let once = app.chat_with(&chat_body("quick", "once", 20), &headers).await.unwrap();
-        assert_eq!(once.json(), then["again"]["once"], "the answer under an idempotency key");
+        assert_eq!(once.json(), then["again"]["once"], "the response under an idempotency key");
+        // The first two releases had neither batches nor added models.
+        if let Some(id) = then["batch"]["id"].as_str() {
+            let lent = client_for(&client, &then["keys"], "lent");
+            assert_eq!(batch_results(&lent, id).await, then["batch"]["results"].as_str().unwrap());
+            assert_eq!(lent.chat(&chat_body("short", "more", 20)).await.unwrap().status, 200);
+        }
     }
 }
 
@@ -307,7 +347,12 @@ async fn a_backup_of_an_earlier_build_is_restored() {
         let (_node, client) = start(GATEWAYD, &data, config).await;
         let mut missing = Vec::new();
         let then = without_scheduled_limits(&client, &then).await;
-        for path in ["/pools", "/circuits"] {
+        let mut paths = vec!["/pools", "/circuits"];
+        // The backups of the first two releases contain only the ledger.
+        if then.get("/profiles").is_some() {
+            paths.extend(["/keys?revoked=true", "/users", "/teams", "/prices", "/profiles", "/caches", "/firewall"]);
+        }
+        for path in paths {
             let now = client.admin(Method::GET, path, None).await.unwrap().1;
             lost(&then[path], &now, path, &mut missing);
         }
@@ -324,7 +369,7 @@ async fn a_postgres_database_from_an_earlier_build_migrates_without_loss() {
         server.restore(&name, &stored.text("postgres.sql").unwrap()).unwrap();
         let mut then = recorded_state(&stored, "postgres.json");
         // This state is stored in the ledger, not in the database.
-        for path in ["/pools", "/circuits", "/quotas", "/sessions", "/firewall", "/time-rules"] {
+        for path in ["/pools", "/circuits", "/quotas", "/sessions", "/firewall", "/time-rules", "/config/history"] {
             then["seen"].as_object_mut().unwrap().remove(path);
         }
         let dir = tempfile::tempdir().unwrap();

@@ -1,9 +1,11 @@
-//! Data fixtures written by earlier builds. `tests/golden/stored` has one directory per storage format, named after the
-//! format's first commit.
+//! Data fixtures written by earlier builds. `tests/golden/stored` has one directory per release, named after its commit.
 
 use anyhow::{Context, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+/// The releases that have a fixture, oldest first.
+const RELEASES: [&str; 2] = ["93975bf", "c22e63d"];
 
 /// The data that one earlier build stored.
 #[derive(Debug)]
@@ -12,18 +14,18 @@ pub struct StorageFixture {
 }
 
 impl StorageFixture {
-    /// Returns all fixtures, sorted by name.
+    /// Returns all fixtures, oldest release first.
     ///
     /// # Errors
-    /// Returns an error if there are no fixtures.
+    /// Returns an error if a release has no fixture.
     pub fn all() -> anyhow::Result<Vec<Self>> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden/stored");
         let mut all = Vec::new();
-        for entry in std::fs::read_dir(&folder)? {
-            all.push(Self { folder: entry?.path() });
+        for release in RELEASES {
+            let folder = folder.join(release);
+            ensure!(folder.is_dir(), "{} does not exist", folder.display());
+            all.push(Self { folder });
         }
-        ensure!(!all.is_empty(), "no storage fixtures found in {}", folder.display());
-        all.sort_by(|a, b| a.folder.cmp(&b.folder));
         Ok(all)
     }
 
