@@ -55,7 +55,9 @@ fn file_by_id(value: &Value) -> Option<&'static str> {
     if part.contains_key("fileData") || part.contains_key("file_data") && kind.is_empty() {
         return Some("fileData");
     }
-    ["content", "parts", "output"].into_iter().filter_map(|name| part.get(name)).find_map(file_by_id)
+    // The variables of a prompt template can be message parts.
+    let variables = part.get("variables").and_then(Value::as_object).into_iter().flat_map(|all| all.values());
+    ["content", "parts", "output"].into_iter().filter_map(|name| part.get(name)).chain(variables).find_map(file_by_id)
 }
 
 #[cfg(test)]

@@ -106,6 +106,8 @@ fn extra_model_field(name: &str) -> Option<TopField> {
 pub(crate) trait FieldNames {
     /// The name of the required top-level field that contains the prompt, e.g. `messages`.
     const PROMPT: &'static str;
+    /// The name of the field that refers to a prompt template at the provider. It makes the prompt field optional.
+    const TEMPLATE: Option<&'static str> = None;
     /// Whether the prompt field must be a non-empty array.
     const IS_LIST: bool = true;
     /// Whether the body contains the model name.
@@ -136,6 +138,7 @@ pub(crate) fn read<N: FieldNames>(wire: Wire, body: &[u8]) -> Result<RequestOutl
     let mut has_prompt = false;
     for Member { field: KnownTopField(top, _), raw } in members {
         has_prompt |= top == TopField::Prompt(N::PROMPT);
+        has_prompt |= N::TEMPLATE.is_some_and(|name| top == TopField::Prompt(name)) && raw.starts_with('{');
         outline.record_field::<N>(text, top, raw)?;
     }
     if N::HAS_MODEL && outline.model_ranges.is_empty() {

@@ -23,6 +23,7 @@ struct ResponsesFields;
 
 impl FieldNames for ResponsesFields {
     const PROMPT: &'static str = "input";
+    const TEMPLATE: Option<&'static str> = Some("prompt");
     const IS_LIST: bool = false;
 
     fn classify(name: &str) -> Option<TopField> {
@@ -30,6 +31,7 @@ impl FieldNames for ResponsesFields {
             "model" => TopField::Model,
             "input" => TopField::Prompt("input"),
             "instructions" => TopField::Prompt("instructions"),
+            "prompt" => TopField::Prompt("prompt"),
             "stream" => TopField::Stream,
             "max_output_tokens" => TopField::Cap("max_output_tokens"),
             "service_tier" => TopField::ServiceTier,

@@ -360,7 +360,7 @@ fn parse_tool_choice(request: &mut Request, top: &mut Fields<'_>) -> Result<(), 
     }
     let mut fields = value.fields()?;
     request.tool_choice = Some(match fields.require_text("type")?.as_str() {
-        "function" => ToolChoice::Any(vec![fields.require_text("name")?]),
+        "function" | "custom" => ToolChoice::Any(vec![fields.require_text("name")?]),
         "image_generation" if request.image_output.is_some() => {
             request.tools.clear();
             ToolChoice::Any(Vec::new())
@@ -380,7 +380,7 @@ fn parse_tool_choice(request: &mut Request, top: &mut Fields<'_>) -> Result<(), 
 
 fn parse_allowed_tool(tool: &JsonNode<'_>) -> Result<String, Error> {
     let mut fields = tool.fields()?;
-    if fields.require_text("type")? != "function" {
+    if !matches!(fields.require_text("type")?.as_str(), "function" | "custom") {
         return Err(fields.unsupported_error("type"));
     }
     let name = fields.require_text("name")?;
