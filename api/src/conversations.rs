@@ -119,10 +119,15 @@ async fn handle(
             next.append(&seed, &params.items, &[]).await?;
             list_object(&params.items, false)
         }
-        Operation::ListItems => items_page(&uri, conversations.load(&id).await?.items())?,
+        Operation::ListItems => {
+            let page = move |all: Vec<String>| items_page(&uri, all);
+            return conversations.load(&id).await?.render_items(page).await.map(json_text_response);
+        }
         Operation::GetItem => {
-            let mut all = conversations.load(&id).await?.items().into_iter();
-            all.find(|item| items::id(item).as_ref() == Some(&item_id)).ok_or_else(unknown_item)?
+            let unknown = unknown_item();
+            let wanted = Some(item_id.clone());
+            let find = move |all: Vec<String>| all.into_iter().find(|item| items::id(item) == wanted).ok_or(unknown);
+            return conversations.load(&id).await?.render_items(find).await.map(json_text_response);
         }
         Operation::DeleteItem => match conversations.load(&id).await?.remove_item(&item_id).await? {
             true => conversations.get(&id).await?,
@@ -152,7 +157,7 @@ async fn read_request(
         credential::authenticate(&app.identity, &head.headers, &head.uri, RouteGroup::Chat, client).await?;
     context.caller = Some(caller.clone());
     if operation.body_fields().is_empty() {
-        return Ok((OwnConversations(OwnResponses::without_body(&app.conversations, &caller)), Params::default()));
+        return Ok((OwnConversations(OwnResponses::without_body(app, &caller)), Params::default()));
     }
     let mut body = body::collect(&app.body_limits, &head.headers, body, context).await?;
     let _parsing =
@@ -160,8 +165,8 @@ async fn read_request(
     let end_user = pipeline::take_out_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;
     // In OpenAI's API, only the request that creates a conversation has a field for the end user.
     let store = match operation == Operation::Create || end_user.is_some() {
-        true => OwnResponses::new(&app.conversations, &caller),
-        false => OwnResponses::without_body(&app.conversations, &caller),
+        true => OwnResponses::new(app, &caller),
+        false => OwnResponses::without_body(app, &caller),
     };
     let seed = seed.to_owned();
     let params = off_reactor(&body, move |body| parse_params(body, operation.body_fields(), &seed)).await??;

@@ -23,7 +23,7 @@ use dialects::json_limits::Input;
 use dialects::responses::compaction::{COMPACT_PATH, is_trigger, join_turns};
 use dialects::responses::{self, items};
 use engine::app::App;
-use engine::blocking_work::off_reactor;
+use engine::blocking_work::{off_reactor, run_sized};
 use engine::body::{ParsingMemory, reserve_for_parsing};
 use engine::error::Error;
 use engine::request_context::RequestContext;
@@ -34,7 +34,7 @@ use serde_json::json;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use store::conversations::{DEPTH_MAX, StoredResponse};
+use store::conversations::{DEPTH_MAX, Selection, StoredResponse};
 use store::identity::{Caller, RouteGroup};
 
 /// The default number of items per page when listing a stored response's input items. `PAGE_MAX` is the maximum.
@@ -105,7 +105,7 @@ async fn resolve_conversation(
     // Do not promise to store a response if storing is known to fail.
     let has_room = config.max_total_mb > 0 && body.len() <= config.max_bytes;
     let should_store = options.store && config.store && has_room && !app.identity.database_is_down();
-    let store = OwnResponses::new(&app.conversations, caller);
+    let store = OwnResponses::new(app, caller);
     let is_standalone = context.is_compaction;
     let previous = options.previous_response_id;
     let (whole, earlier_ids, next_entry) = match (&previous, conversation_id) {
@@ -161,7 +161,9 @@ async fn prepend_conversation(
     }
     let conversation = OwnConversations(store.clone()).load(id).await?;
     let next_entry = conversation.next_entry(app, body.len())?;
-    let written = off_reactor(body, move |body| items::prepend_conversation(body, &conversation.history())).await??;
+    let bytes = body.len() + conversation.bytes();
+    let request = body.clone();
+    let written = run_sized(bytes, move || items::prepend_conversation(&request, &conversation.history())).await??;
     Ok((app.body_limits.memory.track_body(store.key_id, written.into())?, Some(next_entry)))
 }
 
@@ -173,6 +175,7 @@ async fn prepend_history(
     body: &Bytes,
     should_store: bool,
 ) -> Result<(Bytes, Vec<String>), Error> {
+    let memory = store.reserve(Selection::WithPredecessors(id)).await?;
     let earlier = store.conversation(id).await.map_err(|cause| store_unavailable_error(&cause))?;
     if earlier.is_empty() || conversation::is_gateway_id(id) {
         return Err(Error::UnknownPreviousResponse { id: id.to_owned() });
@@ -185,10 +188,14 @@ async fn prepend_history(
         )));
     }
     let ids = earlier.iter().map(|stored| stored.id.clone()).collect();
-    let written = off_reactor(body, move |body| {
-        items::prepend_history(body, &join_turns(earlier.iter().map(StoredResponse::input_and_output)))
+    let bytes = body.len() + earlier.iter().map(|stored| stored.input.len() + stored.response.len()).sum::<usize>();
+    let request = body.clone();
+    let written = run_sized(bytes, move || {
+        items::prepend_history(&request, &join_turns(earlier.iter().map(StoredResponse::input_and_output)))
     });
     let written = written.await??;
+    // From here on, only the merged request counts toward the memory budget.
+    drop(memory);
     // The body size limit applies to the whole conversation, even if it was sent in parts.
     if written.len() > app.body_limits.bytes_max {
         return Err(too_long(format!(
@@ -218,8 +225,10 @@ async fn resolve_item_references(app: &App, store: &OwnResponses, body: Bytes) -
     let mut known = BTreeMap::new();
     let mut known_bytes = 0;
     for response in responses {
+        let memory = store.reserve(Selection::One(&response)).await?;
         let stored = store.get(&response).await.map_err(|cause| store_unavailable_error(&cause))?;
-        for item in stored.iter().flat_map(StoredResponse::items).filter(|item| !item.contains("item_reference")) {
+        let stored_items = memory.parse(move || stored.map(|stored| stored.items()).unwrap_or_default()).await?;
+        for item in stored_items.into_iter().filter(|item| !item.contains("item_reference")) {
             let Some(id) = items::id(&item).filter(|id| referenced.contains(id)) else { continue };
             known_bytes += item.len();
             known.insert(id, item);
@@ -397,10 +406,11 @@ pub(crate) async fn handle_stored(
         credential::authenticate(&app.identity, headers, uri, RouteGroup::Chat, context.arrival.client).await?;
     context.caller = Some(caller.clone());
     let unknown = || Error::UnknownResponse { id: id.to_owned() };
-    let store = OwnResponses::without_body(&app.conversations, &caller);
+    let store = OwnResponses::without_body(app, &caller);
     match query {
         _ if conversation::is_gateway_id(id) => Err(unknown()),
         ResponseQuery::Delete => {
+            let _memory = store.reserve_for_deletion(id).await?;
             let is_deleted = store.remove(id).await.map_err(|cause| store_unavailable_error(&cause))?;
             if !is_deleted {
                 return Err(unknown());
@@ -411,15 +421,22 @@ pub(crate) async fn handle_stored(
             Err(Error::invalid("stream", "Stored responses cannot be streamed. Remove the `stream` parameter."))
         }
         ResponseQuery::Get => {
+            let memory = store.reserve(Selection::One(id)).await?;
             let stored = store.get(id).await.map_err(|cause| store_unavailable_error(&cause))?;
-            Ok(json_text_response(stored.ok_or_else(unknown)?.response))
+            Ok(json_text_response(memory.into_body(stored.ok_or_else(unknown)?.response)))
         }
         ResponseQuery::ListItems => {
-            let earlier = store.conversation(id).await.map_err(|cause| store_unavailable_error(&cause))?;
-            let (last, before) = earlier.split_last().ok_or_else(unknown)?;
-            let mut all: Vec<String> = before.iter().flat_map(StoredResponse::items).collect();
-            all.extend(items::split(&last.input).unwrap_or_default());
-            items_page(uri, all).map(json_text_response)
+            let memory = store.reserve(Selection::WithPredecessors(id)).await?;
+            let mut earlier = store.conversation(id).await.map_err(|cause| store_unavailable_error(&cause))?;
+            let last = earlier.pop().ok_or_else(unknown)?;
+            let uri = uri.clone();
+            let page = memory.parse(move || {
+                let mut all: Vec<String> = earlier.into_iter().flat_map(|stored| stored.items()).collect();
+                all.extend(items::split(&last.input).unwrap_or_default());
+                items_page(&uri, all)
+            });
+            let page = page.await??;
+            Ok(json_text_response(memory.into_body(page)))
         }
     }
 }
@@ -460,8 +477,8 @@ fn query_param<'a>(uri: &'a Uri, name: &str) -> Option<&'a str> {
     base::query::get_raw(uri.query()?, name)
 }
 
-pub(crate) fn json_text_response(text: String) -> Response<Body> {
-    let mut response = Response::new(Body::from(text));
+pub(crate) fn json_text_response(text: impl Into<Body>) -> Response<Body> {
+    let mut response: Response<Body> = Response::new(text.into());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }

@@ -7,13 +7,14 @@
 //! All entry IDs start with the conversation ID. Each entry also refers to the preceding entry, so that a response that
 //! was created in a conversation can be continued with `previous_response_id`.
 
-use super::owner::OwnResponses;
+use super::owner::{OwnResponses, ReadMemory};
 use super::store_unavailable_error;
+use bytes::Bytes;
 use dialects::responses::{compacted, compaction, items};
 use engine::app::App;
 use engine::error::Error;
 use serde_json::{Value, json};
-use store::conversations::{DEPTH_MAX, StoredResponse};
+use store::conversations::{DEPTH_MAX, Selection, StoredResponse};
 
 /// The prefix that distinguishes the gateway's conversation IDs from those of providers.
 const ID_PREFIX: &str = "conv_tg";
@@ -40,6 +41,7 @@ pub(crate) struct Conversation {
     store: OwnResponses,
     /// The entries, oldest first. There is always at least one.
     entries: Vec<StoredResponse>,
+    memory: ReadMemory,
 }
 
 /// The position at which an entry is added to a conversation.
@@ -71,32 +73,40 @@ impl OwnConversations {
 
     /// Returns the conversation object.
     pub(crate) async fn get(&self, id: &str) -> Result<String, Error> {
+        let _memory = self.0.reserve(Selection::One(checked_id(id)?)).await?;
+        self.read_object(id).await
+    }
+
+    async fn read_object(&self, id: &str) -> Result<String, Error> {
         let first = self.0.get(checked_id(id)?).await.map_err(|cause| store_unavailable_error(&cause))?;
         Ok(first.ok_or_else(|| not_found(id))?.response)
     }
 
     /// Replaces a conversation's metadata, and returns the conversation object.
     pub(crate) async fn set_metadata(&self, id: &str, metadata: &Value) -> Result<String, Error> {
-        let updated = self.0.update(checked_id(id)?, |first| {
+        let _memory = self.0.reserve(Selection::One(checked_id(id)?)).await?;
+        let updated = self.0.update(id, |first| {
             if let Ok(Value::Object(mut object)) = serde_json::from_str(&first.response) {
                 object.insert("metadata".to_owned(), metadata.clone());
                 first.response = Value::Object(object).to_string();
             }
         });
         let updated = updated.await.map_err(|cause| store_unavailable_error(&cause))?;
-        if updated { self.get(id).await } else { Err(not_found(id)) }
+        if updated { self.read_object(id).await } else { Err(not_found(id)) }
     }
 
     /// Deletes a conversation and its items.
     pub(crate) async fn remove(&self, id: &str) -> Result<(), Error> {
-        self.get(id).await?;
+        let _memory = self.0.reserve_for_deletion(checked_id(id)?).await?;
+        self.read_object(id).await?;
         self.0.remove_with_prefix(id).await.map_err(|cause| store_unavailable_error(&cause))
     }
 
     pub(crate) async fn load(&self, id: &str) -> Result<Conversation, Error> {
-        let found = self.0.with_prefix(checked_id(id)?).await.map_err(|cause| store_unavailable_error(&cause))?;
+        let memory = self.0.reserve(Selection::WithPrefix(checked_id(id)?)).await?;
+        let found = self.0.with_prefix(id).await.map_err(|cause| store_unavailable_error(&cause))?;
         let (store, entries) = found.ok_or_else(|| not_found(id))?;
-        Ok(Conversation { store, entries })
+        Ok(Conversation { store, entries, memory })
     }
 }
 
@@ -143,14 +153,24 @@ fn saved(outcome: Result<bool, sqlx::Error>) -> Result<(), Error> {
 }
 
 impl Conversation {
-    /// Returns all items, oldest first.
-    pub(crate) fn items(&self) -> Vec<String> {
-        self.entries.iter().flat_map(StoredResponse::items).collect()
+    /// Returns the response body that `render` builds from all items, which it receives oldest first.
+    pub(crate) async fn render_items(
+        self,
+        render: impl FnOnce(Vec<String>) -> Result<String, Error> + Send + 'static,
+    ) -> Result<Bytes, Error> {
+        let Self { entries, memory, .. } = self;
+        let text = memory.parse(move || render(entries.into_iter().flat_map(|entry| entry.items()).collect())).await?;
+        Ok(memory.into_body(text?))
     }
 
     /// Returns the items that the model receives, which exclude those that a compaction has replaced.
     pub(super) fn history(&self) -> Vec<String> {
         compaction::join_turns(self.entries.iter().map(StoredResponse::input_and_output))
+    }
+
+    /// Returns the size in bytes of all entries.
+    pub(super) fn bytes(&self) -> usize {
+        self.entries.iter().map(|entry| entry.input.len() + entry.response.len()).sum()
     }
 
     /// Returns the position for an entry of about `added_bytes`.
@@ -165,14 +185,21 @@ impl Conversation {
             );
             return Err(Error::invalid("conversation", message));
         }
-        let stored_bytes = self.entries.iter().map(|entry| entry.input.len() + entry.response.len()).sum();
-        let total_max = check_size(app, stored_bytes, added_bytes)?;
+        let total_max = check_size(app, self.bytes(), added_bytes)?;
         let earlier_ids = self.entries.iter().map(|entry| entry.id.clone()).collect();
         Ok(NextEntry { store: self.store.clone(), earlier_ids, total_max })
     }
 
     /// Deletes an item. Returns whether the conversation contained the item.
-    pub(crate) async fn remove_item(&self, item_id: &str) -> Result<bool, Error> {
+    pub(crate) async fn remove_item(self, item_id: &str) -> Result<bool, Error> {
+        let Self { store, entries, memory } = self;
+        let wanted = item_id.to_owned();
+        let find_entries = move || {
+            let is_match = |item: &String| items::id(item).as_ref() == Some(&wanted);
+            let matching = entries.into_iter().filter(|entry| entry.items().iter().any(is_match));
+            matching.map(|entry| entry.id).collect::<Vec<_>>()
+        };
+        let entry_ids = memory.parse(find_entries).await?;
         let is_match = |item: &String| items::id(item).as_deref() == Some(item_id);
         let remove = |entry: &mut StoredResponse| {
             let (mut input, mut output) = entry.input_and_output();
@@ -184,11 +211,8 @@ impl Conversation {
             }
         };
         let mut is_found = false;
-        for entry in &self.entries {
-            if entry.items().iter().any(is_match) {
-                is_found |=
-                    self.store.update(&entry.id, remove).await.map_err(|cause| store_unavailable_error(&cause))?;
-            }
+        for id in &entry_ids {
+            is_found |= store.update(id, remove).await.map_err(|cause| store_unavailable_error(&cause))?;
         }
         Ok(is_found)
     }

@@ -4,9 +4,15 @@
 //! with one extra field that holds the end user's ID. Earlier releases can read such a row during a rolling upgrade.
 //! Their own rows have no such field, and remain available to the whole key.
 
+use super::store_unavailable_error;
 use crate::credential::END_USER_IN_BODY;
+use bytes::Bytes;
+use engine::app::App;
+use engine::blocking_work::run_sized;
+use engine::body::{BodyMemory, MemoryReservation};
 use engine::encrypted_conversations::{END_USER_FIELD, EncryptedConversations};
-use store::conversations::StoredResponse;
+use engine::error::Error;
+use store::conversations::{Selection, StoredResponse};
 use store::identity::Caller;
 
 const FIELD_END: &str = r#"","#;
@@ -15,8 +21,31 @@ const FIELD_END: &str = r#"","#;
 #[derive(Clone, Debug)]
 pub(crate) struct OwnResponses {
     store: EncryptedConversations,
+    memory: BodyMemory,
     pub(super) key_id: [u8; 16],
     access: Access,
+}
+
+/// A reservation in the memory budget for stored responses that a request reads. It is released on drop.
+#[derive(Debug, Default)]
+pub(crate) struct ReadMemory {
+    bytes: usize,
+    reservation: Option<MemoryReservation>,
+}
+
+impl ReadMemory {
+    /// Runs `work`, which parses the stored responses, on a blocking thread if they are large.
+    pub(super) async fn parse<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+        run_sized(self.bytes, work).await
+    }
+
+    /// Converts `text` to a response body that keeps the reservation until the body has been sent.
+    pub(super) fn into_body(self, text: String) -> Bytes {
+        match self.reservation {
+            Some(reservation) => reservation.attach_to(text),
+            None => text.into(),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -47,22 +76,42 @@ impl Access {
 
 impl OwnResponses {
     /// Creates a view of the stored responses that `caller` may access, for a request that has a body.
-    pub(crate) fn new(store: &EncryptedConversations, caller: &Caller) -> Self {
+    pub(crate) fn new(app: &App, caller: &Caller) -> Self {
         let access = match caller.end_user_source() {
             Some(_) => Access::EndUser(caller.user.map(hex::encode).unwrap_or_default()),
             None => Access::Key,
         };
-        Self { store: store.clone(), key_id: caller.key_id, access }
+        Self { store: app.conversations.clone(), memory: app.body_limits.memory.clone(), key_id: caller.key_id, access }
     }
 
     /// Creates a view of the stored responses that `caller` may access, for a `GET` or `DELETE` request. Such a request
     /// has no body, so a key that takes its end user from the body can access all of its responses.
-    pub(crate) fn without_body(store: &EncryptedConversations, caller: &Caller) -> Self {
-        let responses = Self::new(store, caller);
+    pub(crate) fn without_body(app: &App, caller: &Caller) -> Self {
+        let responses = Self::new(app, caller);
         if caller.end_user_source() == Some(END_USER_IN_BODY) {
             Self { access: Access::Key, ..responses }
         } else {
             responses
+        }
+    }
+
+    /// Reserves the memory for the responses in `selection`. Call this before reading them, because a request of a few
+    /// bytes can refer to a large conversation.
+    ///
+    /// # Errors
+    /// Returns [`Error::ResponsesUnavailable`] if the store cannot be read, or any error of [`BodyMemory::reserve`].
+    pub(super) async fn reserve(&self, selection: Selection<'_>) -> Result<ReadMemory, Error> {
+        let bytes = self.store.stored_bytes(self.key_id, selection).await;
+        let bytes = usize::try_from(bytes.map_err(|cause| store_unavailable_error(&cause))?).unwrap_or(usize::MAX);
+        Ok(ReadMemory { bytes, reservation: self.memory.reserve(self.key_id, bytes)? })
+    }
+
+    /// Reserves the memory for checking who owns the response `id`. A response that is too large for the memory budget
+    /// gets no reservation, so that its owner can still delete it.
+    pub(super) async fn reserve_for_deletion(&self, id: &str) -> Result<ReadMemory, Error> {
+        match self.reserve(Selection::One(id)).await {
+            Err(Error::NeedsTooMuchMemory { .. }) => Ok(ReadMemory::default()),
+            outcome => outcome,
         }
     }
 

@@ -45,6 +45,17 @@ pub struct Conversations {
     space: Arc<StorageUsage>,
 }
 
+/// The stored responses that a read returns.
+#[derive(Clone, Copy, Debug)]
+pub enum Selection<'a> {
+    /// The response that [`Conversations::get`] returns.
+    One(&'a str),
+    /// The responses that [`Conversations::conversation`] returns.
+    WithPredecessors(&'a str),
+    /// The responses that [`Conversations::with_prefix`] returns.
+    WithPrefix(&'a str),
+}
+
 /// A stored response and its input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredResponse {
@@ -195,6 +206,13 @@ impl Conversations {
         Ok(())
     }
 
+    /// Returns the total size in bytes of the key's responses in `selection`, without reading their content.
+    pub async fn stored_bytes(&self, key_id: Owner, selection: Selection<'_>) -> Result<u64, sqlx::Error> {
+        let query = size_query(key_id, selection);
+        let rows = self.with_database(|database| async move { database.fetch_all(query).await }).await?;
+        rows.iter().map(|row| row.unsigned("bytes")).sum()
+    }
+
     /// Returns the response with this ID if it belongs to the key.
     pub async fn get(&self, key_id: [u8; 16], id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
         let query = sql("SELECT id, previous_id, input, response FROM responses WHERE id = $1 AND key_id = $2");
@@ -295,6 +313,33 @@ fn conversation_query(key_id: [u8; 16], id: &str) -> Query {
     .bind(id)
     .bind(key_id)
     .bind(DEPTH_MAX as u64)
+}
+
+/// Builds the query for the size of each response in `selection`.
+fn size_query(key_id: Owner, selection: Selection<'_>) -> Query {
+    match selection {
+        Selection::One(id) => {
+            let text = "SELECT CAST(octet_length(input) AS BIGINT) + octet_length(response) AS bytes FROM responses \
+                        WHERE id = $1 AND key_id = $2";
+            sql(text).bind(id).bind(key_id)
+        }
+        Selection::WithPredecessors(id) => {
+            let text = "WITH RECURSIVE chain (previous_id, bytes, depth) AS ( \
+                            SELECT previous_id, CAST(octet_length(input) AS BIGINT) + octet_length(response), 1 \
+                            FROM responses WHERE id = $1 AND key_id = $2 \
+                            UNION ALL \
+                            SELECT r.previous_id, CAST(octet_length(r.input) AS BIGINT) + octet_length(r.response), \
+                            chain.depth + 1 FROM responses AS r JOIN chain ON r.id = chain.previous_id \
+                            WHERE r.key_id = $2 AND chain.depth < $3) \
+                        SELECT bytes FROM chain";
+            sql(text).bind(id).bind(key_id).bind(DEPTH_MAX as u64)
+        }
+        Selection::WithPrefix(prefix) => {
+            let text = "SELECT CAST(octet_length(input) AS BIGINT) + octet_length(response) AS bytes FROM responses \
+                        WHERE id >= $1 AND id < $2 AND key_id = $3";
+            sql(text).bind(prefix).bind(format!("{prefix}z").as_str()).bind(key_id)
+        }
+    }
 }
 
 /// Returns a lower bound on the creation time of an API key's oldest stored response, in hours since the Unix epoch, so
@@ -465,6 +510,10 @@ mod tests {
             let (rows, counted) = held(&store).await;
             assert_eq!((rows, counted), (most - most / 10 - 1_000, rows));
             store.conversation(other, "other 38").await.unwrap();
+            for select in [Selection::One, Selection::WithPredecessors, Selection::WithPrefix] {
+                assert_eq!(store.stored_bytes(other, select("other 38")).await.unwrap(), 700);
+                assert_eq!(store.stored_bytes(greedy, select("other 38")).await.unwrap(), 0);
+            }
             remove_before(identity.database(), 1).await.unwrap();
             crate::db::query_plans::assert_no_scans(identity.database()).await;
             identity.database().close().await;

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use gateway_config::encryption;
 use std::sync::Arc;
-use store::conversations::{Conversations, Cursor, StoredResponse};
+use store::conversations::{Conversations, Cursor, Selection, StoredResponse};
 use store::identity::Identity;
 
 /// The prefix of stored text that is encrypted with the configured `seal.key`. Text that is encrypted with the
@@ -55,6 +55,11 @@ impl EncryptedConversations {
                 return Ok(true);
             }
         }
+    }
+
+    /// Returns the size in bytes of the responses in `selection`, in their stored form.
+    pub async fn stored_bytes(&self, key_id: [u8; 16], selection: Selection<'_>) -> Result<u64, sqlx::Error> {
+        self.conversations.stored_bytes(key_id, selection).await
     }
 
     pub async fn with_prefix(&self, key_id: [u8; 16], prefix: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
