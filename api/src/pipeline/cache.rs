@@ -82,7 +82,8 @@ fn hash_context(app: &App, read: &ParsedRequest, terms: &TenantCacheSettings, sc
     }
     let key_scope = RuleScope::Key(read.caller.key_id);
     let mut rules = active.document.iter().flat_map(|document| document.rules.rules.values());
-    let has_own_rules =
-        rules.any(|rule| rule.modes.contains_key(&key_scope) || rule.allow_for.contains_key(&key_scope));
+    let is_coding_agent = active.document.iter().any(|document| document.rules.coding_agents.contains(&key_scope));
+    let has_own_rules = is_coding_agent
+        || rules.any(|rule| rule.modes.contains_key(&key_scope) || rule.allow_for.contains_key(&key_scope));
     Some(key::hasher(read, terms, screened_by, has_own_rules))
 }
