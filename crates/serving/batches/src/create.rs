@@ -58,11 +58,16 @@ pub(crate) async fn prepare_batch(
         return Err(Error::Rule { code: "batch_limit_reached", problem });
     }
     let inherited = INHERITED_HEADERS.into_iter().chain(caller.end_user_source());
+    let inherited_value = |name: &str| match caller.team {
+        // The team can be renamed while the batch runs, and another team can then get its name.
+        Some(team) if name == TEAM_HEADER => text(name).map(|_| hex::encode(team)),
+        _ => text(name),
+    };
     let id = request.shared.app.request_ids.next().0;
     let created_at = now();
     let terms = BatchParams {
         expires_at: created_at + window_us,
-        headers: inherited.filter_map(|name| Some((name.to_owned(), text(name)?))).collect(),
+        headers: inherited.filter_map(|name| Some((name.to_owned(), inherited_value(name)?))).collect(),
         budget_nano_usd,
         tokens,
         // Keep the parent session, or an agent could use a batch to bypass its session budget.
