@@ -68,7 +68,7 @@ fn rate_limit(app: &App, routed: &RoutedRequest, dimension: Dimension, owner: Li
 /// Returns `spend` with its output tokens lowered to at most `limit / LIMIT_DIVISOR`, or `None` if lowering the output
 /// cannot make the request fit.
 ///
-/// Where possible, the result also fits into `burst`, the rate limit's bucket size, because tokens reserved beyond that
+/// If possible, the result also fits into `burst`, the rate limit's bucket size, because tokens reserved beyond that
 /// size are mostly not refunded.
 fn fit_into_rate_limit(spend: Spend, dimension: Dimension, limit: u64, burst: u64) -> Option<Spend> {
     let input = match dimension {

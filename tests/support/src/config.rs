@@ -160,12 +160,6 @@ impl Pool {
     pub fn context(self, tokens: u32) -> Self {
         self.set("max_context_length", i64::from(tokens))
     }
-
-    /// Sets `default_max_tokens`.
-    #[must_use]
-    pub fn default_max_tokens(self, tokens: u32) -> Self {
-        self.set("default_max_tokens", i64::from(tokens))
-    }
 }
 
 #[cfg(test)]

@@ -83,8 +83,7 @@ impl GatewayBuilder {
             }
         };
         std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
-        let mut process =
-            GatewayProcess { builder: self, dir, _temp_dir: kept, child: None, address: String::new(), ready_us: 0 };
+        let mut process = GatewayProcess { builder: self, dir, _temp_dir: kept, child: None, address: String::new() };
         process.launch().await?;
         Ok(process)
     }
@@ -98,7 +97,6 @@ pub struct GatewayProcess {
     _temp_dir: Option<tempfile::TempDir>,
     child: Option<Child>,
     address: String,
-    ready_us: u64,
 }
 
 impl GatewayProcess {
@@ -120,11 +118,6 @@ impl GatewayProcess {
     /// Returns the process ID, or `None` if the gateway is not running.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().and_then(Child::id)
-    }
-
-    /// Returns the time at which the gateway was seen to be ready, in boot clock microseconds.
-    pub fn ready_us(&self) -> u64 {
-        self.ready_us
     }
 
     /// Returns the API key that `gatewayd dev` generated.
@@ -277,7 +270,6 @@ impl GatewayProcess {
         let child = command.spawn().with_context(|| format!("cannot run {}", self.builder.binary.display()))?;
         self.child = Some(child);
         self.address = self.await_ready(&ready).await?;
-        self.ready_us = clock::boot_us();
         Ok(())
     }
 

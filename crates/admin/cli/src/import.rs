@@ -112,7 +112,7 @@ impl LitellmArgs {
             json!({ "counted": tenants.spend.len() })
         } else {
             let spent = spend::record(&client, &tenants.spend).await?;
-            // The rows replace those of the last import, and need their keys to exist.
+            // These records replace the last import's records. Their API keys must exist first.
             if database.is_some() && rejected == 0 {
                 client.call(external_usage::IMPORT_USAGE.with_body(&usage)).await?;
             }

@@ -58,16 +58,12 @@ pub mod method {
     pub const SET_LOG_LEVEL: &str = "logging/setLevel";
     /// Opens a modern stream of change notifications.
     pub const LISTEN: &str = "subscriptions/listen";
-    /// The first message on a stream of change notifications.
-    pub const LISTEN_ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
     /// Cancels a legacy request.
     pub const CANCELLED: &str = "notifications/cancelled";
     /// Reports the progress of a request.
     pub const PROGRESS: &str = "notifications/progress";
     /// Carries a log message.
     pub const LOG_MESSAGE: &str = "notifications/message";
-    /// Reports that the tool list changed.
-    pub const TOOLS_CHANGED: &str = "notifications/tools/list_changed";
     /// Requests input from the user.
     pub const ELICIT: &str = "elicitation/create";
 }
@@ -84,8 +80,6 @@ pub mod meta {
     pub const LOG_LEVEL: &str = "io.modelcontextprotocol/logLevel";
     /// The server's name and version.
     pub const SERVER_INFO: &str = "io.modelcontextprotocol/serverInfo";
-    /// The ID of the request that opened a stream of change notifications.
-    pub const SUBSCRIPTION_ID: &str = "io.modelcontextprotocol/subscriptionId";
 }
 
 /// A paginated list that a server offers.

@@ -84,11 +84,6 @@ impl Tool {
         hex::encode(Sha256::digest(self.sorted_tree().to_string()))
     }
 
-    /// Returns the definition as indented JSON with sorted keys, for comparing two versions line by line.
-    pub fn canonical_json(&self) -> String {
-        format!("{:#}", self.sorted_tree())
-    }
-
     fn sorted_tree(&self) -> Value {
         let mut tree: Value = serde_json::from_str(&self.definition.to_json()).expect("`new` parsed the definition");
         tree.sort_all_objects();

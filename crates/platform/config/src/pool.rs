@@ -183,15 +183,6 @@ impl Dialect {
         }
     }
 
-    /// Returns the API format of a provider family.
-    pub fn from_family(family: Family) -> Self {
-        match family {
-            Family::Openai => Self::Openai,
-            Family::Anthropic => Self::Anthropic,
-            Family::Gemini => Self::Gemini,
-        }
-    }
-
     /// Returns the built-in details of the provider that defines this API format, such as its host and endpoint paths.
     /// Returns `None` for `Loopback` and `Marketplace`, which have no configured URL.
     pub fn vendor(self) -> Option<&'static Vendor> {

@@ -7,7 +7,7 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 /// The `[provider.local."MODEL".replicas]` section, which configures the replicas of a self-hosted model. Requests to a
-/// replica use `base_url` with the host and port replaced by those of the replica.
+/// replica use `base_url` with the replica's host and port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Replicas {

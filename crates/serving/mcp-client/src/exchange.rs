@@ -32,7 +32,6 @@ pub struct Exchange {
     /// Whether the server may still be working on the request.
     is_running: bool,
     is_stream: bool,
-    bytes_received: usize,
     own_replies: usize,
 }
 
@@ -79,7 +78,6 @@ impl Exchange {
             session_stream,
             is_running: true,
             is_stream: false,
-            bytes_received: 0,
             own_replies: 0,
         };
         let outcome = exchange.send(headers, request.to_json().into()).await;
@@ -101,7 +99,6 @@ impl Exchange {
             return Ok(());
         }
         let body = self.link.within(transport::read_body(response, limit)).await.map_err(Failure::MayHaveRun)?;
-        self.bytes_received = body.len();
         match parse_message(&body, &secrets).map_err(Failure::MayHaveRun)? {
             Message::Response(response) if self.is_own(&response) => self.body = Body::Complete(response),
             _ => return Err(Failure::MayHaveRun(Cause::InvalidResponse("it has another request's ID".into()))),
@@ -126,14 +123,12 @@ impl Exchange {
                     let reading = async {
                         tokio::select! {
                             message = stream.read() => message,
-                            (request, bytes) = messages::next_session_request(&mut self.session_stream) => {
-                                Ok((Message::Request(request), bytes))
+                            request = messages::next_session_request(&mut self.session_stream) => {
+                                Ok(Message::Request(request))
                             }
                         }
                     };
-                    let (message, bytes) = self.link.within(reading).await.map_err(Failure::MayHaveRun)?;
-                    self.bytes_received += bytes;
-                    message
+                    self.link.within(reading).await.map_err(Failure::MayHaveRun)?
                 }
                 body => match std::mem::replace(body, Body::Empty) {
                     Body::Complete(response) => Message::Response(response),
@@ -216,11 +211,6 @@ impl Exchange {
     /// Returns the session of a legacy request, even if the server assigns no session IDs.
     pub fn session(&self) -> Option<&Session> {
         self.session.as_ref()
-    }
-
-    /// Returns the total size of the messages received so far, in bytes.
-    pub fn bytes_received(&self) -> usize {
-        self.bytes_received
     }
 }
 

@@ -41,14 +41,14 @@ impl EventStream {
         (response.status().is_success() && is_event_stream(&response)).then(|| Self::new(link, response, secrets))
     }
 
-    /// Returns the next message and its size in bytes. No message is lost if the future is dropped.
-    pub(crate) async fn read(&mut self) -> Result<(Message, usize), Cause> {
+    /// Returns the next message. No message is lost if the future is dropped.
+    pub(crate) async fn read(&mut self) -> Result<Message, Cause> {
         loop {
             let mut rest = &self.unread[..];
             let data = self.decoder.read(&mut rest).map_err(|_| Cause::TooLarge { limit: self.limit })?;
             self.unread.advance(self.unread.len() - rest.len());
             match data {
-                Some(data) => return Ok((parse_message(&data, &self.secrets)?, data.len())),
+                Some(data) => return parse_message(&data, &self.secrets),
                 None => self.unread = self.response.chunk().await.ok().flatten().ok_or(Cause::Interrupted)?,
             }
         }
@@ -61,10 +61,10 @@ impl EventStream {
 }
 
 /// Returns the next request on a session's stream. It never completes if there is no such stream or the stream ends.
-pub(crate) async fn next_session_request(stream: &mut Option<Box<EventStream>>) -> (Request, usize) {
+pub(crate) async fn next_session_request(stream: &mut Option<Box<EventStream>>) -> Request {
     while let Some(events) = stream {
         match events.read().await {
-            Ok((Message::Request(request), bytes)) => return (request, bytes),
+            Ok(Message::Request(request)) => return request,
             Ok(_) => {}
             Err(_) => *stream = None,
         }

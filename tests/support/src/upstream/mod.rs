@@ -134,11 +134,6 @@ impl Upstream {
         self.shared.gates.release("main", count);
     }
 
-    /// Releases `count` requests from the named gate.
-    pub fn release_at(&self, gate: &str, count: usize) {
-        self.shared.gates.release(gate, count);
-    }
-
     /// Opens the `main` gate permanently, which releases all held and future requests.
     pub fn open(&self) {
         self.shared.gates.open("main");

@@ -241,11 +241,6 @@ impl Reply {
         Self::raw_body("application/json", "{\"id\": \"chatcmpl-1\", \"choices\": [{oops")
     }
 
-    /// Creates a 200 event stream whose events are not valid JSON.
-    pub fn garbage_events() -> Self {
-        Self::raw_body("text/event-stream", "data: {not json\n\ndata: [[[\n\ndata: [DONE]\n\n")
-    }
-
     /// Creates a 200 response with exactly this body.
     pub fn raw_body(content_type: &str, body: &str) -> Self {
         let reply = Self { act: ReplyAction::Status { status: 200, body: Some(body.to_owned()) }, ..Self::default() };

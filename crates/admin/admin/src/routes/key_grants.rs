@@ -24,8 +24,8 @@ pub(super) fn new_key_delegation(admin: &Admin, principal: &AdminPrincipal, inhe
 }
 
 /// Recomputes an API key's `Delegation` for an update by `principal`, and stores it in `change` if it differs. The
-/// `Delegation` records the restrictions that apply to the key because of the role of whoever granted its models and
-/// priority.
+/// `Delegation` records the restrictions that apply to the key because of the role of the principal that granted its
+/// models and priority.
 pub(super) fn update_delegation(
     admin: &Admin,
     principal: &AdminPrincipal,

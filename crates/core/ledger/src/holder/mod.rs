@@ -357,12 +357,6 @@ impl LeaseHolder {
         }
     }
 
-    /// Returns the time since which the node has been waiting for a reply from the leader, or `None` if it is not
-    /// waiting.
-    pub fn unanswered_since(&self) -> Option<BootTime> {
-        self.unanswered_since
-    }
-
     /// Returns the ID of the current lease, which identifies the node, the run of its process and the lease's sequence
     /// number.
     pub fn lease_id(&self) -> LeaseId {

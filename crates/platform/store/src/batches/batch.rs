@@ -184,9 +184,9 @@ pub struct Totals {
     pub reasoning_tokens: u64,
     /// The total duration in microseconds of the successful lines that the gateway sent as regular requests.
     pub took_us: u64,
-    /// What the successful lines would cost at regular prices, i.e. if the gateway sent them all as regular requests.
+    /// The cost of the successful lines at regular prices, i.e. if the gateway sent them all as regular requests.
     pub here: Costs,
-    /// What the successful lines would cost at batch prices, i.e. if they were all sent through the provider's batch
+    /// The cost of the successful lines at batch prices, i.e. if they were all sent through the provider's batch
     /// API.
     pub at_service: Costs,
 }

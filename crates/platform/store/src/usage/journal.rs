@@ -241,21 +241,13 @@ impl Journal {
         Ok(())
     }
 
-    /// Closes an attempt that an earlier process of this node left unfinished. The attempt is recorded with the status
-    /// `lost` and is charged everything that it reserved. Call this after the ledger has charged the attempt. Repeated
-    /// calls have no effect.
+    /// Closes an attempt that an earlier process of this node left unfinished, and records `entry` for its request. The
+    /// attempt is recorded with the status `lost` and is charged everything that it reserved. Call this after the
+    /// ledger has charged the attempt. Repeated calls have no effect.
     ///
     /// # Errors
     /// Returns an error if the write fails. The next start then finds the attempt open again.
-    pub fn write_off(&self, intent: &Intent) -> io::Result<()> {
-        self.write_off_request(intent, None)
-    }
-
-    /// Closes an attempt like [`Self::write_off`], and also records `entry` for its request.
-    ///
-    /// # Errors
-    /// Returns an error if the write fails. The next start then finds the attempt open again.
-    pub fn write_off_request(&self, intent: &Intent, entry: Option<LogWrite<'_>>) -> io::Result<()> {
+    pub fn write_off(&self, intent: &Intent, entry: Option<LogWrite<'_>>) -> io::Result<()> {
         let Some((_, segment)) = self.inner.unfinished.lock().get(&intent.call).cloned() else { return Ok(()) };
         let lost = unfinished_outcome(Status::Lost, intent, 0);
         self.inner

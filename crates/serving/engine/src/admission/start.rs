@@ -267,7 +267,7 @@ async fn settle_past_incarnations(leader: &Leader, options: &Options, journal: &
     for left in &recovered.open {
         let mut record = LogRecord::lost(&left.intent);
         let entry = logs_requests.then(|| LogWrite::new(&mut record, options.stores_requests));
-        journal.write_off_request(&left.intent, entry).map_err(failed)?;
+        journal.write_off(&left.intent, entry).map_err(failed)?;
     }
     if recovered.previous_run != PreviousRun::SameBoot {
         for ((incarnation, pool), tokens) in past.unaccounted_tokens(&losses) {

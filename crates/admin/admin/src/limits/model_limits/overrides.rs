@@ -48,8 +48,8 @@ impl FileDeclarations {
         Ok(difference(declared, &apply_patch(declared, &patch)))
     }
 
-    /// Sets the limits of `pool` to those of the file with the normalized override `limits`. Does nothing if the file
-    /// no longer defines the pool.
+    /// Sets the limits of `pool` to the file's limits, with the normalized override `limits` applied. Does nothing if
+    /// the file no longer defines the pool.
     pub(crate) async fn write(
         &self,
         writer: &LimitWriter,

@@ -119,7 +119,7 @@ impl<'a> Reader<'a, '_> {
                 key.settings.limits.soft_quotas = Patch::Set(vec![LIFETIME_BUDGET.to_owned()]);
             }
         }
-        // The key's own limits take precedence over those of its budget.
+        // The key's own limits take precedence over its budget's limits.
         shared.spend.retain(|quota, _| !limits.values.contains_key(quota));
         let mut all = shared.clone();
         all.values.extend(&limits.values);

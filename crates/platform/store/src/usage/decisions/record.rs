@@ -3,7 +3,6 @@
 //! These structs are stored in bincode format, so adding a field requires a new journal version and a new page version.
 
 use super::limit::ReachedLimit;
-use crate::usage::record::{CallId, RequestId};
 use bincode::{Decode, Encode};
 use ledger::model::{Scope, ScopeKind, Spend};
 use std::hash::{Hash, Hasher};
@@ -220,11 +219,6 @@ pub struct RejectionDetails {
 }
 
 impl Decision {
-    /// Returns the ID of the attempt.
-    pub fn call_id(&self) -> CallId {
-        CallId { request: RequestId(self.request), attempt: self.attempt }
-    }
-
     /// Truncates names and messages that exceed the stored length, because clients control some of them.
     pub fn truncate_texts(&mut self) {
         let Head { params: terms, limit, rejection, .. } = &mut self.head;

@@ -43,8 +43,8 @@ fn a_written_off_attempt_is_not_reopened() {
     let calls = (1..=2).map(|n| journal.record_intent(intent(n)).unwrap()).collect();
     killed(journal, calls);
     let journal = open(dir.path());
-    journal.write_off(&intent(1)).unwrap();
-    journal.write_off(&intent(1)).unwrap();
+    journal.write_off(&intent(1), None).unwrap();
+    journal.write_off(&intent(1), None).unwrap();
     assert_eq!(left(&journal), [intent(2)]);
     drop(journal);
     let journal = open(dir.path());

@@ -176,7 +176,7 @@ async fn a_lost_attempt_is_one_row_at_its_reserved_amount_across_repeated_crashe
         let journal = open(&path);
         let open = left(&journal);
         assert_eq!(open.len(), 3 - life);
-        journal.write_off(&open[0]).unwrap();
+        journal.write_off(&open[0], None).unwrap();
         journal.write_off_remainder(Incarnation(4), "pool", 77).unwrap();
         killed(journal, Vec::new());
     }
@@ -202,7 +202,7 @@ async fn a_completion_that_was_shipped_but_lost_from_the_journal_stays_ok() {
     killed(journal, Vec::new());
     fs::OpenOptions::new().write(true).open(last_segment(&path)).unwrap().set_len(before).unwrap();
     let journal = Journal::open(&path, &options("another boot")).unwrap();
-    journal.write_off(&intent(1)).unwrap();
+    journal.write_off(&intent(1), None).unwrap();
     journal.record_intent(intent(2)).unwrap().settle(&settled(6)).unwrap();
     Shipper::new(journal, database.clone()).ship().await.unwrap();
     let charged: Vec<_> = rows(&database).await.into_iter().map(|row| (row.status, row.charged_tokens)).collect();

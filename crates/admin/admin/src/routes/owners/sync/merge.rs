@@ -33,7 +33,7 @@ pub(super) fn merge_row(
     let value = |row: &JsonObject, field: &str| row.get(field).map_or(Value::Null, |value| normalize(field, value));
     let is_changed_here = |field: &str| !is_same(&value(baseline, field), &current(field));
     let is_changed_there = |field: &str| !is_same(&value(baseline, field), &value(row, field));
-    // The current limits include those of the profile, so they show no local change when the profile is replaced.
+    // The current limits include the profile's limits, so they show no local change when the profile is replaced.
     let replaces_profile = is_changed_there("profile") && !is_changed_here("profile");
     let mut merge = Merge { baseline: row.clone(), ..Merge::default() };
     let names: BTreeSet<&String> = baseline.keys().chain(row.keys()).collect();
