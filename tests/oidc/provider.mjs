@@ -7,7 +7,8 @@ import { pathToFileURL } from 'node:url';
 
 // Nobody reads its output after `ready`, and a notice would end it.
 console.info = () => {};
-const [port, folder] = process.argv.slice(2);
+// An optional third argument is a JSON object that lists the groups of each user.
+const [port, folder, customGroups] = process.argv.slice(2);
 const issuer = `http://127.0.0.1:${port}`;
 const from = name => import(pathToFileURL(createRequire(`${folder}/package.json`).resolve(name)));
 const { Provider } = await from('oidc-provider');
@@ -16,7 +17,7 @@ const { exportJWK, generateKeyPair, SignJWT, UnsecuredJWT } = await from('jose')
 const name = `key-${Date.now()}`;
 const keys = await generateKeyPair('RS256', { extractable: true });
 const other = await generateKeyPair('RS256', { extractable: true });
-const groups = { ann: ['search', 'support'], bob: ['search'], root: ['platform'] };
+const groups = customGroups ? JSON.parse(customGroups) : { ann: ['search', 'support'], bob: ['search'], root: ['platform'] };
 const provider = new Provider(issuer, {
   jwks: { keys: [{ ...await exportJWK(keys.privateKey), kid: name, use: 'sig', alg: 'RS256' }] },
   clients: [{
