@@ -62,7 +62,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     // Each term has at most one leader, so the term alone identifies an entry's proposer.
     type LeaderId = LeaderId<u64, NodeId>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Payload, NodeId, Node>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Node>;
+    type Payload = openraft::EntryPayload<Payload, Membership>;
     type Entry = Entry;
     type AsyncRuntime = openraft::impls::TokioRuntime;
     type Responder<T>
@@ -82,18 +84,18 @@ pub(crate) type CommittedLeaderId = <LeaderId<u64, NodeId> as RaftLeaderId>::Com
 /// The ID of an entry, which consists of its term and index.
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 /// A log entry in memory.
-pub(crate) type Entry = openraft::Entry<CommittedLeaderId, openraft::EntryPayload<Payload, NodeId, Node>>;
+pub(crate) type Entry = openraft::Entry<CommittedLeaderId, openraft::EntryPayload<Payload, Membership>>;
 /// A Raft vote (a term and the node that was voted for) as openraft represents it in memory. `store/record.rs` defines
 /// the on-disk form.
 pub(crate) type Vote = openraft::Vote<LeaderId<u64, NodeId>>;
 /// The cluster membership.
 pub(crate) type Membership = openraft::Membership<NodeId, Node>;
 /// The cluster membership, with the ID of the entry that set it.
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, NodeId, Node>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
 /// The log position and membership that a snapshot covers.
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, NodeId, Node>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 /// A snapshot in memory.
-pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, NodeId, Node, Vec<u8>>;
+pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, Membership, Vec<u8>>;
 
 /// Creates an entry ID from a term and an index.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {

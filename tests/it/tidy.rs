@@ -9,7 +9,7 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// The workspace crates that each crate may depend on.
-const LAYERS: [(&str, &[&str]); 32] = [
+const LAYERS: [(&str, &[&str]); 31] = [
     ("build_commit", &[]),
     ("base", &[]),
     ("jobs", &["base"]),
@@ -98,7 +98,6 @@ const LAYERS: [(&str, &[&str]); 32] = [
     ("marketplace", &["gateway_config", "base", "jobs", "net", "store", "market_protocol"]),
     ("support", &[]),
     ("jepsen", &[]),
-    ("crates/patches/base2histogram", &[]),
 ];
 
 /// The workspace crates that may use each of these external dependencies. Other dependencies are unrestricted.

@@ -105,8 +105,7 @@ impl Settings {
     /// Returns the timeout for a heartbeat response, in milliseconds: 1.25 times `round_trip_max`, but at least the
     /// heartbeat interval.
     ///
-    /// The timeout is kept short because openraft also derives from it how often to check for an election timeout (five
-    /// checks per heartbeat timeout), so a longer value would delay elections.
+    /// openraft requires a value below the minimum election timeout.
     fn heartbeat_timeout_ms(&self) -> u64 {
         self.heartbeat_ms.max(self.election_ms.0 * 5 / 8)
     }

@@ -46,7 +46,8 @@ async fn track_leadership(
     closing: Arc<AtomicBool>,
     sender: watch::Sender<Leadership>,
 ) {
-    // The server metrics change with votes and leaders, whereas `metrics()` changes several times per entry.
+    // The server metrics change with votes and leaders, and on a follower with each message from the leader.
+    // `metrics()` changes several times per entry on every node.
     let mut server = raft.server_metrics();
     let mut faults = fault.watch();
     let mut has_stopped = false;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::{ChangeMembers, EntryPayload, Precondition};
 use proto::peer;
 use proto::peer::change_request::Change;
 use proto::peer::members_client::MembersClient;
@@ -17,7 +17,7 @@ use super::quorum_check::VoterChange;
 use super::server::PeerService;
 use crate::identity;
 use crate::state_machine::Machine;
-use crate::types::{Node, NodeId, TypeConfig};
+use crate::types::{Membership, Node, NodeId, TypeConfig};
 
 /// The timeout for one step of a membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -154,18 +154,42 @@ impl PeerService {
         {
             return ChangeResult::Rejected(reason);
         }
-        let written = match change {
-            Change::Learn(member) => return self.add_learner(member).await,
-            Change::TransferTo(node) => return self.transfer_to(node).await,
-            Change::Promote(node) => {
-                self.raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::from([node])), false).await
-            }
-            Change::Demote(node) => {
-                self.raft.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([node])), true).await
-            }
-            Change::Remove(node) => return self.remove(node).await,
+        match change {
+            Change::Learn(member) => self.add_learner(member).await,
+            Change::TransferTo(node) => self.transfer_to(node).await,
+            Change::Promote(node) => self.change_voters(VoterChange::Add(node), false).await,
+            Change::Demote(node) => self.change_voters(VoterChange::Remove(node), true).await,
+            Change::Remove(node) => self.remove(node).await,
+        }
+    }
+
+    /// Adds or removes a voter in two steps, with joint consensus in between. If `keep_as_learner` is false, a removed
+    /// voter is no longer a member.
+    ///
+    /// openraft would use a single step, which it does not replicate to a voter that is being removed. If the change
+    /// then stalled, that voter could help elect a leader that discards the change.
+    async fn change_voters(&self, change: VoterChange, keep_as_learner: bool) -> ChangeResult {
+        let current = self.raft.metrics().borrow_watched().membership_config.clone();
+        let configs = current.membership().get_joint_config();
+        let mut voters = configs.last().cloned().unwrap_or_default();
+        let is_changed = match change {
+            VoterChange::Add(node) => voters.insert(node),
+            VoterChange::Remove(node) => voters.remove(&node),
         };
-        to_change_result(written)
+        let mut unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *current.log_id() };
+        if is_changed && let [old_voters] = configs.as_slice() {
+            let nodes: BTreeMap<_, _> = current.membership().nodes().map(|(&id, node)| (id, node.clone())).collect();
+            let joint = match Membership::new(vec![old_voters.clone(), voters.clone()], nodes) {
+                Ok(joint) => joint,
+                Err(error) => return ChangeResult::Rejected(error.to_string()),
+            };
+            unchanged = match self.raft.append_membership(joint, EntryPayload::Blank, [unchanged]).await {
+                Ok(written) => Precondition::LastMembershipLogId { last_membership_log_id: Some(written.log_id) },
+                failed => return to_change_result(failed),
+            };
+        }
+        let voters = ChangeMembers::ReplaceAllVoters(voters);
+        to_change_result(self.raft.change_membership_if(voters, keep_as_learner, [unchanged]).await)
     }
 
     /// Returns whether a node is a member, according to this node's view of the membership.
@@ -234,9 +258,7 @@ impl PeerService {
             ));
         }
         if self.is_voter(node) {
-            let voters = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
-            // A voter that is removed without being retained as a learner is no longer a member.
-            return to_change_result(self.raft.change_membership(voters, false).await);
+            return self.change_voters(VoterChange::Remove(node), false).await;
         }
         to_change_result(self.raft.change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([node])), false).await)
     }
@@ -272,13 +294,18 @@ fn to_change_result(
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
             ChangeResult::NotLeader(forward.leader_id)
         }
-        Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)))) => {
-            ChangeResult::Rejected(
-                "Another membership change is still in progress. Run `gateway cluster status` to see which node it is \
-                 waiting for."
-                    .into(),
-            )
-        }
+        Err(RaftError::APIError(
+            ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_))
+            | ClientWriteError::PreconditionFailed(_),
+        )) => ChangeResult::Rejected(
+            "Another membership change is still in progress. Run `gateway cluster status` to see which node it is \
+             waiting for."
+                .into(),
+        ),
+        // A new leader cannot change the membership until it has committed an entry. The caller retries.
+        Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::UncommittedLeaderLog(_),
+        ))) => ChangeResult::NotLeader(None),
         Err(RaftError::APIError(error)) => ChangeResult::Rejected(error.to_string()),
         Err(error) => ChangeResult::Unknown(error.to_string()),
     }

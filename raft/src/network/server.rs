@@ -5,7 +5,8 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::{Stream, StreamExt};
-use openraft::raft::AppendEntriesResponse;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::AppendError;
 use openraft::{Raft, ReadPolicy};
 use proto::peer;
 use proto::peer::ledger_server::LedgerServer;
@@ -20,7 +21,7 @@ use super::{MESSAGE_BYTES_MAX, accept, wire};
 use crate::apply::Applier;
 use crate::leader::LeaderInbox;
 use crate::network::{PeerCredentials, ResponseSource, Settings};
-use crate::types::{Snapshot, TypeConfig};
+use crate::types::{Snapshot, TypeConfig, Vote};
 
 /// The maximum size, in bytes, of a snapshot that this node accepts from the leader.
 const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
@@ -53,6 +54,11 @@ impl PeerService {
     pub(crate) async fn read_index(&self) -> Option<u64> {
         let confirmed = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
         confirmed.ok().map(|linearizer| linearizer.read_log_id().index())
+    }
+
+    /// Returns the last vote that this node saved to disk.
+    fn saved_vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
     }
 }
 
@@ -127,34 +133,25 @@ impl peer::raft_server::Raft for PeerService {
     async fn heartbeat(&self, request: Request<peer::AppendRequest>) -> Result<Response<peer::AppendResponse>, Status> {
         let from = self.credentials.check(&request)?;
         let request = wire::decode_append(request.into_inner())?;
-        let prev = request.prev_log_id;
         let term = request.vote.leader_id.term;
-        let result = match self.raft.append_entries(request).await.map_err(stopped_status)? {
-            AppendEntriesResponse::Success => Ok(prev),
-            AppendEntriesResponse::PartialSuccess(last) => Ok(last),
-            AppendEntriesResponse::Conflict => {
-                let prev = prev.ok_or_else(|| Status::internal("the entries conflict with the start of the log"))?;
-                Err(openraft::raft::StreamAppendError::Conflict(prev))
-            }
-            AppendEntriesResponse::HigherVote(vote) => {
-                self.credentials
-                    .log_rejection(&format!("node {from} claims to be the leader for the outdated term {term}"));
-                Err(openraft::raft::StreamAppendError::HigherVote(vote))
-            }
-        };
+        let result = self.raft.append_entries(request).await.map_err(stopped_status)?;
+        if matches!(result, Err(AppendError::HigherVote(_))) {
+            self.credentials
+                .log_rejection(&format!("node {from} claims to be the leader for the outdated term {term}"));
+        }
         Ok(Response::new(wire::encode_append_response(&result)))
     }
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteResponse>, Status> {
         self.credentials.check(&request)?;
-        let vote_request = wire::decode_vote_request(request.into_inner())?;
+        let vote_request = wire::decode_vote_request(request.into_inner(), &self.saved_vote())?;
         let voted = self.raft.vote(vote_request).await.map_err(stopped_status)?;
         Ok(Response::new(wire::encode_vote_response(&voted)))
     }
 
     async fn pre_vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteResponse>, Status> {
         let from = self.credentials.check(&request)?;
-        let vote_request = wire::decode_vote_request(request.into_inner())?;
+        let vote_request = wire::decode_vote_request(request.into_inner(), &self.saved_vote())?;
         let round_trip = self.dialer.round_trips().last_known_estimate(from).unwrap_or_default();
         let mut voted = self.raft.pre_vote(vote_request.clone()).await.map_err(stopped_status)?;
         voted.vote_granted &= !self.dialer.pre_votes.wins_tie(&vote_request, round_trip);

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
 use proto::peer;
@@ -96,34 +96,23 @@ pub(super) fn decode_append(request: peer::AppendRequest) -> Result<AppendEntrie
     })
 }
 
-pub(super) fn encode_append_response(result: &StreamAppendResult<TypeConfig>) -> peer::AppendResponse {
+pub(super) fn encode_append_response(result: &AppendResult<TypeConfig>) -> peer::AppendResponse {
     use peer::append_response::Result as Wire;
     let result = match result {
         Ok(last) => Wire::Stored(peer::Stored { last: last.as_ref().map(encode_id) }),
-        Err(StreamAppendError::Conflict(id)) => Wire::Conflict(encode_id(id)),
-        Err(StreamAppendError::HigherVote(vote)) => Wire::Higher(encode_vote(vote)),
+        // The message has no field for the hint, so the leader finds the matching entry by binary search.
+        Err(AppendError::Conflict { log_id, hint: _ }) => Wire::Conflict(encode_id(log_id)),
+        Err(AppendError::HigherVote(vote)) => Wire::Higher(encode_vote(vote)),
     };
     peer::AppendResponse { result: Some(result) }
 }
 
-pub(super) fn decode_append_response(response: peer::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, Status> {
+pub(super) fn decode_append_response(response: peer::AppendResponse) -> Result<AppendResult<TypeConfig>, Status> {
     use peer::append_response::Result as Wire;
     Ok(match response.result.ok_or_else(|| missing("the result of the append request"))? {
         Wire::Stored(stored) => Ok(stored.last.map(decode_id)),
-        Wire::Conflict(id) => Err(StreamAppendError::Conflict(decode_id(id))),
-        Wire::Higher(vote) => Err(StreamAppendError::HigherVote(decode_vote(Some(vote))?)),
-    })
-}
-
-/// Decodes a follower's protobuf response to a heartbeat into openraft's type. A heartbeat has no log entries, so a
-/// partial success is impossible and any acknowledgment becomes `Success`.
-pub(super) fn decode_heartbeat_response(
-    response: peer::AppendResponse,
-) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
-    Ok(match decode_append_response(response)? {
-        Ok(_) => AppendEntriesResponse::Success,
-        Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-        Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
+        Wire::Conflict(id) => Err(AppendError::Conflict { log_id: decode_id(id), hint: None }),
+        Wire::Higher(vote) => Err(AppendError::HigherVote(decode_vote(Some(vote))?)),
     })
 }
 
@@ -131,13 +120,22 @@ pub(super) fn encode_vote_request(request: &VoteRequest<TypeConfig>) -> peer::Vo
     peer::VoteRequest {
         vote: Some(encode_vote(&request.vote)),
         last: request.last_log_id.as_ref().map(encode_id),
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub(super) fn decode_vote_request(request: peer::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
-    let mut decoded = VoteRequest::new(decode_vote(request.vote)?, request.last.map(decode_id));
-    decoded.leadership_transfer = request.transfer;
+/// Decodes a vote request for a node whose own vote is `own_vote`.
+///
+/// A leadership transfer overrides only the lease of the leader that requested it, but the message does not identify
+/// that leader. The target of a transfer always campaigns in the term after that leader's, and a term has at most one
+/// leader. A transfer therefore comes from this node's leader exactly if its term follows the term of `own_vote`.
+pub(super) fn decode_vote_request(
+    request: peer::VoteRequest,
+    own_vote: &Vote,
+) -> Result<VoteRequest<TypeConfig>, Status> {
+    let mut decoded = VoteRequest::<TypeConfig>::new(decode_vote(request.vote)?, request.last.map(decode_id));
+    let is_next_term = own_vote.leader_id.term.checked_add(1) == Some(decoded.vote.leader_id.term);
+    decoded.leadership_transfer_from = (request.transfer && own_vote.committed && is_next_term).then_some(*own_vote);
     Ok(decoded)
 }
 
@@ -214,4 +212,24 @@ pub(super) fn decode_transfer_response(
     let expected = decode_vote(response.vote_expected)?;
     let actual = decode_vote(response.vote_actual)?;
     Ok(Err(TransferLeaderError::VoteChanged { expected, actual }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_overrides_only_the_lease_of_the_leader_that_requested_it() {
+        let leader = Vote::new_committed(4, 1);
+        let election = VoteRequest::<TypeConfig>::new(Vote::new(5, 2), Some(log_id(4, 9)));
+        let transfer = VoteRequest { leadership_transfer_from: Some(leader), ..election.clone() };
+        let receive = |request: &VoteRequest<TypeConfig>, own_vote: Vote| {
+            decode_vote_request(encode_vote_request(request), &own_vote).expect("the request is valid")
+        };
+        assert_eq!(receive(&transfer, leader), transfer);
+        assert_eq!(receive(&election, leader), election);
+        assert_eq!(receive(&transfer, Vote::new_committed(5, 3)), election, "a later leader");
+        assert_eq!(receive(&transfer, Vote::new_committed(3, 1)), election, "an earlier leader");
+        assert_eq!(receive(&transfer, Vote::new(4, 3)), election, "no leader");
+    }
 }
