@@ -1,8 +1,10 @@
 //! `/api/v1/admin/usage/summary`: usage totals, grouped by dimensions from [`GroupBy::ALL`].
 
+use super::explain_request::Viewer;
 use super::handler::{Input, Outcome, Reply};
 use super::period::parse_period;
 use super::principal::AdminPrincipal;
+use super::request_logs::callers::find_callers;
 use super::usage::{Format, parse_format};
 use super::usage_report::{self as report, COLUMNS, sum_cells, to_store_error};
 use super::{Admin, focus_export};
@@ -14,6 +16,7 @@ use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
 use ledger::model::ScopeKind;
 use store::identity::{KeyRef, OwnerRef, ReportSize};
+use store::usage::decisions::CallerIds;
 use store::usage::{GroupBy, Period, ReportFilter, UsageSum, usage_report, usage_sums};
 
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
@@ -102,27 +105,31 @@ fn parse_groupings(text: &str) -> Result<Vec<GroupBy>, AdminError> {
 }
 
 /// Converts the filter of a usage query to a `ReportFilter` by resolving its key, user and team names to IDs. A
-/// team lead's filter is restricted to their team.
+/// team lead's filter is restricted to their team, and treats a name from another team like an unknown name.
 pub(super) async fn resolve_filter(
     admin: &Admin,
     principal: &AdminPrincipal,
     filter: UsageFilter,
 ) -> Result<ReportFilter, AdminError> {
     let UsageFilter { key, user, team, model, provider, tag, top } = filter;
-    let key = match key {
-        Some(name) => {
-            let key = admin.identity.key(&KeyRef::parse(&name)?).await;
-            Some(key.map_err(AdminError::from_lookup(&name))?.caller.key_id)
+    let CallerIds { key, user, team } = match principal.restricted_team()? {
+        Some(own_team) => {
+            let names = [&key, &user, &team].map(Option::as_deref);
+            CallerIds { team: Some(own_team), ..find_callers(admin, Viewer::Lead(own_team), names).await? }
         }
-        None => None,
+        None => CallerIds {
+            key: key_id(admin, key).await?,
+            user: owner_id(admin, ScopeKind::User, user).await?,
+            team: owner_id(admin, ScopeKind::Team, team).await?,
+        },
     };
-    let user = owner_id(admin, ScopeKind::User, user).await?;
-    let mut team = owner_id(admin, ScopeKind::Team, team).await?;
-    if let Some(own_team) = principal.restricted_team()? {
-        principal.require_view(team.or(Some(own_team)))?;
-        team = Some(own_team);
-    }
     Ok(ReportFilter { key, user, team, model, provider, tag, top: top.map(|top| top as usize) })
+}
+
+async fn key_id(admin: &Admin, name: Option<String>) -> Result<Option<[u8; 16]>, AdminError> {
+    let Some(name) = name else { return Ok(None) };
+    let key = admin.identity.key(&KeyRef::parse(&name)?).await;
+    Ok(Some(key.map_err(AdminError::from_lookup(&name))?.caller.key_id))
 }
 
 async fn owner_id(admin: &Admin, kind: ScopeKind, name: Option<String>) -> Result<Option<[u8; 16]>, AdminError> {
