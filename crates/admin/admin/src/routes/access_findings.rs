@@ -2,6 +2,7 @@
 //! than their team allows.
 
 use super::Admin;
+use crate::error::AdminError;
 use engine::active_findings::Finding;
 use store::format::rfc3339;
 
@@ -10,8 +11,8 @@ use store::format::rfc3339;
 const LISTED_MAX: usize = 50;
 
 /// Returns `gateway doctor` warnings about personal API keys that never expire and keys with more access than their
-/// team. Returns none while the database is unavailable, because a separate check reports that outage.
-pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
+/// team.
+pub(super) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> {
     let mut found = Vec::new();
     let warning = |kind: &str, summary: String, impact: &str, next: String| Finding {
         kind: kind.to_owned(),
@@ -22,7 +23,7 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
         next,
         ..Finding::default()
     };
-    let Ok(is_upgraded) = admin.identity.is_upgraded_install().await else { return found };
+    let is_upgraded = admin.identity.is_upgraded_install().await?;
     for (issuer, _) in admin.issuers.key_expiries().filter(|(_, expiry)| expiry.days(is_upgraded) == 0) {
         found.push(warning(
             "personal_keys_never_expire",
@@ -31,7 +32,7 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
             format!("Set `away_days = 30` in `[issuers.{issuer}]` on every node"),
         ));
     }
-    let keys = admin.identity.legacy_keys_exceeding_team().await.unwrap_or_default();
+    let keys = admin.identity.legacy_keys_exceeding_team().await?;
     if !keys.is_empty() {
         let names = keys.iter().take(LISTED_MAX);
         let names = names.map(|key| {
@@ -54,5 +55,5 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
             ),
         ));
     }
-    found
+    Ok(found)
 }

@@ -6,7 +6,7 @@ pub(super) mod production;
 use super::Admin;
 use super::handler::{Input, Outcome, Reply};
 use crate::cluster::activity;
-use crate::doctor::findings::merge;
+use crate::doctor::findings::{merge, new_finding};
 use crate::doctor::monitor::local_findings;
 use crate::doctor::rejections::{self, RejectionFilter};
 use crate::doctor::{cluster_findings, issues, job_findings};
@@ -15,7 +15,9 @@ use admin_api::diagnostics::activity::{Activity, ActivityQuery};
 use admin_api::diagnostics::doctor::DoctorReport;
 use admin_api::diagnostics::rejections::{ListRejectionsQuery, RejectionList};
 use axum::extract::State;
+use engine::active_findings::Finding;
 use std::time::Duration;
+use store::format::rfc3339;
 use store::identity::KeyRef;
 
 /// The maximum time that `gateway doctor` waits for the other nodes to report their findings. It allows for 13 round
@@ -37,13 +39,35 @@ pub(super) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<Do
         cluster_findings::collect(leader)
     );
     let mut found = merge(local, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
-    found.extend(cluster.into_iter().chain(access).chain(prices).chain(alerts).chain(mcp));
+    found.extend(cluster);
+    for (subject, result) in [("API keys", access), ("prices", prices), ("alerts", alerts), ("MCP servers", mcp)] {
+        match result {
+            Ok(findings) => found.extend(findings),
+            // The outage has its own finding.
+            Err(_) if admin.identity.database_is_down() => {}
+            Err(error) => {
+                tracing::warn!(subject, %error, "a check of `gateway doctor` failed");
+                found.push(failed_check(subject));
+            }
+        }
+    }
     found.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     Ok(Reply::ok(&DoctorReport {
         node_id: Some(leader.group().identity().node_id),
         findings: found.into_iter().map(issues::from_finding).collect(),
         jobs: Some(job_findings::list(&admin.app)),
     }))
+}
+
+/// Returns the finding for a check whose database query failed.
+fn failed_check(subject: &str) -> Finding {
+    let texts = [
+        format!("The check of {subject} failed, because a database query returned an error"),
+        format!("This report might omit issues with {subject}"),
+        "Run `gateway doctor` again. If the check still fails, see the node's log for the error".to_owned(),
+    ];
+    let (_, finding) = new_finding("check_failed", subject, false, texts);
+    Finding { since: rfc3339(base::clock::wall_us()), ..finding }
 }
 
 pub(super) async fn list_rejections(

@@ -1,6 +1,7 @@
 //! Warns when a key with a budget can reach a model without a price. Such requests cost $0, so the budget does not limit them.
 
 use super::{Admin, builtin_prices};
+use crate::error::AdminError;
 use engine::active_findings::Finding;
 use engine::price_lookup::first_target_price;
 use ledger::model::Scope;
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::db::sql::sql;
 use store::format::{rfc3339, shell_quote};
-use store::identity::{Caller, ModelPatterns};
+use store::identity::{Caller, ModelPatterns, StoreError};
 
 /// The maximum number of model or key names that a warning lists.
 const LISTED_MAX: usize = 10;
@@ -96,7 +97,13 @@ pub(super) fn note_for_key(admin: &Admin, key: &Caller) -> Option<String> {
 /// Returns a warning if any API key of `owner` (a key, user or team) has a budget and can use a model without a price,
 /// because the budget does not limit such requests.
 pub(super) async fn note_for_owner(admin: &Admin, owner: Scope) -> Option<String> {
-    warning(&find_unpriced_access(admin, &UnpricedModels::new(admin, Vec::new()), Some(owner)).await.1)
+    // The change that this warning accompanies is already saved, so a failed search must not fail the request.
+    match find_unpriced_access(admin, &UnpricedModels::new(admin, Vec::new()), Some(owner)).await {
+        Ok((_, models)) => warning(&models),
+        Err(_) => {
+            Some("Could not check whether all models under the budget have a price. Run `gateway doctor`.".to_owned())
+        }
+    }
 }
 
 /// Returns the model names without a price that were served through a wildcard pattern yesterday or today. They are
@@ -117,31 +124,35 @@ pub(super) async fn unpriced_pattern_matches(admin: &Admin) -> sqlx::Result<Vec<
     Ok(models.into_iter().filter(lacks_price).collect())
 }
 
-async fn cached_unpriced_access(admin: &Admin) -> UnpricedAccess {
-    let unpriced = UnpricedModels::new(admin, unpriced_pattern_matches(admin).await.unwrap_or_default());
+async fn cached_unpriced_access(admin: &Admin) -> Result<UnpricedAccess, StoreError> {
+    let unpriced = UnpricedModels::new(admin, unpriced_pattern_matches(admin).await?);
     let input = (unpriced, admin.identity.last_change_id().await.ok(), base::clock::boot_us() / 60_000_000);
     let last = || admin.unpriced_search.0.lock();
     if let Some((_, found)) = last().as_ref().filter(|(known, _)| *known == input) {
-        return found.clone();
+        return Ok(found.clone());
     }
-    let found = find_unpriced_access(admin, &input.0, None).await;
+    let found = find_unpriced_access(admin, &input.0, None).await?;
     *last() = Some((input, found.clone()));
-    found
+    Ok(found)
 }
 
-async fn find_unpriced_access(admin: &Admin, unpriced: &UnpricedModels, owner: Option<Scope>) -> UnpricedAccess {
+async fn find_unpriced_access(
+    admin: &Admin,
+    unpriced: &UnpricedModels,
+    owner: Option<Scope>,
+) -> Result<UnpricedAccess, StoreError> {
     if unpriced.0.is_empty() {
-        return Default::default();
+        return Ok(Default::default());
     }
     let reaches = |key: &Caller| unpriced.reachable_models(&key.models).next().is_some();
-    let keys = admin.identity.keys_with_budgets(owner, &reaches, LISTED_MAX + 1).await.unwrap_or_default();
+    let keys = admin.identity.keys_with_budgets(owner, &reaches, LISTED_MAX + 1).await?;
     let models: BTreeSet<_> =
         keys.iter().flat_map(|key| unpriced.reachable_models(&key.models)).map(str::to_owned).collect();
-    (keys, models.into_iter().collect())
+    Ok((keys, models.into_iter().collect()))
 }
 
-/// Returns `gateway doctor` warnings about models that have no price. Returns none while the database is unavailable.
-pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
+/// Returns `gateway doctor` warnings about models that have no price.
+pub(super) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> {
     let finding = |kind: &str, summary: String, impact: String, next: String| Finding {
         kind: kind.to_owned(),
         severity: "warning".to_owned(),
@@ -152,7 +163,7 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
         ..Finding::default()
     };
     let mut found = Vec::new();
-    let Ok(setting) = admin.identity.list_price_setting().await else { return found };
+    let setting = admin.identity.list_price_setting().await?;
     let covered: Vec<_> = builtin_prices::covered_models(admin).into_iter().map(|served| served.model).collect();
     if !setting.is_enabled && !setting.is_explicit && !covered.is_empty() {
         found.push(finding(
@@ -164,7 +175,7 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
                 .to_owned(),
         ));
     }
-    let (keys, models) = cached_unpriced_access(admin).await;
+    let (keys, models) = cached_unpriced_access(admin).await?;
     if let Some(first) = models.first() {
         let names: Vec<_> = keys.iter().map(|key| &*key.key_name).collect();
         found.push(finding(
@@ -174,5 +185,5 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
             pricing_advice(first),
         ));
     }
-    found
+    Ok(found)
 }

@@ -9,11 +9,6 @@ use admin_api::diagnostics::alert_destinations::AlertDestination;
 use engine::active_findings::Finding;
 use std::collections::BTreeSet;
 
-/// Returns the findings. There are none while the database is unavailable, which is reported separately.
-pub(in crate::routes) async fn findings(admin: &Admin) -> Vec<Finding> {
-    find(admin).await.unwrap_or_default()
-}
-
 /// Returns the destinations to which a rule sends all of the cluster's issues. A team's rule sends only budget
 /// forecasts, and a rule for critical issues omits warnings such as a missed backup.
 pub(in crate::routes) async fn issue_destinations(admin: &Admin) -> Result<Vec<AlertDestination>, AdminError> {
@@ -25,7 +20,8 @@ pub(in crate::routes) async fn issue_destinations(admin: &Admin) -> Result<Vec<A
     Ok(destinations::views(admin).await?.into_iter().filter(|view| names.contains(&view.name)).collect())
 }
 
-async fn find(admin: &Admin) -> Result<Vec<Finding>, AdminError> {
+/// Returns the findings about all destinations and rules.
+pub(in crate::routes) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> {
     let stored = stored_settings(admin).await?;
     if stored.destinations.is_empty() && stored.rules.is_empty() {
         return Ok(Vec::new());

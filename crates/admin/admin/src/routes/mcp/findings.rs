@@ -2,24 +2,25 @@
 
 use super::view;
 use crate::doctor::findings::new_finding;
+use crate::error::AdminError;
 use crate::routes::Admin;
 use admin_api::mcp::servers::McpServer;
 use base::format::plural;
 use engine::active_findings::Finding;
 use store::tool_limits::pool_name;
 
-/// Returns the findings. There are none while the database is unavailable, which is reported separately.
-pub(in crate::routes) async fn findings(admin: &Admin) -> Vec<Finding> {
+/// Returns the findings about all enabled servers.
+pub(in crate::routes) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> {
     if admin.settings.mcp.entries().is_empty() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     let open_circuits = admin.app.routing_policy.circuits.open_targets();
     let mut found = Vec::new();
-    for server in view::summaries(admin).await.unwrap_or_default().iter().filter(|server| server.status != "disabled") {
+    for server in view::summaries(admin).await?.iter().filter(|server| server.status != "disabled") {
         found.extend(failure(server, open_circuits.contains(pool_name(&server.name).as_str())));
         found.extend(pending_changes(server));
     }
-    found
+    Ok(found)
 }
 
 fn failure(server: &McpServer, is_circuit_open: bool) -> Option<Finding> {
