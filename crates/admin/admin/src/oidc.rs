@@ -98,6 +98,13 @@ impl Issuers {
         }
     }
 
+    /// Returns the names of the issuers whose tokens specify teams. Tokens refer to teams by name.
+    pub fn with_team_claims(&self) -> impl Iterator<Item = &str> {
+        let has_claim =
+            |issuer: &&Issuer| !issuer.config.team.is_empty() || issuer.config.issuer == gateway_config::KUBERNETES;
+        self.0.iter().filter(has_claim).map(|issuer| issuer.name.as_str())
+    }
+
     /// Returns the name of each issuer that supports sign-in, and how long its users' API keys keep working after their
     /// last sign-in.
     pub fn key_expiries(&self) -> impl Iterator<Item = (&str, KeyExpiry)> {
