@@ -208,7 +208,8 @@ pub const DATA_STORES: &[DataStore] = &[
         treatment: Treatment::Remains {
             store: "cluster_log",
             data: "Session names, and names in cluster events",
-            reason: "The replicated log cannot be edited. Old entries are deleted when the log is compacted.",
+            reason: "The replicated log cannot be edited. Old entries are deleted when the log is compacted. An agent \
+                     session is listed until 7 days after its last request.",
         },
     },
     DataStore {
