@@ -2,10 +2,10 @@
 
 mod allow_lists;
 mod captured_content;
-mod company;
+pub(crate) mod company;
 mod delegation;
 mod identity_providers;
-mod issuer;
+pub(crate) mod issuer;
 mod linking;
 mod mcp_tokens;
 mod route_table;

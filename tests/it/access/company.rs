@@ -7,20 +7,20 @@ use serde_json::{Value, json};
 use support::{ChatReply, GatewayClient, TestApp, TestAppBuilder};
 
 /// The issuer's settings: groups name teams and roles.
-pub(super) const GROUPS: &str = "domains = ['example.com']\nteam = 'groups'\nrole = 'groups'\n\
+pub(crate) const GROUPS: &str = "domains = ['example.com']\nteam = 'groups'\nrole = 'groups'\n\
     roles = { owners = 'root_admin', platform = 'gateway_admin', leads = 'team_lead', audit = 'auditor', controlling = 'finance' }";
 
 /// A client with one credential.
 #[derive(Clone, Debug)]
-pub(super) struct Caller(pub(super) GatewayClient);
+pub(crate) struct Caller(pub(crate) GatewayClient);
 
 impl Caller {
-    pub(super) fn with_secret(&self, secret: &str) -> Self {
+    pub(crate) fn with_secret(&self, secret: &str) -> Self {
         Self(self.0.with_key(secret))
     }
 
     /// Sends `METHOD PATH`, where a leading `~` stands for the admin API's prefix.
-    pub(super) async fn send(&self, route: &str, body: &Value, headers: &[(&str, &str)]) -> ChatReply {
+    pub(crate) async fn send(&self, route: &str, body: &Value, headers: &[(&str, &str)]) -> ChatReply {
         let (method, path) = route.split_once(' ').unwrap();
         let path = path.strip_prefix('~').map_or_else(|| path.to_owned(), |path| format!("/api/v1/admin{path}"));
         let mut request = self.0.request(Method::from_bytes(method.as_bytes()).unwrap(), &path);
@@ -30,60 +30,60 @@ impl Caller {
         self.0.send(if body.is_null() { request } else { request.json(body) }).await.unwrap()
     }
 
-    pub(super) async fn status(&self, route: &str) -> u16 {
+    pub(crate) async fn status(&self, route: &str) -> u16 {
         self.send(route, &Value::Null, &[]).await.status
     }
 
-    pub(super) async fn get(&self, path: &str) -> Value {
+    pub(crate) async fn get(&self, path: &str) -> Value {
         self.send_ok(&format!("GET {path}"), Value::Null).await
     }
 
     /// Sends a request that must succeed.
-    pub(super) async fn send_ok(&self, route: &str, body: Value) -> Value {
+    pub(crate) async fn send_ok(&self, route: &str, body: Value) -> Value {
         let reply = self.send(route, &body, &[]).await;
         assert!(reply.status < 300, "{route} {body}: {} {}", reply.status, reply.json());
         reply.json()
     }
 
     /// Sends a request that must be rejected with this status and a message that contains this text.
-    pub(super) async fn expect_rejection(&self, route: &str, body: Value, status: u16, text: &str) {
+    pub(crate) async fn expect_rejection(&self, route: &str, body: Value, status: u16, text: &str) {
         assert_rejected(&self.send(route, &body, &[]).await, status, text);
     }
 
     /// Sends a request that must return a secret, and returns a client with that secret.
-    pub(super) async fn key(&self, route: &str, body: Value) -> Self {
+    pub(crate) async fn key(&self, route: &str, body: Value) -> Self {
         self.with_secret(self.send_ok(route, body).await["key"].as_str().unwrap())
     }
 
     /// Requests a chat completion and returns the status.
-    pub(super) async fn chat(&self, model: &str, headers: &[(&str, &str)]) -> u16 {
+    pub(crate) async fn chat(&self, model: &str, headers: &[(&str, &str)]) -> u16 {
         self.0.chat_with(&sized_body(model, "x", 30), headers).await.unwrap().status
     }
 }
 
 #[track_caller]
-pub(super) fn assert_rejected(reply: &ChatReply, status: u16, text: &str) {
+pub(crate) fn assert_rejected(reply: &ChatReply, status: u16, text: &str) {
     let body = String::from_utf8_lossy(&reply.body);
     assert!(reply.status == status && body.contains(text), "expected {status} with `{text}`: {} {body}", reply.status);
 }
 
 /// Returns the claims of an employee with a verified address.
-pub(super) fn employee(name: &str, groups: &[&str]) -> Value {
+pub(crate) fn employee(name: &str, groups: &[&str]) -> Value {
     json!({ "sub": format!("id-{name}"), "name": name, "email": format!("{name}@example.com"), "email_verified": true, "groups": groups })
 }
 
-pub(super) struct Company {
-    pub(super) app: TestApp,
-    pub(super) issuer: Issuer,
-    pub(super) root: Caller,
+pub(crate) struct Company {
+    pub(crate) app: TestApp,
+    pub(crate) issuer: Issuer,
+    pub(crate) root: Caller,
 }
 
 impl Company {
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         Self::start_with(GROUPS, |app| app).await
     }
 
-    pub(super) async fn start_with(settings: &str, change: impl FnOnce(TestAppBuilder) -> TestAppBuilder) -> Self {
+    pub(crate) async fn start_with(settings: &str, change: impl FnOnce(TestAppBuilder) -> TestAppBuilder) -> Self {
         let issuer = Issuer::start().await;
         let app =
             app().pool("small", |pool| pool).pool("large", |pool| pool).set("issuers.company", issuer.table(settings));
@@ -95,27 +95,27 @@ impl Company {
         Self { app, issuer, root }
     }
 
-    pub(super) async fn try_sign_in(&self, claims: &Value) -> ChatReply {
+    pub(crate) async fn try_sign_in(&self, claims: &Value) -> ChatReply {
         self.root
             .with_secret("none")
             .send("POST /api/v1/sign-in", &self.issuer.sign_in_body("company", claims), &[])
             .await
     }
 
-    pub(super) async fn sign_in_with(&self, claims: &Value) -> Caller {
+    pub(crate) async fn sign_in_with(&self, claims: &Value) -> Caller {
         self.root.with_secret("none").key("POST /api/v1/sign-in", self.issuer.sign_in_body("company", claims)).await
     }
 
-    pub(super) async fn sign_in(&self, name: &str, groups: &[&str]) -> Caller {
+    pub(crate) async fn sign_in(&self, name: &str, groups: &[&str]) -> Caller {
         self.sign_in_with(&employee(name, groups)).await
     }
 
-    pub(super) fn token(&self, claims: &Value) -> Caller {
+    pub(crate) fn token(&self, claims: &Value) -> Caller {
         self.root.with_secret(&self.issuer.token(claims))
     }
 
     /// Returns the actions in the audit log.
-    pub(super) async fn audit_actions(&self) -> Vec<String> {
+    pub(crate) async fn audit_actions(&self) -> Vec<String> {
         let audit = self.root.get("~/audit").await;
         audit["events"].as_array().unwrap().iter().map(|event| event["action"].as_str().unwrap().to_owned()).collect()
     }

@@ -12,31 +12,31 @@ use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 
 /// The client's credentials have the shape of Google's, which does not percent-decode them.
-pub(super) const CLIENT_ID: &str = "1234567890-abc.apps.googleusercontent.com";
-pub(super) const CLIENT_SECRET: &str = "made-up_secret~1";
-pub(super) const AUDIENCE: &str = "llm-gateway";
+pub(crate) const CLIENT_ID: &str = "1234567890-abc.apps.googleusercontent.com";
+pub(crate) const CLIENT_SECRET: &str = "made-up_secret~1";
+pub(crate) const AUDIENCE: &str = "llm-gateway";
 const ACCESS_TOKEN: &str = "access-token-for-graph";
 
 #[derive(Clone)]
-pub(super) struct Issuer {
-    pub(super) url: String,
+pub(crate) struct Issuer {
+    pub(crate) url: String,
     key: Arc<EcdsaKeyPair>,
     /// The response of Microsoft Graph's `getMemberObjects`. Without it, Graph denies access.
-    pub(super) graph_groups: Arc<Mutex<Option<Vec<&'static str>>>>,
+    pub(crate) graph_groups: Arc<Mutex<Option<Vec<&'static str>>>>,
 }
 
-pub(super) fn now_s() -> u64 {
+pub(crate) fn now_s() -> u64 {
     base::clock::wall_us() / 1_000_000
 }
 
 /// Returns `claims` with the members of `more` added.
-pub(super) fn merged(mut claims: Value, more: &Value) -> Value {
+pub(crate) fn merged(mut claims: Value, more: &Value) -> Value {
     claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     claims
 }
 
 impl Issuer {
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let random = SystemRandom::new();
         let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
         let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, document.as_ref(), &random).unwrap();
@@ -49,7 +49,7 @@ impl Issuer {
     }
 
     /// Returns an access token with these claims.
-    pub(super) fn token(&self, claims: &Value) -> String {
+    pub(crate) fn token(&self, claims: &Value) -> String {
         let defaults = json!({ "iss": self.url, "aud": AUDIENCE, "iat": now_s(), "exp": now_s() + 3_600 });
         let parts = [json!({ "alg": "ES256", "kid": "1" }), merged(defaults, claims)];
         let text = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
@@ -58,13 +58,13 @@ impl Issuer {
     }
 
     /// Returns the body of `POST /api/v1/sign-in` for a user with these claims. The authorization code is the ID token itself.
-    pub(super) fn sign_in_body(&self, name: &str, claims: &Value) -> Value {
+    pub(crate) fn sign_in_body(&self, name: &str, claims: &Value) -> Value {
         let code = self.token(&merged(json!({ "aud": CLIENT_ID, "nonce": "n" }), claims));
         json!({ "issuer": name, "code": code, "verifier": "v", "redirect_uri": "http://127.0.0.1/", "nonce": "n" })
     }
 
     /// Returns the issuer's configuration table, extended with `settings`.
-    pub(super) fn table(&self, settings: &str) -> toml::Value {
+    pub(crate) fn table(&self, settings: &str) -> toml::Value {
         let url = &self.url;
         let common = format!(
             "issuer = '{url}'\nclient_id = '{CLIENT_ID}'\nclient_secret = '{CLIENT_SECRET}'\naudiences = ['{AUDIENCE}']"
