@@ -1,7 +1,7 @@
 //! Tests WebSockets: the Responses API in front of a provider without WebSocket support, and voice conversations.
 
 mod malformed;
-mod voice;
+pub(crate) mod voice;
 mod voice_policy;
 
 use crate::request_entries::{describe, stored_entries};
@@ -16,11 +16,11 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-struct Socket(WebSocketStream<TcpStream>);
+pub(crate) struct Socket(WebSocketStream<TcpStream>);
 
 impl Socket {
     /// Opens a WebSocket, or returns the HTTP status with which the upgrade was rejected.
-    async fn open(client: &GatewayClient, path: &str) -> Result<Self, u16> {
+    pub(crate) async fn open(client: &GatewayClient, path: &str) -> Result<Self, u16> {
         let mut request = client.url(path).replace("http:", "ws:").into_client_request().unwrap();
         request.headers_mut().insert("authorization", format!("Bearer {}", client.key()).parse().unwrap());
         let stream = TcpStream::connect(request.uri().authority().unwrap().as_str()).await.unwrap();
@@ -31,7 +31,7 @@ impl Socket {
         }
     }
 
-    async fn send(&mut self, event: Value) {
+    pub(crate) async fn send(&mut self, event: Value) {
         self.0.send(Message::text(event.to_string())).await.unwrap();
     }
 
@@ -49,7 +49,7 @@ impl Socket {
     }
 
     /// Returns the next event of type `name`, or an error or close event that arrives first.
-    async fn wait_for(&mut self, name: &str) -> Value {
+    pub(crate) async fn wait_for(&mut self, name: &str) -> Value {
         loop {
             let event = self.next().await;
             if [name, "error", "closed"].iter().any(|name| event["type"] == *name) {

@@ -12,7 +12,7 @@ use support::TestApp;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::tungstenite::Message;
 
-type ReceivedEvents = Arc<Mutex<Vec<Value>>>;
+pub(crate) type ReceivedEvents = Arc<Mutex<Vec<Value>>>;
 
 /// Returns one second of audio.
 fn one_second_of_audio() -> String {
@@ -82,7 +82,8 @@ pub(super) async fn start() -> (TestApp, ReceivedEvents) {
     start_opening_after(Duration::ZERO).await
 }
 
-async fn start_opening_after(delay: Duration) -> (TestApp, ReceivedEvents) {
+/// Starts a realtime provider that accepts each connection after `delay`. Returns its URL and the events it receives.
+pub(crate) async fn start_provider(delay: Duration) -> (String, ReceivedEvents) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let got = ReceivedEvents::default();
     let url = format!("http://{}/v1", listener.local_addr().unwrap());
@@ -93,6 +94,11 @@ async fn start_opening_after(delay: Duration) -> (TestApp, ReceivedEvents) {
             tokio::spawn(serve_realtime(stream, noted.clone()));
         }
     });
+    (url, got)
+}
+
+async fn start_opening_after(delay: Duration) -> (TestApp, ReceivedEvents) {
+    let (url, got) = start_provider(delay).await;
     let gone = |pool: support::Pool| {
         pool.set("base_url", "http://127.0.0.1:1/v1").set("fallback", vec![toml::Value::from("voice")])
     };
