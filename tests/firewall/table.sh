@@ -12,7 +12,7 @@ if [ -z "${VENV:-}" ]; then
     "$VENV/bin/pip" install --quiet --disable-pip-version-check presidio-analyzer==2.2.366
 fi
 # The test compares with the page that is written below, and may fail until then.
-FIREWALL_FINDINGS=$dir/gateway.json ${CARGO:-cargo} test --quiet -p tokligence-firewall precise >"$dir/test.log" 2>&1 || true
+FIREWALL_FINDINGS=$dir/gateway.json ${CARGO:-cargo} test --quiet -p tokligence-firewall rule_precision >"$dir/test.log" 2>&1 || true
 [ -s "$dir/gateway.json" ] || { cat "$dir/test.log"; exit 1; }
 "$VENV/bin/python" tests/firewall/presidio_findings.py >"$dir/presidio.json"
 "$VENV/bin/python" tests/firewall/table.py "$dir/gateway.json" "$dir/presidio.json"
