@@ -48,14 +48,14 @@ if [ "$1" = renew ]; then
     cd "$2"
     shift 2
     if [ ! -s ca.key ] || [ ! -s ca.pem ]; then
-        echo "ca.key and ca.pem are not in $PWD: only the authority that made the certificates can renew them" >&2
+        echo "$PWD does not contain ca.key and ca.pem. Only the CA that issued the certificates can renew them." >&2
         exit 1
     fi
     [ $# -gt 0 ] || set -- $(ls | sed -n 's/^node-\([0-9][0-9]*\)\.pem$/\1/p')
     for n in "${@:-none}"; do
         case $n in
             *[!0-9]*)
-                echo "$n is not the id of a node; name those that need a certificate: 1 2 3" >&2
+                echo "$n is not a node ID. Specify the nodes that need a certificate, e.g. 1 2 3." >&2
                 exit 1
                 ;;
         esac
@@ -63,8 +63,8 @@ if [ "$1" = renew ]; then
     openssl x509 -in ca.pem -noout -checkend $((node_days * 86400)) > /dev/null || renew_authority
     for n in "$@"; do
         make_node "$n"
-        echo "node $n: copy node-$n.pem, node-$n.key and ca.pem of $PWD to where its peer.cert, peer.key and peer.ca are," \
-            "unless it reads them here"
+        echo "Issued a certificate for node $n. Install node-$n.pem, node-$n.key and ca.pem from $PWD" \
+            "as the node's peer.cert, peer.key and peer.ca."
     done
     exit
 fi

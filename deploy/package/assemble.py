@@ -29,6 +29,8 @@ COMPLETIONS = {
     "zsh": "zsh/vendor-completions/_gateway",
     "fish": "fish/vendor_completions.d/gateway.fish",
 }
+# Files that the manual's operations guides use, and that a machine without a clone would otherwise lack.
+OPERATOR_FILES = ("config/cluster/certificates.sh", "deploy/monitoring/alerts.yml", "deploy/monitoring/dashboard.json")
 PYPI_FILE_LIMIT = 100 * 2**20
 CONTROL = """\
 Package: tokligence-gateway
@@ -106,6 +108,8 @@ class Assembly:
             page.unlink()
         for shell, path in COMPLETIONS.items():
             write(tree / "share" / path, output(tree / "bin/gateway", "completions", shell))
+        for path in OPERATOR_FILES:
+            write(tree / "share/tokligence-gateway" / Path(path).name, (ROOT / path).read_text(encoding="utf-8"))
         for path in ("config/default.toml", "README.md"):
             shutil.copyfile(ROOT / path, tree / Path(path).name)
 
