@@ -106,6 +106,12 @@ impl QuotaLedger {
         view.map(|view| view.quotas.iter().map(|quota| self.usage_view(quota)).collect()).unwrap_or_default()
     }
 
+    /// Returns the `stored` limits with the active schedules applied, unless the ledger lacks their latest change.
+    pub(crate) fn effective_limits(&self, stored: &TenantLimits) -> TenantLimits {
+        let scheduled = self.leader.with_state(|state| state.time_rules().effective_limits(stored.scope));
+        scheduled.filter(|limits| limits.store_version() >= stored.store_version()).unwrap_or(*stored)
+    }
+
     /// Returns a `QuotaUse` with zero usage in the current period, for a quota that the cluster's counters do not track
     /// yet. Its `limit` is only a placeholder of 0, because the configured limit is not looked up here.
     pub(crate) fn empty_usage(&self, limits: &TenantLimits, kind: QuotaKind) -> QuotaUse {

@@ -4,15 +4,14 @@
 use super::Admin;
 use super::handler::{Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
-use super::quotas::{model_quota_statuses, quota_status};
+use super::quotas::{model_quota_statuses, quota_status, quota_usage};
 use crate::error::AdminError;
-use crate::limits::quotas::QuotaUse;
 use admin_api::Patch;
 use admin_api::access::me::{CallerKey, CallerLimit, CallerModel, CallerUsage, LimitHolder, Me};
 use admin_api::limits::quotas::QuotaStatus;
 use axum::extract::State;
 use engine::price_lookup::first_target_price;
-use ledger::model::{QuotaKind, Scope, ScopeKind};
+use ledger::model::{Scope, ScopeKind};
 use store::format::{kind, rfc3339};
 use store::identity::{Caller, ReportSize};
 use store::identity::{Dollars, KeyRef, LIMITS, Limits, ModelQuotas, OwnerRef, PayerError, RouteGroup, TEAM_HEADER};
@@ -118,15 +117,9 @@ fn caller_limits(
     (limits, groups): (&Limits, &[ModelQuotas]),
     version: u64,
 ) -> Vec<CallerLimit> {
-    let known = admin.quotas.usage(scope);
     let ledger = limits.to_tenant_limits(scope, version);
     let holder = || LimitHolder { of: kind(scope.kind).to_owned(), name: name.to_owned() };
-    let quotas = QuotaKind::ALL.into_iter().filter(|&kind| limits.quota(kind) > 0).map(|kind| {
-        let used = known.iter().find(|used| used.kind == kind).copied();
-        let used = used.unwrap_or_else(|| admin.quotas.empty_usage(&ledger, kind));
-        // Use the stored limit, because a change may not have reached the ledger yet.
-        quota_status(&QuotaUse { limit: limits.quota(kind), soft: limits.soft_quotas.has(kind), ..used })
-    });
+    let quotas = quota_usage(admin, &ledger).into_iter().map(|used| quota_status(&used));
     let rates = LIMITS.iter().filter(|row| row.quota().is_none() && row.get(limits) > 0);
     let rates = rates.map(|row| CallerLimit {
         whose: holder(),

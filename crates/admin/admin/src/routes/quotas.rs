@@ -312,8 +312,10 @@ pub(super) fn fullest_quota(admin: &Admin, owner: &TenantLimits, groups: &[Model
 }
 
 /// Returns the current usage of each quota in `tenant`. A quota that the cluster's counters do not track yet has zero
-/// usage. The limits are taken from `tenant`, because the counters may not reflect a recent limit change yet.
-fn quota_usage(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
+/// usage. The limits are taken from `tenant` and the active schedules, because the counters may not reflect a recent
+/// limit change yet.
+pub(super) fn quota_usage(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
+    let tenant = &admin.quotas.effective_limits(tenant);
     let known = admin.quotas.usage(tenant.scope);
     let uses = tenant.quotas.iter().map(|(kind, limit)| {
         let used = known.iter().find(|used| used.kind == kind).copied();
