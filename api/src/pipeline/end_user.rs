@@ -9,8 +9,37 @@ use engine::blocking_work::off_reactor;
 use engine::error::Error;
 use engine::request_context::RequestContext;
 use http::HeaderMap;
+use serde::Deserialize;
 use std::sync::Arc;
 use store::identity::Caller;
+
+/// Works like [`take_end_user`], but also returns the removed `metadata.user_id` if the caller has session limits.
+/// Claude Code specifies its session in that field.
+pub(super) async fn take_identifiers(
+    app: &App,
+    caller: &mut Arc<Caller>,
+    headers: &mut HeaderMap,
+    body: &mut Bytes,
+    context: &mut RequestContext,
+) -> Result<(Option<String>, Option<String>), Error> {
+    let original = body.clone();
+    let end_user = take_end_user(app, caller, headers, body, context).await?;
+    let is_needed = caller.session.is_some() && body.len() != original.len();
+    let user_id = if is_needed { off_reactor(&original, read_user_id).await? } else { None };
+    Ok((end_user, user_id))
+}
+
+fn read_user_id(body: &[u8]) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Request {
+        metadata: Metadata,
+    }
+    #[derive(Deserialize)]
+    struct Metadata {
+        user_id: String,
+    }
+    serde_json::from_slice::<Request>(body).ok().map(|request| request.metadata.user_id)
+}
 
 /// Removes the end user's name from the request's headers and body, and returns it. If the API key takes its end user
 /// from the body, `caller` is replaced by a caller that acts as that user.

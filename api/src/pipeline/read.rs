@@ -44,9 +44,9 @@ pub(super) async fn read(
     let input = Input::from_route(&route);
     let mut parsing = body::reserve_for_parsing(&app.body_limits.memory, caller.key_id, input, &body).await?;
     let file_owner = FileOwner::new(&caller);
-    let end_user = match caller.end_user_source() {
-        Some(_) => Box::pin(end_user::take_end_user(app, &mut caller, &mut headers, &mut body, context)).await?,
-        None => None,
+    let (end_user, user_id) = match caller.end_user_source() {
+        Some(_) => Box::pin(end_user::take_identifiers(app, &mut caller, &mut headers, &mut body, context)).await?,
+        None => (None, None),
     };
     let (body, conversation) =
         responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
@@ -68,7 +68,7 @@ pub(super) async fn read(
     let screened = policy.apply(app, (&caller, found.pool.tokenizer), &original, context).await?;
     trace_content(context, &screened);
 
-    let session = find_session(app, &origin, &caller, &headers, &screened).await?;
+    let session = find_session(app, &origin, &caller, &headers, &screened, user_id).await?;
     context.session_id = session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id));
     let attached = attachments(upload.as_deref(), &origin);
     let parts = RequestParts { original: &original, attached, origin: &origin };
@@ -291,18 +291,20 @@ async fn identify_conversation(request: &ScreenedRequest, pools: [&Pool; 2]) -> 
 }
 
 /// Finds or starts the session that the request counts toward. All lines of a batch share the batch's session.
+/// `removed_user_id` is the request's `metadata.user_id`, if it was removed from the body along with the end user.
 async fn find_session(
     app: &App,
     origin: &Origin,
     caller: &Caller,
     headers: &HeaderMap,
     request: &ScreenedRequest,
+    removed_user_id: Option<String>,
 ) -> Result<Option<Box<Session>>, Error> {
     if let Origin::Batch(line) = origin {
         return Ok(line.session().map(Box::new));
     }
     let Some(terms) = caller.session else { return Ok(None) };
-    let named = RequestedSession::read(headers, || request.outline.user_id(&request.body))?;
+    let named = RequestedSession::read(headers, || removed_user_id.or_else(|| request.outline.user_id(&request.body)))?;
     Ok(Box::pin(app.admission.resolve_session(caller.key_id, terms, &named)).await?.map(Box::new))
 }
 
