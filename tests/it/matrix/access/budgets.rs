@@ -47,7 +47,10 @@ async fn a_scheduled_budget_keeps_the_spend_and_applies_to_every_type_of_caller(
     root.send_ok("PUT ~/time-rules/peak", schedule(7)).await;
     assert_statuses(&senders, "small", 200).await;
     assert_statuses(&senders, "small", 429).await;
+    wait_for_spend(root, "team:red", 7).await;
     root.send_ok("PUT ~/time-rules/peak", schedule(8)).await;
+    wait_for_value(root, "~/quotas/team:red", "/quotas/0/left", json!(COST)).await;
+    wait_for_value(&senders[0].caller, "/me", "/limits/0/limit", json!(8 * COST)).await;
     assert_eq!([senders[0].chat("small").await, senders[0].chat("small").await], [200, 429]);
 
     // The end of a schedule restores the key's own budget, but not the amount that it has spent.
@@ -58,6 +61,19 @@ async fn a_scheduled_budget_keeps_the_spend_and_applies_to_every_type_of_caller(
     root.send_ok("DELETE ~/time-rules/peak", serde_json::Value::Null).await;
     assert_eq!(key.chat("small", &[]).await, 429);
     wait_for_spend(root, "key:nightly", 2).await;
+}
+
+#[tokio::test]
+async fn each_agent_run_of_an_end_user_has_its_own_session_budget() {
+    let company = start().await;
+    let settings = json!({ "name": "agents", "people_by": "user", "session_budget_nano_usd": COST });
+    let key = company.root.key("POST ~/keys", settings).await;
+    for (session, status) in [("first", 200), ("first", 402), ("second", 200)] {
+        let mut body = sized_body("small", "x", 30);
+        body["metadata"] = json!({ "user_id": format!("user_1_account_2_session_{session}") });
+        assert_eq!(key.send("POST /v1/messages", &body, &[]).await.status, status, "{session}");
+    }
+    assert!(company.app.upstream.calls().iter().all(|call| !call.json().to_string().contains("account_2")));
 }
 
 /// A node with 100 or more busy callers keeps its slices of their limits for five seconds.

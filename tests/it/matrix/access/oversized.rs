@@ -24,7 +24,6 @@ async fn oversized_settings_are_rejected_and_change_nothing() {
         ("PATCH ~/keys/test", json!({ "expires_in_s": u64::MAX }), 400),
         ("POST ~/teams", json!({ "name": long }), 400),
         ("POST ~/users", json!({ "name": "max", "email": format!("{long}@example.com") }), 400),
-        ("PUT ~/users", json!({ "users": [{ "name": "max" }, { "name": long }] }), 400),
         ("PATCH ~/keys/test", json!({ "models": numbered("m-N", 101) }), 400),
         ("PATCH ~/keys/test", json!({ "models": [long] }), 400),
         ("PATCH ~/teams/red", json!({ "member_models": numbered("m-N", 101) }), 400),
@@ -50,6 +49,8 @@ async fn oversized_settings_are_rejected_and_change_nothing() {
         let reply = root.send(route, &body, &[]).await;
         assert_eq!(reply.status, status, "{route} {:.200}: {}", body.to_string(), reply.json());
     }
+    let import = root.send_ok("PUT ~/users", json!({ "users": [{ "name": "max" }, { "name": long }] })).await;
+    assert_eq!(import["refused"][0]["at"], 1, "{import}");
     assert_eq!(root.get("~/config/settings").await, before);
 }
 
