@@ -1,9 +1,11 @@
 //! Logs to standard error, as JSON or human-readable lines. `RUST_LOG` overrides the configuration.
 
+mod long_statements;
 mod rate_limit;
 
 use anyhow::Context;
 use config_loader::{Log, LogFormat};
+use long_statements::LongStatementFilter;
 use rate_limit::LogRateLimiter;
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
@@ -25,7 +27,8 @@ pub(super) fn start(log: &Log) -> anyhow::Result<()> {
         .with_context(|| format!("{source}: `{directives}` is not a valid log filter"))?;
     // This module logs unknown `database_url` parameters with their values, so a typo could expose a password.
     let filter = filter.add_directive("sqlx_postgres::options=off".parse()?);
-    let subscriber = tracing_subscriber::registry().with(filter).with(LogRateLimiter::default());
+    let subscriber =
+        tracing_subscriber::registry().with(filter).with(LongStatementFilter).with(LogRateLimiter::default());
     let is_json = log.format == LogFormat::Json;
     let output_layer = fmt::layer().with_writer(move || TracedLine { is_json });
     let started = match log.format {
