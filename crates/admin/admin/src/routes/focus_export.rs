@@ -60,7 +60,9 @@ fn as_csv(
         let description = if corrected.is_some() { model.clone() } else { format!("{calls} calls to {model}") };
         let model = corrected.map_or(model.as_str(), |(model, _)| model);
         let tokens = (Unit::Token, row.sum.charged_tokens);
-        let measured = row.quantities.single_unit_total(row.sum.ok);
+        // A tool call has no tokens, and its price is per call.
+        let tool_calls = store::tool_limits::is_mcp_name(model).then_some((Unit::Request, calls));
+        let measured = tool_calls.or_else(|| row.quantities.single_unit_total(row.sum.ok));
         let (consumed, consumed_unit) = format_quantity(measured.unwrap_or(tokens));
         let (priced, priced_unit) =
             format_quantity(measured.filter(|(unit, _)| !is_priced_by_tokens(model, *unit)).unwrap_or(tokens));
@@ -168,6 +170,15 @@ mod tests {
         assert!(line.contains("\"'=app\"") && line.ends_with(r#"0a,Süd,Team,"{""tag"":""center, 7""}","#), "{line}");
         let dollars = [0, 250_000_000_000, -12_345_000_000, 1].map(|nano| format_e_notation(nano, 9));
         assert_eq!(dollars, ["0E0", "250E0", "-12345E-3", "1E-9"]);
+    }
+
+    #[test]
+    fn tool_calls_are_measured_in_requests() {
+        let mut row = row();
+        row.group[3] = "mcp:wiki/search".to_owned();
+        row.sum.charged_tokens = 0;
+        let text = as_csv(&[row], &Calendar::utc(), "c1", |_, _| false);
+        assert!(text.contains("Z,2E0,Requests,15E-4,15E-4,azure,15E-4,2E0,Requests,azure"), "{text}");
     }
 
     #[test]
