@@ -63,6 +63,7 @@ async fn init_writes_a_working_configuration_file_only_once() {
     let output = gateway(&init).await;
     assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
     assert!(output_text(&output).contains("gatewayd serve --config"), "{}", output_text(&output));
+    assert!(output_text(&output).contains("conf/seal-key. Keep a copy"), "{}", output_text(&output));
     assert_eq!(gateway(&init).await.status.code(), Some(6));
 
     let mut node = tokio::process::Command::new(GATEWAYD);

@@ -1,5 +1,6 @@
 //! Checks of the README and the manual: links, wording, generated reference pages, and the commands in the guides.
 
+mod first_use;
 mod guides;
 mod links;
 mod reference;

@@ -146,8 +146,13 @@ impl InitArgs {
             let next: String = written.next.iter().map(|line| format!("  {line}\n")).collect();
             let warnings = written.warnings.iter().map(|warning| format!("\nWarning: {warning}"));
             let warnings = warnings.collect::<Vec<_>>().concat();
+            let backup_advice = if is_new_encryption_key {
+                format!("\nThe encryption key is in {}. Keep a copy of it.", encryption_key_file.display())
+            } else {
+                String::new()
+            };
             format!(
-                "Created {}. The admin key is in {}.{warnings}\n\nNext steps:\n{next}",
+                "Created {}. The admin key is in {}.{backup_advice}{warnings}\n\nNext steps:\n{next}",
                 written.file, written.admin_key_file
             )
         })

@@ -206,6 +206,11 @@ pub(super) fn count(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a whole number such as 500, 20k or 2M".to_owned())
 }
 
+/// Parses a limit of a model or an MCP server, which both `0` and `none` remove.
+pub(super) fn count_or_none(text: &str) -> Result<u64, String> {
+    if text == "none" { Ok(0) } else { count(text).map_err(|expected| format!("{expected}, or `none` for no limit")) }
+}
+
 /// Parses an amount in US dollars into nano-USD without rounding. Returns 0, meaning no budget, for `none`.
 pub(super) fn nano_usd(text: &str) -> Result<u64, String> {
     if text == "none" {

@@ -7,7 +7,7 @@ mod rule;
 use super::Context;
 use super::circuit::{self, CircuitCommand};
 use super::failure::Failure;
-use super::limits::count;
+use super::limits::count_or_none;
 use super::model_limits::PoolCommand;
 use super::price::{self, PriceCommand, parse_token_price};
 use super::provider::ProviderCommand;
@@ -206,13 +206,19 @@ pub(super) struct UpstreamArgs {
     #[arg(long, value_name = "TYPE", value_parser = ["global", "data_zone", "regional"], help_heading = CLOUD_HEADING)]
     deployment_type: Option<String>,
     /// Maximum requests per minute. 0 means unlimited.
-    #[arg(long, value_name = "N", value_parser = count, help_heading = LIMITS_HEADING)]
+    #[arg(long, value_name = "N", value_parser = count_or_none, help_heading = LIMITS_HEADING)]
     rpm: Option<u64>,
     /// Maximum tokens per minute, e.g. 500k or 2M. 0 means unlimited.
-    #[arg(long, alias = "tokens-per-min", value_name = "N", value_parser = count, help_heading = LIMITS_HEADING)]
+    #[arg(
+        long,
+        alias = "tokens-per-min",
+        value_name = "N",
+        value_parser = count_or_none,
+        help_heading = LIMITS_HEADING
+    )]
     tpm: Option<u64>,
     /// Maximum concurrent requests. 0 means unlimited.
-    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = LIMITS_HEADING)]
+    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count_or_none, help_heading = LIMITS_HEADING)]
     concurrency: Option<u64>,
     /// Set a model setting that has no dedicated option, e.g. `max_context_length=200000`. Accepts the same settings as
     /// the `[provider.local.NAME]` section of the configuration file. Pass an empty value to reset the setting. Can be

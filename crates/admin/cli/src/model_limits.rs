@@ -2,7 +2,7 @@
 
 use super::Context;
 use super::failure::Failure;
-use super::limits::count;
+use super::limits::count_or_none;
 use super::output::table;
 use admin_api::limits::pools::{self, ModelLimitValues, ModelLimits, UpdateModelLimitsRequest};
 use base::format;
@@ -45,36 +45,60 @@ pub(super) enum PoolCommand {
 #[group(required = true, multiple = true)]
 pub(super) struct Limits {
     /// Maximum requests per minute.
-    #[arg(long, value_name = "N", value_parser = count, help_heading = REQUESTS_HEADING)]
+    #[arg(long, value_name = "N", value_parser = count_or_none, help_heading = REQUESTS_HEADING)]
     rpm: Option<u64>,
     /// Maximum requests per second.
-    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "rpm", help_heading = REQUESTS_HEADING)]
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = count_or_none,
+        conflicts_with = "rpm",
+        help_heading = REQUESTS_HEADING
+    )]
     rps: Option<u64>,
     /// Maximum concurrent requests.
-    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = REQUESTS_HEADING)]
+    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count_or_none, help_heading = REQUESTS_HEADING)]
     concurrency: Option<u64>,
     /// Burst size, which is the number of requests that clients can send back to back before the request rate limit
     /// slows them down. Use 0 for the default, which is one second's worth of requests (at least 5 with --rpm).
-    #[arg(long, value_name = "N", value_parser = count, help_heading = REQUESTS_HEADING)]
+    #[arg(long, value_name = "N", value_parser = count_or_none, help_heading = REQUESTS_HEADING)]
     burst_requests: Option<u64>,
     /// Maximum tokens per minute, e.g. 500k or 2M.
-    #[arg(long, alias = "tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
+    #[arg(
+        long,
+        alias = "tokens-per-min",
+        value_name = "N",
+        value_parser = count_or_none,
+        help_heading = TOKENS_HEADING
+    )]
     tpm: Option<u64>,
     /// Maximum tokens per second.
-    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "tpm", help_heading = TOKENS_HEADING)]
+    #[arg(long, value_name = "N", value_parser = count_or_none, conflicts_with = "tpm", help_heading = TOKENS_HEADING)]
     tokens_per_sec: Option<u64>,
     /// Maximum input tokens per minute, for providers that limit input and output separately.
-    #[arg(long, alias = "input-tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
+    #[arg(
+        long,
+        alias = "input-tokens-per-min",
+        value_name = "N",
+        value_parser = count_or_none,
+        help_heading = TOKENS_HEADING
+    )]
     input_tpm: Option<u64>,
     /// Maximum output tokens per minute, for providers that limit input and output separately.
-    #[arg(long, alias = "output-tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
+    #[arg(
+        long,
+        alias = "output-tokens-per-min",
+        value_name = "N",
+        value_parser = count_or_none,
+        help_heading = TOKENS_HEADING
+    )]
     output_tpm: Option<u64>,
     // The flag was released, so it is still accepted. The gateway rejects it and names the setting to use instead.
-    #[arg(long, value_name = "N", value_parser = count, hide = true)]
+    #[arg(long, value_name = "N", value_parser = count_or_none, hide = true)]
     context: Option<u64>,
     /// Burst size, which is the number of tokens that clients can use back to back before the token rate limit slows
     /// them down. Use 0 for the default, which is four seconds' worth of tokens.
-    #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
+    #[arg(long, value_name = "N", value_parser = count_or_none, help_heading = TOKENS_HEADING)]
     burst_tokens: Option<u64>,
     /// Behavior of a node that cannot reach a majority of the cluster's nodes, e.g. during a network outage.
     /// `fail_closed` rejects requests. `fair_share` serves requests up to the node's share of the limits. `fail_open`

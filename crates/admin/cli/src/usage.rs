@@ -69,8 +69,8 @@ pub(super) enum UsageCommand {
         /// CSV file in the FinOps FOCUS 1.2 standard for cost management tools, with one row per day, team, key, model
         /// and tag. `table` is for reading in a terminal, and requires --by.
         ///
-        /// With `--output json`, the default is `json`. Otherwise, it is `table` if you use --by and print to a
-        /// terminal, and `csv` in all other cases.
+        /// The default is `xlsx` if the --out file ends in .xlsx, and `json` with `--output json`. Otherwise, it is
+        /// `table` if you use --by and print to a terminal, and `csv` in all other cases.
         #[arg(long, value_enum)]
         format: Option<RowFormat>,
         /// Write to this file instead of standard output.
@@ -217,6 +217,8 @@ async fn export(
     format: Option<RowFormat>,
     out: Option<PathBuf>,
 ) -> Result<(), Failure> {
+    let extension = out.as_deref().and_then(std::path::Path::extension);
+    let format = format.or(extension.filter(|it| it.eq_ignore_ascii_case("xlsx")).map(|_| RowFormat::Xlsx));
     let workbook_path = match (format, &out) {
         (Some(RowFormat::Xlsx), Some(path)) => Some(path.clone()),
         (Some(RowFormat::Xlsx), None) => {

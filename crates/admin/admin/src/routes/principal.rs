@@ -204,7 +204,12 @@ impl AdminPrincipal {
                      scope. The API key's user must also have an administrative role.",
                 )?;
                 let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
-                require(roles.contains(&self.role), &format!("This action requires the {} role.", names.join(" or ")))
+                let message = format!(
+                    "This action requires one of these roles: {}. Your role is {}.",
+                    names.join(", "),
+                    self.role.as_str()
+                );
+                require(roles.contains(&self.role), &message)
             }
         }
     }

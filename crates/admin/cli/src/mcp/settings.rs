@@ -1,6 +1,7 @@
 //! The options of `gateway mcp create` and `gateway mcp update`.
 
 use crate::failure::Failure;
+use crate::limits::count_or_none;
 use crate::target::read_secret;
 use admin_api::mcp::servers::{CreateMcpServerRequest, McpSecrets, UpdateMcpServerRequest};
 use admin_api::mcp::settings::{McpLimits, McpOAuthClient, McpPersonalTokenSettings, McpServerSettings};
@@ -121,25 +122,25 @@ struct LimitArgs {
     #[arg(long, value_name = "USD")]
     price_usd: Option<String>,
     /// Maximum calls per second.
-    #[arg(long, value_name = "COUNT", conflicts_with = "rpm")]
+    #[arg(long, value_name = "COUNT", value_parser = count_or_none, conflicts_with = "rpm")]
     rps: Option<u64>,
     /// Maximum calls per minute.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = count_or_none)]
     rpm: Option<u64>,
     /// Number of calls that can be sent in a burst before the rate limit applies.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = count_or_none)]
     burst_requests: Option<u64>,
     /// Maximum number of concurrent calls.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = count_or_none)]
     concurrency: Option<u64>,
     /// Hourly call quota.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = count_or_none)]
     requests_per_hour: Option<u64>,
     /// Daily call quota.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = count_or_none)]
     requests_per_day: Option<u64>,
     /// Monthly call quota.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = count_or_none)]
     requests_per_month: Option<u64>,
     /// Daily budget in USD, e.g. 25.
     #[arg(long, value_name = "USD")]
@@ -269,6 +270,7 @@ impl CredentialArgs {
 impl LimitArgs {
     fn into_limits(self) -> McpLimits {
         let dollars = |text: String| Dollars(text.trim_start_matches('$').into());
+        let budget = |text: String| dollars(if text == "none" { "0".to_owned() } else { text });
         McpLimits {
             price_usd: match self.price_usd {
                 Some(price) if price == "none" => Patch::Clear,
@@ -281,8 +283,8 @@ impl LimitArgs {
             requests_per_hour: self.requests_per_hour,
             requests_per_day: self.requests_per_day,
             requests_per_month: self.requests_per_month,
-            budget_day_usd: self.budget_usd_per_day.map(dollars),
-            budget_usd: self.budget_usd.map(dollars),
+            budget_day_usd: self.budget_usd_per_day.map(budget),
+            budget_usd: self.budget_usd.map(budget),
         }
     }
 }
