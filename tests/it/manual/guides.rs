@@ -6,6 +6,7 @@ use crate::rig::{GATEWAYD, TEST_TIMEOUT};
 use pulldown_cmark::{CodeBlockKind, Event, Tag, TagEnd};
 use std::path::Path;
 use std::process::Stdio;
+use support::mcp::{Generation, McpServer, tool};
 use support::{GatewayBuilder, Upstream};
 
 const GUIDES: [&str; 12] = [
@@ -26,6 +27,21 @@ const GUIDES: [&str; 12] = [
 /// The addresses in the guides that the scripted provider replaces.
 const PROVIDERS: [&str; 2] = ["https://api.openai.com/v1", "http://127.0.0.1:8000/v1"];
 
+/// The MCP guides, each with the commands that create what the page assumes.
+const MCP_GUIDES: [(&str, &str); 3] = [
+    ("docs/mcp/README.md", ""),
+    (
+        "docs/mcp/servers.md",
+        "gateway team create search; gateway profile set developers --rpm 600; SEARCH_TOKEN=search-token
+         echo acme > tenant.txt; echo crm-secret > secret.txt; echo 'Bearer read-only' > read-only-token.txt",
+    ),
+    (
+        "docs/mcp/limits.md",
+        "gateway mcp create github --url https://github.example.com/mcp
+         gateway mcp create search --url https://search.example.com/mcp",
+    ),
+];
+
 fn shell_blocks(page: &str) -> String {
     let mut script = String::new();
     let mut is_shell = false;
@@ -40,13 +56,18 @@ fn shell_blocks(page: &str) -> String {
     script
 }
 
-async fn run_guide(guide: &str) -> Result<(), String> {
+/// Runs the commands in `setup` and then the guide. Each of the `addresses` is replaced with the local address after it.
+async fn run_guide(guide: &str, setup: &str, addresses: &[(String, String)]) -> Result<(), String> {
     let folder = tempfile::tempdir().unwrap();
     let provider = Upstream::start().await;
     let node = GatewayBuilder::dev(GATEWAYD).data_dir(folder.path().join("data/dev"));
     let node = node.env("OPENAI_API_KEY", "provider-key").start().await.unwrap();
     let mut script = shell_blocks(&std::fs::read_to_string(root().join(guide)).unwrap());
     assert!(script.contains("gateway "), "{guide} has no commands");
+    script.insert_str(0, &format!("{setup}\n"));
+    for (address, local) in addresses {
+        script = script.replace(address, local);
+    }
     for address in PROVIDERS {
         script = script.replace(address, &provider.base_url());
     }
@@ -66,7 +87,25 @@ async fn run_guide(guide: &str) -> Result<(), String> {
 async fn the_commands_in_the_guides_succeed() {
     let mut problems = Vec::new();
     for guide in GUIDES {
-        problems.extend(run_guide(guide).await.err());
+        problems.extend(run_guide(guide, "", &[]).await.err());
     }
     super::assert_none(&problems);
+}
+
+#[tokio::test]
+async fn the_commands_in_the_mcp_guides_succeed() {
+    let server = McpServer::start(Generation::Both).await;
+    let tools = ["search", "search_code", "deep_research", "get_issue", "list_issues"];
+    server.script(|script| script.tools = tools.map(tool).to_vec());
+    let crm = McpServer::start(Generation::Both).await;
+    crm.script(|script| script.oauth_client = Some(("gateway".to_owned(), "crm-secret".to_owned())));
+    let addresses = [("wiki", &server), ("search", &server), ("github", &server), ("crm", &crm)]
+        .map(|(name, server)| (format!("https://{name}.example.com/mcp"), server.url()));
+    let mut problems = Vec::new();
+    for (guide, setup) in MCP_GUIDES {
+        problems.extend(run_guide(guide, setup, &addresses).await.err());
+    }
+    super::assert_none(&problems);
+    // A rejected tool call also has the status 200, so check that the call in the first guide arrived.
+    assert_eq!(server.calls().len(), 1);
 }
