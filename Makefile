@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds converse conformance mcp-conformance frameworks kinds names models-check replicas qualify soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-compare bench-disk bench-mcp bench-rivals bench-company bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring backup-alerts tracing manifests ci clean console-check console-short
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds converse conformance mcp-conformance frameworks kinds names models-check replicas qualify upgrade-check soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-compare bench-disk bench-mcp bench-rivals bench-company bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring backup-alerts tracing manifests ci clean console-check console-short
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -178,6 +178,9 @@ replicas: ## Test three nodes in front of two llama.cpp servers
 qualify: ## Run every feature on three nodes for MINUTES (60) with faults, and check the results (SEED, RATE, BIN)
 	@CARGO="$(CARGO)" BIN="$(BIN)" sh tests/qualify/run.sh --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) \
 		$(if $(RATE),--rate $(RATE)) $(ARGS)
+
+upgrade-check: services ## Upgrade a cluster of the previous release under traffic, and restore each release's backup (PREVIOUS_BIN, BIN)
+	@CARGO="$(CARGO)" PREVIOUS_BIN="$(PREVIOUS_BIN)" BIN="$(BIN)" sh tests/upgrade/run.sh
 
 soak: ## Serve SDK traffic for MINUTES (30) with realistic latency, killing the leader twice (BIN=prebuilt binaries)
 	@CARGO="$(CARGO)" MINUTES="$(MINUTES)" BIN="$(BIN)" sh tests/soak/run.sh
