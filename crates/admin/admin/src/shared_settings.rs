@@ -70,7 +70,7 @@ impl SharedSettings {
         let leader = capacity.leader().clone();
         let group = leader.group().clone();
         let marketplace = app.marketplace.clone();
-        let target_keys = TargetKeys::open(app.clone(), (*group).clone(), data_dir).await;
+        let target_keys = TargetKeys::open(app.clone(), (*group).clone(), data_dir);
         let seeds = (capacity.seeds.clone(), capacity.share_percent);
         let models =
             ModelDocuments::open(app.clone(), leader.clone(), seeds, prices.clone(), target_keys.clone(), data_dir)

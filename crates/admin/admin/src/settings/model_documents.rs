@@ -21,7 +21,7 @@ use raft::{Leader, Versions};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use store::price_book::PriceBook;
 use store::private_file;
@@ -103,6 +103,8 @@ pub(crate) struct ModelApplier {
     prices: Arc<PriceBook>,
     target_keys: TargetKeys,
     number: AtomicU64,
+    /// Whether the node is still loading the models from its disk. Any difference then comes from the configuration file.
+    is_starting: AtomicBool,
 }
 
 impl ModelApplier {
@@ -156,7 +158,8 @@ impl Kind for ModelApplier {
         };
         let all = document.history.all().iter().flat_map(|change| [&change.before, &change.after]);
         self.seeds.record_added_models(all.flat_map(|models| models.models.keys().cloned()).collect());
-        self.change(ChangeSource::AdminApi, |_, added| *added = document.added);
+        let source = if self.is_starting.load(Ordering::Acquire) { ChangeSource::File } else { ChangeSource::AdminApi };
+        self.change(source, |_, added| *added = document.added);
         self.number.store(document.number, Ordering::Release);
         true
     }
@@ -185,8 +188,11 @@ impl ModelDocuments {
     ) -> Self {
         let limits = LimitWriter { leader: leader.clone(), seeds: seeds.clone(), share_percent };
         let file_limits = FileLimits::open(app.clone(), limits.clone(), data_dir);
-        let models = ModelApplier { app, seeds, prices, target_keys, number: AtomicU64::new(0) };
+        let models =
+            ModelApplier { app, seeds, prices, target_keys, number: AtomicU64::new(0), is_starting: true.into() };
         let documents = Documents::open(models, leader, data_dir).await;
+        documents.kind().is_starting.store(false, Ordering::Release);
+        documents.kind().target_keys.apply_stored().await;
         Self { documents, last_catch_up: Arc::default(), limits, file_limits }
     }
 

@@ -8,9 +8,17 @@ use gateway_config::{AddedModels, Config, Problem};
 /// into a sentence by prefixing the setting's name.
 const VERBS: [&str; 8] = ["must ", "is ", "can ", "cannot ", "requires ", "contains ", "uses ", "refers "];
 
+const NAME_CHARS_MAX: usize = 200;
+
 /// Validates a change from `before` to `after` in the models added at runtime, with the same rules that apply to a
 /// configuration file. Problems that already existed before the change are ignored.
 pub(crate) fn check(file: &Config, before: &AddedModels, after: &AddedModels) -> Result<(), AdminError> {
+    let new_models = after.models.keys().filter(|name| !before.models.contains_key(*name));
+    let new_aliases = after.aliases.keys().filter(|name| !before.aliases.contains_key(*name));
+    if new_models.chain(new_aliases).any(|name| name.chars().count() > NAME_CHARS_MAX) {
+        let problem = format!("The name of a model or an alias can have at most {NAME_CHARS_MAX} characters.");
+        return Err(AdminError::invalid("name", problem));
+    }
     let Some(problem) = new_problems(file, before, after).next() else { return Ok(()) };
     let mut deleted = before.models.keys().filter(|name| !after.models.contains_key(*name));
     let in_use = deleted.find(|name| problem.message.starts_with(&format!("refers to model \"{name}\"")));

@@ -56,13 +56,17 @@ impl fmt::Debug for TargetKeys {
 }
 
 impl TargetKeys {
-    /// Opens the provider API key store in `data_dir`, and applies the stored keys to this node's targets.
-    pub(crate) async fn open(app: Arc<App>, group: Participant, data_dir: &Path) -> Self {
+    /// Opens the provider API key store in `data_dir`. Call [`Self::apply_stored`] before the node serves requests.
+    pub(crate) fn open(app: Arc<App>, group: Participant, data_dir: &Path) -> Self {
         let store = Store::open(data_dir.join(FILE));
-        let keys = Self(Arc::new(KeySetter { app, group, store: Mutex::new(store) }));
-        keys.with_store(|shared, store| shared.init_targets(store, shared.targets().collect(), ChangeSource::File))
+        Self(Arc::new(KeySetter { app, group, store: Mutex::new(store) }))
+    }
+
+    /// Applies the stored keys to this node's targets at startup. The models that were added at runtime must be loaded
+    /// first, because they can replace the configured key of a model in the file.
+    pub(crate) async fn apply_stored(&self) {
+        self.with_store(|shared, store| shared.init_targets(store, shared.targets().collect(), ChangeSource::File))
             .await;
-        keys
     }
 
     /// Gives the targets of `pools` their current provider API keys before they start serving requests. This function

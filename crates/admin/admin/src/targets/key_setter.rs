@@ -114,8 +114,17 @@ impl KeySetter {
     /// Applies the provider API keys that were set at runtime to `targets` before they start serving. If a target's
     /// configured key has changed since its runtime key was set, the configured key is used instead. If that change
     /// came from the admin API and is undone, the runtime key returns, because it had replaced the restored key.
+    ///
+    /// `targets` must be all of the node's targets. The key of a deleted target returns only at the same origin, so
+    /// that a new target with the same name does not send it to another provider.
     pub(crate) fn init_targets(&self, store: &mut Store, targets: Vec<HttpTarget>, source: ChangeSource) {
         let mut changed = Vec::new();
+        for (name, entry) in store.entries() {
+            let was_in_use = entry.change.key.is_some() && entry.origin.is_some();
+            if was_in_use && targets.iter().all(|target| target.name != *name) {
+                changed.push((name.clone(), Entry { is_overruled: true, ..entry.clone() }));
+            }
+        }
         for target in &targets {
             let entry = store.entries().get(&target.name).filter(|entry| entry.change.key.is_some());
             let Some((entry, (_, credentials))) = entry.zip(target.url_and_credentials()) else { continue };

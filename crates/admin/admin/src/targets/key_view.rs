@@ -39,9 +39,9 @@ pub(crate) fn view(target: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<
             Ok(known) => match known.iter().find(|known| known.name == name) {
                 Some(known) if known.version < entry.version => Some("the node has an older key".to_owned()),
                 Some(known) if known.version > entry.version => Some("the node has a newer key".to_owned()),
-                Some(known) if known.is_overridden => {
-                    Some("the node uses a newer key from its configuration file".to_owned())
-                }
+                Some(known) if known.is_overridden => Some(
+                    "the node uses a newer key from its configuration file, or no longer has the target".to_owned(),
+                ),
                 Some(_) => None,
                 None => Some("the node has not received the key yet".to_owned()),
             },
