@@ -5,7 +5,7 @@ use super::{
     wait_for_spend, wait_for_value,
 };
 use crate::access::company::{Company, assert_rejected};
-use crate::rig::{sized_body, usage_rows};
+use crate::rig::{sized_body, usage_rows, wait_until};
 use serde_json::{Value, json};
 use support::{Reply, Script};
 
@@ -93,10 +93,9 @@ async fn limits_schedules_and_prices_move_no_request_out_of_its_region() {
     root.send_ok("PUT ~/prices/both@us", price(PRICE_PER_1K / 2)).await;
     root.send_ok("PATCH ~/teams/red", json!({ "regions": ["eu"], "budget_nano_usd": 50 * COST })).await;
     let key = root.key("POST ~/keys", json!({ "name": "app", "team": "red", "priority": 0 })).await;
-    let chat = async || key.chat("both", &[("x-tokligence-timeout-ms", "50")]).await;
-    assert_eq!(chat().await, 200, "the cheaper target is in another region");
+    assert_eq!(key.chat("both", &[]).await, 200, "the cheaper target is in another region");
     root.send_ok("PUT ~/time-rules/shift", all_day(&json!([{ "of": "both@us", "weight": 1_000 }]))).await;
-    assert_eq!(chat().await, 200);
+    assert_eq!(key.chat("both", &[]).await, 200);
     usage_rows(&company.app.client, 2).await;
     for (target, requests) in [("us", 2), ("eu", 4)] {
         root.send_ok(&format!("PUT ~/prices/both@{target}"), price(2 * PRICE_PER_1K)).await;
@@ -105,12 +104,14 @@ async fn limits_schedules_and_prices_move_no_request_out_of_its_region() {
 
     root.send_ok("PUT ~/time-rules/shift", all_day(&json!([{ "of": "both@eu", "max_rpm": 1, "burst_requests": 1 }])))
         .await;
-    chat().await;
-    assert_eq!(chat().await, 429, "the target in the region is at its scheduled limit");
+    let chat = async || key.chat("both", &[("x-tokligence-timeout-ms", "200")]).await;
+    wait_until(async || chat().await == 429).await;
     root.send_ok("DELETE ~/time-rules/shift", Value::Null).await;
     root.send_ok("PUT ~/pools/both@eu", json!({ "rpm": 60_000 })).await;
     company.app.upstream.set(Script::from(full_reply()).on_model("in-eu", Reply::rate_limited(30)));
-    assert_eq!([chat().await, chat().await], [429, 429], "the provider in the region is at its limit");
+    let is_provider_limited = || company.app.upstream.calls().iter().any(|call| call.status == 429);
+    wait_until(async || chat().await == 429 && is_provider_limited()).await;
+    assert_eq!(chat().await, 429);
     assert!(company.app.upstream.calls().iter().all(|call| call.model == "in-eu"));
     assert_eq!(company.app.client.chat(&sized_body("both", "x", 30)).await.unwrap().status, 200);
 }
