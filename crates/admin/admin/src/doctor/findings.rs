@@ -429,7 +429,7 @@ fn check_queue(app: &App, queue: &Queue, pool: &PoolGauge, holder: Option<([u8; 
             format!("Raise the limit with `gateway model limits update {} {flag}`", shell_quote(model)),
         ),
         None => (
-            "its provider's rate limits have been reached".to_owned(),
+            "it has no limits of its own, so a target or its provider might be at a limit".to_owned(),
             format!("Run `gateway model explain {}` to see which targets are available", shell_quote(model)),
         ),
     };
