@@ -16,10 +16,14 @@ use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use store::identity::{Actor, Identity, KeyRef, LookupError, NewKey, StoreError};
 
 /// The name of the API key that dev mode creates.
 const KEY_NAME: &str = "dev";
+
+/// The number of times that dev mode checks whether the database is available after its migration.
+const RECOVERY_CHECKS: u32 = 100;
 
 /// The arguments of `gatewayd dev`.
 #[derive(Debug, Args)]
@@ -176,12 +180,30 @@ fn ensure_admin_key(config: &mut Config, data: DataDir) -> anyhow::Result<DataDi
     Ok(data)
 }
 
+/// Waits for the migration of a SQLite database. `serve` starts without a database that is slow to migrate, but dev mode
+/// needs the database for its API key.
+async fn wait_for_migration(identity: &Identity) -> anyhow::Result<()> {
+    if identity.database().is_postgres() {
+        return Ok(());
+    }
+    identity.database().prepare().await.context("failed to prepare the database")?;
+    // The database counts as down until the next probe succeeds.
+    for _ in 0..RECOVERY_CHECKS {
+        if !identity.database_is_down() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(())
+}
+
 /// Returns the dev mode API key from `<data-dir>/key`. Creates a new key if that key is missing, unknown or revoked.
 ///
 /// # Errors
 ///
 /// Returns an error if the key store or the file system fails.
 pub(super) async fn ensure_api_key(identity: &Identity, data_dir: &Path) -> anyhow::Result<String> {
+    wait_for_migration(identity).await?;
     let path = data_dir.join("key");
     if let Ok(text) = std::fs::read_to_string(&path) {
         match identity.lookup(text.trim()).await {
