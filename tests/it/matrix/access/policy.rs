@@ -49,6 +49,8 @@ async fn regions_apply_to_every_type_of_caller_and_a_rejection_uses_no_limit() {
     let key = root.key("POST ~/keys", json!({ "name": "max-key", "user": "max", "models": ["us"] })).await;
     assert_eq!(key.chat("us", &[]).await, 200);
     root.send_ok("PUT ~/people", json!({ "users": [{ "name": "max", "team": "red" }] })).await;
+    // An import takes effect in the background, as a change on another node does.
+    wait_until(async || key.chat("us", &[]).await != 200).await;
     assert_rejected(&key.0.chat(&sized_body("us", "x", 30)).await.unwrap(), 403, "region_not_allowed");
 }
 
