@@ -40,7 +40,7 @@ const STATE_PATHS: [&str; 15] = [
 ];
 
 /// The fields that change over time or differ from day to day.
-const VOLATILE_FIELDS: [&str; 14] = [
+const VOLATILE_FIELDS: [&str; 15] = [
     "used",
     "used_before",
     "left",
@@ -52,6 +52,7 @@ const VOLATILE_FIELDS: [&str; 14] = [
     "usage",
     "utilization",
     "last_used_at",
+    "last_used_on",
     "in_force",
     "next",
     "next_at",

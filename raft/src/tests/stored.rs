@@ -38,7 +38,7 @@ fn snapshots_are_read_completely() {
     let held = Cell::new(0);
     each(|_, dir| {
         let files: Vec<_> = fs::read_dir(dir.join("snapshots")).unwrap().map(|file| file.unwrap().path()).collect();
-        assert!(!files.is_empty());
+        let mut revoked = 0;
         for file in files {
             let bytes = fs::read(file).unwrap();
             let read = snapshot::decode(&bytes).unwrap();
@@ -47,8 +47,10 @@ fn snapshots_are_read_completely() {
             assert_eq!(ledger, read.snapshot);
             let state = replica.state();
             held.set(held.get() + state.quota_totals().iter().filter(|total| total.pending > 0).count());
-            assert_eq!((state.pools(state.stamp()).len(), state.revoked_count()), (3, 2));
+            assert_eq!(state.pools(state.stamp()).len(), 3);
+            revoked = state.revoked_count().max(revoked);
         }
+        assert_eq!(revoked, 2, "the newest snapshot contains the revocation");
     });
     assert!(held.get() > 0, "one was taken while requests ran");
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The releases that have a fixture, oldest first.
-const RELEASES: [&str; 2] = ["93975bf", "c22e63d"];
+const RELEASES: [&str; 3] = ["93975bf", "c22e63d", "8aec84b"];
 
 /// The data that one earlier build stored.
 #[derive(Debug)]
