@@ -79,6 +79,8 @@ fn config(data: &Path, upstream: &str) -> Config {
 async fn start(binary: &str, data: &Path, config: Config) -> (GatewayProcess, GatewayClient) {
     let node = GatewayBuilder::serve(binary, data, config).start().await.unwrap();
     let client = GatewayClient::new(&node.base_url(), "", ADMIN_KEY);
+    // On a slow machine, the node is ready before its migration has finished.
+    wait_until(async || client.admin(Method::GET, "/keys", None).await.unwrap().0 != 503).await;
     (node, client)
 }
 
