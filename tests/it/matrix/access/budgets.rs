@@ -107,10 +107,17 @@ async fn many_busy_keys_are_charged_exactly_through_aliases_and_fallbacks() {
         );
     }
     let tight = root.key("POST ~/keys", json!({ "name": "tight", "team": "blue", "budget_nano_usd": AMPLE })).await;
+    // Cache the keys first, so that the bursts do not depend on the speed of the database.
+    for key in &keys {
+        key.get("/v1/models").await;
+    }
+    let bodies = ["best", "flaky"].map(|model| sized_body(model, "x", 30));
     let mut tight_served = 0;
     for _ in 0..ROUNDS {
-        let statuses = join_all(keys.iter().flat_map(|key| ["best", "flaky"].map(|model| key.chat(model, &[])))).await;
-        assert!(statuses.iter().all(|status| *status == 200), "{statuses:?}");
+        for reply in join_all(keys.iter().flat_map(|key| bodies.iter().map(move |body| key.0.chat(body)))).await {
+            let reply = reply.unwrap();
+            assert_eq!(reply.status, 200, "{}", reply.json());
+        }
         tight_served += u64::from(tight.chat("flaky", &[]).await == 200);
     }
     assert_eq!(tight_served, 3, "the fallback's budget applies");
