@@ -3,7 +3,7 @@
 use super::test_cluster::{Rig, tenant_request};
 use super::{BURST, LIMIT, SECOND, token_limits};
 use crate::entry::{Op, SessionStart};
-use crate::model::{QuotaLimit, QuotaWindow, Quotas, Scope, Spend, TenantLimits};
+use crate::model::{NodeId, QuotaLimit, QuotaWindow, Quotas, Scope, Spend, TenantLimits};
 use crate::rules::Rules;
 
 const BUDGET: u64 = 500;
@@ -79,6 +79,37 @@ fn with_rule_n_off_the_budget_spent_by_a_lost_process_is_spent_again() {
         run.rig.start_node(1, "another boot", 2);
         run.call(1);
     });
+}
+
+#[test]
+fn a_restarting_nodes_reservation_counts_as_held_until_it_is_corrected_or_the_node_is_fenced() {
+    let node = NodeId(1);
+    let unused_and_held = |run: &Run| {
+        let headroom = run.rig.state.quota_headroom(&run.session, QuotaWindow::Total.budget()).unwrap();
+        (headroom.unused, headroom.held)
+    };
+    let restarted = || {
+        let mut run = Run::new(Rules::ALL);
+        let lost = run.call(1);
+        assert!(lost.is_some());
+        run.rig.start_node(1, "another boot", 2);
+        assert_eq!(unused_and_held(&run), (BUDGET, COST));
+        run
+    };
+
+    let mut run = restarted();
+    let (incarnation, seq, _) = run.rig.state.correctable_charges(node)[0];
+    let used = Spend { cost_nano_usd: 30, ..Spend::default() };
+    run.rig.propose(vec![Op::Correct { node, incarnation, seq, used }]);
+    assert_eq!(unused_and_held(&run), (BUDGET - 30, 0));
+
+    let mut run = restarted();
+    let incarnation = run.rig.state.lease_id(node).unwrap().incarnation;
+    // A node can be fenced only after its lease has ended.
+    run.rig.disconnect(1);
+    run.rig.run(10 * SECOND);
+    run.rig.propose(vec![Op::Fence { node, incarnation, by: "operator".into() }]);
+    assert_eq!(unused_and_held(&run), (BUDGET - COST, 0));
 }
 
 #[test]
