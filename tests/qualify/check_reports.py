@@ -1,7 +1,9 @@
 """Checks that reports, statistics, request logs and quota counters agree with the usage records and the clients."""
 
+import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable
+from datetime import datetime
 
 import check_service
 from check import OK, Check, Results, equal
@@ -13,6 +15,8 @@ STATS_AMOUNTS = ("cost_nano_usd", "input_tokens", "output_tokens", "charged_toke
 OWNERS = ("team", "user", "key")
 # A node writes its rejection counts every two seconds, and loses the unwritten ones when it is killed.
 UNWRITTEN_SECONDS = 3
+# Every write to the usage totals takes this database lock.
+TOTALS_LOCK = "pg_advisory_xact_lock(8102640151)"
 
 
 def totals(records: Iterable[Json]) -> list[int]:
@@ -70,11 +74,32 @@ def request_log(evidence: Evidence) -> Results:
             yield equal(f"log entries of {request}", logged, [["success", team]])
 
 
+def write_stalls(evidence: Evidence) -> list[tuple[float, float]]:
+    """Returns the start and end of each slow wait for the lock on the usage totals that a node logged."""
+    stalls = []
+    for line in evidence.reports.server_logs:
+        if TOTALS_LOCK in line and "slow statement" in line:
+            event = json.loads(line)
+            ended = datetime.fromisoformat(event["timestamp"]).timestamp() - evidence.clock_offset
+            stalls.append((ended - event["elapsed_secs"], ended))
+    return sorted(stalls)
+
+
+def written_by(stalls: list[tuple[float, float]], counted: float) -> float:
+    """Returns the time by which a count must be in the database. A stall delays the write until the stall ends."""
+    deadline = counted + UNWRITTEN_SECONDS
+    for started, ended in stalls:
+        if started <= deadline:
+            deadline = max(deadline, ended + UNWRITTEN_SECONDS)
+    return deadline
+
+
 def rejections(evidence: Evidence) -> Results:
-    """A count can lack only the rejections just before a kill or the failover, and can add only unseen responses."""
+    """A count can lack only what was unwritten at a kill or the failover, and can add only unseen responses."""
     reports = evidence.reports
     reported = {row["of"]: row["rejected"] for row in reports.summaries.get("key", [])}
     entries = grouped(reports.log, "key_id")
+    stalls = write_stalls(evidence)
     for caller in evidence.callers.values():
         if not caller.is_limited:
             continue
@@ -88,13 +113,15 @@ def rejections(evidence: Evidence) -> Results:
             any(kill.node == r.node for kill in evidence.faults_during("kill", r.started, r.ended + UNWRITTEN_SECONDS))
             for r in rejected
         )
-        at_failover = sum(
-            bool(evidence.faults_during("failover", r.started, r.ended + UNWRITTEN_SECONDS)) for r in rejected
+        unwritten = sum(
+            any(kill.node == r.node for kill in evidence.faults_during("kill", r.started, written_by(stalls, r.ended)))
+            or bool(evidence.faults_during("failover", r.started, written_by(stalls, r.ended)))
+            for r in rejected
         )
         logged = sum(entry["count"] for entry in entries[caller.key_id] if entry["outcome"] == "rejected")
         for source, count, lost in (
             ("log", logged, at_kill),
-            ("report", reported.get(caller.key_id, 0), at_kill + at_failover),
+            ("report", reported.get(caller.key_id, 0), unwritten),
         ):
             is_within = len(rejected) - lost <= count <= len(rejected) + unseen
             message = f"the {source} has {count} rejections of {caller.name}, but its client saw {len(rejected)}"
@@ -135,6 +162,11 @@ def count_rejections_twice(evidence: Evidence) -> None:
         row["rejected"] *= 2
 
 
+def drop_rejections(evidence: Evidence) -> None:
+    for row in evidence.reports.summaries["key"]:
+        row["rejected"] //= 2
+
+
 def change_a_counter(evidence: Evidence) -> None:
     next(quota for scope in evidence.reports.quotas for quota in scope["quotas"])["used"] += 1
 
@@ -143,6 +175,6 @@ CHECKS = [
     Check("Usage reports match the usage records", summaries, (change_a_report,)),
     Check("Statistics match the usage records and the log", statistics, (change_the_spend, change_a_request_count)),
     Check("The request log matches the usage records and the clients", request_log, (drop_a_log_entry,)),
-    Check("Rejection counts match the clients", rejections, (count_rejections_twice,)),
+    Check("Rejection counts match the clients", rejections, (count_rejections_twice, drop_rejections)),
     Check("Quota counters match the usage records", quota_counters, (change_a_counter,)),
 ]
