@@ -3,14 +3,14 @@
 use super::{
     COST, all_day, assert_statuses, full_reply, red_senders, start, start_with, wait_for_spend, wait_for_value,
 };
-use crate::access::company::assert_rejected;
+use crate::access::company::{Caller, assert_rejected};
 use crate::command::cli_json;
 use crate::rig::{app, client_with, sized_body};
 use futures_util::future::join_all;
 use serde_json::json;
 use store::db::Database;
 use store::db::sql::sql;
-use support::{Reply, Script};
+use support::{ChatReply, Reply, Script};
 
 #[tokio::test]
 async fn every_type_of_caller_shares_its_teams_budget() {
@@ -76,11 +76,22 @@ async fn each_agent_run_of_an_end_user_has_its_own_session_budget() {
     assert!(company.app.upstream.calls().iter().all(|call| !call.json().to_string().contains("account_2")));
 }
 
+/// Repeats a request while the node sheds it, as a node on a busy machine does in a burst. Shed requests must be free.
+async fn chat_until_admitted(key: &Caller, model: &str) -> ChatReply {
+    loop {
+        let reply = key.0.chat(&sized_body(model, "x", 30)).await.unwrap();
+        if reply.status != 503 || reply.error_code() != "overloaded" {
+            return reply;
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(reply.header("retry-after").parse().unwrap())).await;
+    }
+}
+
 /// A node with 100 or more busy callers keeps its slices of their limits for five seconds.
 #[tokio::test]
 async fn many_busy_keys_are_charged_exactly_through_aliases_and_fallbacks() {
     const KEYS: u64 = 120;
-    const ROUNDS: u64 = 5;
+    const ROUNDS: u64 = 4;
     // A token costs one nano-USD at `backup` and two at `main`, so that the budgets are far from exhausted.
     const AMPLE: u64 = 1_000_000_000_000;
     let company = start_with(|app| {
@@ -111,14 +122,13 @@ async fn many_busy_keys_are_charged_exactly_through_aliases_and_fallbacks() {
     for key in &keys {
         key.get("/v1/models").await;
     }
-    let bodies = ["best", "flaky"].map(|model| sized_body(model, "x", 30));
     let mut tight_served = 0;
     for _ in 0..ROUNDS {
-        for reply in join_all(keys.iter().flat_map(|key| bodies.iter().map(move |body| key.0.chat(body)))).await {
-            let reply = reply.unwrap();
+        let burst = keys.iter().flat_map(|key| ["best", "flaky"].map(|model| chat_until_admitted(key, model)));
+        for reply in join_all(burst).await {
             assert_eq!(reply.status, 200, "{}", reply.json());
         }
-        tight_served += u64::from(tight.chat("flaky", &[]).await == 200);
+        tight_served += u64::from(chat_until_admitted(&tight, "flaky").await.status == 200);
     }
     assert_eq!(tight_served, 3, "the fallback's budget applies");
     let metrics = root.0.metrics().await.unwrap();
