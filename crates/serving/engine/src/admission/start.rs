@@ -26,6 +26,10 @@ use store::usage::{Journal, LogWrite, PreviousRun};
 /// only after a proposal has failed, so it does not need to allow for network latency.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
+/// How long a node of a new cluster keeps trying to enable the newest features, which needs a response from every
+/// member. After that, the node starts without them, so that one failed member cannot block the others.
+const NEW_CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// The admission settings of this node.
 #[derive(Clone)]
 pub struct Options {
@@ -289,12 +293,22 @@ async fn enable_supported_features(leader: &Leader) {
     if !is_new {
         return;
     }
-    match leader.finalize().await {
-        Ok(level) => tracing::debug!(level, "enabled all features that every node of the new cluster supports"),
-        Err(FinalizeError::NoHigherLevel { .. }) => {}
-        Err(error) => {
-            tracing::warn!(%error, "failed to enable the newest features in the new cluster; run `gateway cluster upgrade finalize`");
+    let deadline = tokio::time::Instant::now() + NEW_CLUSTER_TIMEOUT;
+    // Every node of the new cluster makes these attempts, so another node may succeed first.
+    while leader.with_state(|state| state.level() < ledger::LEVEL) {
+        match leader.finalize().await {
+            Ok(level) => tracing::debug!(level, "enabled all features that every node of the new cluster supports"),
+            // The next proposal reports a stopped ledger.
+            Err(FinalizeError::NoHigherLevel { .. } | FinalizeError::ProposalFailed(ProposeError::Stopped(_))) => {}
+            Err(_) if tokio::time::Instant::now() < deadline => {
+                tokio::time::sleep(RETRY_DELAY).await;
+                continue;
+            }
+            Err(error) => {
+                tracing::warn!(%error, "failed to enable the newest features in the new cluster; run `gateway cluster upgrade finalize`");
+            }
         }
+        return;
     }
 }
 
