@@ -49,6 +49,8 @@ async fn oversized_settings_are_rejected_and_change_nothing() {
         let reply = root.send(route, &body, &[]).await;
         assert_eq!(reply.status, status, "{route} {:.200}: {}", body.to_string(), reply.json());
     }
+    let regions = root.send("PATCH ~/teams/red", &json!({ "regions": numbered("r-N", 65) }), &[]).await.json();
+    assert!(regions.to_string().contains("at most 64 regions"), "{regions}");
     let import = root.send_ok("PUT ~/users", json!({ "users": [{ "name": "max" }, { "name": long }] })).await;
     assert_eq!(import["refused"][0]["at"], 1, "{import}");
     assert_eq!(root.get("~/config/settings").await, before);

@@ -303,9 +303,12 @@ impl OwnerRef {
 }
 
 fn normalize_regions(regions: &[String]) -> Result<Vec<String>, StoreError> {
+    if regions.len() > REGIONS_MAX {
+        return Err(StoreError::invalid("regions", format!("A team can have at most {REGIONS_MAX} regions.")));
+    }
     let regions: Vec<String> = regions.iter().map(|region| region.trim().to_ascii_lowercase()).collect();
     let is_valid_region = |region: &String| is_host_label(region) && region.len() <= REGIONS_MAX && region != "global";
-    match regions.len() <= REGIONS_MAX && regions.iter().all(is_valid_region) {
+    match regions.iter().all(is_valid_region) {
         true => Ok(regions),
         false => Err(StoreError::invalid(
             "regions",
