@@ -24,6 +24,7 @@ async fn regions_apply_to_runtime_models_and_the_playground_but_not_to_tools_tes
     site.send(Method::PATCH, "/teams/legal", json!({ "regions": ["eu"] })).await;
     let event = site.get("/audit?action=team.update").await["events"][0].take();
     assert_eq!(event["detail"]["regions"], json!(["eu"]), "{event}");
+    assert_eq!(event["detail"]["before"], json!({ "regions": [] }), "{event}");
 
     let rejected = site.chat("own", "confidential", 403).await;
     let (status, body) = site.playground("m", "confidential").await;

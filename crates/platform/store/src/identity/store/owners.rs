@@ -270,8 +270,7 @@ pub(super) async fn update(
     }
     set_limits(tx, old.scope, &new.limits, old.version + 1).await?;
     if !requested.limits.beyond_profile {
-        record_audit(tx, actor, "update", old.scope, &new.name, &audit::with_before(audit_detail(&new), &previous))
-            .await?;
+        record_audit(tx, actor, "update", old.scope, &new.name, &audit_change(previous, audit_detail(&new))).await?;
     }
     Ok(old.scope.id)
 }
@@ -429,6 +428,16 @@ async fn record_audit(
     let kind = format::kind(scope.kind);
     let target = Target { kind, id: &hex::encode(scope.id), name };
     audit::record_event(tx, actor, &format!("{kind}.{action}"), target, detail).await
+}
+
+/// Returns the audit details of an update. A setting that `previous` omits was empty.
+fn audit_change(mut previous: Value, current: Value) -> Value {
+    for (name, value) in current.as_object().into_iter().flatten() {
+        if previous.get(name).is_none() {
+            previous[name] = if value.is_array() { json!([]) } else { Value::Null };
+        }
+    }
+    audit::with_before(current, &previous)
 }
 
 fn audit_detail(new: &NewOwner) -> Value {
