@@ -83,7 +83,7 @@ async fn chat_until_admitted(key: &Caller, model: &str) -> ChatReply {
         if reply.status != 503 || reply.error_code() != "overloaded" {
             return reply;
         }
-        tokio::time::sleep(std::time::Duration::from_secs(reply.header("retry-after").parse().unwrap())).await;
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
 }
 
