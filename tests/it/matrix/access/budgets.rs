@@ -80,7 +80,8 @@ async fn each_agent_run_of_an_end_user_has_its_own_session_budget() {
 async fn chat_until_admitted(key: &Caller, model: &str) -> ChatReply {
     loop {
         let reply = key.0.chat(&sized_body(model, "x", 30)).await.unwrap();
-        if reply.status != 503 || reply.error_code() != "overloaded" {
+        // The provider's own 503 has the same error code, but no `Retry-After`.
+        if reply.status != 503 || reply.header("retry-after").is_empty() {
             return reply;
         }
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
