@@ -47,7 +47,13 @@ async fn fail_once_on_each(cluster: &Cluster) {
     for client in &cluster.clients {
         assert_eq!(client.chat(&hello()).await.unwrap().status, 500);
     }
-    wait_for_state_on_all(cluster, OPEN).await;
+    // A short open period can end before a busy machine reads the metrics.
+    let has_opened = |metrics: &support::Metrics| {
+        matches!(metrics.get("tokligence_circuit_breaker_state", &[("provider", "m")]), Some(OPEN | HALF_OPEN))
+    };
+    for client in &cluster.clients {
+        client.metrics_until(TEST_TIMEOUT, has_opened).await.unwrap();
+    }
 }
 
 /// Sends sequential requests to every node until the upstream has received `calls` requests, and returns the pending
@@ -74,6 +80,7 @@ async fn p1_cb_001_three_failures_on_three_nodes_open_the_circuit_on_every_node(
     // This circuit breaker stays open for the whole test.
     let cluster = start_cluster(600_000).await;
     fail_once_on_each(&cluster).await;
+    wait_for_state_on_all(&cluster, OPEN).await;
     let calls = cluster.upstream.stats().requests;
     assert_eq!(calls, 3);
     for client in &cluster.clients {
