@@ -311,10 +311,13 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
         let body = json!({ "new": state == 1, "untested": true,
             "set": { "base_url": url, "upstream_model": format!("v{state}") } });
         let (method, body) = if state == 0 { (Method::DELETE, None) } else { (Method::PUT, Some(&body)) };
+        let mut attempts = Vec::new();
         let again = async {
             for attempt in 0.. {
                 let node = alive[(model + attempt) % alive.len()];
-                match cluster.clients[node].admin(method.clone(), &path, body).await {
+                let result = cluster.clients[node].admin(method.clone(), &path, body).await;
+                attempts.push(result.as_ref().ok().cloned());
+                match result {
                     Ok((200..=299, _)) => return,
                     // The previous attempt succeeded, although it was not acknowledged.
                     Ok((409, _)) if state == 1 && attempt > 0 => return,
@@ -326,9 +329,8 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
                 }
             }
         };
-        tokio::time::timeout(TEST_TIMEOUT, again)
-            .await
-            .unwrap_or_else(|_| panic!("added-{model} never became {state}"));
+        let is_done = tokio::time::timeout(TEST_TIMEOUT, again).await.is_ok();
+        assert!(is_done, "added-{model} never became {state}. The responses were: {attempts:?}");
         let mut states = states.lock().unwrap();
         let before = states.get_mut(&model).unwrap().iter_mut().rev().nth(1).unwrap();
         before.until_us = clock::boot_us();

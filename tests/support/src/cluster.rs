@@ -229,7 +229,10 @@ impl Cluster {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(ELECTION_TIMEOUT, agreed).await.context("the nodes did not agree on a leader in time")
+        tokio::time::timeout(ELECTION_TIMEOUT, agreed).await.with_context(|| {
+            let logs: Vec<String> = self.nodes.iter().map(GatewayProcess::log).collect();
+            format!("the nodes did not agree on a leader in time. Their logs are:\n{}", logs.join("\n---\n"))
+        })
     }
 
     /// Changes the network latency between a running node and all others.
