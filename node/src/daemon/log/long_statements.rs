@@ -1,4 +1,4 @@
-//! Drops the database driver's log lines about schema migrations.
+//! Drops the database driver's log lines that contain a very long SQL statement, such as a schema migration.
 //!
 //! The driver logs a slow statement with its full text. A migration is often slow, and its text has tens of kilobytes.
 

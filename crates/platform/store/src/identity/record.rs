@@ -512,7 +512,7 @@ mod tests {
                 versions.insert(bytes[0]);
             }
         }
-        assert_eq!(versions, [2, 3, 4, 5].into(), "each that a release writes");
+        assert_eq!(versions, [2, 3, 4, 5].into(), "the versions that releases write");
     }
 
     #[test]

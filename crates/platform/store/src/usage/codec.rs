@@ -541,7 +541,7 @@ mod tests {
             }
             assert!(begun > 90 && ended >= 95, "{begun} {ended}");
         }
-        assert_eq!(versions, [3, 4, 5, 6, 7, 8].into(), "each that a release writes");
+        assert_eq!(versions, [3, 4, 5, 6, 7, 8].into(), "the versions that releases write");
     }
 
     #[test]

@@ -26,8 +26,8 @@ use store::usage::{Journal, LogWrite, PreviousRun};
 /// only after a proposal has failed, so it does not need to allow for network latency.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// How long a node of a new cluster keeps trying to enable the newest features, which needs a response from every
-/// member. After that, the node starts without them, so that one failed member cannot block the others.
+/// The time limit for enabling the newest features in a new cluster, which needs a response from every member. After
+/// this time, the node starts without them, so that one failed member cannot block the others.
 const NEW_CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The admission settings of this node.
