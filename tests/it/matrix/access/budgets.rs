@@ -64,6 +64,21 @@ async fn a_scheduled_budget_keeps_the_spend_and_applies_to_every_type_of_caller(
 }
 
 #[tokio::test]
+async fn a_key_sees_its_scheduled_limits_until_the_schedule_ends() {
+    let company = start().await;
+    let root = &company.root;
+    let key = root.key("POST ~/keys", json!({ "name": "nightly", "rpm": 600 })).await;
+    let schedule = all_day(&json!([{ "of": "key:nightly", "rpm": 60, "budget_nano_usd": 2_000_000_000 }]));
+    root.send_ok("PUT ~/time-rules/peak", schedule).await;
+    // The budget is listed first.
+    wait_for_value(&key, "/me", "/limits/1/limit", json!(60)).await;
+    let info = key.send("GET /key/info", &serde_json::Value::Null, &[]).await.json();
+    assert_eq!([&info["info"]["rpm_limit"], &info["info"]["max_budget"]], [&json!(60), &json!(2.0)]);
+    root.send_ok("DELETE ~/time-rules/peak", serde_json::Value::Null).await;
+    wait_for_value(&key, "/me", "/limits/0/limit", json!(600)).await;
+}
+
+#[tokio::test]
 async fn each_agent_run_of_an_end_user_has_its_own_session_budget() {
     let company = start().await;
     let settings = json!({ "name": "agents", "people_by": "user", "session_budget_nano_usd": COST });

@@ -95,10 +95,11 @@ pub(super) async fn key_info(
         key.ok_or_else(|| AdminError::invalid("key", "Specify the API key to look up in the `key` parameter."))?;
     let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
     let known = admin.quotas.usage(scope);
+    let ledger = admin.quotas.effective_limits(&key.limits.to_tenant_limits(scope, key.version));
+    let limits = key.limits.with_scheduled(&ledger);
     // Report the budget that resets soonest, because that is the budget that users watch.
-    let budget = quota_rows().filter(|row| row.is_money() && row.get(&key.limits) > 0).find_map(|row| {
+    let budget = quota_rows().filter(|row| row.is_money() && row.get(&limits) > 0).find_map(|row| {
         let kind = row.quota()?;
-        let ledger = key.limits.to_tenant_limits(scope, key.version);
         let used = known.iter().find(|used| used.kind == kind).copied();
         Some((row, quotas::quota_status(&used.unwrap_or_else(|| admin.quotas.empty_usage(&ledger, kind)))))
     });
@@ -120,11 +121,11 @@ pub(super) async fn key_info(
     });
     let info = value!({
         "key_name": &*key.caller.key_prefix, "key_alias": &*key.caller.key_name, "spend": spent as f64 / NANO_PER_USD,
-        "max_budget": budget.as_ref().map(|(row, _)| row.get(&key.limits) as f64 / NANO_PER_USD), "budget_duration": duration,
+        "max_budget": budget.as_ref().map(|(row, _)| row.get(&limits) as f64 / NANO_PER_USD), "budget_duration": duration,
         "budget_reset_at": budget.as_ref().map(|(_, used)| &used.resets_at),
         "expires": key.caller.expires_at.map(rfc3339), "models": key.caller.models.iter().collect::<Vec<_>>(),
-        "user_id": key.user_name, "team_id": key.team_name, "rpm_limit": limit(key.limits.rpm), "tpm_limit": limit(key.limits.tpm),
-        "max_parallel_requests": limit(key.limits.concurrency), "blocked": key.rejected_since.is_some() || key.revoked_at.is_some(),
+        "user_id": key.user_name, "team_id": key.team_name, "rpm_limit": limit(limits.rpm), "tpm_limit": limit(limits.tpm),
+        "max_parallel_requests": limit(limits.concurrency), "blocked": key.rejected_since.is_some() || key.revoked_at.is_some(),
         "created_at": rfc3339(key.created_at), "updated_at": rfc3339(key.updated_at), "metadata": {},
     });
     // Do not echo the `key` parameter if it may be the secret itself.

@@ -120,6 +120,7 @@ fn caller_limits(
     let ledger = limits.to_tenant_limits(scope, version);
     let holder = || LimitHolder { of: kind(scope.kind).to_owned(), name: name.to_owned() };
     let quotas = quota_usage(admin, &ledger).into_iter().map(|used| quota_status(&used));
+    let limits = &limits.with_scheduled(&admin.quotas.effective_limits(&ledger));
     let rates = LIMITS.iter().filter(|row| row.quota().is_none() && row.get(limits) > 0);
     let rates = rates.map(|row| CallerLimit {
         whose: holder(),

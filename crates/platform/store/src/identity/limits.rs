@@ -129,6 +129,30 @@ impl Limits {
         }
     }
 
+    /// Returns these limits with the values that a schedule has overridden in `effective`. An overridden rate limit
+    /// includes its burst.
+    #[must_use]
+    pub fn with_scheduled(mut self, effective: &TenantLimits) -> Self {
+        let stored = self.to_tenant_limits(effective.scope, effective.version);
+        let units = |limit: Option<BucketLimit>| limit.map_or(0, |limit| limit.rate.units);
+        let burst = |limit: Option<BucketLimit>| limit.map_or(0, |limit| limit.burst);
+        if effective.requests != stored.requests {
+            let per_second = effective.requests.filter(|limit| limit.rate == Rate::per_sec(limit.rate.units));
+            self.rps = units(per_second);
+            self.rpm = units(effective.requests.filter(|_| per_second.is_none()));
+            self.burst_requests = burst(effective.requests);
+        }
+        if effective.tokens != stored.tokens {
+            self.tpm = units(effective.tokens);
+            self.burst_tokens = burst(effective.tokens);
+        }
+        self.input_tpm = units(effective.input_tokens);
+        self.output_tpm = units(effective.output_tokens);
+        self.concurrency = effective.concurrent.unwrap_or(0);
+        let amount = |kind: QuotaKind| effective.quotas.get(kind).map_or(0, |quota| quota.most);
+        QuotaKind::ALL.into_iter().fold(self, |limits, kind| limits.with_quota(kind, amount(kind)))
+    }
+
     /// Validates the limits.
     ///
     /// # Errors
@@ -284,6 +308,19 @@ mod tests {
         assert_eq!(slow.tokens, Some(BucketLimit { rate: Rate::per_min(600), burst: 600 }));
         let own = Limits { rpm: 30, burst_requests: 2, tpm: 600, burst_tokens: 50, ..none }.to_tenant_limits(SCOPE, 1);
         assert_eq!((own.requests.unwrap().burst, own.tokens.unwrap().burst), (2, 50));
+    }
+
+    #[test]
+    fn scheduled_values_replace_only_the_limits_that_they_override() {
+        let stored = Limits { rps: 10, tpm: 600, input_tpm: 7, concurrency: 4, session_tokens: 9, ..Limits::default() }
+            .with_quota(QuotaWindow::Day.tokens(), 1_000);
+        let effective = stored.to_tenant_limits(SCOPE, 1);
+        assert_eq!(stored.with_scheduled(&effective), stored);
+        let requests = Some(BucketLimit { rate: Rate::per_min(30), burst: 5 });
+        let quotas = effective.quotas.with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(50)));
+        let scheduled = stored.with_scheduled(&TenantLimits { requests, concurrent: None, quotas, ..effective });
+        let expected = Limits { rps: 0, rpm: 30, burst_requests: 5, concurrency: 0, ..stored };
+        assert_eq!(scheduled, expected.with_quota(QuotaWindow::Day.tokens(), 50));
     }
 
     #[test]
