@@ -119,10 +119,9 @@ impl Call {
         self
     }
 
-    /// Returns whether the request can change the gateway's state. A request to the preview endpoint does not count,
-    /// although it uses POST.
+    /// Returns whether the request can change the gateway's state.
     fn is_mutating(&self) -> bool {
-        self.method != Method::GET && self.path != ["preview"]
+        self.method != Method::GET && !READ_ONLY_POSTS.iter().any(|path| self.path == *path)
     }
 
     /// Raises the timeout to at least 10 minutes, for a slow request such as one that scans many usage records.
@@ -157,6 +156,10 @@ impl Call {
 /// The first path segments of the routes that are under `/api/v1` instead of `/api/v1/admin`, and that need no admin
 /// role.
 const NON_ADMIN_ROUTES: [&str; 2] = ["me", "sign-in"];
+
+/// The admin routes that change nothing, although they use POST.
+const READ_ONLY_POSTS: [&[&str]; 4] =
+    [&["preview"], &["firewall", "test"], &["providers", "discover"], &["usage", "reconcile"]];
 
 fn to_json(body: &impl Serialize) -> serde_json::Value {
     serde_json::to_value(body).expect("request bodies are plain structs")
@@ -419,6 +422,13 @@ mod tests {
         let call = Call::get(&["pools", "a/b *"]).query("from", Some("x&y")).query("to", None::<&str>);
         let url = call.url(&Url::parse("http://h/base/").unwrap());
         assert_eq!(url.as_str(), "http://h/base/api/v1/admin/pools/a%2Fb%20*?from=x%26y");
+    }
+
+    #[test]
+    fn a_post_that_only_reads_is_not_reported_as_a_change() {
+        assert!(!Call::post(&["firewall", "test"], &"text").is_mutating());
+        assert!(Call::post(&["firewall", "undo"], &()).is_mutating());
+        assert!(Call::delete(&["keys", "preview"]).is_mutating());
     }
 
     #[tokio::test]
