@@ -8,6 +8,7 @@ mod buyer_requests;
 mod conversations;
 mod cors;
 mod cost_estimate;
+mod cost_markers;
 mod count_tokens;
 mod credential;
 mod health;

@@ -1,32 +1,22 @@
 //! Finds files that a request refers to by ID or URL. The provider reads them, so the request's size does not show
 //! their cost.
 
+use crate::cost_markers::{Marker, Markers};
 use dialects::json::iter_elements;
 use dialects::request_outline::RequestOutline;
-use memchr::memmem::Finder;
 use serde_json::Value;
-use std::sync::LazyLock;
 
 /// The JSON fields that refer to a file that the provider fetches.
 const FILE_FIELDS: [&str; 5] = ["file_id", "file_url", "file_uri", "fileUri", "container_upload"];
 
-/// The searches for the words that a file reference contains, which are built once for all requests.
-static MARKERS: LazyLock<[Finder<'static>; 3]> =
-    LazyLock::new(|| ["\"file", "\"document\"", "\"url\""].map(Finder::new));
-
 /// Returns the name of the first request field that references a file by ID or URL, or `None` if there is no such
-/// field.
-pub(crate) fn find(outline: &RequestOutline, body: &[u8]) -> Option<&'static str> {
+/// field. `markers` are the markers in `body`.
+pub(crate) fn find(outline: &RequestOutline, body: &[u8], markers: Markers) -> Option<&'static str> {
     if outline.member(body, "cachedContent").is_some_and(|raw| raw != "null") {
         return Some("cachedContent");
     }
     // Few requests have these words outside their text, and searching costs less than parsing.
-    let [file, document, url] = &*MARKERS;
-    let has = |marker: &Finder<'_>| marker.find(body).is_some();
-    let is_reference = |at: usize| {
-        FILE_FIELDS.iter().chain(&["fileData", "file_data"]).any(|name| body[at + 1..].starts_with(name.as_bytes()))
-    };
-    if !(file.find_iter(body).any(is_reference) || has(document) && has(url)) {
+    if !(markers.contains(Marker::FileField) || markers.contains(Marker::Document) && markers.contains(Marker::Url)) {
         return None;
     }
     // Only objects refer to files. Parsing them one by one builds no tree of the whole prompt or its token IDs.
@@ -77,7 +67,7 @@ mod tests {
             request[prompt] = json!([{}]);
         }
         let body = request.to_string().into_bytes();
-        find(&Wire::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body)
+        find(&Wire::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body, Markers::find(&body))
     }
 
     #[test]

@@ -1,25 +1,18 @@
 //! Reads the parts of a request that can make it cost more than its text tokens, so that a budget can reserve for them.
 
+use crate::cost_markers::{Marker, Markers};
 use crate::referenced_files;
 use dialects::Wire;
 use dialects::chat::{BillingTier, MediaTokens, Modality, Usage};
 use dialects::provider_tools::{self, ProviderTool};
 use dialects::request_outline::RequestOutline;
 use gateway_config::prices::{BillingTerms, Price};
-use memchr::memmem::{self, Finder};
-use std::sync::LazyLock;
+use memchr::memmem;
 
 /// The divisor that converts estimated prompt tokens into an upper bound on audio tokens. The prompt estimate counts
 /// one token per three bytes of a recording. Audio is billed at 32 tokens per second, so a recording of 8 kbit/s or
 /// more has at most a tenth as many audio tokens.
 const ESTIMATED_TOKENS_PER_AUDIO_TOKEN: u64 = 10;
-
-/// The searches for a cache lifetime of an hour or longer. They are built once, because building a search costs as much
-/// as searching a short request.
-static LONG_CACHE_MARKERS: LazyLock<[Finder<'static>; 2]> = LazyLock::new(|| ["\"1h\"", "\"12h\""].map(Finder::new));
-/// The searches for audio input.
-static AUDIO_MARKERS: LazyLock<[Finder<'static>; 3]> =
-    LazyLock::new(|| ["input_audio\"", "\"audio/", "\"audio\\/"].map(Finder::new));
 
 /// The options of a request that raise the price of its tokens.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,7 +50,7 @@ impl Surcharges {
 
     pub(super) fn read(outline: &RequestOutline, body: &[u8]) -> Self {
         let has = |word: &str| memmem::find(body, word.as_bytes()).is_some();
-        let has_any = |markers: &[Finder<'_>]| markers.iter().any(|marker| marker.find(body).is_some());
+        let markers = Markers::find(body);
         let says = |member: &str, word: &str| {
             outline.member(body, member).is_some_and(|raw| raw.to_lowercase().contains(word))
         };
@@ -67,18 +60,22 @@ impl Surcharges {
                 || outline.wire == Wire::Gemini && has(&format!("\"{}\"", modality.to_uppercase()))
         };
         let options = TokenOptions {
-            has_long_cache: has_any(&*LONG_CACHE_MARKERS),
+            has_long_cache: markers.contains(Marker::LongCache),
             tier: match (in_tier("ultrafast"), in_tier("priority") || in_tier("fast")) {
                 (true, _) => BillingTier::Ultrafast,
                 (false, true) => BillingTier::Priority,
                 (false, false) => BillingTier::Standard,
             },
             in_region: outline.member(body, "inference_geo").is_some_and(|raw| !["null", "\"global\""].contains(&raw)),
-            has_audio: outline.wire != Wire::Anthropic && has_any(&*AUDIO_MARKERS),
+            has_audio: outline.wire != Wire::Anthropic && markers.contains(Marker::AudioInput),
             asks_for_audio: asks_for("audio"),
             asks_for_images: asks_for("image"),
         };
-        Self { options, tools: provider_tools::find(outline, body), file: referenced_files::find(outline, body) }
+        Self {
+            options,
+            tools: provider_tools::find(outline, body),
+            file: referenced_files::find(outline, body, markers),
+        }
     }
 }
 
