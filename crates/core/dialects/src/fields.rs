@@ -364,17 +364,23 @@ impl<'a> Members<'a> {
     /// Parses `raw` as a JSON object, or returns `None` if it is not a valid object. This is faster than serde on long
     /// strings, but does not report why parsing failed.
     pub(crate) fn parse(raw: &'a str) -> Option<Self> {
-        Self::parse_indexed(raw, &ValueIndex::default())
-    }
-
-    fn parse_indexed(raw: &'a str, ends: &ValueIndex) -> Option<Self> {
         let mut cursor = Cursor::new(raw);
         let mut members = Vec::with_capacity(8);
         cursor.object(|cursor, name| {
-            members.push((name.decode()?, cursor.value_indexed(ends)?));
+            members.push((name.decode()?, cursor.value()?));
             Some(())
         })?;
         cursor.expect_end().map(|()| Self(members))
+    }
+
+    /// Returns the same result as [`Self::parse`], but scans `raw` only if `index` does not contain it.
+    pub(crate) fn parse_indexed(raw: &'a str, index: &ValueIndex) -> Option<Self> {
+        let Some(indexed) = index.members(raw) else { return Self::parse(raw) };
+        let mut members = Vec::with_capacity(8);
+        for (name, value) in indexed {
+            members.push((name.decode()?, value));
+        }
+        Some(Self(members))
     }
 
     /// Parses a request body as a JSON object, like [`Self::parse`]. Returns `None` if the body is not UTF-8 or not a

@@ -67,12 +67,15 @@ pub(crate) fn members_with<F: Field>(
     Ok(known.collect())
 }
 
-/// Returns the raw JSON of each element of the array `raw`, or `None` if `raw` is not a valid array. `ends` records
-/// where nested values end, so that they can be skipped without scanning.
-pub(crate) fn elements<'a>(raw: &'a str, ends: &ValueIndex) -> Option<Vec<&'a str>> {
+/// Returns the raw JSON of each element of the array `raw`, or `None` if `raw` is not a valid array. The array is
+/// scanned only if `index` does not contain it.
+pub(crate) fn elements<'a>(raw: &'a str, index: &ValueIndex) -> Option<Vec<&'a str>> {
+    if let Some(elements) = index.elements(raw) {
+        return Some(elements.collect());
+    }
     let mut cursor = Cursor::new(raw);
     let mut values = Vec::new();
-    cursor.array(|cursor| cursor.value_indexed(ends).map(|value| values.push(value)))?;
+    cursor.array(|cursor| cursor.value().map(|value| values.push(value)))?;
     cursor.expect_end().map(|()| values)
 }
 

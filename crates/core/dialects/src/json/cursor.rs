@@ -1,11 +1,10 @@
 //! A zero-copy JSON scanner that finds value boundaries and skips long strings quickly. It accepts the same input as
 //! `serde_json`.
 
-use super::ValueIndex;
 use std::borrow::Cow;
 
 /// The whitespace characters that JSON allows between tokens.
-const WHITESPACE: [u8; 4] = [b' ', b'\n', b'\t', b'\r'];
+pub(super) const WHITESPACE: [u8; 4] = [b' ', b'\n', b'\t', b'\r'];
 
 /// A JSON parser that advances through a text one token or value at a time, without copying.
 #[derive(Debug)]
@@ -91,18 +90,6 @@ impl<'a> Cursor<'a> {
     /// is invalid.
     pub(crate) fn value(&mut self) -> Option<&'a str> {
         self.value_with(|_, at| at)
-    }
-
-    /// Consumes a value and returns its raw text, like [`Self::value`]. If the index `ends` has the value's length, the
-    /// value is skipped without being scanned.
-    pub(crate) fn value_indexed(&mut self, ends: &ValueIndex) -> Option<&'a str> {
-        // Scanning a short string is faster than searching the index.
-        let short = if self.peek()? == b'"' { short_string_len(&self.rest()[1..]) } else { None };
-        let Some(length) = short.map(|inside| inside + 2).or_else(|| ends.value_len(self.rest())) else {
-            return self.value();
-        };
-        self.offset += length;
-        self.text.get(self.offset - length..self.offset)
     }
 
     /// Consumes a JSON value and returns its raw text, like [`Self::value`], but lets the caller skip array elements
