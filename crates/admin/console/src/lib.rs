@@ -88,6 +88,19 @@ pub(crate) struct Console {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller(Extensions);
 
+impl Caller {
+    /// Creates a caller with only the request extension of type `C`.
+    fn from_extension<C: Clone + Send + Sync + 'static>(extensions: &Extensions) -> Self {
+        let mut caller = Self::default();
+        if let Some(sender) = extensions.get::<C>() {
+            caller.0.insert(sender.clone());
+        }
+        caller
+    }
+}
+
+type FindCaller = fn(&Extensions) -> Caller;
+
 /// Builds the router for the pages under `/console`, backed by the admin `routes`. The playground sends its requests
 /// to `inference`, which must reject console sessions that have ended.
 ///
@@ -98,6 +111,18 @@ pub fn router<C: Clone + Send + Sync + 'static>(
     inference: Router,
     auth: CookieAuth,
     calendar: Calendar,
+) -> Router {
+    build_router(routes, inference, auth, calendar, Caller::from_extension::<C>)
+}
+
+/// Builds the router for [`router`]. This function is not generic, because the calling crate would otherwise compile
+/// every page, and optimize it for speed instead of size.
+fn build_router(
+    routes: Router,
+    inference: Router,
+    auth: CookieAuth,
+    calendar: Calendar,
+    find_caller: FindCaller,
 ) -> Router {
     let auth = Arc::new(auth);
     let console = Console { routes, inference, auth, cache: Arc::default(), sign_in_limit: Arc::default(), calendar };
@@ -119,7 +144,7 @@ pub fn router<C: Clone + Send + Sync + 'static>(
         .route("/console/suggestions", get(suggestions::serve))
         .merge(logs::routes())
         .route("/console/files/{file}", get(download_file))
-        .layer(from_fn(security_middleware::<C>))
+        .layer(from_fn(move |request: Request, next: Next| security_middleware(find_caller, request, next)))
         .with_state(console)
 }
 
@@ -127,14 +152,11 @@ fn asset(kind: &'static str, text: &'static str) -> Response {
     ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=3600")], text).into_response()
 }
 
-async fn security_middleware<C: Clone + Send + Sync + 'static>(mut request: Request, next: Next) -> Response {
+async fn security_middleware(find_caller: FindCaller, mut request: Request, next: Next) -> Response {
     if *request.method() != Method::GET && !cookie_auth::is_same_origin(request.headers(), request.uri()) {
         return ConsoleError::forbidden("The request was blocked because it came from another site.").into_response();
     }
-    let mut caller = Caller::default();
-    if let Some(sender) = request.extensions().get::<C>() {
-        caller.0.insert(sender.clone());
-    }
+    let caller = find_caller(request.extensions());
     request.extensions_mut().insert(caller);
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
