@@ -41,12 +41,13 @@ impl Markers {
         static SEARCHER: LazyLock<Option<Searcher>> = LazyLock::new(|| Searcher::new(WORDS.map(|(word, _)| word)));
         // The searcher is unavailable on processors without SIMD instructions.
         let Some(searcher) = &*SEARCHER else { return Self::find_one_by_one(body) };
-        searcher.find_iter(body).map(|found| WORDS[found.pattern().as_usize()].1).fold(Self::default(), Self::with)
+        let found = searcher.find_iter(body).filter(|found| !is_escaped_quote(body, found.start()));
+        found.map(|found| WORDS[found.pattern().as_usize()].1).fold(Self::default(), Self::with)
     }
 
     fn find_one_by_one(body: &[u8]) -> Self {
-        let found = WORDS.into_iter().filter(|(word, _)| memmem::find(body, word.as_bytes()).is_some());
-        found.map(|(_, marker)| marker).fold(Self::default(), Self::with)
+        let has = |word: &str| memmem::find_iter(body, word).any(|at| !is_escaped_quote(body, at));
+        WORDS.into_iter().filter(|(word, _)| has(word)).map(|(_, marker)| marker).fold(Self::default(), Self::with)
     }
 
     fn with(self, marker: Marker) -> Self {
@@ -58,13 +59,25 @@ impl Markers {
     }
 }
 
+/// Returns whether the byte at `at` is a quote that follows a backslash. Such a quote never starts a JSON string, but it
+/// is common in prompts that contain source code.
+fn is_escaped_quote(body: &[u8], at: usize) -> bool {
+    body[..=at].ends_with(b"\\\"")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    fn words_that_are_quoted_in_a_text_are_not_markers() {
+        let body = br#"{"file_path":"1h of {\"file_id\": \"audio/wav\"} in a \"document\""}"#;
+        assert_eq!([Markers::find(body), Markers::find_one_by_one(body)], [Markers::default(); 2]);
+        assert!(Markers::find(br#"{"text":"C:\\","file_id":"x"}"#).contains(Marker::FileField));
+    }
+
+    #[test]
     fn every_pair_of_words_is_found_at_any_offset() {
-        assert_eq!(Markers::find(br#"{"file_path":"1h of audio/video in a \"document\""}"#), Markers::default());
         for (first, first_marker) in WORDS {
             for (offset, (second, second_marker)) in WORDS.into_iter().enumerate() {
                 let body = format!("{}{first}:{second}", " ".repeat(7 * offset)).into_bytes();
