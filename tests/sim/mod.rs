@@ -80,7 +80,8 @@ fn allowed_traffic_is_served_with_a_live_majority_and_soon_after_every_fault() {
 #[test]
 fn requests_larger_than_the_burst_are_served_and_the_rate_holds_over_time() {
     for nodes in [1, 3, 5] {
-        for seed in first_seed()..first_seed() + seeds() {
+        // These runs are long, so they use a third of the seeds.
+        for seed in first_seed()..first_seed() + seeds().div_ceil(3) {
             let setup = Setup { nodes, saturated: true, large: true, busy_us: 60_000_000, ..Setup::new(seed) };
             run(Setup { faults: Faults::all(), ..setup }).assert_sound();
             let report = run(setup);

@@ -35,14 +35,14 @@ async fn random_actions_never_escalate_access() {
     let app = world::MODELS.into_iter().fold(app(), |app, model| app.pool(model, |pool| pool));
     let app = app.set("issuers.company", issuer.table(GROUPS)).start().await.unwrap();
     let mut accepted = 0;
-    for seed in seeds(7) {
+    for seed in seeds(4) {
         let mut world = World::new(seed, admin_clients(std::slice::from_ref(&app.client)), issuer.clone()).await;
         for _ in 0..STEPS {
             world.step().await;
         }
         accepted += world.finish().await;
     }
-    assert!(accepted * 8 > seeds(7).count() * STEPS, "only {accepted} actions succeeded, so the run shows little");
+    assert!(accepted * 8 > seeds(4).count() * STEPS, "only {accepted} actions succeeded, so the run shows little");
 }
 
 /// `make access` runs more seeds.

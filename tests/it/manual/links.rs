@@ -47,9 +47,13 @@ fn resolve(page: &str, link: &str) -> String {
     parts.join("/")
 }
 
-fn exists(pages: &BTreeMap<String, String>, path: &str, anchor: &str) -> bool {
-    match pages.get(path) {
-        Some(page) => anchor.is_empty() || anchors(page).contains(anchor),
+fn anchors_by_page(pages: &BTreeMap<String, String>) -> BTreeMap<&str, BTreeSet<String>> {
+    pages.iter().map(|(path, page)| (path.as_str(), anchors(page))).collect()
+}
+
+fn exists(anchors: &BTreeMap<&str, BTreeSet<String>>, path: &str, anchor: &str) -> bool {
+    match anchors.get(path) {
+        Some(known) => anchor.is_empty() || known.contains(anchor),
         None => root().join(path).exists(),
     }
 }
@@ -57,12 +61,13 @@ fn exists(pages: &BTreeMap<String, String>, path: &str, anchor: &str) -> bool {
 #[test]
 fn no_link_is_broken() {
     let pages = pages();
+    let anchors = anchors_by_page(&pages);
     let mut problems = Vec::new();
     for (path, page) in &pages {
         for link in destinations(page) {
             let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
             let target = resolve(path, file);
-            if !exists(&pages, &target, anchor) {
+            if !exists(&anchors, &target, anchor) {
                 problems.push(format!("{path}: the link to {link} is broken"));
             } else if path.starts_with("docs/") && !target.starts_with("docs/") {
                 problems.push(format!("{path}: {link} is outside docs/, so it would be broken on the site"));
@@ -75,6 +80,7 @@ fn no_link_is_broken() {
 #[test]
 fn pages_that_messages_and_comments_mention_exist() {
     let pages = pages();
+    let anchors = anchors_by_page(&pages);
     // A path that continues a URL or another project's name belongs to that project.
     let mention = Regex::new(r#"(?:^|[ (`"])(docs/[a-z/-]+\.md)(?:#([a-z0-9-]+))?"#).unwrap();
     let foreign = Regex::new(r"(?i)github\.com|litellm|vllm|opentelemetry|semantic.conventions").unwrap();
@@ -82,7 +88,7 @@ fn pages_that_messages_and_comments_mention_exist() {
     for (path, text) in files(&[".rs", ".toml", ".yml", ".yaml", ".service", "Makefile", "Dockerfile"]) {
         for line in text.lines().filter(|line| line.contains("docs/") && !foreign.is_match(line)) {
             for found in mention.captures_iter(line) {
-                if !exists(&pages, &found[1], found.get(2).map_or("", |anchor| anchor.as_str())) {
+                if !exists(&anchors, &found[1], found.get(2).map_or("", |anchor| anchor.as_str())) {
                     problems.push(format!("{path}: {} does not exist", found[0].trim()));
                 }
             }
