@@ -29,7 +29,7 @@ class Load:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.budgeted = Key("budgeted", "chat", 0.3, budget_nano_usd=BUDGET_STEP_NANO_USD, is_overloaded=True)
+        self.budgeted = Key("budgeted", "chat", 1, budget_nano_usd=BUDGET_STEP_NANO_USD, is_overloaded=True)
         self.keys = [
             Key("steady", "chat", 0.5),
             Key("rate-limited", "chat", 1.8, rps=1, is_overloaded=True),
@@ -112,12 +112,22 @@ class Load:
     def budget_usd(self) -> str:
         return f"{(self.budgeted.budget_nano_usd or 0) / 1e9:.6f}"
 
+    def exhaust_budget(self) -> None:
+        """Waits until the budget rejects a new request."""
+        first = len(self.requests)
+
+        def is_rejected() -> bool:
+            return any(r.key == self.budgeted.name and r.outcome == "rejected" for r in self.requests[first:])
+
+        wait_for("a rejection by the budget", is_rejected)
+
     def raise_budget(self, node: int) -> None:
-        """Raises the budget by a few requests, so that it is reached again with every combination of builds."""
+        """Raises the budget by a few requests, and waits until the current combination of builds has spent them."""
         budget = self.budgeted.budget_nano_usd or 0
         self.budgets.append((time.monotonic(), budget))
         self.budgeted.budget_nano_usd = budget + BUDGET_STEP_NANO_USD
         self.cluster.cli(f"quota set key:budgeted --budget-usd-total {self.budget_usd()}", node)
+        self.exhaust_budget()
 
     def start_batch(self) -> None:
         cluster = self.cluster
