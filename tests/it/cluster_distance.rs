@@ -143,3 +143,51 @@ async fn a_request_gets_the_capacity_of_its_model_and_its_target_from_a_distant_
     }
     assert_eq!((upstream.stats().requests, upstream.stats().peak_in_flight), (6, 1));
 }
+
+/// Starts three distant nodes with the model `m`, whose only target has the limits in `target`.
+async fn cluster_with_target(upstream: &support::Upstream, mut target: Value) -> Cluster {
+    target["name"] = json!("only");
+    target["base_url"] = json!(upstream.base_url());
+    let targets = vec![toml::Value::try_from(target).unwrap()];
+    let cluster = cluster_builder().distance(Distance::ms(30)).pool("m", |pool| pool);
+    let cluster = cluster.set("provider.local.m.targets", targets).start().await.unwrap();
+    for client in &cluster.clients {
+        wait_for_round_trip(client, 30).await;
+    }
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_for_a_target_with_a_burst_of_one_is_served() {
+    let upstream = support::Upstream::start().await;
+    upstream.set(Reply::tokens(1));
+    let cluster = cluster_with_target(&upstream, json!({"max_rps": 1})).await;
+    let clients = clients_that_need_the_leader(&cluster).await;
+    let timeout = [("x-tokligence-timeout-ms", "15000".to_owned())];
+    let started_us = clock::boot_us();
+    let pending = clients.iter().map(|client| spawn_chat(client, sized_body("m", "x", 60), &timeout)).collect();
+    for reply in join_replies(pending).await {
+        assert_eq!(reply.status, 200, "{}", reply.json());
+    }
+    assert!(clock::elapsed_since(started_us) >= Duration::from_millis(1900), "the limit allows one request per second");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_for_a_target_does_not_use_up_the_callers_rate_limit() {
+    let upstream = support::Upstream::start().await;
+    upstream.set(Reply::tokens(1).held());
+    let cluster = cluster_with_target(&upstream, json!({"max_concurrent": 1})).await;
+    let other = clients_that_need_the_leader(&cluster).await;
+    let limited = clients_with(&cluster, json!({"name": "slow", "rpm": 1})).await;
+    let running = spawn_chat(&other[0], sized_body("m", "x", 60), &[]);
+    upstream.wait_in_flight(1).await;
+    let timeout = [("x-tokligence-timeout-ms", "15000".to_owned())];
+    let waiting = spawn_chat(&limited[1], sized_body("m", "x", 60), &timeout);
+    // The leader grants the key's only request, and the node gives it back because the target is full.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    upstream.open();
+    for reply in join_replies(vec![running, waiting]).await {
+        assert_eq!(reply.status, 200, "{}", reply.json());
+    }
+    assert_eq!(limited[2].chat(&sized_body("m", "x", 60)).await.unwrap().status, 429);
+}

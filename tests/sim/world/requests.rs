@@ -1,6 +1,7 @@
 //! The lifecycle of a request on a simulated node, from arrival to settlement.
 
 use super::*;
+use crate::holder::LeaseHolder;
 
 impl World {
     pub(super) fn arrive(&mut self, node: usize) {
@@ -62,7 +63,10 @@ impl World {
     pub(super) fn admit(&mut self, node: usize, job: Job) {
         let life = self.nodes[node].life;
         let now = self.nodes[node].boot(self.now);
-        match self.nodes[node].holder.admit(now, &job.request) {
+        let holder = &mut self.nodes[node].holder;
+        // Some requests act as if they also needed a target's capacity. They are confirmed when they are sent.
+        let admit = if job.id.is_multiple_of(7) { LeaseHolder::admit_provisionally } else { LeaseHolder::admit };
+        match admit(holder, now, &job.request) {
             Decision::Admit(ticket) => {
                 self.check_rest(node);
                 self.report.local += u64::from(!ticket.is_without_lease() && self.now >= WARM_US);
@@ -99,6 +103,10 @@ impl World {
         }
         let now = self.nodes[node].boot(self.now);
         let Some(mut running) = self.nodes[node].running.remove(&id) else { return };
+        if !running.ticket.is_expired(now) {
+            self.nodes[node].holder.confirm(&mut running.ticket);
+            self.schedule_poll(node);
+        }
         if !self.nodes[node].holder.can_send(now, &running.ticket) {
             self.nodes[node].holder.release(running.ticket);
             self.admit(node, running.job);

@@ -66,6 +66,14 @@ pub enum AdmissionPath {
     Queued,
 }
 
+/// Whether an admission can be used right away.
+#[derive(Clone, Copy, Debug)]
+enum AdmissionKind {
+    Final,
+    /// The admission must be confirmed before the request is sent. Until then, dropping it loses no capacity.
+    Provisional,
+}
+
 /// Permission to send one request upstream, with the capacity that is reserved for it.
 ///
 /// If this value is dropped before the request is sent, the whole reservation is released. If it is dropped afterward
@@ -120,6 +128,21 @@ impl AdmissionPermit {
         self.queue_position = self.queue_position.or(target_permit.queue_position);
         self.target_permit = Some(Box::new(target_permit));
         self
+    }
+
+    /// Makes this provisional permit, and the permit for the target's own limits, usable.
+    fn confirm(&mut self) {
+        let Some((shared, ticket)) = &mut self.ticket else { return };
+        let target_ticket = self.target_permit.as_mut().and_then(|permit| permit.ticket.as_mut());
+        shared.with_state(|state| {
+            state.holder.confirm(ticket);
+            target_ticket.into_iter().for_each(|(_, ticket)| state.holder.confirm(ticket));
+        });
+        self.lease_tokens_spent = ticket.tokens_spent();
+    }
+
+    fn is_expired(&self) -> bool {
+        self.ticket.as_ref().is_some_and(|(_, ticket)| ticket.is_expired(clock_now()))
     }
 
     /// Returns the inference engine replica that the request was assigned to, or `None` if its model has no replicas.
@@ -220,22 +243,38 @@ impl Admission {
     ///
     /// # Errors
     /// Returns a [`Rejection`] if the request is rejected.
-    pub async fn admit(&self, admission_request: AdmissionRequest) -> Result<AdmissionPermit, Rejection> {
+    pub fn admit(&self, request: AdmissionRequest) -> impl Future<Output = Result<AdmissionPermit, Rejection>> {
+        self.admit_as(AdmissionKind::Final, request)
+    }
+
+    /// Works like [`Self::admit`], but the permit must be confirmed before the request is sent.
+    fn admit_provisionally(
+        &self,
+        request: AdmissionRequest,
+    ) -> impl Future<Output = Result<AdmissionPermit, Rejection>> {
+        self.admit_as(AdmissionKind::Provisional, request)
+    }
+
+    async fn admit_as(
+        &self,
+        kind: AdmissionKind,
+        admission_request: AdmissionRequest,
+    ) -> Result<AdmissionPermit, Rejection> {
         let Some(shared) = &self.shared else { return Ok(unlimited_permit(admission_request.request.spend)) };
-        let (request, place) = match Self::admit_or_enqueue(shared, &admission_request)? {
+        let (request, place) = match Self::admit_or_enqueue(shared, kind, &admission_request)? {
             ControlFlow::Break(admitted) => return Ok(admitted),
             ControlFlow::Continue(waiting) => waiting,
         };
         wait_for_grant(shared, admission_request.max_wait, &request, place).await
     }
 
-    /// Works like [`Self::admit`], but admits or queues the request during this call instead of when the returned
-    /// future is first polled.
+    /// Works like [`Self::admit_provisionally`], but admits or queues the request during this call instead of when the
+    /// returned future is first polled.
     fn start_admission(
         shared: &Arc<SharedAdmission>,
         admission_request: AdmissionRequest,
     ) -> impl Future<Output = Result<AdmissionPermit, Rejection>> {
-        let admission = Self::admit_or_enqueue(shared, &admission_request);
+        let admission = Self::admit_or_enqueue(shared, AdmissionKind::Provisional, &admission_request);
         async move {
             match admission? {
                 ControlFlow::Break(admitted) => Ok(admitted),
@@ -253,6 +292,7 @@ impl Admission {
     /// future.
     fn admit_or_enqueue(
         shared: &Arc<SharedAdmission>,
+        kind: AdmissionKind,
         admission_request: &AdmissionRequest,
     ) -> Result<ControlFlow<AdmissionPermit, (Request, QueuePlace)>, Rejection> {
         let release = admission_request.request.tenants.iter().map(TenantLimits::min_release).max().unwrap_or(1);
@@ -266,7 +306,10 @@ impl Admission {
         let admission = shared.with_state(|state| {
             admission_request.renews.iter().for_each(|expired| expired.release(&mut state.holder));
             let request = Request { pool: state.pool(&admission_request.pool)?, ..admission_request.request.clone() };
-            let decision = state.holder.admit(clock_now(), &request);
+            let decision = match kind {
+                AdmissionKind::Final => state.holder.admit(clock_now(), &request),
+                AdmissionKind::Provisional => state.holder.admit_provisionally(clock_now(), &request),
+            };
             let place = match decision {
                 Decision::Wait(id) => {
                     state

@@ -49,6 +49,8 @@ pub(super) struct Slice {
     pub(super) granted: u64,
     pub(super) spent: u64,
     pub(super) returned: u64,
+    /// The part of `spent` that belongs to provisional tickets, and is left out of reports.
+    pub(super) provisional: u64,
 }
 
 impl Slice {
@@ -185,6 +187,29 @@ impl LocalPool {
         self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.granted += units);
         self.permits.granted += cost.permits;
         self.spend_with_demand(cost, if is_batch { Amounts::default() } else { cost }, slot);
+    }
+
+    /// Leaves the `cost` of a provisional ticket, which has just been deducted, out of the reports.
+    pub(super) fn hide_spend(&mut self, cost: Amounts) {
+        self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.provisional += units);
+    }
+
+    /// Includes the `cost` of a confirmed ticket in the reports.
+    pub(super) fn reveal_spend(&mut self, cost: Amounts) {
+        if cost.rates() != [0; 4] {
+            self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.provisional -= units);
+            self.ack_state.mark_changed();
+        }
+    }
+
+    /// Puts the rate limit units of a provisional ticket back into the slice, or returns them to the ledger if requests
+    /// are queued. Returns whether the leader must be notified immediately.
+    pub(super) fn undo_spend(&mut self, cost: Amounts) -> bool {
+        for (slice, units) in self.rates.iter_mut().zip(cost.rates()) {
+            slice.provisional -= units;
+            slice.spent -= units;
+        }
+        self.contended && self.release_all()
     }
 
     /// Records a refund of `units` that were reserved during the time slot `slot` but not used, to be reported to the
@@ -382,9 +407,9 @@ impl LocalPool {
         Some(PoolReport {
             pool,
             rates: std::array::from_fn(|kind| {
-                let Slice { spent, returned, .. } = self.rates[kind];
+                let Slice { spent, returned, provisional, .. } = self.rates[kind];
                 let overrun = self.overruns[kind];
-                RateReport { spent, returned, overrun }
+                RateReport { spent: spent - provisional, returned, overrun }
             }),
             permits_base: self.permits_base,
             permits_returned: self.permits.returned,

@@ -291,6 +291,7 @@ impl LeaseHolder {
             return;
         }
         let runs = self.running_reservations.contains_key(&seq)
+            || self.provisional_grants.contains(&seq)
             || self.caller_slices.contains(seq)
             || self.absorbed.iter().any(|&(known, _)| known == seq);
         let ended = self.ends.iter().any(|(end, _)| end.seq == seq);
@@ -327,7 +328,8 @@ impl LeaseHolder {
         let held = self.running_reservations.keys().next().copied();
         let absorbed = self.absorbed.iter().map(|&(seq, _)| seq).min();
         let ends = self.ends.iter().map(|(end, _)| end.seq).min();
-        [waiting, held, absorbed, ends, self.caller_slices.oldest_seq()]
+        let provisional = self.provisional_grants.first().copied();
+        [waiting, held, absorbed, ends, provisional, self.caller_slices.oldest_seq()]
             .into_iter()
             .flatten()
             .min()

@@ -17,6 +17,7 @@ mod messages;
 mod oversized;
 mod own_shares;
 mod pacing;
+mod provisional;
 mod replica_lag;
 mod slice_lifetime;
 mod surplus_donation;
@@ -43,7 +44,7 @@ use local_pools::LocalPools;
 use own_shares::OwnShares;
 use pacing::{Pacing, SentMessage};
 use replica_lag::ReplicaLag;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use ticket::TicketSource;
 
 /// The node-local ID of a waiting request.
@@ -121,6 +122,8 @@ pub struct LeaseHolder {
     /// The running requests that have their own reservation, keyed by its sequence number. The value is `true` if
     /// completing the request frees capacity for others, so that its end must be reported immediately.
     running_reservations: BTreeMap<u64, bool>,
+    /// The sequence numbers of the leader's grants that are neither confirmed nor given back yet.
+    provisional_grants: BTreeSet<u64>,
     term: u64,
     message_number: u64,
     in_flight: Option<SentMessage>,
@@ -155,6 +158,8 @@ struct WaitingRequest {
     first_sent_in: Option<u64>,
     /// Whether the request was ever sent under its current sequence number, so that some leader might have it.
     was_sent: bool,
+    /// Whether the request's ticket will have to be confirmed.
+    is_provisional: bool,
 }
 
 impl LeaseHolder {
@@ -177,6 +182,7 @@ impl LeaseHolder {
             absorbed: Vec::new(),
             ends: Vec::new(),
             running_reservations: BTreeMap::new(),
+            provisional_grants: BTreeSet::new(),
             term: 0,
             message_number: 0,
             in_flight: None,
@@ -329,11 +335,11 @@ impl LeaseHolder {
         Decision::Wait(id)
     }
 
-    /// Returns whether the ticket's send deadline is still in the future. Call this right before the request's headers
-    /// are sent upstream, so that a delayed request cannot use capacity from an expired lease (rule g in the crate
+    /// Returns whether the ticket is neither provisional nor expired. Call this right before the request's headers are
+    /// sent upstream, so that a delayed request cannot use capacity from an expired lease (rule g in the crate
     /// documentation).
     pub fn can_send(&self, now: BootTime, ticket: &Ticket) -> bool {
-        !self.rules.send_checked_again || now < ticket.send_by
+        !ticket.is_provisional() && (!self.rules.send_checked_again || !ticket.is_expired(now))
     }
 
     /// Gives back the capacity that was reserved for an admitted request that was never sent upstream.
@@ -400,12 +406,16 @@ impl LeaseHolder {
         let id = WaitId(self.next_wait_id);
         self.next_wait_id += 1;
         let seq = self.assign_seq(id);
-        let request = request.clone();
-        let last_sent_at = None;
-        let first_sent_in = None;
-        let was_sent = false;
-        let waiting =
-            WaitingRequest { request, seq, queued_at: now, stamp: self.stamp, last_sent_at, first_sent_in, was_sent };
+        let waiting = WaitingRequest {
+            request: request.clone(),
+            seq,
+            queued_at: now,
+            stamp: self.stamp,
+            last_sent_at: None,
+            first_sent_in: None,
+            was_sent: false,
+            is_provisional: false,
+        };
         self.waiting.insert(id, waiting);
         self.urgent = true;
         id
@@ -421,9 +431,10 @@ impl LeaseHolder {
     /// Does the accounting for a request that has ended: refunds unused capacity, records any excess usage, and frees
     /// its concurrency permit. `used` is the actual usage, or `None` if the request was never sent.
     fn finish_request(&mut self, ticket: &Ticket, used: Option<Spend>) {
-        if ticket.is_without_lease() {
-            self.finish_from_share(ticket, used);
-            return;
+        match ticket.source {
+            TicketSource::Share | TicketSource::Unlimited => return self.finish_from_share(ticket, used),
+            TicketSource::ProvisionalGrant { seq } => return self.withdraw_grant(seq, ticket),
+            TicketSource::Lease | TicketSource::ProvisionalSlice => {}
         }
         let duration_us = self.now.0.saturating_sub(ticket.issued_at.0);
         let is_current_lease = ticket.epoch == self.lease_id.epoch;
@@ -441,7 +452,11 @@ impl LeaseHolder {
             }
             // Refund only within the same lease, because the ledger has burned the units of earlier leases (rule d).
             if is_current_lease {
-                local_pool.refund(ticket.slot, std::array::from_fn(|kind| held[kind].saturating_sub(taken[kind])));
+                if ticket.is_provisional() {
+                    self.urgent |= local_pool.undo_spend(ticket.amounts);
+                } else {
+                    local_pool.refund(ticket.slot, std::array::from_fn(|kind| held[kind].saturating_sub(taken[kind])));
+                }
                 local_pool.close_slot(ticket.slot);
             }
             if permits > 0 && used.is_some() {
@@ -489,37 +504,47 @@ impl LeaseHolder {
         if epoch != self.lease_id.epoch || !leased {
             return None;
         }
-        let slot = hold.slot;
-        let local_pool = self.pools.get_mut(waiting.request.pool)?;
-        let is_batch = waiting.request.is_batch();
-        local_pool.record_leader_grant(hold.amounts, slot, is_batch);
-        // If other requests are queued, report immediately that the units are in use. Otherwise, the report can wait.
-        self.urgent |= local_pool.contended;
-        let spent = local_pool.tokens_spent();
-        let mut ack_state = AckState::default();
-        ack_state.mark_changed();
-        self.absorbed.push((waiting.seq, ack_state));
+        self.pools.get(waiting.request.pool)?;
         let is_held = hold.holds_tenant_limits || hold.replica.is_some();
         if is_held {
             let frees =
                 hold.replica.is_some() || waiting.request.tenants.iter().any(TenantLimits::releases_on_completion);
             self.running_reservations.insert(waiting.seq, frees);
         }
-        Some(Ticket {
+        let mut ticket = Ticket {
             pool: waiting.request.pool,
             epoch,
             amounts: hold.amounts,
-            slot,
-            tokens_spent: spent,
+            slot: hold.slot,
+            tokens_spent: 0,
             issued_at: now,
             seq: is_held.then_some(waiting.seq),
             replica: hold.replica,
-            is_batch,
+            is_batch: waiting.request.is_batch(),
             max_usage: waiting.request.spend,
             remaining_quota: self.caller_slices.update_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
             source: TicketSource::Lease,
             send_by: self.send_deadline(now),
-        })
+        };
+        if waiting.is_provisional {
+            self.hold_grant(waiting.seq, &mut ticket);
+        } else {
+            self.start_grant(waiting.seq, &mut ticket);
+        }
+        Some(ticket)
+    }
+
+    /// Counts the leader's grant `seq` as spent, and reports in the next message that its request has started.
+    fn start_grant(&mut self, seq: u64, ticket: &mut Ticket) {
+        let Some(local_pool) = self.pools.get_mut(ticket.pool) else { return };
+        local_pool.record_leader_grant(ticket.amounts, ticket.slot, ticket.is_batch);
+        // If other requests are queued, report immediately that the units are in use. Otherwise, the report can wait.
+        self.urgent |= local_pool.contended;
+        ticket.tokens_spent = local_pool.tokens_spent();
+        ticket.source = TicketSource::Lease;
+        let mut ack_state = AckState::default();
+        ack_state.mark_changed();
+        self.absorbed.push((seq, ack_state));
     }
 }
 

@@ -8,6 +8,7 @@ mod many_callers;
 mod many_pools;
 mod messages;
 mod own_shares;
+mod provisional;
 mod refunds;
 mod slices;
 mod sudden_load;

@@ -50,6 +50,10 @@ pub struct RemainingQuota {
 pub(super) enum TicketSource {
     /// The capacity was granted by the leader under the node's lease, either in advance or for this request alone.
     Lease,
+    /// The capacity comes from the node's slice, and is not reported as spent until the ticket is confirmed.
+    ProvisionalSlice,
+    /// The capacity is the leader's grant `seq`, which is not reported as started until the ticket is confirmed.
+    ProvisionalGrant { seq: u64 },
     /// The node's fixed share of the pool in `fair_share` mode, which it can use without the leader.
     Share,
     /// The request took no capacity, because the node is cut off from the cluster and the pool is in `fail_open` mode.
@@ -88,6 +92,16 @@ impl Ticket {
     /// Returns whether the ticket was issued without a lease or the leader, either from the node's fixed share of the
     /// pool or without limits in `fail_open` mode.
     pub fn is_without_lease(&self) -> bool {
-        self.source != TicketSource::Lease
+        matches!(self.source, TicketSource::Share | TicketSource::Unlimited)
+    }
+
+    /// Returns whether the ticket still has to be confirmed before its request can be sent.
+    pub fn is_provisional(&self) -> bool {
+        matches!(self.source, TicketSource::ProvisionalSlice | TicketSource::ProvisionalGrant { .. })
+    }
+
+    /// Returns whether the time in which the request could be sent has passed.
+    pub fn is_expired(&self, now: BootTime) -> bool {
+        now >= self.send_by
     }
 }

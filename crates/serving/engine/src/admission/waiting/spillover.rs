@@ -1,7 +1,7 @@
 //! Admits a request to a target's own limits only if the target has capacity right now, anywhere in the cluster.
 
 use super::SharedAdmission;
-use crate::admission::{Admission, AdmissionPermit, AdmissionRequest, wait_for_grant};
+use crate::admission::{Admission, AdmissionKind, AdmissionPermit, AdmissionRequest, wait_for_grant};
 use ledger::holder::WaitId;
 use ledger::model::{DegradedMode, PoolId, Spend};
 use ledger::state::SpareCapacity;
@@ -19,13 +19,13 @@ const PERMIT_POLLS: u32 = 5;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Admission {
-    /// Admits a request, or returns `None` if its pool is full. Unlike a fixed timeout, this does not mistake a slow
-    /// leader, or capacity in another node's slice, for a full pool.
+    /// Admits a request provisionally, or returns `None` if its pool is full. Unlike a fixed timeout, this does not
+    /// mistake a slow leader, or capacity in another node's slice, for a full pool.
     pub(in crate::admission) async fn admit_unless_full(&self, request: AdmissionRequest) -> Option<AdmissionPermit> {
         let request = AdmissionRequest { max_wait: request.max_wait.min(WAIT_MAX), ..request };
         // A renewal is returning the capacity that it needs, which the ledger does not show yet.
         let Some(shared) = self.shared.as_ref().filter(|_| request.renews.is_none()) else {
-            return self.admit(request).await.ok();
+            return self.admit_provisionally(request).await.ok();
         };
         let spend = request.request.spend;
         let (pool, has_share) = {
@@ -37,7 +37,7 @@ impl Admission {
         if !has_share && shared.spare_capacity(pool, spend, None) == SpareCapacity::Exhausted {
             return None;
         }
-        let (queued, place) = match Self::admit_or_enqueue(shared, &request).ok()? {
+        let (queued, place) = match Self::admit_or_enqueue(shared, AdmissionKind::Provisional, &request).ok()? {
             ControlFlow::Break(permit) => return Some(permit),
             ControlFlow::Continue(waiting) => waiting,
         };

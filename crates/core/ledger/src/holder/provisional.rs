@@ -1,0 +1,64 @@
+//! Provisional admissions, which a request can give back without losing any capacity.
+//!
+//! A request that needs capacity from two pools often has to give back the first admission while it waits for the
+//! second. Once the ledger has counted units as spent, it refunds them only as far as the bucket has room (rule f), and
+//! a small bucket has none. The node therefore reports a provisional admission only after it is confirmed. Until then,
+//! the ledger counts its units as leased, and the request cannot be sent.
+
+use super::ticket::TicketSource;
+use super::{Decision, LeaseHolder, Request, Ticket};
+use crate::time::BootTime;
+
+impl LeaseHolder {
+    /// Works like [`Self::admit`], but the ticket must be passed to [`Self::confirm`] before its request is sent.
+    pub fn admit_provisionally(&mut self, now: BootTime, request: &Request) -> Decision {
+        let mut decision = self.admit(now, request);
+        match &mut decision {
+            Decision::Admit(ticket) if ticket.source == TicketSource::Lease => {
+                ticket.source = TicketSource::ProvisionalSlice;
+                self.pools.get_mut(ticket.pool).into_iter().for_each(|pool| pool.hide_spend(ticket.amounts));
+            }
+            Decision::Wait(id) => self.waiting.get_mut(id).into_iter().for_each(|entry| entry.is_provisional = true),
+            Decision::Admit(_) | Decision::TooLarge { .. } | Decision::UnknownPool => {}
+        }
+        decision
+    }
+
+    /// Makes a provisional ticket usable. If the ticket's lease has ended, it stays provisional and must be released.
+    pub fn confirm(&mut self, ticket: &mut Ticket) {
+        let Some(pool) = self.pools.get_mut(ticket.pool).filter(|_| ticket.epoch == self.lease_id.epoch) else {
+            return;
+        };
+        match ticket.source {
+            TicketSource::ProvisionalSlice => {
+                pool.reveal_spend(ticket.amounts);
+                ticket.source = TicketSource::Lease;
+            }
+            TicketSource::ProvisionalGrant { seq } => {
+                pool.close_slot(ticket.slot);
+                self.provisional_grants.remove(&seq);
+                self.start_grant(seq, ticket);
+            }
+            TicketSource::Lease | TicketSource::Share | TicketSource::Unlimited => {}
+        }
+    }
+
+    /// Keeps the leader's grant `seq` open without reporting that its request has started.
+    pub(super) fn hold_grant(&mut self, seq: u64, ticket: &mut Ticket) {
+        ticket.source = TicketSource::ProvisionalGrant { seq };
+        self.provisional_grants.insert(seq);
+        // A refund for the grant's time slot can still follow.
+        self.pools.get_mut(ticket.pool).into_iter().for_each(|pool| pool.open_slot(ticket.slot));
+    }
+
+    /// Gives back a grant that was never confirmed. To the ledger, the request left the queue before the grant arrived.
+    pub(super) fn withdraw_grant(&mut self, seq: u64, ticket: &Ticket) {
+        if let Some(pool) = self.pools.get_mut(ticket.pool).filter(|_| ticket.epoch == self.lease_id.epoch) {
+            pool.close_slot(ticket.slot);
+        }
+        self.provisional_grants.remove(&seq);
+        self.running_reservations.remove(&seq);
+        self.end_reservation(seq, None);
+        self.urgent = true;
+    }
+}
