@@ -6,8 +6,8 @@ use crate::model::{ByRate, NodeId, PoolId, PoolTerms, Spend};
 use crate::rules::Rules;
 use crate::state::{Balance, Bucket, Pool, State};
 use crate::time::Stamp;
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The leader's prediction of each pool's available capacity, taking into account the node reports in the log entry
 /// that is being planned. It is used only to plan grants, because the ledger checks every grant again.
@@ -15,6 +15,8 @@ pub(super) struct Forecast<'a> {
     state: &'a State,
     stamp: Stamp,
     pools: BTreeMap<PoolId, PoolForecast>,
+    /// The unused grants that have been added back to the pools, as `(node, sequence number)`.
+    withdrawn_grants: BTreeSet<(NodeId, u64)>,
 }
 
 struct PoolForecast {
@@ -89,7 +91,7 @@ impl PoolForecast {
 
 impl<'a> Forecast<'a> {
     pub(super) fn new(state: &'a State, stamp: Stamp) -> Self {
-        Self { state, stamp, pools: BTreeMap::new() }
+        Self { state, stamp, pools: BTreeMap::new(), withdrawn_grants: BTreeSet::new() }
     }
 
     fn pool(&mut self, id: PoolId) -> Option<&mut PoolForecast> {
@@ -108,6 +110,7 @@ impl<'a> Forecast<'a> {
         if state.lease_id(contact.lease_id.node) != Some(contact.lease_id) {
             return;
         }
+        self.add_withdrawn_grants(contact);
         for report in &contact.report.pools {
             let (Some(pool), Some(row)) = (self.pool(report.pool), state.pools.get(&report.pool)) else {
                 continue;
@@ -129,6 +132,22 @@ impl<'a> Forecast<'a> {
             pool.level = pool.level.zip_with(returned, u64::saturating_add);
             pool.outstanding = pool.outstanding.zip_with(returned, u64::saturating_sub);
             pool.outstanding = pool.outstanding.zip_with(Amounts::new(spent, 0), u64::saturating_sub);
+        }
+    }
+
+    /// Adds the grants that a node ends in its message `contact` without having started their requests.
+    fn add_withdrawn_grants(&mut self, contact: &NodeMessage) {
+        let node = contact.lease_id.node;
+        let Some(row) = self.state.node(node) else { return };
+        for end in contact.report.ends.iter().filter(|end| end.used.is_none()) {
+            if let Some(grant) = row.open.get(&end.seq).filter(|reservation| reservation.attached)
+                && !contact.report.absorbed.contains(&end.seq)
+                && self.withdrawn_grants.insert((node, end.seq))
+                && let Some(pool) = self.pool(grant.pool)
+            {
+                pool.level = pool.level.zip_with(grant.amounts, u64::saturating_add);
+                pool.outstanding = pool.outstanding.zip_with(grant.amounts, u64::saturating_sub);
+            }
         }
     }
 
