@@ -1,5 +1,6 @@
 //! Tests that a provisional admission is either given back in full or spent like any other.
 
+use crate::entry::Op;
 use crate::holder::{Decision, Request, Ticket};
 use crate::model::{BucketLimit, Rate, Scope, ScopeKind, Spend, TenantLimits};
 use crate::rules::Rules;
@@ -12,6 +13,7 @@ const LIMIT: BucketLimit = BucketLimit { rate: Rate { units: 1, per_us: 1_000_00
 
 fn rig() -> Rig {
     let mut rig = Rig::new(2, Rules::ALL, token_limits(LIMIT));
+    rig.propose(vec![Op::Finalize { level: crate::LEVEL }]);
     rig.make_leader(1);
     rig
 }
