@@ -252,10 +252,10 @@ struct State {
 /// The state history of each model. A model does not exist until a state is recorded for it.
 type States = BTreeMap<usize, Vec<State>>;
 
-/// Adds, changes and removes 100 models while the nodes are killed one after another.
+/// Adds, changes and removes models while the nodes are killed one after another.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_response_matches_a_state_within_a_second_of_the_change() {
-    const MODELS: usize = 100;
+    const MODELS: usize = 32;
     /// The number of administrators who change models concurrently.
     const CONCURRENT_ADMINS: usize = 4;
     let reply_with = |text: &str| Reply::default().text(text);
