@@ -112,7 +112,7 @@ async fn a_translated_message_has_every_required_field() {
         assert_fields(message, &json!({"container": null, "stop_details": null, "diagnostics": null}));
         assert_fields(&message["usage"], &usage);
     }
-    assert_fields(&plain["content"][0], &json!({"text": "so", "citations": null}));
+    assert_fields(&plain["content"][0], &json!({"text": "so", "citations": []}));
     assert_fields(&plain["content"][1], &json!({"name": "tide", "caller": {"type": "direct"}}));
     let delta = event(&stream, "message_delta");
     assert_fields(&delta["delta"], &json!({"stop_reason": "tool_use", "container": null, "stop_details": null}));

@@ -97,7 +97,7 @@ impl Writer {
         let text = object_text(|o| {
             o.text("type", "content_block_start").integer("index", index);
             let block_content = BlockContent { block: block.clone(), text: String::new(), signature: None };
-            o.object("content_block", |o| write_block(o, &block_content));
+            o.object("content_block", |o| write_block(o, &block_content, "null"));
         });
         sse::write(out, Some("content_block_start"), &text);
         self.open_block = Some(block);
@@ -139,7 +139,8 @@ pub(crate) fn serialize_response(response: &ModelResponse, meta: &ResponseMeta) 
         write_metadata(o, meta);
         o.array("content", |content| {
             for block_content in &response.blocks {
-                content.object(|o| write_block(o, block_content));
+                // The schema requires `citations`, and the Vercel AI SDK rejects `null` in a complete message.
+                content.object(|o| write_block(o, block_content, "[]"));
             }
         });
         let stop = response.stop.as_ref();
@@ -154,9 +155,12 @@ fn write_metadata(o: &mut Object<'_>, meta: &ResponseMeta) {
     o.text("model", &meta.model).null("diagnostics");
 }
 
-fn write_block(o: &mut Object<'_>, block_content: &BlockContent) {
+/// Writes a content block. `no_citations` is the JSON value of a text block's `citations`.
+fn write_block(o: &mut Object<'_>, block_content: &BlockContent, no_citations: &str) {
     match &block_content.block {
-        Block::Text | Block::Refusal => _ = o.text("type", "text").text("text", &block_content.text).null("citations"),
+        Block::Text | Block::Refusal => {
+            _ = o.text("type", "text").text("text", &block_content.text).raw("citations", no_citations)
+        }
         Block::Thinking => {
             o.text("type", "thinking").text("thinking", &block_content.text);
             o.text("signature", block_content.signature.as_deref().unwrap_or_default());
