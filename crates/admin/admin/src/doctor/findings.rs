@@ -30,6 +30,9 @@ const SATURATED_PERMILLE: u64 = 500;
 /// to being reached. Shorter waits are normal, e.g. during a leader change.
 const UNEXPLAINED_WAIT_MIN: Duration = Duration::from_secs(5);
 
+/// The shortest wait that counts as queuing, not including network latency. Spilling over takes less time.
+const QUEUE_WAIT_MIN: Duration = Duration::from_millis(100);
+
 /// The longest supported network round trip between nodes, in milliseconds. Beyond it, even the longest allowed Raft
 /// election timeouts are too short.
 const ROUND_TRIP_MS_MAX: u128 = 350;
@@ -367,7 +370,10 @@ fn check_requests(app: &App) -> Vec<KeyedFinding> {
 
 /// Returns a finding for each model that is at capacity, longest queue first.
 fn check_queues(app: &App) -> Vec<KeyedFinding> {
-    let queues = app.limit_status.queues();
+    // A request also waits while the leader decides on it, which can include recalling other nodes' capacity.
+    let wait_min = QUEUE_WAIT_MIN + 2 * app.admission.leader_decision_time();
+    let mut queues = app.limit_status.queues();
+    queues.retain(|queue| queue.longest >= wait_min);
     if queues.is_empty() {
         return Vec::new();
     }
@@ -428,6 +434,7 @@ fn check_queue(app: &App, queue: &Queue, pool: &PoolGauge, holder: Option<([u8; 
             format!("its {name} has been reached"),
             format!("Raise the limit with `gateway model limits update {} {flag}`", shell_quote(model)),
         ),
+        None if *longest < UNEXPLAINED_WAIT_MIN => return None,
         None => (
             "it has no limits of its own, so a target or its provider might be at a limit".to_owned(),
             format!("Run `gateway model explain {}` to see which targets are available", shell_quote(model)),
