@@ -191,3 +191,60 @@ async fn waiting_for_a_target_does_not_use_up_the_callers_rate_limit() {
     }
     assert_eq!(limited[2].chat(&sized_body("m", "x", 60)).await.unwrap().status, 429);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_spill_over_from_a_full_target_without_queuing_for_it() {
+    let upstream = support::Upstream::start().await;
+    upstream.set(Reply::tokens(1));
+    let toml_value = |value: Value| toml::Value::try_from(value).unwrap();
+    let targets = json!([
+        {"name": "provisioned", "base_url": upstream.base_url(), "max_rpm": 1, "burst_requests": 2},
+        {"name": "on-demand", "base_url": upstream.base_url()},
+    ]);
+    let cluster = cluster_builder().distance(Distance::ms(100)).set("provider.local.m.targets", toml_value(targets));
+    let rules = json!([{"name": "fill", "prefer_targets": ["provisioned"]}]);
+    let cluster = cluster.set("provider.local.m.rules", toml_value(rules)).start().await.unwrap();
+    for client in &cluster.clients {
+        wait_for_round_trip(client, 100).await;
+    }
+    let clients = clients_that_need_the_leader(&cluster).await;
+    let body = sized_body("m", "x", 60);
+    for client in &clients[..2] {
+        assert_eq!(client.chat(&body).await.unwrap().header("x-tokligence-provider"), "provisioned");
+    }
+    for client in &clients {
+        // A node skips the target once its copy of the ledger shows that both requests were sent. Queuing for the
+        // target would take three round trips, and the other target's admission at least one more.
+        crate::rig::wait_until(async || {
+            let started_us = clock::boot_us();
+            let reply = client.chat(&body).await.unwrap();
+            assert_eq!(reply.header("x-tokligence-provider"), "on-demand");
+            clock::elapsed_since(started_us) < Duration::from_millis(400)
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_does_not_mistake_a_distant_leader_for_a_full_model() {
+    let cluster = cluster_builder().distance(REGIONS).pool("m", |pool| pool).start().await.unwrap();
+    let follower = cluster.leader().await.unwrap() % 3;
+    wait_for_round_trip(&cluster.clients[follower], 150).await;
+    let client = clients_that_need_the_leader(&cluster).await.swap_remove(follower);
+    let traffic = async {
+        for _ in 0..10 {
+            assert_eq!(client.chat(&sized_body("m", "x", 60)).await.unwrap().status, 200);
+        }
+    };
+    let checks = async {
+        loop {
+            let (status, findings) = cluster.clients[follower].admin(Method::GET, "/doctor", None).await.unwrap();
+            assert_eq!(status, 200, "{findings}");
+            assert!(!findings.to_string().contains("capacity_full"), "{findings}");
+        }
+    };
+    tokio::select! {
+        () = traffic => {}
+        () = checks => {}
+    }
+}

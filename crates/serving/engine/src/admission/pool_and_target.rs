@@ -153,7 +153,7 @@ impl Admission {
         let mut was_pool_late = false;
         let mut has_queued = false;
         loop {
-            let Some(name) = targets.own_pool() else {
+            let Some(name) = skip_exhausted_targets(shared, &admission_request, targets) else {
                 drop(unpaired);
                 return self.admit_provisionally(remaining()).await;
             };
@@ -219,6 +219,23 @@ impl Admission {
             };
             let (pool, target) = if is_pool_early { (early, late) } else { (late, early) };
             return Ok(combine_permits(pool, target, has_queued, started_at));
+        }
+    }
+}
+
+/// Spills over from the preferred targets that the ledger shows as full. Returns the pool of the target that is current
+/// afterward, if that target has its own limits.
+fn skip_exhausted_targets(
+    shared: &SharedAdmission,
+    request: &AdmissionRequest,
+    targets: &mut impl AlternativeTargets,
+) -> Option<Arc<str>> {
+    loop {
+        let name = targets.own_pool()?;
+        // A renewal is returning the capacity that it needs, which the ledger does not show yet.
+        let can_spill = targets.fills_in_order() && request.renews.is_none();
+        if !(can_spill && shared.is_exhausted(&name, request.request.spend) && targets.try_next()) {
+            return Some(name);
         }
     }
 }

@@ -28,13 +28,8 @@ impl Admission {
             return self.admit_provisionally(request).await.ok();
         };
         let spend = request.request.spend;
-        let (pool, has_share) = {
-            let state = shared.lock();
-            let pool = state.pool(&request.pool)?;
-            (pool, state.holder.mode(pool) == DegradedMode::FairShare)
-        };
-        // Queuing would make all nodes return their slices. The ledger does not know what is left of a node's share.
-        if !has_share && shared.spare_capacity(pool, spend, None) == SpareCapacity::Exhausted {
+        let pool = shared.lock().pool(&request.pool)?;
+        if shared.is_exhausted(&request.pool, spend) {
             return None;
         }
         let (queued, place) = match Self::admit_or_enqueue(shared, AdmissionKind::Provisional, &request).ok()? {
@@ -59,6 +54,17 @@ impl Admission {
 }
 
 impl SharedAdmission {
+    /// Returns whether the ledger shows that the pool `name` cannot admit a request of size `spend`. The request should
+    /// then spill over without queuing, which would make all nodes return their slices.
+    pub(in crate::admission) fn is_exhausted(&self, name: &str, spend: Spend) -> bool {
+        let pool = {
+            let state = self.lock();
+            // The ledger does not know what is left of a node's share.
+            state.pool(name).filter(|&pool| state.holder.mode(pool) != DegradedMode::FairShare)
+        };
+        pool.is_some_and(|pool| self.spare_capacity(pool, spend, None) == SpareCapacity::Exhausted)
+    }
+
     /// Waits for `grant` as long as the ledger shows that the pool `name` has capacity for a request of size `spend`.
     pub(in crate::admission) async fn wait_unless_full<T>(
         &self,
