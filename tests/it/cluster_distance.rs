@@ -248,3 +248,17 @@ async fn doctor_does_not_mistake_a_distant_leader_for_a_full_model() {
         () = checks => {}
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_that_starts_during_an_election_waits_for_the_new_leader() {
+    let mut cluster = cluster_builder().distance(Distance::ms(30)).pool("m", |pool| pool).start().await.unwrap();
+    let clients = clients_with(&cluster, json!({"name": "agents", "session_budget_usd": 5})).await;
+    let leader = cluster.leader().await.unwrap();
+    cluster.nodes[leader - 1].kill9().await.unwrap();
+    let start_session = |node: usize| {
+        spawn_chat(&clients[node - 1], sized_body("m", "x", 60), &[("x-tokligence-session", format!("run-{node}"))])
+    };
+    for reply in join_replies((1..=3).filter(|&node| node != leader).map(start_session).collect()).await {
+        assert_eq!(reply.status, 200, "{}", reply.json());
+    }
+}

@@ -7,6 +7,7 @@ mod batches;
 mod binding_limit;
 mod lease_loop;
 mod pool_and_target;
+mod proposals;
 mod providers;
 mod remaining_quota;
 mod renewal;
@@ -34,7 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use waiting::{QueuePlace, SharedAdmission};
 
-/// The time that startup waits for the cluster to have a leader before the node starts serving without one.
+/// The time that startup, or a request that needs a change to the ledger, waits for the cluster to have a leader.
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to reserve capacity from a pool's limits and the caller's limits before an upstream request is sent.

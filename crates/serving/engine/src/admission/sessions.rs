@@ -2,6 +2,7 @@
 //!
 //! A session is either found in this node's copy of the ledger or started in the ledger, once for the whole cluster.
 
+use super::waiting::SharedAdmission;
 use super::{Admission, Rejection};
 use crate::session_names::{RequestedSession, display_name};
 use base::clock;
@@ -85,7 +86,7 @@ impl Admission {
                             ..session_start_params(key, terms)
                         };
                         let parent = parent.unwrap_or(day_scope);
-                        start_session(leader, shared_limits, terms.to_tenant_limits(parent), start)
+                        start_session(shared, shared_limits, terms.to_tenant_limits(parent), start)
                             .await?
                             .unwrap_or(vec![day_scope])
                     }
@@ -101,7 +102,7 @@ impl Admission {
                 let may_start = scope == day_scope
                     || leader.with_state(|state| state.can_start_session(scope, parent.is_some(), terms.per_day));
                 let started = if may_start {
-                    start_session(leader, shared_limits, with_requested(terms.to_tenant_limits(scope)), own).await?
+                    start_session(shared, shared_limits, with_requested(terms.to_tenant_limits(scope)), own).await?
                 } else {
                     None
                 };
@@ -191,7 +192,7 @@ fn active_limits(state: &State, limits: TenantLimits) -> TenantLimits {
 /// `shared` contains the limits of the key's shared session for the day. That session is started first if necessary,
 /// because it stores the count of the key's sessions.
 async fn start_session(
-    leader: &Leader,
+    admission: &SharedAdmission,
     shared: TenantLimits,
     limits: TenantLimits,
     start: SessionStart,
@@ -199,21 +200,20 @@ async fn start_session(
     let scope = limits.scope;
     let name = start.name.clone();
     let mut ops = Vec::new();
-    if scope != shared.scope && leader.with_state(|state| state.session(shared.scope).is_none()) {
+    let lacks_shared = |leader: &Leader| leader.with_state(|state| state.session(shared.scope).is_none());
+    if scope != shared.scope && admission.leader().is_some_and(lacks_shared) {
         let SessionStart { key, per_day, wall_us, .. } = start;
         let start = SessionStart { key, per_day, wall_us, ..SessionStart::default() };
         ops.push(Op::BeginSession { limits: shared, start });
     }
     ops.push(Op::BeginSession { limits, start });
-    match leader.propose(ops).await.as_deref() {
-        Ok([.., Outcome::Done]) => Ok(Some(vec![scope])),
-        Ok([.., Outcome::Refused { .. }]) => Err(Rejection::SessionEnded {
+    match admission.propose_for_request(ops).await?.as_slice() {
+        [.., Outcome::Done] => Ok(Some(vec![scope])),
+        [.., Outcome::Refused { .. }] => Err(Rejection::SessionEnded {
             name,
             reason: "was stopped or has exhausted its budget. Start a new session.".to_owned(),
         }),
-        Ok(_) => Ok(None),
-        // If the session started despite the error, the retry will find it.
-        Err(_) => Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) }),
+        _ => Ok(None),
     }
 }
 

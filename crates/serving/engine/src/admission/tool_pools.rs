@@ -43,7 +43,7 @@ impl Admission {
                 return Ok(quotas);
             };
             let change = Op::ChangePool { name: name.clone(), version, limits, request_us_max };
-            leader.propose(vec![Op::SetTenant { limits: quotas }, change]).await.map_err(|_| unavailable())?;
+            shared.propose_for_request(vec![Op::SetTenant { limits: quotas }, change]).await?;
         }
         Err(unavailable())
     }
