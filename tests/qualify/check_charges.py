@@ -17,6 +17,8 @@ from evidence import Evidence, Json, Receipt
 
 # No provider response takes longer than this, even on a busy machine.
 IN_FLIGHT_SECONDS = 10
+# An attempt reaches the provider within this time.
+ARRIVAL_SECONDS = 0.5
 CACHE = "answer-cache"
 
 
@@ -34,11 +36,26 @@ def match(evidence: Evidence) -> tuple[list[tuple[Receipt, Json | None]], list[J
     for record in evidence.reports.usage:
         if not is_tool(record):
             unmatched[record["provider_request_id"] or (request_of(record), record["provider"])].append(record)
-    pairs = []
+    pairs: list[tuple[Receipt, Json | None]] = []
     for receipt in evidence.receipts:
         candidates = unmatched[receipt.id] or unmatched[receipt.request_id, receipt.target]
         pairs.append((receipt, candidates.pop() if candidates else None))
-    return pairs, [record for records in unmatched.values() for record in records]
+    remaining = [record for records in unmatched.values() for record in records]
+    return [(receipt, record or take_lost_line(evidence, receipt, remaining)) for receipt, record in pairs], remaining
+
+
+def take_lost_line(evidence: Evidence, receipt: Receipt, remaining: list[Json]) -> Json | None:
+    """Batch lines are not traced, so a lost attempt is identified by its key, its target and its start time."""
+    line = next((r for r in evidence.requests if r.number == receipt.number and r.kind == "batch line"), None)
+    if line is None:
+        return None
+    expected = ("lost", evidence.callers[line.caller].key_id, receipt.target)
+    for record in remaining:
+        delay = receipt.started - (record["started_at"] / 1e6 - evidence.clock_offset)
+        if (record["status"], record["key_id"], record["provider"]) == expected and 0 <= delay <= ARRIVAL_SECONDS:
+            remaining.remove(record)
+            return record
+    return None
 
 
 def bill(evidence: Evidence) -> Results:

@@ -57,7 +57,8 @@ class Cluster:
             host.start_node(node)
         for node in NODES:
             host.wait_until_ready(node)
-        self.start_load_balancer()
+        # The coding agents need one address. The other clients choose a node themselves.
+        host.start_haproxy()
 
     def stop(self) -> None:
         self.databases.stop_standby()
@@ -75,34 +76,6 @@ class Cluster:
         if ended.returncode != 0:
             raise RuntimeError(f"{' '.join(command)} exited with {ended.returncode}: {ended.stdout} {ended.stderr}")
         return ended.stdout
-
-    def start_load_balancer(self) -> None:
-        """The coding agents need one address. The other clients choose a node themselves."""
-        servers = " ".join(f"server 127.0.0.1:{self.host.port(f'node{node}')};" for node in NODES)
-        kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-        temporary = " ".join(f"{kind}_temp_path {self.folder}/nginx-{kind};" for kind in kinds)
-        (self.folder / "nginx.conf").write_text(f"""
-            daemon off;
-            master_process off;
-            pid {self.folder}/nginx.pid;
-            events {{}}
-            http {{
-                {temporary}
-                access_log {self.folder}/agents.log;
-                upstream nodes {{ {servers} }}
-                server {{
-                    listen 127.0.0.1:{self.host.port("balancer")};
-                    location / {{
-                        proxy_pass http://nodes;
-                        proxy_http_version 1.1;
-                        proxy_buffering off;
-                        proxy_set_header Host $http_host;
-                    }}
-                }}
-            }}
-        """)
-        self.host.spawn("nginx", "nginx", "-e", "stderr", "-c", self.folder / "nginx.conf")
-        wait_for("nginx", lambda: self.host.call("balancer", "/health/ready"))
 
     def node_config(self, node: int) -> str:
         port = self.host.port

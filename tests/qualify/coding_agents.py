@@ -43,7 +43,7 @@ def run(tenants: Tenants, job: Job) -> None:
     key = tenants.evidence.callers[f"agent-{task}"].secret
     started = time.monotonic()
     try:
-        error = (write_file if task == "file" else call_tools)(program, tenants.cluster.url("balancer"), key)
+        error = (write_file if task == "file" else call_tools)(program, tenants.cluster.url("haproxy"), key)
     except subprocess.TimeoutExpired as timeout:
         error = str(timeout)
     tenants.evidence.agent_runs.append(AgentRun(agent, task, started, time.monotonic(), error))

@@ -33,6 +33,8 @@ PLACEHOLDER = re.compile(r"<(?:EMAIL|CARD)_[0-9a-f]+>")
 JOURNAL_KEEP_MB = 4
 CAPTURES_MB = 2
 RESPONSE_CACHE_MB = 8
+# The ledger keeps a row for each cached response until it expires, so a run must be much longer than this to level off.
+RESPONSE_CACHE_SECONDS = 300
 SNAPSHOT_ENTRIES = 2_000
 
 

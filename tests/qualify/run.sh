@@ -5,9 +5,9 @@ set -eu
 cd "$(dirname "$0")/../.."
 
 PATH=$PATH:/usr/sbin
-for program in nginx node npm openssl python3 redis-server; do
+for program in haproxy node npm openssl python3 redis-server; do
     command -v "$program" >/dev/null || {
-        echo "make qualify needs $program. Run \`make services\`." >&2
+        echo "make qualify needs $program. Run \`make services\`, and install the haproxy package." >&2
         exit 2
     }
 done

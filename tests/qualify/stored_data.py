@@ -69,7 +69,9 @@ class Task:
         if not text:
             other = self.chance.choice([team for team in PRODUCT_TEAMS if team != self.team])
             record_probe(self.recorder.tenants, kind, other, "app", self.team, "/v1/responses", body)
+            # The node that was chosen before the probe might have been killed since.
             request.started = time.monotonic()
+            request.node = random.choice(self.recorder.tenants.cluster.serving)
         response = self.recorder.generate(request, "/v1/responses", body)
         if request.error:
             raise StepFailed

@@ -143,7 +143,7 @@ def create_product_team(tenants: Tenants, team: str) -> None:
     }
     admin(cluster, "PUT", f"/capture/policies/team:{tenants.name(team)}", {})
     admin(cluster, "PUT", f"/capture/readers/user:{lead}", {})
-    admin(cluster, "PUT", f"/caches/team:{tenants.name(team)}", {})
+    admin(cluster, "PUT", f"/caches/team:{tenants.name(team)}", {"ttl_s": plan.RESPONSE_CACHE_SECONDS})
 
 
 def create_sso_callers(tenants: Tenants) -> None:

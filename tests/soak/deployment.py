@@ -221,6 +221,8 @@ class Deployment:
                 retries 3
                 option redispatch 1
                 option httpchk GET /health/ready
+                timeout check 5s
+                default-server inter 500ms
                 log stdout format raw local0
                 capture request header X-Soak-Number len 12
                 log-format "request %[capture.req.hdr(0)] %s %ST %ts"
