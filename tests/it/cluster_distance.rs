@@ -251,7 +251,8 @@ async fn doctor_does_not_mistake_a_distant_leader_for_a_full_model() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_that_starts_during_an_election_waits_for_the_new_leader() {
-    let mut cluster = cluster_builder().distance(Distance::ms(30)).pool("m", |pool| pool).start().await.unwrap();
+    let cluster = cluster_builder().distance(Distance::ms(30)).pool("m", |pool| pool).set("prices.m.free", true);
+    let mut cluster = cluster.start().await.unwrap();
     let clients = clients_with(&cluster, json!({"name": "agents", "session_budget_usd": 5})).await;
     let leader = cluster.leader().await.unwrap();
     cluster.nodes[leader - 1].kill9().await.unwrap();
