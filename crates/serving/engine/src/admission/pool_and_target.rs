@@ -208,10 +208,8 @@ impl Admission {
             // Capacity that this node admitted in memory a moment ago is probably still available.
             if early.is_none() && was_local {
                 let again = AdmissionRequest { max_wait: Duration::ZERO, ..remaining() };
-                early = self
-                    .admit_provisionally(if is_pool_early { again } else { target_request(name, &again) })
-                    .await
-                    .ok();
+                let again = if is_pool_early { again } else { target_request(name, &again) };
+                early = self.admit_provisionally(again).await.ok();
             }
             let Some(early) = early else {
                 unpaired.push(late);
