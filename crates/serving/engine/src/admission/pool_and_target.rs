@@ -6,7 +6,7 @@
 //! requires a leader that decides before the first admission expires. A distant leader instead receives both requests
 //! in one message and grants both in one reply.
 //!
-//! Both admissions are provisional until the request has the pair, so giving one back never costs any capacity.
+//! Both admissions are provisional until the request has the pair, so that either can be given back (decision 0024).
 
 use super::waiting::SharedAdmission;
 use super::{Admission, AdmissionPath, AdmissionPermit, AdmissionRequest, Rejection};
