@@ -545,10 +545,8 @@ async fn offer(market: &MarketplaceProcess, key: &str, endpoint: &str, usd: f64,
     market.request("POST", "/services", Some(key), service).await.unwrap();
 }
 
-/// In a selling cluster, a slot that a buyer occupies on one node is available to the seller's request on another node.
-#[tokio::test]
-async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
-    let market = start_market().await;
+/// Starts three nodes that sell the two slots of their model `llama`. Returns them with a buyer and the buyer's pass.
+async fn start_selling_cluster(market: &MarketplaceProcess, reply: Reply) -> (Cluster, Buyer, String) {
     let [_, key] = market.create_account("seller", 0.0).await.unwrap();
     let mut sold = toml::Table::new();
     sold.insert("pool".to_owned(), "llama".into());
@@ -560,13 +558,37 @@ async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
         .set("provider.marketplace.api_key", key)
         .set("provider.marketplace.endpoint", "http://seller.test")
         .set("provider.marketplace.publish", vec![toml::Value::Table(sold)]);
-    let cluster = cluster.script(Reply::tokens(5).held()).start().await.unwrap();
-    let buyer = Buyer::new(&market, &[7; 32]).await;
+    let cluster = cluster.script(reply).start().await.unwrap();
+    let buyer = Buyer::new(market, &[7; 32]).await;
     for client in &cluster.clients {
         let state = async || client.admin(reqwest::Method::GET, "/marketplace", None).await.unwrap().1;
         wait_until(async || !state().await["listed"]["llama"].is_null()).await;
     }
-    let pass = buyer.discover(&market).await["providers"][0]["pass"].as_str().unwrap().to_owned();
+    let pass = buyer.discover(market).await["providers"][0]["pass"].as_str().unwrap().to_owned();
+    (cluster, buyer, pass)
+}
+
+#[tokio::test]
+async fn a_buyers_request_during_the_sellers_election_waits_for_the_new_leader() {
+    let market = start_market().await;
+    let (mut cluster, buyer, pass) = start_selling_cluster(&market, Reply::tokens(5)).await;
+    let leader = cluster.leader().await.unwrap();
+    cluster.nodes[leader - 1].kill9().await.unwrap();
+    let body = llama_body("bought").to_string();
+    let send = async |node: usize| {
+        let client = &cluster.clients[node % 3];
+        client.send(buyer.call(client, &pass, "a", &body, &body)).await.unwrap()
+    };
+    let served = send(leader).await;
+    assert_eq!(served.status, 200, "{}", served.json());
+    assert_eq!(send(leader + 1).await.error_code(), "bad_pass", "the other node rejects a replay");
+}
+
+/// In a selling cluster, a slot that a buyer occupies on one node is available to the seller's request on another node.
+#[tokio::test]
+async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
+    let market = start_market().await;
+    let (cluster, buyer, pass) = start_selling_cluster(&market, Reply::tokens(5).held()).await;
     let body = llama_body("bought").to_string();
     let first = cluster.clients[0].clone();
     let second = cluster.clients[1].clone();

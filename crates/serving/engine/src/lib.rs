@@ -13,6 +13,7 @@ pub mod body;
 pub mod cache_settings;
 pub mod capture;
 pub mod circuits;
+mod claims;
 pub mod cloud;
 pub mod core_runtimes;
 pub mod decisions;

@@ -10,6 +10,7 @@ mod tee_body;
 pub use cache::CacheLookup;
 pub use tee_body::TeeBody;
 
+use crate::claims::{ClaimOutcome, propose_claim};
 use crate::error::Error;
 use axum::body::Body;
 use base::atomic_file::{AtomicFile, Durability};
@@ -19,7 +20,7 @@ use gateway_config::encryption;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::{Response, StatusCode, response};
 use jobs::{Job, Schedule};
-use ledger::entry::{Op, Outcome};
+use ledger::entry::Op;
 use ledger::model::NodeId;
 use ledger::state::IdempotencyClaim;
 use parking_lot::Mutex;
@@ -43,14 +44,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 /// metadata in place of the real status.
 const ENCRYPTED_STATUS: u16 = 0;
 
-/// The delay before a failed Raft proposal to claim or release an idempotency key is retried.
+/// The delay before a failed Raft proposal to release an idempotency key is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// The time for which a request keeps trying to claim its idempotency key while the cluster has no leader. It is long
-/// enough for a leader election at the highest supported round-trip time between nodes (150 ms).
-///
-/// The timeout only stops further retries, and never cancels an attempt that is in progress.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The maximum time to delay a response while its idempotency key is being released. A slower release continues in the
 /// background.
@@ -250,29 +245,13 @@ impl ResponseStore {
         let claim = ResponseClaim::new(self, keyed, id);
         let KeyedRequest { key, request_hash: asked, .. } = keyed;
         let op = Op::Claim { key, node: self.node, request: id.0, asked, ttl_us };
-        let deadline = clock::boot() + CLAIM_TIMEOUT;
-        let mut may_be_claimed = false;
-        let decided = loop {
-            let cause = match self.leader.propose(vec![op.clone()]).await.as_deref() {
-                Ok([Outcome::Done]) => return Ok(ClaimResult::Acquired(claim)),
-                Ok([Outcome::Nothing]) => {
-                    break Ok(self.current_claim(key).map_or(ClaimResult::Released, ClaimResult::HeldBy));
-                }
-                Ok(_) => {
-                    tracing::error!("the cluster has reached its limit on active idempotency keys");
-                    break Err(Error::IdempotencyUnavailable);
-                }
-                Err(cause) => cause.clone(),
-            };
-            may_be_claimed |= cause == ProposeError::Indeterminate;
-            // A leader will be elected soon, so retrying is worthwhile. If an earlier attempt did succeed, the ledger
-            // recognizes the claim as this request's own.
-            if matches!(cause, ProposeError::Stopped(_)) || clock::boot() >= deadline {
-                break Err(Error::IdempotencyUnavailable);
-            }
-            tokio::time::sleep(RETRY_DELAY).await;
+        let proposed = propose_claim(&self.leader, op).await;
+        let decided = match proposed.outcome {
+            ClaimOutcome::Acquired => return Ok(ClaimResult::Acquired(claim)),
+            ClaimOutcome::Taken => Ok(self.current_claim(key).map_or(ClaimResult::Released, ClaimResult::HeldBy)),
+            ClaimOutcome::Unavailable => Err(Error::IdempotencyUnavailable),
         };
-        if may_be_claimed {
+        if proposed.may_apply_later {
             // This request might still get the key but will not use it, so release the key.
             tokio::spawn(claim.propose_release());
         }

@@ -1,11 +1,12 @@
 //! Authenticates buyers, who call this gateway with a marketplace pass instead of an API key.
 
 use super::{Deal, Marketplace, Member, REQUEST_ID_HEADER, RunningSale, SIGNATURE_HEADER, header_text};
+use crate::claims::{ClaimOutcome, propose_claim};
 use crate::error::Error;
 use base::clock;
 use gateway_config::Publication;
 use http::{HeaderMap, HeaderName};
-use ledger::entry::{Op, Outcome};
+use ledger::entry::Op;
 use ledger::model::{
     BucketLimit, NodeId, PoolLimits, Priority, QuotaLimit, QuotaWindow, Quotas, Scope, ScopeKind, TenantLimits,
 };
@@ -111,8 +112,8 @@ impl BuyerRequest {
     /// for reporting the usage to the marketplace, and a guard that tracks the sale while it runs.
     ///
     /// # Errors
-    /// Returns [`Error::BadPass`] if verification fails, or [`Error::IdempotencyUnavailable`] if the cluster has no
-    /// leader to check for a replay.
+    /// Returns [`Error::BadPass`] if verification fails, or [`Error::IdempotencyUnavailable`] if the cluster cannot
+    /// check for a replay, even after the time that a leader election takes.
     pub async fn accept(&self, headers: &HeaderMap, body: &str, own: [u8; 16]) -> Result<(Deal, RunningSale), Error> {
         let Self { member, pass, publication } = self;
         let request = header_text(headers, &REQUEST_ID_HEADER);
@@ -128,10 +129,12 @@ impl BuyerRequest {
             asked: derive_id("asked", body),
             ttl_us: REPLAY_WINDOW_US,
         };
-        match member.leader.propose(vec![claim]).await.as_deref() {
-            Ok([Outcome::Done]) => {}
-            Ok(_) => return Err(Error::BadPass { reason: "this request ID has already been used".to_owned() }),
-            Err(_) => return Err(Error::IdempotencyUnavailable),
+        match propose_claim(&member.leader, claim).await.outcome {
+            ClaimOutcome::Acquired => {}
+            ClaimOutcome::Taken => {
+                return Err(Error::BadPass { reason: "this request ID has already been used".to_owned() });
+            }
+            ClaimOutcome::Unavailable => return Err(Error::IdempotencyUnavailable),
         }
         let sale = member.sales.start(&publication.pool.as_str().into());
         let proof = json!({ "body": body, "at_s": signed_request.at_s, "signature": signature });
