@@ -7,10 +7,11 @@
 //!
 //! The slot of a node that is lost or cut off stays in use until the node returns, because no other node can know that
 //! the request has completed. After a power loss, the slot stays in use for the maximum request duration, because the
-//! connections were never closed and the upstream may still be working.
+//! connections were never closed and the upstream may still be working. The same applies to the slots that the leader
+//! grants to a lost node before it notices the loss.
 
 use crate::db::REQUEST_MS_MAX;
-use crate::history::{Arrival, POWER_LOSS, RunHistory};
+use crate::history::{Arrival, Fault, POWER_LOSS, RunHistory};
 use std::collections::BTreeMap;
 
 /// The time, in microseconds, that a node needs after a fault ends to report its completed requests, so that their
@@ -20,6 +21,12 @@ const REPORT_DELAY_US: u64 = 500_000;
 /// majority of the nodes loses power, the cluster's clock stops. The old leases then expire only one full lease period
 /// after the restart.
 const LEASE_US: u64 = 2_500_000;
+/// The time for which the gateway keeps a slot after it closes an upstream request early, in microseconds. It is the
+/// default of `upstream.cancel_grace_ms`.
+const CANCEL_GRACE_US: u64 = 1_000_000;
+/// The time from the start of a fault until the leader stops granting slots to the lost node, in microseconds. The
+/// leader waits 500 ms for a message, and the rest is the time that a nemesis needs to act.
+const LOSS_DETECTION_US: u64 = 600_000;
 /// The length of the time buckets in which the median latency of unqueued requests is computed, in microseconds.
 const SPAN_US: u64 = 5_000_000;
 /// The highest median latency of unqueued requests at which concurrency utilization is still measured, in microseconds.
@@ -86,6 +93,19 @@ pub(super) fn slot_usage<'a>(
         ]
     };
     let mut edges: Vec<(u64, i64)> = calls.flat_map(ends).collect();
+    let of_requests = usage_from_edges(&mut edges, slots);
+    for fault in history.faults.iter().filter(|fault| !fault.nodes.is_empty()) {
+        let granted = slots_granted_to_lost_node(&of_requests, fault).cast_signed();
+        let from_us = fault.from_us + LOSS_DETECTION_US;
+        if granted > 0 {
+            edges.extend([(from_us, granted), (returned_at_us(history, fault).max(from_us), -granted)]);
+        }
+    }
+    usage_from_edges(&mut edges, slots)
+}
+
+/// Converts changes in the number of used slots, given as `(time, change)`, into consecutive time spans.
+fn usage_from_edges(edges: &mut [(u64, i64)], slots: u64) -> Vec<SlotUsage> {
     edges.sort_unstable();
     let mut now = 0;
     let between = edges.windows(2).map(|pair| {
@@ -95,29 +115,44 @@ pub(super) fn slot_usage<'a>(
     between.filter(|held| held.slots > 0 && held.from_us < held.to_us).collect()
 }
 
+/// Returns the number of slots that the leader granted to the nodes of `fault` before it noticed their loss. Grants are
+/// not visible outside the cluster, so this counts the slots that became free in that time and then stayed unused for
+/// longer than an election takes.
+fn slots_granted_to_lost_node(usage: &[SlotUsage], fault: &Fault) -> u64 {
+    let peak = |from_us: u64, to_us: u64| {
+        let later = &usage[usage.partition_point(|span| span.to_us <= from_us)..];
+        later.iter().take_while(|span| span.from_us <= to_us).map(|span| span.slots).max().unwrap_or(0)
+    };
+    let before = peak(fault.from_us, fault.from_us);
+    before.saturating_sub(peak(fault.from_us + LOSS_DETECTION_US, fault.from_us + LEASE_US))
+}
+
 /// Returns the earliest time at which the cluster can release the concurrency slot of the upstream request `call`. This
-/// is the time at which the request ended, or later if its node had a fault at that time.
+/// is the time at which the request ended, or later if it was interrupted or its node had a fault.
 fn released_at_us(history: &RunHistory, call: &Arrival) -> u64 {
     let ended_us = call.ended_us.unwrap_or(u64::MAX);
     let Some(op) = call.op.and_then(|op| history.op(op)) else { return ended_us };
     let is_lost = |from_us: u64, to_us: u64| from_us <= ended_us && ended_us <= to_us;
     let of_node = history.faults.iter().filter(|fault| fault.nodes.contains(&op.node));
     let lost = of_node.filter(|fault| is_lost(fault.from_us, fault.to_us.unwrap_or(u64::MAX)));
-    let known_us = lost.map(|fault| {
-        let after_us = match (fault.nemesis == POWER_LOSS, fault.nodes.len() as u64 > history.header.nodes / 2) {
-            (false, _) => REPORT_DELAY_US,
-            (true, false) => REPORT_DELAY_US + REQUEST_MS_MAX * 1_000,
-            (true, true) => LEASE_US + REQUEST_MS_MAX * 1_000,
-        };
-        fault.to_us.unwrap_or(u64::MAX).saturating_add(after_us)
-    });
-    known_us.max().unwrap_or(ended_us)
+    let grace_us = if call.closed_early { CANCEL_GRACE_US } else { 0 };
+    lost.map(|fault| returned_at_us(history, fault)).max().unwrap_or(ended_us.saturating_add(grace_us))
+}
+
+/// Returns the time at which the cluster gets back the slots that the nodes of `fault` held.
+fn returned_at_us(history: &RunHistory, fault: &Fault) -> u64 {
+    let after_us = match (fault.nemesis == POWER_LOSS, fault.nodes.len() as u64 > history.header.nodes / 2) {
+        (false, _) => REPORT_DELAY_US,
+        (true, false) => REPORT_DELAY_US + REQUEST_MS_MAX * 1_000,
+        (true, true) => LEASE_US + REQUEST_MS_MAX * 1_000,
+    };
+    fault.to_us.unwrap_or(u64::MAX).saturating_add(after_us)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Call, Chat, ChatResponse, Fault, Op, Outcome, Value};
+    use crate::history::{Call, Chat, ChatResponse, Op, Outcome, Value};
 
     /// Builds a history with one upstream request per time span. Each belongs to an operation on node 1 that did not
     /// queue and took `way_us` to arrive.
@@ -168,7 +203,30 @@ mod tests {
         assert_eq!(taken(&history, 2), [(10, 100 + REPORT_DELAY_US + REQUEST_MS_MAX * 1_000, 1)]);
         history.header.nodes = 1;
         assert_eq!(taken(&history, 2), [(10, 100 + LEASE_US + REQUEST_MS_MAX * 1_000, 1)]);
-        history.faults[0].nodes = vec![2];
+        (history.faults[0].nodes, history.faults[0].from_us) = (vec![2], 5);
         assert_eq!(taken(&history, 2), [(10, 40, 1)]);
+    }
+
+    #[test]
+    fn an_interrupted_request_keeps_its_slot_for_the_grace_period() {
+        let mut history = history(0, &[(10, 40)]);
+        history.arrivals[0].1.closed_early = true;
+        assert_eq!(taken(&history, 2), [(10, 40 + CANCEL_GRACE_US, 1)]);
+    }
+
+    #[test]
+    fn only_a_slot_that_is_freed_before_a_loss_is_noticed_can_go_to_the_lost_node() {
+        const S: u64 = 1_000_000;
+        // Node 2 is lost from 10 to 20 s. Returns the number of used slots at 15 s.
+        let used = |calls: &[(u64, u64)]| {
+            let mut history = history(0, calls);
+            history.faults = vec![Fault { nodes: vec![2], from_us: 10 * S, to_us: Some(20 * S), ..Fault::default() }];
+            let spans = taken(&history, 2);
+            spans.iter().find(|(from_us, to_us, _)| (*from_us..*to_us).contains(&(15 * S))).map(|span| span.2)
+        };
+        let running = (S, 30 * S);
+        assert_eq!(used(&[running, (S, 10 * S + S / 2)]), Some(2));
+        assert_eq!(used(&[running, (S, 11 * S)]), Some(1), "the leader knew of the loss");
+        assert_eq!(used(&[running, (S, 10 * S + S / 2), (12 * S, 14 * S)]), Some(1), "another node got the slot");
     }
 }

@@ -5,7 +5,8 @@
 //! tokens are served in addition, so a share can exceed 100%. Urgent requests demand less than the capacity and have
 //! the highest priority, so all of them must be served.
 //!
-//! Requests to a node that is affected by a fault are not expected to succeed and do not count.
+//! Requests to a node that is affected by a fault, or that started without access to the API keys, are not expected to
+//! succeed and do not count.
 
 use super::concurrency_usage::{BaseLatency, slot_usage};
 use crate::db::PROMPT_TOKENS;
@@ -221,9 +222,12 @@ impl<'a> Demand<'a> {
         let mut ops = Vec::new();
         let mut waits = Vec::new();
         let until_us = history.stage_start_us("mend").unwrap_or(u64::MAX);
+        let without_keys = history.periods_without_keys();
+        let lacks_keys =
+            |op: &Op| without_keys.iter().any(|(node, period)| *node == op.node && period.contains(&op.invoked_us));
         for op in history.ops.iter().take_while(|op| op.invoked_us < until_us) {
             let (Call::Chat(chat), Some(ended_us)) = (&op.call, op.ended_us) else { continue };
-            if !limits.applies_to(chat) || history.had_fault(op.node, op.invoked_us, ended_us) {
+            if !limits.applies_to(chat) || history.had_fault(op.node, op.invoked_us, ended_us) || lacks_keys(op) {
                 continue;
             }
             ops.push((op, chat));
@@ -253,7 +257,7 @@ fn merge_spans(mut spans: Vec<(u64, u64)>, gap_us: u64) -> Vec<(u64, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{ChatResponse, Header, Outcome, Pool, Value};
+    use crate::history::{ChatResponse, Fault, Header, Outcome, POSTGRES_EMPTY, Pool, REPLACE, Value};
 
     const S: u64 = 1_000_000;
     const REFUSED: &str = "429 rate_limit_exceeded";
@@ -309,6 +313,25 @@ mod tests {
         assert_eq!(percent(&history, Kind::Requests, (0, 10 * S)), Some(0));
         assert_eq!(percent(&history, Kind::Requests, (0, 3 * S)), None, "too short");
         assert_eq!(percent(&history, Kind::Requests, (5 * S, 20 * S)), None, "there is no demand after 11 s");
+    }
+
+    #[test]
+    fn a_node_is_excused_only_while_it_cannot_know_any_key() {
+        // Node 2 is back at 3 s, but rejects the urgent requests that it gets at 4 and 4.5 s.
+        let mut calls: Vec<_> = (0..22).map(|at| (1, 0, Some((at * S / 2, at * S / 2 + 1)))).collect();
+        (calls[8], calls[9]) = ((2, 0, None), (2, 0, None));
+        calls.push((1, 5, None));
+        let served = |nemesis: &str, outage: &str, outage_ends_us| {
+            let mut history = history(Pool { rps: 10, ..Pool::default() }, &calls);
+            let fault =
+                |nemesis: &str, nodes, to_us| Fault { nemesis: nemesis.into(), nodes, to_us, ..Fault::default() };
+            history.faults = vec![fault(nemesis, vec![2], Some(3 * S)), fault(outage, vec![], Some(outage_ends_us))];
+            percent(&history, Kind::Urgent, (0, 11 * S))
+        };
+        assert_eq!(served(REPLACE, "postgres-kill", 5 * S), Some(100));
+        assert_eq!(served("kill", POSTGRES_EMPTY, 5 * S), Some(100));
+        assert_eq!(served("kill", "postgres-kill", 5 * S), Some(91), "the node has a snapshot of the keys");
+        assert_eq!(served(REPLACE, "postgres-kill", S), Some(91), "the database was back before the node");
     }
 
     #[test]

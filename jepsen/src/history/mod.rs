@@ -13,7 +13,7 @@ pub(crate) use distance::{Distance, Distances};
 pub(crate) use limits::{Bucket, Limits, Tenant};
 pub(crate) use recovery::{Recovery, ReturnedNode};
 pub(crate) use run_history::{
-    DISTANCE, Fault, MEMBER, Op, Outcome, POWER_LOSS, PROMOTE, Quota, RECOVER, REPLACE, RunHistory,
+    DISTANCE, Fault, MEMBER, Op, Outcome, POSTGRES_EMPTY, POWER_LOSS, PROMOTE, Quota, RECOVER, REPLACE, RunHistory,
 };
 pub(crate) use writer::Recorder;
 

@@ -43,6 +43,12 @@ pub(crate) const PROMOTE: &str = "promote";
 /// The name prefix of the nemeses (fault injectors) that disrupt PostgreSQL.
 const POSTGRES: &str = "postgres";
 
+/// The name of the nemesis that temporarily replaces the PostgreSQL database with an empty one.
+pub(crate) const POSTGRES_EMPTY: &str = "postgres-empty";
+
+/// An upper bound, in microseconds, on the time until a node notices that PostgreSQL is available again.
+const RECONNECT_US: u64 = 1_000_000;
+
 /// An upper bound, in microseconds, on the time until a record in a node's usage journal reaches the database, even
 /// after a database outage.
 const SHIPPING_DELAY_US: u64 = 15_000_000;
@@ -251,6 +257,23 @@ impl RunHistory {
     pub(crate) fn had_fault(&self, node: u64, from_us: u64, to_us: u64) -> bool {
         let of_node = self.faults.iter().filter(|fault| fault.nodes.contains(&node));
         of_node.into_iter().any(|fault| fault.from_us <= to_us && fault.to_us.is_none_or(|over_us| from_us <= over_us))
+    }
+
+    /// Returns the periods in which a node cannot verify any API key, as pairs of node ID and time range. This happens
+    /// if the node starts with an empty disk while PostgreSQL is down, or starts while the database is empty.
+    pub(crate) fn periods_without_keys(&self) -> Vec<(u64, RangeInclusive<u64>)> {
+        let mut periods = Vec::new();
+        for outage in self.faults.iter().filter(|fault| fault.nemesis.starts_with(POSTGRES)) {
+            let during = outage.from_us..=outage.to_us.map_or(u64::MAX, |to_us| to_us + RECONNECT_US);
+            for fault in &self.faults {
+                let has_new_disk = [REPLACE, MEMBER].contains(&fault.nemesis.as_str());
+                let Some(started_us) = fault.to_us.filter(|to_us| during.contains(to_us)) else { continue };
+                if has_new_disk || outage.nemesis == POSTGRES_EMPTY {
+                    periods.extend(fault.nodes.iter().map(|&node| (node, started_us..=*during.end())));
+                }
+            }
+        }
+        periods
     }
 
     /// Returns the periods in which a node's usage records may legitimately be missing, as pairs of node ID and time

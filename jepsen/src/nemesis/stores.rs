@@ -3,6 +3,7 @@
 
 use super::{FaultFuture, Injection, Nemesis, Requirement};
 use crate::db::stores::{Server, postgres_skip_reason, redis_skip_reason};
+use crate::history;
 use crate::rng::Rng;
 use anyhow::Context;
 use rustix::process::Signal;
@@ -29,7 +30,7 @@ pub(super) const POSTGRES_PAUSE: Nemesis = Nemesis {
 
 /// The nemesis that temporarily replaces the PostgreSQL database with an empty one.
 pub(super) const POSTGRES_EMPTY: Nemesis = Nemesis {
-    name: "postgres-empty",
+    name: history::POSTGRES_EMPTY,
     description: "PostgreSQL crashes, restarts empty, and gets its data back up to 5 s later",
     skip_reason: |_| postgres_skip_reason(),
     needs: Requirement::Postgres,
