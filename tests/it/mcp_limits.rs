@@ -105,7 +105,7 @@ async fn limits_and_session_budgets_of_tool_calls_are_exact_on_three_nodes() {
 async fn the_first_call_to_a_server_with_limits_waits_for_an_election() {
     let (_database, mut cluster) = start_cluster().await;
     let agent = Agent::create(&cluster, json!({ "name": "app" })).await;
-    let _server = agent.add_server("limited", json!({ "rpm": 60 })).await;
+    let _server = agent.add_server("limited", json!({ "limits": { "rpm": 60 } })).await;
     // Listing the tools does not create the server's limit counters.
     assert!(!agent.via(0).tools().await.is_empty());
     let leader = cluster.leader().await.unwrap();
