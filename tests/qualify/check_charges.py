@@ -51,7 +51,7 @@ def take_lost_line(evidence: Evidence, receipt: Receipt, remaining: list[Json]) 
         return None
     expected = ("lost", evidence.callers[line.caller].key_id, receipt.target)
     for record in remaining:
-        delay = receipt.started - (record["started_at"] / 1e6 - evidence.clock_offset)
+        delay = receipt.started - evidence.start_of(record)
         if (record["status"], record["key_id"], record["provider"]) == expected and 0 <= delay <= ARRIVAL_SECONDS:
             remaining.remove(record)
             return record
@@ -109,7 +109,7 @@ def lost_attempts(evidence: Evidence) -> Results:
     for record in evidence.reports.usage:
         if record["status"] != "lost":
             continue
-        started = record["started_at"] / 1e6 - evidence.clock_offset
+        started = evidence.start_of(record)
         kills = evidence.faults_during("kill", started, started + IN_FLIGHT_SECONDS)
         was_killed = any(kill.node == nodes.get(request_of(record)) for kill in kills)
         yield OK if was_killed else f"lost without a kill: {record}"

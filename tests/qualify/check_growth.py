@@ -78,7 +78,7 @@ def fastest_tables(first: Sample, last: Sample) -> str:
 def database_growth(evidence: Evidence, since: float, until: float) -> int:
     """Returns the bytes that the requests of a period may add to the database."""
     requests = [request for request in evidence.requests if since <= request.started < until]
-    attempts = sum(since <= r["started_at"] / 1e6 - evidence.clock_offset < until for r in evidence.reports.usage)
+    attempts = sum(since <= evidence.start_of(record) < until for record in evidence.reports.usage)
     stored = sum(request.kind in STORED_KINDS for request in requests)
     per_request = LOG_ENTRY_BYTES + STATISTICS_BYTES
     return USAGE_RECORD_BYTES * attempts + per_request * len(requests) + STORED_OBJECT_BYTES * stored

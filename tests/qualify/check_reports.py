@@ -80,7 +80,7 @@ def write_stalls(evidence: Evidence) -> list[tuple[float, float]]:
     for line in evidence.reports.server_logs:
         if TOTALS_LOCK in line and "slow statement" in line:
             event = json.loads(line)
-            ended = datetime.fromisoformat(event["timestamp"]).timestamp() - evidence.clock_offset
+            ended = evidence.clock.to_monotonic(datetime.fromisoformat(event["timestamp"]).timestamp())
             stalls.append((ended - event["elapsed_secs"], ended))
     return sorted(stalls)
 

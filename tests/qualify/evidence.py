@@ -3,6 +3,8 @@
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+from wall_clock import WallClock
+
 Json = dict[str, Any]
 
 
@@ -170,8 +172,7 @@ class Reports:
 class Evidence:
     started: float = 0.0
     ended: float = 0.0
-    # Add this to a monotonic time to get the Unix time.
-    clock_offset: float = 0.0
+    clock: WallClock = field(default_factory=WallClock)
     teams: dict[str, Team] = field(default_factory=dict)
     callers: dict[str, Caller] = field(default_factory=dict)
     limits: dict[str, Limit] = field(default_factory=dict)
@@ -183,6 +184,10 @@ class Evidence:
     faults: list[Fault] = field(default_factory=list)
     samples: list[Sample] = field(default_factory=list)
     reports: Reports = field(default_factory=Reports)
+
+    def start_of(self, record: Json) -> float:
+        """Returns the monotonic start time of a usage record."""
+        return self.clock.to_monotonic(record["started_at"] / 1e6)
 
     def faults_during(self, kind: str, started: float, ended: float) -> list[Fault]:
         """Returns the overlapping faults whose kind starts with `kind`."""

@@ -30,6 +30,7 @@ from traffic_mix import Traffic
 
 PROGRAMS = ("gatewayd", "gateway", "scripted-upstream")
 SAMPLE_SECONDS = 10
+CLOCK_SECONDS = 0.1
 PROGRESS_SECONDS = 60
 MINUTES_MIN = 4
 
@@ -64,8 +65,9 @@ def drive(state: tenants.Tenants, seconds: float, seed: int, scale: float) -> No
             time.sleep(0.2)
 
     evidence.started = time.monotonic()
-    evidence.clock_offset = time.time() - evidence.started
+    evidence.clock.sample()
     traffic.start()
+    traffic.in_turn(CLOCK_SECONDS, [lambda _: evidence.clock.sample()])
     traffic.in_turn(SAMPLE_SECONDS, [lambda _: evidence.samples.append(collect.sample(state.cluster))])
     traffic.in_turn(PROGRESS_SECONDS, [lambda _: log_progress(evidence)])
     try:
