@@ -582,6 +582,13 @@ async fn a_buyers_request_during_the_sellers_election_waits_for_the_new_leader()
     let served = send(leader).await;
     assert_eq!(served.status, 200, "{}", served.json());
     assert_eq!(send(leader + 1).await.error_code(), "bad_pass", "the other node rejects a replay");
+
+    cluster.nodes[leader % 3].kill9().await.unwrap();
+    let last = &cluster.clients[(leader + 1) % 3];
+    let rejected = last.send(buyer.call(last, &pass, "b", &body, &body)).await.unwrap();
+    assert_eq!(rejected.status, 503, "{}", rejected.json());
+    let message = "The seller's gateway cannot check the request ID right now. Try again in 1 s.";
+    assert_eq!(rejected.json()["error"]["message"], message);
 }
 
 /// In a selling cluster, a slot that a buyer occupies on one node is available to the seller's request on another node.

@@ -226,6 +226,7 @@ fn classify(error: &Error) -> ErrorClass {
         Error::OutcomeUnknown => (StatusCode::CONFLICT, invalid, Some("idempotency_outcome_unknown")),
         Error::KeysUnavailable
         | Error::IdempotencyUnavailable
+        | Error::ReplayCheckUnavailable
         | Error::ResponsesUnavailable
         | Error::BatchesUnavailable { .. }
         | Error::RulesUnavailable

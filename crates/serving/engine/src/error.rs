@@ -177,6 +177,9 @@ pub enum Error {
     /// The cluster cannot currently determine whether another request has already claimed the idempotency key.
     #[error("The gateway cannot check the Idempotency-Key right now. Try again in 1 s.")]
     IdempotencyUnavailable,
+    /// The cluster cannot currently determine whether a marketplace buyer has already used a request ID.
+    #[error("The seller's gateway cannot check the request ID right now. Try again in 1 s.")]
+    ReplayCheckUnavailable,
     /// Stored responses are unavailable.
     #[error("Stored responses are temporarily unavailable. Try again in 1 s.")]
     ResponsesUnavailable,
@@ -434,6 +437,7 @@ impl Error {
             Self::Rejected(Rejection::UpgradePending)
             | Self::KeysUnavailable
             | Self::IdempotencyUnavailable
+            | Self::ReplayCheckUnavailable
             | Self::ResponsesUnavailable
             | Self::BatchesUnavailable { .. }
             | Self::JournalUnavailable

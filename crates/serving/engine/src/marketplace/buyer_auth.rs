@@ -112,7 +112,7 @@ impl BuyerRequest {
     /// for reporting the usage to the marketplace, and a guard that tracks the sale while it runs.
     ///
     /// # Errors
-    /// Returns [`Error::BadPass`] if verification fails, or [`Error::IdempotencyUnavailable`] if the cluster cannot
+    /// Returns [`Error::BadPass`] if verification fails, or [`Error::ReplayCheckUnavailable`] if the cluster cannot
     /// check for a replay, even after the time that a leader election takes.
     pub async fn accept(&self, headers: &HeaderMap, body: &str, own: [u8; 16]) -> Result<(Deal, RunningSale), Error> {
         let Self { member, pass, publication } = self;
@@ -134,7 +134,7 @@ impl BuyerRequest {
             ClaimOutcome::Taken => {
                 return Err(Error::BadPass { reason: "this request ID has already been used".to_owned() });
             }
-            ClaimOutcome::Unavailable => return Err(Error::IdempotencyUnavailable),
+            ClaimOutcome::Unavailable => return Err(Error::ReplayCheckUnavailable),
         }
         let sale = member.sales.start(&publication.pool.as_str().into());
         let proof = json!({ "body": body, "at_s": signed_request.at_s, "signature": signature });
