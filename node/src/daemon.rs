@@ -158,10 +158,7 @@ fn run(plan: StartupPlan, commit: Option<&'static str>) -> Result<ExitCode, Vec<
     }
     let files_max = base::os::raise_open_file_limit();
     let threads = CoreThreads::start().context("failed to start the connection threads").map_err(format_error_chain)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .thread_name("gatewayd")
-        .build()
+    let runtime = jobs::blocking::build_runtime(tokio::runtime::Builder::new_multi_thread().thread_name("gatewayd"))
         .context("failed to start the async runtime")
         .map_err(format_error_chain)?;
     // Boxing prevents tokio from compiling the whole future once for each of its blocking strategies.

@@ -1,6 +1,23 @@
 //! Runs calls that wait for a disk or a child process without stalling the other tasks of an async thread.
 
-use tokio::runtime::{Handle, RuntimeFlavor};
+use std::io;
+use std::time::Duration;
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
+
+/// The time after which an idle thread of the blocking pool exits.
+///
+/// Tokio wakes idle threads in turn, so a pool keeps as many threads as it gets tasks in this time. With Tokio's default
+/// of 10 s, ordinary traffic would keep every thread that a burst has started, and each thread holds several megabytes
+/// in the allocator (decision 0071).
+const IDLE_THREAD_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// Builds a runtime for a long-running process. It has I/O and timers, and its blocking pool shrinks after a burst.
+///
+/// # Errors
+/// Returns an error if the operating system cannot provide the runtime's resources.
+pub fn build_runtime(builder: &mut Builder) -> io::Result<Runtime> {
+    builder.enable_all().thread_keep_alive(IDLE_THREAD_TIMEOUT).build()
+}
 
 /// Runs `work` on Tokio's blocking thread pool and returns its result. The work completes even if the future is
 /// dropped. If `work` panics, the panic is propagated to the caller.

@@ -145,3 +145,30 @@ async fn other_tasks_run_while_the_only_worker_blocks_in_place() {
     });
     assert_eq!(waits.await.unwrap(), Ok(()));
 }
+
+#[test]
+fn the_blocking_pool_shrinks_after_a_burst_while_work_continues() {
+    const BURST: u32 = 64;
+    let threads = Arc::new(AtomicU32::new(0));
+    let (started, stopped) = (threads.clone(), threads.clone());
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.on_thread_start(move || _ = started.fetch_add(1, SeqCst));
+    builder.on_thread_stop(move || _ = stopped.fetch_sub(1, SeqCst));
+    blocking::build_runtime(&mut builder).unwrap().block_on(async {
+        let all_running = Arc::new(std::sync::Barrier::new(BURST as usize));
+        let mut burst = tokio::task::JoinSet::new();
+        for _ in 0..BURST {
+            let all_running = all_running.clone();
+            burst.spawn(blocking::run(move || _ = all_running.wait()));
+        }
+        burst.join_all().await;
+
+        let steady_work = async {
+            while threads.load(SeqCst) > BURST / 4 {
+                blocking::run(|| ()).await;
+                sleep(TICK).await;
+            }
+        };
+        assert!(timeout(PATIENCE, steady_work).await.is_ok(), "{} threads remain", threads.load(SeqCst));
+    });
+}

@@ -5,6 +5,7 @@
 //! can carry the requests of many clients, so it is served by all threads of the node's main runtime. The main runtime
 //! also serves everything that does not call a model.
 
+use jobs::blocking::build_runtime;
 use std::cell::Cell;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -62,8 +63,7 @@ impl CoreThreads {
         let stop = CancellationToken::new();
         let (running, ended) = mpsc::channel();
         let start = |number: usize| {
-            let runtime =
-                Builder::new_current_thread().enable_all().global_queue_interval(GLOBAL_QUEUE_INTERVAL).build()?;
+            let runtime = build_runtime(Builder::new_current_thread().global_queue_interval(GLOBAL_QUEUE_INTERVAL))?;
             let core = Core { runtime: runtime.handle().clone(), connections: AtomicUsize::new(0) };
             let stopped = stop.clone();
             let running = running.clone();
