@@ -150,7 +150,8 @@ async fn other_tasks_run_while_the_only_worker_blocks_in_place() {
 fn the_blocking_pool_shrinks_after_a_burst_while_work_continues() {
     const BURST: u32 = 64;
     let threads = Arc::new(AtomicU32::new(0));
-    let (started, stopped) = (threads.clone(), threads.clone());
+    let started = threads.clone();
+    let stopped = threads.clone();
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.on_thread_start(move || _ = started.fetch_add(1, SeqCst));
     builder.on_thread_stop(move || _ = stopped.fetch_sub(1, SeqCst));
