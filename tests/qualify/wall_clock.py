@@ -7,7 +7,7 @@ import math
 import time
 from dataclasses import dataclass, field
 
-# A smaller change of the offset is a delay between the readings of the two clocks.
+# Smaller changes of the offset are ignored, because the two clocks are not read at exactly the same time.
 STEP_SECONDS_MIN = 0.05
 
 
