@@ -8,17 +8,21 @@
 //! `ledger::policy`.
 
 mod entry_split;
+mod inbox;
 mod pipeline;
+
+pub(crate) use inbox::{LeaderInbox, PROPOSE_TIMEOUT};
 
 use crate::group::{ConsensusError, Group, Leadership, Role};
 use crate::ledger_time::LedgerTime;
-use crate::network::{LeaderConnection, ReplyRoutes, propose};
+use crate::network::{LeaderConnection, propose};
 use crate::replica::Replica;
 use crate::state_machine::Machine;
 use crate::store::MAX_PAYLOAD_BYTES;
 use base::clock;
 use entry_split::PartOutcomes;
 use futures_util::future::BoxFuture;
+use inbox::{Message, OutcomeSender};
 use ledger::entry::{ApplyResult, Entry, LogPos, NodeMessage, Op, Outcome, Reply};
 use ledger::model::NodeId;
 use ledger::policy::{Config, Plan, Policy};
@@ -29,7 +33,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 /// The maximum number of messages from nodes (usage reports and capacity requests) that the leader batches into one
@@ -48,7 +52,8 @@ const IDLE_SLEEP: Duration = Duration::from_secs(1);
 /// have been applied and whether to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// This node is not the leader, and no operation was applied. The caller should retry with the leader.
+    /// This node is not the leader, or is a leader that cannot commit. No operation was applied, so the caller can
+    /// retry.
     #[error("this node is not the leader")]
     NotLeader {
         /// The current leader, if known.
@@ -81,51 +86,6 @@ impl fmt::Debug for Leader {
     }
 }
 
-enum Message {
-    Contact(Box<NodeMessage>),
-    Ops(Vec<Op>, OutcomeSender),
-}
-
-/// The channel on which the leader loop sends a proposer its result: the index of the committed log entry and the
-/// outcome of each proposed operation.
-type OutcomeSender = oneshot::Sender<Result<(u64, Vec<Outcome>), ProposeError>>;
-
-/// The leader loop's inbox. It receives this node's messages, and also other nodes' messages while this node is the
-/// leader.
-#[derive(Clone)]
-pub(crate) struct LeaderInbox {
-    inbox: mpsc::UnboundedSender<Message>,
-    routes: ReplyRoutes,
-    leadership: watch::Receiver<Leadership>,
-}
-
-impl fmt::Debug for LeaderInbox {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LeaderInbox").finish_non_exhaustive()
-    }
-}
-
-impl LeaderInbox {
-    pub(crate) fn is_leader(&self) -> bool {
-        self.leadership.borrow().is_leader
-    }
-
-    pub(crate) fn routes(&self) -> &ReplyRoutes {
-        &self.routes
-    }
-
-    pub(crate) fn send_message(&self, contact: NodeMessage) {
-        // The loop runs until the process exits, so a send error can be ignored.
-        let _ = self.inbox.send(Message::Contact(Box::new(contact)));
-    }
-
-    pub(crate) async fn propose(&self, ops: Vec<Op>) -> Result<(u64, Vec<Outcome>), ProposeError> {
-        let (sender, outcome) = oneshot::channel();
-        let _ = self.inbox.send(Message::Ops(ops, sender));
-        outcome.await.unwrap_or(Err(ProposeError::Indeterminate))
-    }
-}
-
 /// A callback that receives the leader's replies to this node.
 pub type OnReply = Box<dyn Fn(Reply) + Send + Sync>;
 
@@ -142,17 +102,16 @@ impl Leader {
     pub fn start(group: Group<Replica>, config: Config, on_reply: OnReply) -> Self {
         let clock = group.with_machine(Replica::clock);
         let on_reply = Arc::new(on_reply);
-        let (inbox, messages) = mpsc::unbounded_channel();
+        let (leader_inbox, messages) = LeaderInbox::new(group.leadership());
         let (depths, waiting) = watch::channel(Vec::new());
         let inversion_us_max = Arc::new(AtomicU64::new(0));
-        let leader_inbox = LeaderInbox { inbox, routes: ReplyRoutes::default(), leadership: group.leadership() };
         let finder = group.clone();
         let find = Arc::new(move |node| finder.member_address(node));
         let connection =
             LeaderConnection::start(group.jobs(), group.dialer().clone(), find, group.leadership(), on_reply.clone());
         let rounds = LeaderLoop {
             leadership: group.leadership(),
-            routes: leader_inbox.routes.clone(),
+            inbox: leader_inbox.clone(),
             group: group.clone(),
             policy: Policy::new(config),
             clock: clock.clone(),
@@ -197,7 +156,7 @@ impl Leader {
             if let Some(reason) = self.group.watch_fatal_error().borrow().clone() {
                 return Err(ProposeError::Stopped(reason));
             }
-            let leadership = *self.leader_inbox.leadership.borrow();
+            let leadership = self.leader_inbox.leadership();
             let elsewhere = leadership.leader.filter(|_| !leadership.is_leader);
             let Some((leader, address)) =
                 elsewhere.and_then(|leader| Some((leader, self.group.member_address(leader)?)))
@@ -265,7 +224,7 @@ impl Leader {
 /// The state of the leader loop, the task that turns the nodes' messages and proposals into log entries while this node
 /// is the leader.
 struct LeaderLoop {
-    routes: ReplyRoutes,
+    inbox: LeaderInbox,
     group: Group<Replica>,
     leadership: watch::Receiver<Leadership>,
     policy: Policy,
@@ -297,6 +256,7 @@ struct PendingOps {
 impl LeaderLoop {
     async fn run(mut self) {
         while let Some((contacts, proposals)) = self.next_batch().await {
+            self.inbox.record_round();
             self.run_round(contacts, proposals).await;
         }
     }
@@ -501,7 +461,7 @@ impl LeaderLoop {
         let own = self.group.identity().node_id;
         // Remote replies go first, so that they travel while this node handles its own.
         let (own, others): (Vec<_>, Vec<_>) = replies.into_iter().partition(|reply| reply.lease_id.node.0 == own);
-        others.iter().for_each(|reply| self.routes.send(reply));
+        others.iter().for_each(|reply| self.inbox.routes().send(reply));
         own.into_iter().for_each(|reply| (self.on_reply)(reply));
         let result = result.map_err(|error| {
             tracing::warn!(%error, "failed to commit a log entry");

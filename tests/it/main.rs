@@ -80,6 +80,7 @@ mod invariants;
 mod large_requests;
 mod limits;
 mod linearizable_limits;
+mod lost_majority;
 mod malformed_data;
 mod managed_stores;
 mod manual;

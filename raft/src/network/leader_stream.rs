@@ -22,7 +22,7 @@ use super::MESSAGE_BYTES_MAX;
 use super::dialer::{Dialer, Lane, was_not_sent};
 use super::server::PeerService;
 use crate::group::Leadership;
-use crate::leader::{OnReply, ProposeError};
+use crate::leader::{OnReply, PROPOSE_TIMEOUT, ProposeError};
 use crate::types::NodeId;
 
 /// The maximum number of outgoing messages that are queued on one stream between a node and the leader. If the
@@ -35,9 +35,6 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 /// The timeout for opening the stream to the leader, excluding network time. An allowance based on the measured
 /// round-trip time is added for each attempt.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The timeout for a proposal that is forwarded to the leader.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The channels on which the leader sends replies to connected nodes, keyed by node ID. Clones share the map.
 #[derive(Clone, Debug, Default)]
