@@ -209,6 +209,8 @@ impl PostgresServer {
         for setting in ["listen_addresses=127.0.0.1", "unix_socket_directories=", "fsync=off", "shared_buffers=16MB"] {
             command.args(["-c", setting]);
         }
+        // Keep shared memory in the data directory. A killed server would otherwise leave it behind in `/dev/shm`.
+        command.args(["-c", "dynamic_shared_memory_type=mmap"]);
         self.child = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
         let ready = || self.client("pg_isready").stdout(Stdio::null()).status().is_ok_and(|status| status.success());
         wait_until("PostgreSQL", ready)
