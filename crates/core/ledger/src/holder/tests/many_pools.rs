@@ -17,6 +17,8 @@ const TURN_US: u64 = 10_000_000;
 const MARK_EVERY: u64 = 64;
 
 fn cpu_ns() -> u64 {
+    // The kernel updates the figure only at a timer tick or when the scheduler runs.
+    std::thread::yield_now();
     let times = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
     times.split(' ').next().unwrap().parse().unwrap()
 }
@@ -140,8 +142,10 @@ fn modes_for_ten_times_as_many_pools_cost_ten_times_as_much() {
         assert!(node.apply(ops).iter().all(|outcome| *outcome == Outcome::Done));
         cpu_ns() - began
     };
-    let few = (0..10).map(|_| cost(1_000)).sum::<u64>();
-    let many = cost(10_000);
+    // Other load on the machine can only add time, so the fastest of several runs is the most accurate.
+    let fastest = |pools: u32| (0..5).map(|_| cost(pools)).min().unwrap();
+    let few = 10 * fastest(1_000);
+    let many = fastest(10_000);
     assert!(many < 5 * few, "timing bound missed: {few} ns for ten times 1,000 pools, {many} ns for 10,000");
 }
 
