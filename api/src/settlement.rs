@@ -452,8 +452,8 @@ fn classify_call_end(passed: GateStatus, ending: &CallEnding, target: &Target) -
     })
 }
 
-/// Settles the admission permit with the actual usage `used` after waiting for `grace`. The delay keeps the capacity
-/// reserved until the upstream has noticed that the gateway disconnected.
+/// Settles the admission permit of a canceled call with the known usage `used`, after waiting for `grace`. The delay
+/// keeps the capacity reserved until the upstream has noticed that the gateway disconnected.
 fn settle_after_grace(admitted: AdmissionPermit, used: Spend, grace: Duration) {
     match Handle::try_current() {
         Ok(runtime) if !grace.is_zero() => {
@@ -463,9 +463,9 @@ fn settle_after_grace(admitted: AdmissionPermit, used: Spend, grace: Duration) {
             }
             runtime.spawn(async move {
                 tokio::time::sleep(grace).await;
-                admitted.settle(used);
+                admitted.settle_canceled(used);
             });
         }
-        _ => admitted.settle(used),
+        _ => admitted.settle_canceled(used),
     }
 }

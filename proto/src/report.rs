@@ -171,14 +171,15 @@ impl From<&ReservationEnd> for pb::End {
             requests: end.requests,
             extra_tokens,
             output_tokens,
+            forfeited_tokens: end.forfeited_tokens,
         }
     }
 }
 
 impl From<pb::End> for ReservationEnd {
     fn from(end: pb::End) -> Self {
-        let pb::End { seq, used, cost_nano_usd, requests, extra_tokens, output_tokens } = end;
+        let pb::End { seq, used, cost_nano_usd, requests, extra_tokens, output_tokens, forfeited_tokens } = end;
         let used = used.map(|tokens| Spend { tokens, cost_nano_usd, extra_tokens, output_tokens });
-        Self { seq, used, requests }
+        Self { seq, used, requests, forfeited_tokens }
     }
 }

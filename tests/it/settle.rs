@@ -55,6 +55,31 @@ async fn a_mid_stream_disconnect_closes_the_upstream_and_releases_the_permit() {
     assert_no_leaked_capacity(&app).await;
 }
 
+/// The provider may have generated more than the gateway read, so a refund could exceed the rate limit.
+#[tokio::test]
+async fn a_canceled_stream_keeps_its_reservation_in_rate_limits_but_not_in_quotas() {
+    const DAY: u64 = 100_000;
+    let app = app().pool("m", |pool| pool).set("upstream.cancel_grace_ms", 10).start().await.unwrap();
+    let key = |name: &str| json!({"name": name, "tpm": 1_000, "burst_tokens": 1_000, "tokens_per_day": DAY});
+    let finisher = client_with(&app, key("finisher")).await;
+    let canceler = client_with(&app, key("canceler")).await;
+    let large = sized_body("m", "x", 900);
+    app.upstream.set(Reply { act: ReplyAction::HangAfter { chunks: 1 }, ..Reply::tokens(5) });
+    let mut stream = canceler.open_stream(&large, &[]).await.unwrap();
+    stream.next().await.unwrap().unwrap();
+    let id = stream.headers()["x-request-id"].to_str().unwrap().to_owned();
+    drop(stream);
+    let charged = usage_row_for(&app.client, &id).await["charged_tokens"].as_u64().unwrap();
+    app.upstream.set(Reply::tokens(1));
+    assert_eq!(finisher.chat(&large).await.unwrap().status, 200);
+    tokio::time::sleep(SLICE_IDLE_TIMEOUT).await;
+
+    assert_eq!(finisher.chat(&large).await.unwrap().status, 200);
+    assert_eq!(canceler.chat(&large).await.unwrap().error_code(), "rate_limit_exceeded");
+    let small = canceler.chat(&sized_body("m", "x", 50)).await.unwrap();
+    assert_eq!(small.header("x-tokligence-quota-remaining"), (DAY - charged - 50).to_string());
+}
+
 /// The gateway's token count is an estimate. Here it counts each five-byte word as five tokens.
 #[tokio::test]
 async fn an_interrupted_response_is_charged_at_most_its_allowance() {

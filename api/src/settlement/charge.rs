@@ -14,7 +14,6 @@ use engine::routing::Target;
 use engine::send_gate::GateStatus;
 use gateway_config::prices::{BillingTerms, Charge};
 use ledger::model::Spend;
-use std::time::Duration;
 use store::usage::decisions::{AttemptDetails, AttemptEnd, CallDetails, Decision, LogUsage, Outcome};
 use store::usage::{BillingDetails, IncompleteReason, Intent, OpenAttempt, SettledAttempt, Status};
 
@@ -85,8 +84,10 @@ impl Call {
             tracing::error!(request_id = %call.request, %cause, "failed to write to the usage journal; after a restart, this request will be charged its full \
                 reservation");
         }
-        if let Some(admitted) = admitted {
-            settle_after_grace(admitted, used, self.release_delay(ending));
+        match admitted {
+            Some(admitted) if self.was_canceled(ending) => settle_after_grace(admitted, used, self.cancel_grace),
+            Some(admitted) => admitted.settle(used),
+            None => {}
         }
         self.record_metrics(&usage, status, http_status);
     }
@@ -121,16 +122,14 @@ impl Call {
         });
     }
 
-    /// Returns how long to keep the call's capacity reserved after the call ends. An upstream keeps working until it
-    /// notices that the gateway has disconnected, so releasing the capacity immediately could exceed its concurrency
-    /// limit.
-    fn release_delay(&self, ending: &CallEnding) -> Duration {
-        let has_stopped = match ending {
-            CallEnding::Completed { .. } => true,
-            CallEnding::Unread => !self.terms.deal.as_ref().is_some_and(Deal::was_preempted),
-            CallEnding::Interrupted { by, .. } | CallEnding::Unknown { by } => *by == InterruptSource::Upstream,
-        };
-        if has_stopped { Duration::ZERO } else { self.cancel_grace }
+    /// Returns whether the gateway disconnected from the upstream. An upstream keeps working until it notices, so
+    /// releasing the call's permit or its unused tokens right away could exceed the upstream's limits.
+    fn was_canceled(&self, ending: &CallEnding) -> bool {
+        match ending {
+            CallEnding::Completed { .. } => false,
+            CallEnding::Unread => self.terms.deal.as_ref().is_some_and(Deal::was_preempted),
+            CallEnding::Interrupted { by, .. } | CallEnding::Unknown { by } => *by != InterruptSource::Upstream,
+        }
     }
 
     /// Adds the call's tokens to the metrics. If this call is the request's final attempt, also counts the request's

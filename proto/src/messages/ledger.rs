@@ -873,6 +873,9 @@ pub struct End {
     /// The output tokens included in `used`. Zero below cluster level 5.
     #[prost(uint64, tag = "6")]
     pub output_tokens: u64,
+    /// Tokens charged to rate limits in addition to `used`, for canceled requests. Zero below cluster level 7.
+    #[prost(uint64, tag = "7")]
+    pub forfeited_tokens: u64,
 }
 /// A token bucket's rate, as an exact fraction, and its burst capacity.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

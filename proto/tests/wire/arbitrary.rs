@@ -198,11 +198,8 @@ fn caller_amounts() -> impl Strategy<Value = CallerAmounts> {
 }
 
 fn report() -> impl Strategy<Value = Report> {
-    let end = (number(), option::of(spend()), number()).prop_map(|(seq, used, requests)| ReservationEnd {
-        seq,
-        used,
-        requests,
-    });
+    let end = (number(), option::of(spend()), number(), number())
+        .prop_map(|(seq, used, requests, forfeited_tokens)| ReservationEnd { seq, used, requests, forfeited_tokens });
     let shares = vec((pool(), number()), 0..3);
     let reduction = (number(), caller_amounts(), number());
     let lowered = vec(reduction.prop_map(|(seq, amounts, overrun)| SliceReduction { seq, amounts, overrun }), 0..3);

@@ -55,7 +55,7 @@ pub(crate) fn per_request() -> [Entry; 2] {
         oldest_slot: 12_345,
         ..PoolReport::default()
     }];
-    let ends = vec![ReservationEnd { seq: 4_004, used: Some(Spend::tokens(950)), requests: 0 }];
+    let ends = vec![ReservationEnd { seq: 4_004, used: Some(Spend::tokens(950)), requests: 0, forfeited_tokens: 0 }];
     let report = Report { pools, absorbed: vec![4_004], ends, low: 4_005, ..Report::default() };
     [one(reserve(vec![tenant(ScopeKind::Key, 0x10)])), one(Op::Contact { who: who(), report })]
 }
@@ -98,9 +98,9 @@ fn report() -> Report {
         oldest_slot: 12_340,
     };
     let ends = vec![
-        ReservationEnd { seq: 4_001, used: Some(Spend::tokens(300)), requests: 0 },
-        ReservationEnd { seq: 4_002, used: Some(Spend::tokens(0)), requests: 0 },
-        ReservationEnd { seq: 4_003, used: None, requests: 0 },
+        ReservationEnd { seq: 4_001, used: Some(Spend::tokens(300)), requests: 0, forfeited_tokens: 0 },
+        ReservationEnd { seq: 4_002, used: Some(Spend::tokens(0)), requests: 0, forfeited_tokens: 0 },
+        ReservationEnd { seq: 4_003, used: None, requests: 0, forfeited_tokens: 0 },
     ];
     let pools = vec![first, PoolReport { pool: PoolId(u32::MAX), ..PoolReport::default() }];
     Report { pools, absorbed: vec![3_999, 4_000, u64::MAX], ends, low: 3_998, ..Report::default() }
@@ -115,7 +115,7 @@ fn later() -> Vec<Entry> {
     let quotas = quotas.with(QuotaWindow::Month.budget(), Some(QuotaLimit::hard(20_000_000_000)));
     let budgeted = TenantLimits { quotas, ..tenant(ScopeKind::Key, 0x60) };
     let spent = Spend { tokens: 950, cost_nano_usd: 11_000_000, ..Spend::default() };
-    let ends = vec![ReservationEnd { seq: 4_004, used: Some(spent), requests: 0 }];
+    let ends = vec![ReservationEnd { seq: 4_004, used: Some(spent), requests: 0, forfeited_tokens: 0 }];
     let probe = ProbeId { node: NodeId(3), incarnation: Incarnation(77), number: 12 };
     let lendable = TenantLimits { requests: None, tokens: None, concurrent: None, ..tenant(ScopeKind::Key, 0x70) };
     let lowered = vec![SliceReduction { seq: 4_006, amounts: CallerAmounts::tokens(70_000), overrun: 0 }];
@@ -130,7 +130,7 @@ fn later() -> Vec<Entry> {
     };
     let of_slice = Report {
         lowered: vec![SliceReduction { seq: 4_008, amounts: of_caller, overrun: 7_000 }],
-        ends: vec![ReservationEnd { seq: 4_009, used: Some(spent), requests: 31 }],
+        ends: vec![ReservationEnd { seq: 4_009, used: Some(spent), requests: 31, forfeited_tokens: 0 }],
         ..Report::default()
     };
     let every_quota = QuotaKind::ALL.into_iter().zip(1_u64..).fold(Quotas::default(), |quotas, (kind, number)| {
@@ -251,7 +251,7 @@ fn apart() -> Vec<Op> {
         refunds: vec![Refund { slot: 12_347, units: [0, 0, 31, 41] }],
         ..PoolReport::default()
     }];
-    let ends = vec![ReservationEnd { seq: 4_010, used: Some(spend), requests: 0 }];
+    let ends = vec![ReservationEnd { seq: 4_010, used: Some(spend), requests: 0, forfeited_tokens: 0 }];
     vec![
         Op::SetPool { name: "claude".into(), limits, request_us_max: 600_000_000 },
         Op::Grant { who: who(), pool: PoolId(2), amounts: Amounts::new([0, 0, 5_000, 700], 0) },

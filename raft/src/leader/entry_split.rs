@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn every_entry_fits_and_no_operation_is_lost_or_reordered() {
         let ends = (0..20_000)
-            .map(|seq| ReservationEnd { seq, used: Some(Spend::tokens(seq)), requests: 0 })
+            .map(|seq| ReservationEnd { seq, used: Some(Spend::tokens(seq)), requests: 0, forfeited_tokens: 0 })
             .collect::<Vec<_>>();
         let report = Report { ends: ends.clone(), low: 20_000, ..Report::default() };
         let mut ops: Vec<Op> = (0..2_000).map(|number| set(format!("{number}-{}", "n".repeat(90)))).collect();

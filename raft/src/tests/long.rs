@@ -65,8 +65,9 @@ async fn a_report_of_any_length_is_applied() {
     let up = Op::NodeUp { node: NodeId(1), boot_id: "boot".into(), life: 1 };
     let outcomes = propose(&leader, vec![up]).await;
     let [Outcome::Up(incarnation)] = outcomes[..] else { panic!("{outcomes:?}") };
-    let ends: Vec<ReservationEnd> =
-        (0..30_000).map(|seq| ReservationEnd { seq, used: Some(Spend::tokens(seq)), requests: 0 }).collect();
+    let ends: Vec<ReservationEnd> = (0..30_000)
+        .map(|seq| ReservationEnd { seq, used: Some(Spend::tokens(seq)), requests: 0, forfeited_tokens: 0 })
+        .collect();
     let before = leader.group().applied_index();
     leader.send_message(contact(incarnation, Report { ends, low: 30_000, ..Report::default() }));
     let answered = async {

@@ -98,8 +98,11 @@ impl Rig {
             QueuedRequest { seq: self.seq, request, waited_us: 0 }
         });
         let queued: Vec<QueuedRequest> = queued.collect();
-        let ends =
-            self.ended.iter().map(|&seq| ReservationEnd { seq, used: Some(Spend::tokens(500)), requests: 0 }).collect();
+        let ends = self
+            .ended
+            .iter()
+            .map(|&seq| ReservationEnd { seq, used: Some(Spend::tokens(500)), requests: 0, forfeited_tokens: 0 })
+            .collect();
         let low = self.ended.first().copied().unwrap_or(self.seq + 1 - BATCH);
         let report = Report { absorbed: self.ended.clone(), ends, low, ..Report::default() };
         self.ended = queued.iter().map(|ask| ask.seq).collect();

@@ -499,4 +499,8 @@ pub struct ReservationEnd {
     /// many of a caller's requests). Always 0 for the reservation of a single request.
     #[serde(skip_serializing_if = "is_zero")]
     pub requests: u64,
+    /// The reserved tokens that canceled requests are not known to have used. Rate limits count them in addition to
+    /// `used`, and quotas do not. Nonzero only from release 4 onward.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub forfeited_tokens: u64,
 }

@@ -129,7 +129,8 @@ pub mod time;
 ///   provider limits and schedules.
 /// - Release 3 adds requests that are larger than the burst size, models that are added at runtime, and provider IDs in
 ///   usage journals.
-/// - Release 4 adds IP allowlists, which nodes on earlier releases would not enforce, and rule (u).
+/// - Release 4 adds IP allowlists, which nodes on earlier releases would not enforce, rule (u), and forfeited
+///   tokens ([`entry::ReservationEnd::forfeited_tokens`]).
 pub const LEVELS: [u32; 4] = [1, 5, 6, 7];
 
 /// The highest cluster feature level that this build supports.

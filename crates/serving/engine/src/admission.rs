@@ -190,6 +190,21 @@ impl AdmissionPermit {
             target_permit.settle(used);
         }
     }
+
+    /// Records the known usage of a request that the gateway canceled. The provider may have generated tokens that the
+    /// gateway never read, so the whole reservation still counts toward rate limits.
+    pub fn settle_canceled(mut self, used: Spend) {
+        // Nodes of earlier releases would refund the reservation, and their ledgers would differ from this node's.
+        if self.ticket.as_ref().is_some_and(|(shared, _)| !shared.has_release(4)) {
+            return self.settle(used);
+        }
+        if let Some((shared, ticket)) = self.ticket.take() {
+            shared.with_state(|state| state.holder.settle_canceled(ticket, used));
+        }
+        if let Some(target_permit) = self.target_permit.take() {
+            target_permit.settle_canceled(used);
+        }
+    }
 }
 
 impl Drop for AdmissionPermit {

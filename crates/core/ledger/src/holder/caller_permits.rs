@@ -29,7 +29,7 @@ impl PermitSlices {
         slice.ack_state.mark_changed();
         if slice.permits == 0 {
             self.0.remove(&seq);
-            ended.push(ReservationEnd { seq, used: None, requests: 0 });
+            ended.push(ReservationEnd { seq, used: None, requests: 0, forfeited_tokens: 0 });
         }
         released
     }

@@ -47,6 +47,9 @@ pub(super) struct Slice {
     reserved: Spend,
     /// The actual usage of the completed requests.
     used: Spend,
+    /// The tokens that canceled requests reserved beyond their part of `used`. They are not available to other
+    /// requests, and the ledger charges them only to rate limits.
+    forfeited: u64,
     /// The tokens that requests used beyond what this slice had reserved for them. They are reported and charged
     /// separately.
     overrun: u64,
@@ -78,6 +81,7 @@ impl Slice {
             low_threshold: amounts.divide(4),
             reserved: Spend::default(),
             used: Spend::default(),
+            forfeited: 0,
             overrun: 0,
             requests: 0,
             running: 0,
@@ -87,9 +91,9 @@ impl Slice {
         }
     }
 
-    /// Returns the usage of the completed requests plus the maximum usage of the running requests.
+    /// Returns the usage of the completed requests plus the maximum usage of the running and canceled requests.
     pub(super) fn committed_usage(&self) -> CallerAmounts {
-        let spend = self.reserved.saturating_add(self.used);
+        let spend = self.reserved.saturating_add(self.used).saturating_add(Spend::tokens(self.forfeited));
         if self.amounts.is_tokens_only() {
             return CallerAmounts::tokens(spend.quota_tokens());
         }
@@ -151,7 +155,7 @@ impl Slice {
         self.running += 1;
     }
 
-    pub(super) fn finish(&mut self, max_usage: Spend, used: Option<Spend>) {
+    pub(super) fn finish(&mut self, max_usage: Spend, used: Option<Spend>, forfeited: u64) {
         self.running = self.running.saturating_sub(1);
         self.reserved = self.reserved.saturating_sub(max_usage);
         let Some(used) = used else {
@@ -159,10 +163,11 @@ impl Slice {
             return;
         };
         self.used = self.used.saturating_add(used);
+        self.forfeited = self.forfeited.saturating_add(forfeited);
         // A retired slice has already returned everything that its requests had not reserved.
         let excess = match self.retired {
             _ if self.amounts.is_tokens_only() => 0,
-            Some(_) => used.tokens.saturating_sub(max_usage.tokens),
+            Some(_) => used.tokens.saturating_add(forfeited).saturating_sub(max_usage.tokens),
             None => self.committed_usage().spend.tokens.saturating_sub(self.amounts.spend.tokens),
         };
         self.overrun = self.overrun.saturating_add(excess);
@@ -199,6 +204,6 @@ impl Slice {
         let is_over = self.retired.is_some() && self.running == 0;
         // Builds at earlier levels do not support a request count.
         let requests = if self.amounts.is_tokens_only() { 0 } else { self.requests };
-        is_over.then_some(ReservationEnd { seq, used: Some(self.used), requests })
+        is_over.then_some(ReservationEnd { seq, used: Some(self.used), requests, forfeited_tokens: self.forfeited })
     }
 }

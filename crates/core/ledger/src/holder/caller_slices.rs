@@ -314,9 +314,15 @@ impl CallerSlices {
     /// Records the actual usage of a completed request in slice `seq`, the advance reservation from which the request
     /// was admitted. `used` is `None` if the request was never sent. Returns `false`, and does nothing, if `seq` is not
     /// one of this node's slices.
-    pub(super) fn finish(&mut self, seq: u64, max_usage: Spend, used: Option<Spend>, urgent: &mut bool) -> bool {
+    pub(super) fn finish(
+        &mut self,
+        seq: u64,
+        max_usage: Spend,
+        (used, forfeited): (Option<Spend>, u64),
+        urgent: &mut bool,
+    ) -> bool {
         let Some(slice) = self.held.get_mut(&seq) else { return false };
-        slice.finish(max_usage, used);
+        slice.finish(max_usage, used, forfeited);
         if slice.tenants.iter().any(|limits| limits.concurrent.is_some())
             && let Some(caller) = self.callers.get_mut(&slice.tenants)
         {
@@ -448,7 +454,7 @@ impl CallerSlices {
         let denied: Vec<(u64, Tenants)> = denied.map(|(seq, slice)| (seq, slice.tenants)).collect();
         for (seq, tenants) in denied {
             // End the reservation in case it was granted after all.
-            self.ended.push(ReservationEnd { seq, used: None, requests: 0 });
+            self.ended.push(ReservationEnd { seq, used: None, requests: 0, forfeited_tokens: 0 });
             let Some(caller) = self.callers.get_mut(&tenants) else { continue };
             if caller.permits.next == Some(seq) {
                 caller.permits.next = None;
@@ -560,7 +566,7 @@ impl CallerSlices {
     /// ended, in case the leader has already granted it.
     fn cancel(&mut self, seq: u64) {
         self.requested.remove(&seq);
-        self.ended.push(ReservationEnd { seq, used: None, requests: 0 });
+        self.ended.push(ReservationEnd { seq, used: None, requests: 0, forfeited_tokens: 0 });
     }
 
     fn retire(&mut self, seq: u64) {

@@ -257,7 +257,7 @@ impl LeaseHolder {
                     // The grant arrived too late to be used. Return it, and queue the request again with a new sequence
                     // number.
                     self.urgent = true;
-                    self.end_reservation(seq, None);
+                    self.release_reservation(seq);
                     let seq = self.assign_seq(id);
                     self.waiting.insert(id, waiting.with_seq(seq));
                     return None;
@@ -271,7 +271,7 @@ impl LeaseHolder {
             }
             LeaderDecision::Rejected { scope, dimension, retry, retry_us } => {
                 self.leave_queue(pool, id);
-                self.end_reservation(seq, None);
+                self.release_reservation(seq);
                 let scope = *scope;
                 let dimension = *dimension;
                 let retry = *retry;
@@ -297,7 +297,7 @@ impl LeaseHolder {
         let ended = self.ends.iter().any(|(end, _)| end.seq == seq);
         if !runs && !ended && seq >= self.low_water_mark() {
             self.urgent = true;
-            self.end_reservation(seq, None);
+            self.release_reservation(seq);
         }
     }
 
@@ -315,7 +315,7 @@ impl LeaseHolder {
             // Under its old sequence number, the request might have been granted units from the old lease.
             self.by_seq.remove(&waiting.seq);
             if waiting.was_sent {
-                self.end_reservation(waiting.seq, None);
+                self.release_reservation(waiting.seq);
             }
             let seq = self.assign_seq(id);
             self.waiting.insert(id, waiting.with_seq(seq));

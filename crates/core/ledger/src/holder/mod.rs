@@ -344,12 +344,18 @@ impl LeaseHolder {
 
     /// Gives back the capacity that was reserved for an admitted request that was never sent upstream.
     pub fn release(&mut self, ticket: Ticket) {
-        self.finish_request(&ticket, None);
+        self.finish_request(&ticket, None, 0);
     }
 
     /// Records the actual usage of a completed request, and refunds the unused part of its reserved capacity.
     pub fn settle(&mut self, ticket: Ticket, used: Spend) {
-        self.finish_request(&ticket, Some(used));
+        self.finish_request(&ticket, Some(used), 0);
+    }
+
+    /// Records the known usage of a request that was canceled after it was sent. The provider may have used more, so
+    /// rate limits refund nothing, and only quotas are settled at `used`. Requires release 4 or later on every node.
+    pub fn settle_canceled(&mut self, ticket: Ticket, used: Spend) {
+        self.finish_request(&ticket, Some(used), used.unused_tokens(ticket.max_usage));
     }
 
     /// Removes a waiting request from the queue.
@@ -358,7 +364,7 @@ impl LeaseHolder {
         self.by_seq.remove(&waiting.seq);
         self.leave_queue(waiting.request.pool, id);
         if waiting.was_sent {
-            self.end_reservation(waiting.seq, None);
+            self.release_reservation(waiting.seq);
             self.urgent = true;
         }
     }
@@ -429,10 +435,12 @@ impl LeaseHolder {
     }
 
     /// Does the accounting for a request that has ended: refunds unused capacity, records any excess usage, and frees
-    /// its concurrency permit. `used` is the actual usage, or `None` if the request was never sent.
-    fn finish_request(&mut self, ticket: &Ticket, used: Option<Spend>) {
+    /// its concurrency permit. `used` is the actual usage, or `None` if the request was never sent. Rate limits also
+    /// count `forfeited_tokens`.
+    fn finish_request(&mut self, ticket: &Ticket, used: Option<Spend>, forfeited_tokens: u64) {
+        let rate_usage = used.map(|used| used.with_forfeited(forfeited_tokens, ticket.max_usage));
         match ticket.source {
-            TicketSource::Share | TicketSource::Unlimited => return self.finish_from_share(ticket, used),
+            TicketSource::Share | TicketSource::Unlimited => return self.finish_from_share(ticket, rate_usage),
             TicketSource::ProvisionalGrant { seq } => return self.withdraw_grant(seq, ticket),
             TicketSource::Lease | TicketSource::ProvisionalSlice => {}
         }
@@ -442,7 +450,7 @@ impl LeaseHolder {
             let permits = ticket.amounts.permits;
             let held = ticket.amounts.rates();
             // A request that was sent still counts toward the request rate limit.
-            let taken = used.map_or([0; 4], |used| used.rates(held[1]));
+            let taken = rate_usage.map_or([0; 4], |used| used.rates(held[1]));
             // Usage beyond the reservation is debt, regardless of which lease the reservation came from.
             for (kind, known) in local_pool.overruns.iter_mut().enumerate().filter(|&(kind, _)| held[kind] > 0) {
                 *known += taken[kind].saturating_sub(held[kind]);
@@ -468,17 +476,16 @@ impl LeaseHolder {
         }
         // Settle the caller's limits against the request's slice, or else end the request's own reservation.
         if let Some(seq) = ticket.seq
-            && !self.caller_slices.finish(seq, ticket.max_usage, used, &mut self.urgent)
+            && !self.caller_slices.finish(seq, ticket.max_usage, (used, forfeited_tokens), &mut self.urgent)
         {
             self.urgent |= self.running_reservations.remove(&seq).unwrap_or(true) || used.is_none();
-            self.end_reservation(seq, used);
+            self.report_end(ReservationEnd { seq, used, requests: 0, forfeited_tokens });
         }
     }
 
-    /// Records that the reservation `seq` has ended, to be reported in the next message to the leader. `used` is the
-    /// actual usage, or `None` if the reservation was never used.
-    fn end_reservation(&mut self, seq: u64, used: Option<Spend>) {
-        self.report_end(ReservationEnd { seq, used, requests: 0 });
+    /// Records that the reservation `seq` has ended unused, to be reported in the next message to the leader.
+    fn release_reservation(&mut self, seq: u64) {
+        self.report_end(ReservationEnd { seq, used: None, requests: 0, forfeited_tokens: 0 });
     }
 
     fn report_end(&mut self, end: ReservationEnd) {

@@ -58,7 +58,7 @@ impl LeaseHolder {
         }
         self.provisional_grants.remove(&seq);
         self.running_reservations.remove(&seq);
-        self.end_reservation(seq, None);
+        self.release_reservation(seq);
         self.urgent = true;
     }
 }

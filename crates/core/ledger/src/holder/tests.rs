@@ -2,6 +2,7 @@
 //! duplicated or delayed replies.
 
 mod callers;
+mod canceled;
 mod estimates;
 mod leases;
 mod many_callers;

@@ -39,6 +39,24 @@ impl Spend {
         self.tokens.saturating_add(self.extra_tokens)
     }
 
+    /// Returns how many of the `reserved` tokens this usage leaves unused. Input and output are compared separately,
+    /// because they can have separate rate limits.
+    pub(crate) fn unused_tokens(self, reserved: Self) -> u64 {
+        let [_, _, input, output] = self.rates(0);
+        let [_, _, reserved_input, reserved_output] = reserved.rates(0);
+        reserved_input.saturating_sub(input).saturating_add(reserved_output.saturating_sub(output))
+    }
+
+    /// Returns the usage that rate limits count for a request that reserved `reserved`. `forfeited` is zero, or the
+    /// [`Self::unused_tokens`] of a canceled request.
+    pub(crate) fn with_forfeited(self, forfeited: u64, reserved: Self) -> Self {
+        if forfeited == 0 {
+            return self;
+        }
+        let output_tokens = self.output_tokens.max(reserved.output_tokens);
+        Self { tokens: self.tokens.saturating_add(forfeited), output_tokens, ..self }
+    }
+
     pub(crate) fn saturating_add(self, other: Self) -> Self {
         self.zip_with(other, u64::saturating_add)
     }

@@ -101,12 +101,12 @@ impl State {
         for hold in &reservation.tenants {
             if let Some(tenant) = self.tenants.get_mut(&hold.scope) {
                 tenant.refresh(None, self.windows, self.stamp, self.reserved, self.rules);
-                if reservation.slice.is_some() {
-                    tenant.settle_quotas(hold, end.used, &mut self.effects);
-                } else {
-                    tenant.settle(hold, end.used, self.rules, &mut self.effects);
+                if reservation.slice.is_none() {
+                    let rate_usage = end.used.map(|used| used.with_forfeited(end.forfeited_tokens, hold.spend));
+                    tenant.settle_rates(hold, rate_usage, self.rules);
                     tenant.release_permits(hold, 1);
                 }
+                tenant.settle_quotas(hold, end.used, &mut self.effects);
             }
         }
     }

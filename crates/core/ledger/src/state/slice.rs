@@ -97,7 +97,7 @@ impl State {
     /// could never use the slice.
     pub(super) fn end_slice(&mut self, reservation: &mut Reservation, end: ReservationEnd) {
         let (Some(slice), Some(hold)) = (reservation.slice, reservation.tenants.first()) else { return };
-        let used = end.used.unwrap_or_default().tokens;
+        let used = end.used.unwrap_or_default().tokens.saturating_add(end.forfeited_tokens);
         // Usage in excess of the slice is an overrun. Part of the overrun might already have been reported.
         let tokens = used.saturating_sub(slice.overrun).min(hold.spend.tokens);
         let amounts = CallerAmounts { requests: end.requests, ..CallerAmounts::tokens(tokens) };

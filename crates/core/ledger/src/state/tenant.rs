@@ -286,6 +286,12 @@ impl Tenant {
     /// Settles one request's reserved rate limit units and quotas against its actual usage, but does not release its
     /// concurrency permit. If `used` is `None`, the entire reservation is refunded.
     pub(crate) fn settle(&mut self, hold: &TenantHold, used: Option<Spend>, rules: Rules, effects: &mut Vec<Effect>) {
+        self.settle_rates(hold, used, rules);
+        self.settle_quotas(hold, used, effects);
+    }
+
+    /// Settles the rate limit units reserved in `hold` against `used`. If `used` is `None`, all of them are refunded.
+    pub(crate) fn settle_rates(&mut self, hold: &TenantHold, used: Option<Spend>, rules: Rules) {
         let spent = used.unwrap_or_default();
         // Settle only the limits that applied when the hold was made, because limits might have been added or removed
         // since. A request that was sent still counts toward the request rate, regardless of its usage.
@@ -303,7 +309,6 @@ impl Tenant {
                 bucket.refund(hold.mark, held - used, rules);
             }
         }
-        self.settle_quotas(hold, used, effects);
     }
 
     /// Releases the quota reserved in `hold` and charges the actual usage `used` instead. If `used` is `None`, nothing

@@ -128,8 +128,11 @@ impl Node {
             refunds: self.refunds.iter().map(refund).collect(),
             oldest_slot: oldest.unwrap_or(now_slot).min(now_slot),
         }];
-        let ends =
-            self.ends.iter().map(|&(seq, used)| ReservationEnd { seq, used: used.map(priced), requests: 0 }).collect();
+        let ends = self
+            .ends
+            .iter()
+            .map(|&(seq, used)| ReservationEnd { seq, used: used.map(priced), requests: 0, forfeited_tokens: 0 })
+            .collect();
         self.sent.push((self.who, Report { pools, absorbed: self.absorbed.clone(), ends, ..Report::default() }));
     }
 

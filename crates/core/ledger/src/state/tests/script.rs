@@ -466,7 +466,7 @@ fn show_end(end: &str) -> ReservationEnd {
     let cost_nano_usd = next();
     let requests = next();
     let used = || Spend { cost_nano_usd, ..Spend::tokens(tokens.parse().unwrap()) };
-    ReservationEnd { seq, used: (tokens != "void").then(used), requests }
+    ReservationEnd { seq, used: (tokens != "void").then(used), requests, forfeited_tokens: 0 }
 }
 
 /// Parses a slice's new maximum size and its overrun.

@@ -106,7 +106,12 @@ impl SliceHarness {
                 self.report(
                     node,
                     Report {
-                        ends: vec![ReservationEnd { seq, used: Some(Spend::tokens(used)), requests: 0 }],
+                        ends: vec![ReservationEnd {
+                            seq,
+                            used: Some(Spend::tokens(used)),
+                            requests: 0,
+                            forfeited_tokens: 0,
+                        }],
                         ..Report::default()
                     },
                 );

@@ -47,7 +47,7 @@ impl Ledger {
     fn end(&mut self, at_us: u64, seq: u64, used: Option<u64>) {
         let who = self.state.lease_id(NodeId(1)).unwrap();
         let report = Report {
-            ends: vec![ReservationEnd { seq, used: used.map(Spend::tokens), requests: 0 }],
+            ends: vec![ReservationEnd { seq, used: used.map(Spend::tokens), requests: 0, forfeited_tokens: 0 }],
             ..Report::default()
         };
         assert_eq!(self.apply(at_us, Op::Contact { who, report }), Outcome::Done);
