@@ -1,7 +1,7 @@
 //! The leader loop's inbox, and the limits on how long a proposal waits in it.
 //!
 //! A leader that loses its majority does not step down, and its loop waits for the current entry until a majority
-//! returns. The inbox makes sure that callers do not wait with it.
+//! returns. Proposals therefore need their own timeout.
 
 use super::ProposeError;
 use crate::group::Leadership;

@@ -47,7 +47,7 @@ pub(super) struct Slice {
     reserved: Spend,
     /// The actual usage of the completed requests.
     used: Spend,
-    /// The tokens that canceled requests reserved beyond their part of `used`. They are not available to other
+    /// The tokens that canceled requests reserved but are not known to have used. They are not available to other
     /// requests, and the ledger charges them only to rate limits.
     forfeited: u64,
     /// The tokens that requests used beyond what this slice had reserved for them. They are reported and charged

@@ -312,8 +312,8 @@ impl CallerSlices {
     }
 
     /// Records the actual usage of a completed request in slice `seq`, the advance reservation from which the request
-    /// was admitted. `used` is `None` if the request was never sent. Returns `false`, and does nothing, if `seq` is not
-    /// one of this node's slices.
+    /// was admitted. `used` is `None` if the request was never sent, and `forfeited` is the unused reservation of a
+    /// canceled request. Returns `false`, and does nothing, if `seq` is not one of this node's slices.
     pub(super) fn finish(
         &mut self,
         seq: u64,

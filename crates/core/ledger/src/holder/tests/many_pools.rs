@@ -17,7 +17,7 @@ const TURN_US: u64 = 10_000_000;
 const MARK_EVERY: u64 = 64;
 
 fn cpu_ns() -> u64 {
-    // The kernel updates the figure only at a timer tick or when the scheduler runs.
+    // The kernel updates the CPU time only at a timer tick or when the scheduler runs.
     std::thread::yield_now();
     let times = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
     times.split(' ').next().unwrap().parse().unwrap()
