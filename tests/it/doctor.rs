@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
-use support::{ClusterBuilder, Config, GatewayBuilder, GatewayClient, GatewayProcess, Pool, Reply, Script};
+use support::{ClusterBuilder, Config, Distance, GatewayBuilder, GatewayClient, GatewayProcess, Pool, Reply, Script};
 
 /// Waits until the first issue that `gateway doctor` reports is of type `kind`, and returns that issue.
 pub(crate) async fn wait_for_first_issue(node: &GatewayProcess, kind: &str) -> Value {
@@ -287,6 +287,36 @@ async fn a_second_cluster_on_one_database_is_rejected_before_it_serves() {
     assert!(rejected.contains("is running and uses the same database"), "{rejected}");
     assert_eq!(chat_status(&first.client).await, 200);
     assert_eq!(gateway(&first.gateway, &["doctor"]).await.status.code(), Some(0));
+}
+
+#[tokio::test]
+async fn a_running_copy_of_a_cluster_is_reported() {
+    let stores = Stores::start();
+    let mut original = stores.app().start().await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("copy");
+    original.gateway.kill9().await.unwrap();
+    assert!(Command::new("cp").arg("-a").arg(original.gateway.data_dir()).arg(&data).status().unwrap().success());
+    original.gateway.restart().await.unwrap();
+    let config = original.gateway.config().unwrap().clone().set("node.data_dir", data.to_str().unwrap());
+    let _copy = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
+    wait_for_first_issue(&original.gateway, "node_twice").await;
+}
+
+/// The old leader still reaches the database. The advice for a copy, to clear its data directory, would be harmful.
+#[tokio::test]
+async fn a_partitioned_leader_is_not_reported_as_a_copy() {
+    let stores = Stores::start();
+    let builder = ClusterBuilder::new(GATEWAYD, 3).distance(Distance::ms(150)).pool("m", |pool| pool);
+    let cluster = builder.set("identity.database_url", stores.postgres.url("gateway")).start().await.unwrap();
+    let old = cluster.leader().await.unwrap();
+    cluster.isolate(old, true);
+    // An election takes up to 5 s at this distance. A copy is reported after five heartbeats, one per second.
+    tokio::time::sleep(Duration::from_secs(13)).await;
+    assert_eq!(chat_status(&cluster.clients[old % 3]).await, 200, "the other nodes have a new leader");
+    let logs: Vec<String> = cluster.nodes.iter().map(GatewayProcess::log).collect();
+    assert!(logs[old - 1].contains("not_ready"), "findings are logged: {logs:?}");
+    assert!(logs.iter().all(|log| !log.contains("node_twice")), "{logs:?}");
 }
 
 #[tokio::test]

@@ -31,6 +31,9 @@ const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The base timeout of one database check. It is extended by the measured network latency to the database.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The time that a leader has to confirm its majority after it sees another node's heartbeats.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The number of consecutive database checks without a new heartbeat after which an old cluster that this cluster
 /// replaces is considered stopped.
 const MISSED_HEARTBEATS_MAX: u32 = 5;
@@ -264,6 +267,12 @@ async fn check_duplicates(
     duplicates.set(DuplicateInstances::TWO_CLUSTERS, shared_database);
     if !database.is_postgres() && !others.has_recent_activity() {
         *own_heartbeats = OwnHeartbeats::default();
+        return Ok(());
+    }
+    // A leader that a partition has cut off can still reach the database. It is not a copy of the cluster, so it stops
+    // writing heartbeats once it sees its successor's.
+    if own_heartbeats.duplicate_streak > 0 && !group.catch_up(MAJORITY_TIMEOUT).await {
+        duplicates.set(DuplicateInstances::DUPLICATE_NODE, None);
         return Ok(());
     }
     write_heartbeat(database, &own_id).await?;
