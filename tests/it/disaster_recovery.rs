@@ -3,7 +3,7 @@
 
 use crate::command::{GATEWAY, cli_json, gateway, output_text};
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, sized_body};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayClient, GatewayProcess, clock};
@@ -153,14 +153,19 @@ async fn a_survivor_of_quorum_loss_continues_alone_and_accepts_new_nodes() {
     join(&cluster, &cluster.nodes[2], 4).await;
 }
 
-/// Starts a node with a new ID, adds it to the cluster and promotes it to a voter, after which it serves requests.
-async fn join(cluster: &Cluster, at: &GatewayProcess, id: u64) {
+/// Starts a node with a new ID that waits to be added to the cluster. Returns the node and its peer address.
+async fn start_new_node(cluster: &Cluster, at: &GatewayProcess, id: u64) -> (GatewayProcess, String) {
     let data = cluster.dir().join(format!("n{id}"));
     let listen = support::free_addresses(1).unwrap()[0].to_string();
     let config = at.config().unwrap().clone().set("node.id", id as i64).set("node.data_dir", path_str(&data));
     let config = config.set("peer.listen", listen.as_str()).set("peer.via", toml::Value::Array(Vec::new()));
     let config = config.set("cluster.initial_members", toml::Value::Array(Vec::new())).set("cluster.join", true);
-    let mut node = support::GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
+    (support::GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap(), listen)
+}
+
+/// Starts a node with a new ID, adds it to the cluster and promotes it to a voter, after which it serves requests.
+async fn join(cluster: &Cluster, at: &GatewayProcess, id: u64) {
+    let (mut node, listen) = start_new_node(cluster, at, id).await;
     let text = id.to_string();
     cli_json(at, &["cluster", "add", &text, &listen]).await;
     let status = cli_json(at, &["cluster", "promote", &text]).await;
@@ -168,6 +173,25 @@ async fn join(cluster: &Cluster, at: &GatewayProcess, id: u64) {
     assert_eq!(member["role"], "voter");
     until_served(&client_for(&node, cluster.clients[0].key())).await;
     node.kill9().await.unwrap();
+}
+
+/// The node's empty ledger is at the lowest feature level, but the cluster needs no upgrade.
+#[tokio::test]
+async fn a_node_that_has_not_joined_yet_does_not_ask_for_an_upgrade() {
+    let builder = ClusterBuilder::new(GATEWAYD, 1).pool("m", |pool| pool).set("prices.m.free", true);
+    let cluster = builder.start().await.unwrap();
+    let key = cluster.clients[0].create_key(&json!({"name": "agents", "session_budget_usd": 5})).await.unwrap();
+    let (node, listen) = start_new_node(&cluster, &cluster.nodes[0], 2).await;
+    let client = client_for(&node, &key);
+    let body = sized_body("m", "x", 60);
+    let reply = client.chat(&body).await.unwrap();
+    assert_eq!(reply.status, 503);
+    assert!(reply.json()["error"]["message"].as_str().unwrap().contains("because it is starting"), "{reply:?}");
+    assert!(!node.log().contains("upgrade finalize"), "{}", node.log());
+
+    cli_json(&cluster.nodes[0], &["cluster", "add", "2", &listen]).await;
+    cli_json(&cluster.nodes[0], &["cluster", "promote", "2"]).await;
+    crate::rig::wait_until(async || client.chat(&body).await.unwrap().status == 200).await;
 }
 
 #[tokio::test]

@@ -30,12 +30,7 @@ pub(super) async fn replica_need(app: &App, read: &ParsedRequest) -> Result<Arc<
             "Models with self-hosted replicas do not support Realtime sessions. Use another model.",
         ));
     }
-    if !app.admission.has_release(3) {
-        tracing::error!(
-            "replicas are unavailable until the cluster upgrade is finalized; run `gateway cluster upgrade finalize`"
-        );
-        return Err(Error::Rejected(Rejection::UpgradePending));
-    }
+    app.admission.require_release(3, "replicas are unavailable").map_err(Error::Rejected)?;
     let outline = read.outline.clone();
     let estimate = &read.estimate;
     let Prefixes { hashes, is_continuation: continues } =

@@ -96,9 +96,13 @@ impl BatchApiRequest {
 
     /// Returns an error unless the cluster's upgrade to gateway release number `release` has been finalized.
     pub(crate) fn require_release(&self, release: u8) -> Result<(), Error> {
-        let reason =
-            "an administrator has not yet completed the cluster upgrade with `gateway cluster upgrade finalize`";
-        self.shared.app.admission.has_release(release).then_some(()).ok_or(Error::BatchesUnavailable { reason })
+        let admission = &self.shared.app.admission;
+        let reason = if admission.has_joined() {
+            "an administrator has not yet completed the cluster upgrade with `gateway cluster upgrade finalize`"
+        } else {
+            "this node has not joined the cluster yet"
+        };
+        admission.has_release(release).then_some(()).ok_or(Error::BatchesUnavailable { reason })
     }
 
     /// Returns an error if no new file can be stored, because the API key has reached its storage limit or the cluster

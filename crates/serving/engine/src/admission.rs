@@ -243,6 +243,21 @@ impl Admission {
         self.shared.as_ref().is_none_or(|shared| shared.has_release(release))
     }
 
+    /// Checks that the features of release number `release` are enabled. If not, logs a message that starts with
+    /// `problem`.
+    ///
+    /// # Errors
+    /// Returns [`Rejection::Unavailable`] if this node has not joined the cluster yet, and [`Rejection::UpgradePending`]
+    /// if the upgrade has not been finalized.
+    pub fn require_release(&self, release: u8, problem: &str) -> Result<(), Rejection> {
+        self.shared.as_ref().map_or(Ok(()), |shared| shared.require_release(release, problem))
+    }
+
+    /// Returns whether this process has registered with the cluster, and therefore knows the cluster's feature level.
+    pub fn has_joined(&self) -> bool {
+        self.shared.as_ref().is_none_or(|shared| shared.has_joined())
+    }
+
     /// Returns the longest expected network delay for an admission decision by the Raft leader, estimated as 2.5 times
     /// the measured round-trip time. Returns zero if the latency between nodes is negligible, as in a single-zone
     /// cluster.
@@ -312,12 +327,8 @@ impl Admission {
         admission_request: &AdmissionRequest,
     ) -> Result<ControlFlow<AdmissionPermit, (Request, QueuePlace)>, Rejection> {
         let release = admission_request.request.tenants.iter().map(TenantLimits::min_release).max().unwrap_or(1);
-        if release > 1 && !shared.has_release(release) {
-            tracing::error!(
-                "this API key has a limit that cannot be enforced until the cluster upgrade is finalized; run \
-                 `gateway cluster upgrade finalize`"
-            );
-            return Err(Rejection::UpgradePending);
+        if release > 1 {
+            shared.require_release(release, "this API key has a limit that cannot be enforced")?;
         }
         let admission = shared.with_state(|state| {
             admission_request.renews.iter().for_each(|expired| expired.release(&mut state.holder));

@@ -53,13 +53,7 @@ impl Admission {
         let Some(shared) = &self.shared else { return Ok(None) };
         let unavailable = || Rejection::Unavailable { retry_after: Duration::from_secs(1) };
         let leader = shared.leader().ok_or_else(unavailable)?;
-        if !shared.has_release(2) {
-            tracing::error!(
-                "session limits cannot be enforced until the cluster upgrade is finalized; run `gateway cluster \
-                 upgrade finalize`"
-            );
-            return Err(Rejection::UpgradePending);
-        }
+        shared.require_release(2, "session limits cannot be enforced")?;
         let day = leader.with_state(State::windows).day;
         let day_scope = Scope::session(key, [0; 8]).shared_session(day);
         let scope = named.name.as_ref().map_or(day_scope, |name| Scope::session(key, hash_session_name(name)));

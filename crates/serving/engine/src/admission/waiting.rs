@@ -182,6 +182,26 @@ impl SharedAdmission {
             })
     }
 
+    /// Returns whether this process has registered with the cluster. Until then, the node may not know the cluster's
+    /// feature level.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.incarnation.get().is_some()
+    }
+
+    /// Rejects a request unless the features of release number `release` are enabled. `problem` starts the log message.
+    pub(crate) fn require_release(&self, release: u8, problem: &str) -> Result<(), Rejection> {
+        // Read this first, because the node can join between the two checks.
+        let has_joined = self.has_joined();
+        if self.has_release(release) {
+            return Ok(());
+        }
+        if !has_joined {
+            return Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) });
+        }
+        tracing::error!("{problem} until the cluster upgrade is finalized; run `gateway cluster upgrade finalize`");
+        Err(Rejection::UpgradePending)
+    }
+
     pub(crate) fn set_leader(&self, leader: Leader) {
         // The leader handle is set only once, at startup.
         let _ = self.leader.set(leader);
