@@ -40,6 +40,7 @@ fn job_findings(node: &str, job: &JobStatus) -> Vec<KeyedFinding> {
     let name = job.name;
     let last_success = job.last_success_us.map_or_else(|| "none since the node started".to_owned(), rfc3339);
     let finding = |kind: &str, problem: String, next: String| {
+        let problem = problem.trim_end_matches('.');
         let summary = format!("The background job `{name}` on node {node} {problem}. Last success: {last_success}");
         new_finding(kind, &format!("{name} on node {node}"), false, [summary, describe_impact(name).to_owned(), next])
     };
