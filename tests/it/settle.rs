@@ -6,7 +6,7 @@ use crate::rig::{
 };
 use serde_json::{Value, json};
 use std::time::Duration;
-use support::{GatewayClient, Reply, ReplyAction, Script, TestApp, Usage, clock};
+use support::{ClusterBuilder, Distance, GatewayClient, Reply, ReplyAction, Script, TestApp, Usage, clock};
 
 const BURST: u64 = 2_000;
 
@@ -78,6 +78,34 @@ async fn a_canceled_stream_keeps_its_reservation_in_rate_limits_but_not_in_quota
     assert_eq!(canceler.chat(&large).await.unwrap().error_code(), "rate_limit_exceeded");
     let small = canceler.chat(&sized_body("m", "x", 50)).await.unwrap();
     assert_eq!(small.header("x-tokligence-quota-remaining"), (DAY - charged - 50).to_string());
+}
+
+#[tokio::test]
+async fn a_canceled_stream_counts_toward_its_teams_rate_limit_on_distant_nodes_and_after_a_restart() {
+    let builder = ClusterBuilder::new(crate::rig::GATEWAYD, 3).distance(Distance::ms(150)).pool("m", |pool| pool);
+    let mut cluster = builder.set("aliases.best", "m").set("upstream.cancel_grace_ms", 10).start().await.unwrap();
+    let admin = &cluster.clients[0];
+    let mut keys = Vec::new();
+    for team in ["finishers", "cancelers"] {
+        let limits = json!({"name": team, "tpm": 1_000, "burst_tokens": 1_000});
+        assert_eq!(admin.admin(reqwest::Method::POST, "/teams", Some(&limits)).await.unwrap().0, 201);
+        keys.push(admin.create_key(&json!({"name": team, "team": team})).await.unwrap());
+    }
+    let follower = cluster.leader().await.unwrap() % 3 + 1;
+    let [finisher, canceler] = [0, 1].map(|team| cluster.clients[follower - 1].with_key(&keys[team]));
+    let large = sized_body("best", "x", 900);
+    cluster.upstream.set(Reply { act: ReplyAction::HangAfter { chunks: 1 }, ..Reply::tokens(5) });
+    let mut stream = canceler.open_stream(&large, &[]).await.unwrap();
+    stream.next().await.unwrap().unwrap();
+    drop(stream);
+    cluster.upstream.set(Reply::tokens(1));
+    assert_eq!(finisher.chat(&large).await.unwrap().status, 200);
+    tokio::time::sleep(SLICE_IDLE_TIMEOUT).await;
+    cluster.restart(follower).await.unwrap();
+
+    let [finisher, canceler] = [0, 1].map(|team| cluster.clients[follower % 3].with_key(&keys[team]));
+    assert_eq!(finisher.chat(&large).await.unwrap().status, 200);
+    assert_eq!(canceler.chat(&large).await.unwrap().error_code(), "rate_limit_exceeded");
 }
 
 /// The gateway's token count is an estimate. Here it counts each five-byte word as five tokens.
