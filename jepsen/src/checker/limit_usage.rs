@@ -5,12 +5,13 @@
 //! tokens are served in addition, so a share can exceed 100%. Urgent requests demand less than the capacity and have
 //! the highest priority, so all of them must be served.
 //!
-//! Requests to a node that is affected by a fault, or that started without access to the API keys, are not expected to
-//! succeed and do not count.
+//! Some requests are not expected to succeed and do not count: requests to a node during its fault and the following
+//! second, requests to a node that started without access to the API keys, and requests that get 401 while the database
+//! is empty.
 
 use super::concurrency_usage::{BaseLatency, slot_usage};
 use crate::db::PROMPT_TOKENS;
-use crate::history::{Arrival, Call, Chat, Limits, Op, RunHistory};
+use crate::history::{Arrival, Call, Chat, Limits, Op, Outcome, RunHistory};
 use serde::Serialize;
 use std::collections::HashMap;
 
@@ -27,6 +28,11 @@ const SLOT_TURNAROUND_US: u64 = 100_000;
 /// are not measured.
 const WINDOW_US_MIN: u64 = 4_000_000;
 const URGENT_REQUESTS_MIN: usize = 20;
+/// The time that a node has to reconnect after its fault is repaired. TCP waits this long before it resends a lost SYN.
+const REJOIN_US: u64 = 1_000_000;
+/// The response to an API key that is not in the database.
+const UNKNOWN_KEY: &str = "401 invalid_api_key";
+
 /// The resource that a limit applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -225,9 +231,14 @@ impl<'a> Demand<'a> {
         let without_keys = history.periods_without_keys();
         let lacks_keys =
             |op: &Op| without_keys.iter().any(|(node, period)| *node == op.node && period.contains(&op.invoked_us));
+        let is_unknown_key = |op: &Op| matches!(&op.outcome, Outcome::Fail(error) if error == UNKNOWN_KEY);
         for op in history.ops.iter().take_while(|op| op.invoked_us < until_us) {
             let (Call::Chat(chat), Some(ended_us)) = (&op.call, op.ended_us) else { continue };
-            if !limits.applies_to(chat) || history.had_fault(op.node, op.invoked_us, ended_us) || lacks_keys(op) {
+            if !limits.applies_to(chat)
+                || history.had_fault(op.node, op.invoked_us.saturating_sub(REJOIN_US), ended_us)
+                || lacks_keys(op)
+                || (is_unknown_key(op) && history.was_database_empty(ended_us))
+            {
                 continue;
             }
             ops.push((op, chat));
@@ -257,7 +268,7 @@ fn merge_spans(mut spans: Vec<(u64, u64)>, gap_us: u64) -> Vec<(u64, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{ChatResponse, Fault, Header, Outcome, POSTGRES_EMPTY, Pool, REPLACE, Value};
+    use crate::history::{ChatResponse, Fault, Header, POSTGRES_EMPTY, Pool, REPLACE, Value};
 
     const S: u64 = 1_000_000;
     const REFUSED: &str = "429 rate_limit_exceeded";
@@ -317,7 +328,7 @@ mod tests {
 
     #[test]
     fn a_node_is_excused_only_while_it_cannot_know_any_key() {
-        // Node 2 is back at 3 s, but rejects the urgent requests that it gets at 4 and 4.5 s.
+        // Node 2 is back at 2.5 s, but rejects the urgent requests that it gets at 4 and 4.5 s.
         let mut calls: Vec<_> = (0..22).map(|at| (1, 0, Some((at * S / 2, at * S / 2 + 1)))).collect();
         (calls[8], calls[9]) = ((2, 0, None), (2, 0, None));
         calls.push((1, 5, None));
@@ -325,13 +336,39 @@ mod tests {
             let mut history = history(Pool { rps: 10, ..Pool::default() }, &calls);
             let fault =
                 |nemesis: &str, nodes, to_us| Fault { nemesis: nemesis.into(), nodes, to_us, ..Fault::default() };
-            history.faults = vec![fault(nemesis, vec![2], Some(3 * S)), fault(outage, vec![], Some(outage_ends_us))];
+            history.faults =
+                vec![fault(nemesis, vec![2], Some(5 * S / 2)), fault(outage, vec![], Some(outage_ends_us))];
             percent(&history, Kind::Urgent, (0, 11 * S))
         };
         assert_eq!(served(REPLACE, "postgres-kill", 5 * S), Some(100));
-        assert_eq!(served("kill", POSTGRES_EMPTY, 5 * S), Some(100));
         assert_eq!(served("kill", "postgres-kill", 5 * S), Some(91), "the node has a snapshot of the keys");
         assert_eq!(served(REPLACE, "postgres-kill", S), Some(91), "the database was back before the node");
+    }
+
+    /// Returns the share of 22 urgent requests that is served if node 2 responds with `error` at 4 and 4.5 s.
+    fn served_with_two_failures(error: &str, nemesis: &str, nodes: Vec<u64>, to_us: u64) -> Option<u64> {
+        let mut calls: Vec<_> = (0..22).map(|at| (1, 0, Some((at * S / 2, at * S / 2 + 1)))).collect();
+        (calls[8], calls[9]) = ((2, 0, None), (2, 0, None));
+        calls.push((1, 5, None));
+        let mut history = history(Pool { rps: 10, ..Pool::default() }, &calls);
+        history.ops[8..10].iter_mut().for_each(|op| op.outcome = Outcome::Fail(error.into()));
+        history.faults = vec![Fault { nemesis: nemesis.into(), nodes, to_us: Some(to_us), ..Fault::default() }];
+        percent(&history, Kind::Urgent, (0, 11 * S))
+    }
+
+    #[test]
+    fn only_a_401_is_excused_and_only_while_the_database_is_empty() {
+        assert_eq!(served_with_two_failures(UNKNOWN_KEY, POSTGRES_EMPTY, vec![], 6 * S), Some(100));
+        assert_eq!(served_with_two_failures(REFUSED, POSTGRES_EMPTY, vec![], 6 * S), Some(91));
+        assert_eq!(served_with_two_failures(UNKNOWN_KEY, POSTGRES_EMPTY, vec![], 2 * S), Some(91));
+        assert_eq!(served_with_two_failures(UNKNOWN_KEY, "postgres-kill", vec![], 6 * S), Some(91));
+    }
+
+    #[test]
+    fn only_the_isolated_node_has_one_second_to_reconnect() {
+        assert_eq!(served_with_two_failures(REFUSED, "isolate", vec![2], 7 * S / 2), Some(100));
+        assert_eq!(served_with_two_failures(REFUSED, "isolate", vec![2], 5 * S / 2), Some(91));
+        assert_eq!(served_with_two_failures(REFUSED, "isolate", vec![3], 7 * S / 2), Some(91));
     }
 
     #[test]

@@ -49,6 +49,11 @@ pub(crate) const POSTGRES_EMPTY: &str = "postgres-empty";
 /// An upper bound, in microseconds, on the time until a node notices that PostgreSQL is available again.
 const RECONNECT_US: u64 = 1_000_000;
 
+/// Returns the period from the start of a PostgreSQL fault until every node has noticed its end.
+fn outage_period(outage: &Fault) -> RangeInclusive<u64> {
+    outage.from_us..=outage.to_us.map_or(u64::MAX, |to_us| to_us + RECONNECT_US)
+}
+
 /// An upper bound, in microseconds, on the time until a record in a node's usage journal reaches the database, even
 /// after a database outage.
 const SHIPPING_DELAY_US: u64 = 15_000_000;
@@ -260,20 +265,22 @@ impl RunHistory {
     }
 
     /// Returns the periods in which a node cannot verify any API key, as pairs of node ID and time range. This happens
-    /// if the node starts with an empty disk while PostgreSQL is down, or starts while the database is empty.
+    /// if the node starts with an empty disk while PostgreSQL is down.
     pub(crate) fn periods_without_keys(&self) -> Vec<(u64, RangeInclusive<u64>)> {
         let mut periods = Vec::new();
         for outage in self.faults.iter().filter(|fault| fault.nemesis.starts_with(POSTGRES)) {
-            let during = outage.from_us..=outage.to_us.map_or(u64::MAX, |to_us| to_us + RECONNECT_US);
-            for fault in &self.faults {
-                let has_new_disk = [REPLACE, MEMBER].contains(&fault.nemesis.as_str());
+            let during = outage_period(outage);
+            for fault in self.faults.iter().filter(|fault| [REPLACE, MEMBER].contains(&fault.nemesis.as_str())) {
                 let Some(started_us) = fault.to_us.filter(|to_us| during.contains(to_us)) else { continue };
-                if has_new_disk || outage.nemesis == POSTGRES_EMPTY {
-                    periods.extend(fault.nodes.iter().map(|&node| (node, started_us..=*during.end())));
-                }
+                periods.extend(fault.nodes.iter().map(|&node| (node, started_us..=*during.end())));
             }
         }
         periods
+    }
+
+    /// Returns whether the database was empty at `at_us`, or the nodes may not have noticed yet that its data is back.
+    pub(crate) fn was_database_empty(&self, at_us: u64) -> bool {
+        self.faults.iter().any(|fault| fault.nemesis == POSTGRES_EMPTY && outage_period(fault).contains(&at_us))
     }
 
     /// Returns the periods in which a node's usage records may legitimately be missing, as pairs of node ID and time
