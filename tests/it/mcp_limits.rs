@@ -113,6 +113,25 @@ async fn the_first_call_to_a_server_with_limits_waits_for_an_election() {
     assert_ok(&agent.via(0).call("limited__echo", json!({})).await);
 }
 
+/// The ledger receives a changed limit with the next admitted call, so it still has the old limit in these cases.
+#[tokio::test]
+async fn a_rejection_states_the_current_limit_after_a_change() {
+    let (_database, cluster) = start_cluster().await;
+    let agent = Agent::create(&cluster, json!({ "name": "app" })).await;
+    let check = async |name: &str, settings: fn(Value) -> Value| {
+        let tool = format!("{name}__echo");
+        let budget = |usd: &str| settings(json!({ "price_usd": "2", "budget_usd": usd }));
+        let _server = agent.add_server(name, budget("4")).await;
+        agent.assert_admits(&tool, 2, "monthly budget of $4.00").await;
+        for (usd, admitted) in [("5", 0), ("3", 0), ("6", 1)] {
+            admin_ok(&cluster.clients[2], Method::PATCH, &format!("/mcp-servers/{name}"), budget(usd)).await;
+            agent.assert_admits(&tool, admitted, &format!("monthly budget of ${usd}.00")).await;
+        }
+    };
+    check("server", |limits| json!({ "limits": limits })).await;
+    check("tool", |limits| json!({ "tool_limits": { "echo": limits } })).await;
+}
+
 async fn check_limits(cluster: &Cluster) {
     let agent = Agent::create(cluster, json!({ "name": "app" })).await;
     let cases = [

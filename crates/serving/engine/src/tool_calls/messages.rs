@@ -17,7 +17,13 @@ impl ToolCall {
     /// Converts `error` into the rejection that the agent receives.
     pub(super) fn describe(&self, error: &Error) -> ToolRejection {
         let (status, code) = envelope::status_and_reason(error);
-        let subject = self.context.error_subject(&self.app.admission, error);
+        let mut subject = self.context.error_subject(&self.app.admission, error);
+        // The ledger receives a server's or tool's changed limits only with the next admitted call.
+        if let (Error::Rejected(Rejection::Tenant { scope, .. }), Some(target)) = (error, &self.target)
+            && let Some(defined) = target.limits(*scope)
+        {
+            subject.limits = self.app.admission.active_limits(*scope, Some(&defined));
+        }
         let specific = self.target.as_ref().and_then(|target| target.message(error, &subject));
         let is_final = matches!(error, Error::Rejected(Rejection::Tenant { dimension: Dimension::Quota(_), .. }));
         ToolRejection {
