@@ -140,3 +140,19 @@ async fn a_cluster_passes_only_if_every_node_reports_that_it_is_ready() {
     assert_eq!(find(&found, "encryption_key")["detail"], detail);
     assert_eq!(find(&found, "backups")["detail"], detail.replace("encryption keys", "backup passphrases"));
 }
+
+#[tokio::test]
+async fn a_node_with_a_slow_passphrase_command_is_checked() {
+    let backups = tempfile::tempdir().unwrap();
+    let script = backups.path().join("passphrase.sh");
+    std::fs::write(&script, "sleep 3; echo a passphrase for the backups").unwrap();
+    let cluster = ClusterBuilder::new(GATEWAYD, 2)
+        .set("backups.folder", backups.path().to_str().unwrap())
+        .set("backups.passphrase", format!("command:sh {}", script.display()));
+    let cluster = cluster.start().await.unwrap();
+    let found = checks(&cluster.nodes[0]).await;
+    assert_eq!(find(&found, "peer_tls")["failed_nodes"], json!([1, 2]), "{found:?}");
+
+    cluster.nodes[1].pause().unwrap();
+    assert_eq!(find(&checks(&cluster.nodes[0]).await, "peer_tls")["unchecked_nodes"], json!([2]));
+}

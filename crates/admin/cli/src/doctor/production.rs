@@ -4,13 +4,18 @@ use crate::Context;
 use crate::failure::Failure;
 use crate::output::{sanitize, table};
 use admin_api::diagnostics::production::{self, FAILED, PASSED, ProductionCheck};
+use std::time::Duration;
+
+/// The time that a node can need for the checklist, which includes every node's passphrase command.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The status of a check that is listed in `--skip`.
 const SKIPPED: &str = "skipped";
 
 /// Prints every check, and fails with exit code 3 unless each one has passed or is listed in `skipped`.
 pub(crate) async fn run(context: &Context, skipped: &[String]) -> Result<(), Failure> {
-    let report = context.client.call(production::CHECK.request()).await.map_err(explain_missing_route)?;
+    let client = context.client.with_min_timeout(CHECK_TIMEOUT);
+    let report = client.call(production::CHECK.request()).await.map_err(explain_missing_route)?;
     let mut checks = report.into_inner().checks;
     if let Some(unknown) = skipped.iter().find(|id| checks.iter().all(|check| check.id != **id)) {
         let known = sanitize(&checks.iter().map(|check| check.id.as_str()).collect::<Vec<_>>().join(", "));

@@ -8,6 +8,10 @@ use tokio::sync::Mutex;
 /// The maximum time for reading the passphrase from its file or command.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The time to allow for [`BackupSource::current_fingerprint`]. It covers reading the passphrase, and the deliberately
+/// slow hash on a busy machine.
+pub(crate) const FINGERPRINT_TIME_MAX: Duration = READ_TIMEOUT.saturating_add(Duration::from_secs(5));
+
 /// A node's backup settings that must be the same on all nodes. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct BackupSource {
@@ -25,7 +29,7 @@ impl BackupSource {
         Self { location, passphrase: config.passphrase.clone(), cache: Arc::default() }
     }
 
-    /// Computes the first fingerprint, so that another node's query does not time out while waiting for it.
+    /// Computes the first fingerprint, so that the production checklist does not have to wait for it.
     pub(crate) async fn prepare(&self, cluster: &str) {
         if self.cache.try_lock().is_ok_and(|cache| cache.is_none()) {
             self.current_fingerprint(cluster).await;

@@ -1,13 +1,15 @@
 //! `/api/v1/admin/doctor/production`: collects the facts for the production checklist from all nodes.
 
 use super::PEER_TIMEOUT;
+use crate::doctor::production::backup_source::FINGERPRINT_TIME_MAX;
 use crate::doctor::production::checks::{self, ClusterFacts};
-use crate::doctor::production::node_facts::StartupSettings;
-use crate::peers::{self, ProductionFactsCall};
+use crate::doctor::production::node_facts::{NodeFacts, StartupSettings};
+use crate::peers::{self, CaptureCountsCall, ProductionFactsCall};
 use crate::routes::handler::{Input, Outcome, Reply};
 use crate::routes::{Admin, alerts, unpriced};
 use admin_api::diagnostics::production::ProductionReport;
 use axum::extract::State;
+use raft::Leader;
 
 impl Admin {
     /// Records the settings that this node reports for the production checklist. Only the first call has an effect.
@@ -20,19 +22,30 @@ pub(in crate::routes) async fn check(State(admin): State<Admin>, _: Input) -> Ou
     let leader = admin.capacity.leader();
     let (local, others, alert_destinations, unpriced_pattern_matches, backups) = tokio::join!(
         admin.settings.production_facts(),
-        peers::query_all(leader, ProductionFactsCall, PEER_TIMEOUT),
+        other_nodes_facts(leader),
         alerts::findings::issue_destinations(&admin),
         unpriced::unpriced_pattern_matches(&admin),
         admin.backups.status(),
     );
     let group = leader.group();
-    let others = others.into_iter().map(|(id, facts)| (id, facts.flatten()));
     let facts = ClusterFacts {
-        nodes: others.chain([(group.identity().node_id, local)]).collect(),
+        nodes: others.into_iter().chain([(group.identity().node_id, local)]).collect(),
         voters: group.members().iter().filter(|member| member.role == raft::group::Role::Voter).count(),
         alert_destinations: alert_destinations.ok(),
         unpriced_pattern_matches: unpriced_pattern_matches.ok(),
         backups,
     };
     Ok(Reply::ok(&ProductionReport { checks: checks::evaluate(&facts) }))
+}
+
+/// Returns the facts of every other node, or `None` for a node that does not report them.
+async fn other_nodes_facts(leader: &Leader) -> Vec<(u64, Option<NodeFacts>)> {
+    // A running node can be slow to collect its facts. A cheap call first excludes the unresponsive nodes, so that they
+    // do not delay the checklist for as long.
+    let probes = peers::query_all(leader, CaptureCountsCall, PEER_TIMEOUT).await;
+    let (responsive, unresponsive): (Vec<_>, Vec<_>) = probes.into_iter().partition(|(_, counts)| counts.is_some());
+    let ids = responsive.into_iter().map(|(id, _)| id).collect();
+    let responses = peers::query_nodes(leader, ids, ProductionFactsCall, PEER_TIMEOUT + FINGERPRINT_TIME_MAX).await;
+    let reported = responses.into_iter().map(|(id, facts)| (id, facts.flatten()));
+    reported.chain(unresponsive.into_iter().map(|(id, _)| (id, None))).collect()
 }
