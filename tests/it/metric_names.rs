@@ -59,7 +59,9 @@ async fn every_promised_metric_exists_and_events_are_counted() {
     }
     let sum = |name, labels: &[(&str, &str)]| metrics.sum(name, labels);
     assert_eq!(sum("tokligence_token_lookup_total", &[("layer", "sql"), ("result", "hit")]), 1.0);
-    assert_eq!(sum("tokligence_token_lookup_total", &[("layer", "lru"), ("result", "hit")]), 1.0);
+    assert_eq!(sum("tokligence_token_lookup_total", &[("layer", "lru"), ("result", "miss")]), 1.0);
+    // A slow request is looked up again before it is sent.
+    assert!(sum("tokligence_token_lookup_total", &[("layer", "lru"), ("result", "hit")]) >= 1.0);
     assert_eq!(sum("tokligence_reservation_overrun_tokens_total", &[]), 80.0);
     assert_eq!(sum("tokligence_degradation_mode_active", &[]), 0.0);
     assert_eq!(sum("tokligence_raft_is_leader", &[]), 1.0);

@@ -10,6 +10,8 @@ use support::{ChatReply, GatewayClient, PostgresServer, RedisServer, Reply, Test
 /// up.
 const STORE_WAIT_MAX: Duration = Duration::from_millis(250);
 const RECOVERY_MAX: Duration = Duration::from_secs(5);
+/// The age at which a request's API key is looked up again before the request is sent.
+const RECHECK_AFTER: Duration = Duration::from_millis(100);
 
 pub(crate) struct Stores {
     pub(crate) postgres: PostgresServer,
@@ -91,11 +93,12 @@ async fn p2_layers_001_to_003_memory_then_redis_then_postgres_each_promoting_wha
     // P2-LAYER-003: the key misses in Redis, hits in Postgres, and is promoted to both caches.
     assert_eq!((lookups(&client, "redis", "miss").await, lookups(&client, "sql", "hit").await), (1.0, 1.0));
     wait_until(async || stores.redis.key_count().unwrap() == 1).await;
-    // P2-LAYER-001: hot lookups stay in memory.
+    // P2-LAYER-001: hot lookups stay in memory. A slow request is looked up again, so only the misses are exact.
     for _ in 0..20 {
         assert_eq!(send_chat(&client).await.status, 200);
     }
-    assert_eq!(lookups(&client, "lru", "hit").await, 20.0);
+    assert!(lookups(&client, "lru", "hit").await >= 20.0);
+    assert_eq!(lookups(&client, "lru", "miss").await, 1.0);
     assert_eq!((lookups(&client, "redis", "hit").await, lookups(&client, "sql", "hit").await), (0.0, 1.0));
     // P2-LAYER-002: a new process has nothing in memory, finds the key in Redis, and caches it.
     app.restart().await.unwrap();
@@ -103,7 +106,7 @@ async fn p2_layers_001_to_003_memory_then_redis_then_postgres_each_promoting_wha
     assert_eq!(send_chat(&client).await.status, 200);
     assert_eq!(send_chat(&client).await.status, 200);
     let found = (lookups(&client, "redis", "hit").await, lookups(&client, "sql", "hit").await);
-    assert_eq!((found, lookups(&client, "lru", "hit").await), ((1.0, 0.0), 1.0));
+    assert_eq!((found, lookups(&client, "lru", "miss").await), ((1.0, 0.0), 1.0));
     // Redis restarts empty. Postgres serves the lookup, and the key is cached in Redis again.
     stores.redis.restart().unwrap();
     app.restart().await.unwrap();
@@ -127,9 +130,11 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
     assert_eq!(status(&app.client, "/health/ready").await, 200);
 
     let before = lookups(&app.client, "mode", "fail_open").await;
-    let mut passed = 0;
+    let (mut passed, mut slow) = (0, 0.0);
     for client in unknown_key_clients(&app.client, 100) {
+        let started_us = clock::boot_us();
         let reply = client.chat(&sized_body("m", "x", 500)).await.unwrap();
+        slow += f64::from(clock::elapsed_since(started_us) > RECHECK_AFTER);
         match reply.status {
             200 => {
                 passed += 1;
@@ -141,8 +146,9 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
         }
     }
     assert!(passed >= 10, "{passed}");
-    // P2-LAYER-004: the lookup is counted once per request.
-    assert_eq!(lookups(&app.client, "mode", "fail_open").await - before, 100.0);
+    // P2-LAYER-004: the lookup is counted once per request, and again if the request was slow.
+    let counted = lookups(&app.client, "mode", "fail_open").await - before;
+    assert!((100.0..=100.0 + slow).contains(&counted), "{counted} lookups, {slow} slow requests");
     for call in app.upstream.calls() {
         assert!(call.json()["max_tokens"].as_u64().unwrap() + prompt_tokens("x") <= 100, "{}", call.json());
     }
