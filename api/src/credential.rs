@@ -2,11 +2,13 @@
 //! logged.
 
 use crate::azure;
+use engine::admission::Rejection;
 use engine::error::Error;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, Uri};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use store::identity::{Caller, Identity, LookupError, RouteGroup, TEAM_HEADER};
 
 /// The value of an API key's `people_by` setting which means that requests identify their end user in the body, not in
@@ -60,6 +62,9 @@ pub(crate) async fn authenticate_key(
         Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired) => Err(Error::BadKey),
         Err(LookupError::Token(reason)) => Err(Error::BadToken { reason }),
         Err(LookupError::StoresDown) => identity.fail_open_caller(presented, client).ok_or(Error::KeysUnavailable),
+        Err(LookupError::NodeStarting) => {
+            Err(Error::Rejected(Rejection::Unavailable { retry_after: Duration::from_secs(1) }))
+        }
     }
 }
 

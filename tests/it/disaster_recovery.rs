@@ -1,6 +1,8 @@
 //! Tests backup, restore, recovery from quorum loss and the replacement of a dead node, by running the commands against
 //! real nodes and disks.
 
+use crate::access::company::{Caller, GROUPS, employee};
+use crate::access::issuer::Issuer;
 use crate::command::{GATEWAY, cli_json, gateway, output_text};
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, sized_body};
 use serde_json::{Value, json};
@@ -178,20 +180,33 @@ async fn join(cluster: &Cluster, at: &GatewayProcess, id: u64) {
 /// The node's empty ledger is at the lowest feature level, but the cluster needs no upgrade.
 #[tokio::test]
 async fn a_node_that_has_not_joined_yet_does_not_ask_for_an_upgrade() {
+    let issuer = Issuer::start().await;
     let builder = ClusterBuilder::new(GATEWAYD, 1).pool("m", |pool| pool).set("prices.m.free", true);
-    let cluster = builder.start().await.unwrap();
+    let cluster = builder.set("issuers.company", issuer.table(GROUPS)).start().await.unwrap();
     let key = cluster.clients[0].create_key(&json!({"name": "agents", "session_budget_usd": 5})).await.unwrap();
     let (node, listen) = start_new_node(&cluster, &cluster.nodes[0], 2).await;
-    let client = client_for(&node, &key);
+    let token = issuer.token(&employee("adam", &["platform"]));
+    let clients = [&key, &token].map(|secret| client_for(&node, secret));
+    let admins = [cluster.clients[0].admin_key(), &token].map(|secret| Caller(client_for(&node, secret)));
     let body = sized_body("m", "x", 60);
-    let reply = client.chat(&body).await.unwrap();
-    assert_eq!(reply.status, 503);
-    assert!(reply.json()["error"]["message"].as_str().unwrap().contains("because it is starting"), "{reply:?}");
+    for client in &clients {
+        let reply = client.chat(&body).await.unwrap();
+        assert_eq!(reply.status, 503, "{reply:?}");
+        assert!(reply.json()["error"]["message"].as_str().unwrap().contains("because it is starting"), "{reply:?}");
+    }
+    for admin in &admins {
+        assert_eq!(admin.status("GET ~/logs").await, 503);
+    }
     assert!(!node.log().contains("upgrade finalize"), "{}", node.log());
 
     cli_json(&cluster.nodes[0], &["cluster", "add", "2", &listen]).await;
     cli_json(&cluster.nodes[0], &["cluster", "promote", "2"]).await;
-    crate::rig::wait_until(async || client.chat(&body).await.unwrap().status == 200).await;
+    for client in &clients {
+        crate::rig::wait_until(async || client.chat(&body).await.unwrap().status == 200).await;
+    }
+    for admin in &admins {
+        assert_eq!(admin.status("GET ~/logs").await, 200);
+    }
 }
 
 #[tokio::test]

@@ -209,7 +209,13 @@ pub(super) async fn ensure_api_key(identity: &Identity, data_dir: &Path) -> anyh
         match identity.lookup(text.trim()).await {
             Ok(_) => return Ok(text.trim().to_owned()),
             Err(LookupError::StoresDown) => anyhow::bail!("the key database is unavailable"),
-            Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired | LookupError::Token(_)) => {}
+            Err(
+                LookupError::Unknown
+                | LookupError::Revoked
+                | LookupError::Expired
+                | LookupError::Token(_)
+                | LookupError::NodeStarting,
+            ) => {}
         }
     }
     // An existing key with this name is useless without its secret, and would conflict with the new key.

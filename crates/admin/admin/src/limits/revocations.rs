@@ -162,8 +162,8 @@ impl LedgerView for KeyLedger {
             || self.unapplied_revocations.lock().iter().any(is_ahead)
     }
 
-    fn supports_sign_in(&self) -> bool {
-        self.leader.with_state(|state| state.has_release(3))
+    fn supports_sign_in(&self) -> Option<bool> {
+        (self.leader.group().applied_index() > 0).then(|| self.leader.with_state(|state| state.has_release(3)))
     }
 
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits> {

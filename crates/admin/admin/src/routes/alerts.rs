@@ -53,7 +53,7 @@ pub(super) async fn refresh(admin: &Admin) {
 
 /// Fails until the cluster upgrade is finalized, because a leader of an earlier release would ignore these settings.
 fn require_upgrade(admin: &Admin) -> Result<(), AdminError> {
-    admin.capacity.leader().with_state(|state| crate::error::require_release("alert destinations and rules", 4, state))
+    admin.require_release("alert destinations and rules", 4)
 }
 
 /// Validates the name of a destination or rule.

@@ -87,6 +87,7 @@ async fn authenticate(
     }
     let caller = admin.identity.lookup(secret).await.map_err(|error| match error {
         LookupError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
+        LookupError::NodeStarting => AdminError::CommitIndexUnknown,
         _ => AdminError::InvalidKey,
     })?;
     if !caller.allows_address(client) {

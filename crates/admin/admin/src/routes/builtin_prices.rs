@@ -5,7 +5,7 @@ use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::price_fields::view;
 use super::prices::reload;
 use super::principal::AdminPrincipal;
-use crate::error::{AdminError, require_release};
+use crate::error::AdminError;
 use admin_api::spend::builtin_prices::{BuiltinPrices, SetBuiltinPricesRequest};
 use admin_api::spend::prices::{BuiltinPriceSetting, ModelPrice};
 use axum::extract::State;
@@ -73,7 +73,7 @@ pub(super) async fn set(
     let SetBuiltinPricesRequest { enabled } = input.body().await?;
     if enabled {
         // Nodes of earlier releases would keep charging nothing.
-        admin.capacity.leader().with_state(|state| require_release("built-in prices", 4, state))?;
+        admin.require_release("built-in prices", 4)?;
     }
     admin.identity.set_list_prices(enabled, &principal.actor).await?;
     reload(&admin).await;

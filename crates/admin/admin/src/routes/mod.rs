@@ -237,7 +237,16 @@ impl Admin {
     /// Returns an error that names `feature` unless the cluster has finalized its upgrade to release 3. Until then, the
     /// cluster may contain older nodes that do not support the feature.
     fn require_upgrade(&self, feature: &str) -> Result<(), AdminError> {
-        self.capacity.leader().with_state(|state| crate::error::require_release(feature, 3, state))
+        self.require_release(feature, 3)
+    }
+
+    /// Returns an error that names `feature` unless the cluster has finalized its upgrade to `release`.
+    fn require_release(&self, feature: &str, release: u8) -> Result<(), AdminError> {
+        // An empty ledger is at the lowest feature level, whatever the cluster's level is.
+        if !self.capacity.has_ledger_state() {
+            return Err(AdminError::CommitIndexUnknown);
+        }
+        self.capacity.leader().with_state(|state| crate::error::require_release(feature, release, state))
     }
 
     /// Parses the `allowed_ips` field of a request. A non-empty list is rejected until the cluster upgrade is
@@ -247,7 +256,7 @@ impl Admin {
         let list = AllowedIps::parse(&entries);
         let list = list.map_err(|problem| AdminError::invalid("allowed_ips", problem.to_string()))?;
         if !list.is_empty() {
-            self.capacity.leader().with_state(|state| crate::error::require_release("IP allowlists", 4, state))?;
+            self.require_release("IP allowlists", 4)?;
         }
         Ok(Some(list))
     }

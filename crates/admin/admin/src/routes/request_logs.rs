@@ -10,7 +10,7 @@ use super::explain_request::{Viewer, owner_phrase, parse_request_id};
 use super::fields::PathName;
 use super::handler::{Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
-use crate::error::{AdminError, require_release};
+use crate::error::AdminError;
 use admin_api::diagnostics::request_logs::{ListLogsQuery, RequestLogEntry, RequestLogList, RequestLogTail};
 use axum::extract::State;
 use base::format::plural;
@@ -136,7 +136,7 @@ fn require_log(admin: &Admin) -> Result<(), AdminError> {
                        14 in the configuration file of every node.";
         return Err(AdminError::Conflict { field: "usage.decisions_days".to_owned(), problem: problem.to_owned() });
     }
-    admin.capacity.leader().with_state(|state| require_release("the request log", 4, state))
+    admin.require_release("the request log", 4)
 }
 
 fn invalid_cursor() -> AdminError {

@@ -111,7 +111,7 @@ async fn run(admin: &Admin, query: stats::StatsQuery) -> Result<StatsReport, Adm
 /// Returns the remarks about data that `report` lacks, and about a step that differs from the requested `step_us`.
 fn notes(admin: &Admin, report: &StatsReport, step_us: Option<u64>) -> Vec<String> {
     let mut notes = Vec::new();
-    if !admin.capacity.leader().with_state(|state| state.has_release(4)) {
+    if admin.capacity.has_ledger_state() && !admin.capacity.leader().with_state(|state| state.has_release(4)) {
         notes.push(
             "Request counts and percentiles are not recorded until the upgrade is finalized. Upgrade all nodes, then \
              run `gateway cluster upgrade finalize`."

@@ -259,8 +259,8 @@ impl Identity {
         let verifier = tokens.verifier.get().ok_or(LookupError::Unknown)?;
         let (claims, mut until) = verifier.verify(token).await?;
         let key = claims.hash();
-        let may_have_roles = self.inner.layers.ledger.get().is_none_or(|ledger| ledger.supports_sign_in());
-        if !may_have_roles {
+        let may_have_roles = self.inner.layers.ledger.get().map_or(Some(true), |ledger| ledger.supports_sign_in());
+        if !may_have_roles.ok_or(LookupError::NodeStarting)? {
             return Err(LookupError::Token(
                 "token authentication is unavailable until an admin runs `gateway cluster upgrade finalize`",
             ));

@@ -40,9 +40,9 @@ pub trait LedgerView: Send + Sync {
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits>;
 
     /// Returns whether the cluster's feature level allows single sign-on, meaning that every node can read the roles
-    /// and keys that sign-ins and issuer tokens create.
-    fn supports_sign_in(&self) -> bool {
-        true
+    /// and keys that sign-ins and issuer tokens create. Returns `None` if this node has no cluster state yet.
+    fn supports_sign_in(&self) -> Option<bool> {
+        Some(true)
     }
 }
 

@@ -138,6 +138,9 @@ pub enum LookupError {
     /// No store responded, so the key could not be verified.
     #[error("the key stores are unavailable")]
     StoresDown,
+    /// The credential is a JWT, and this node does not have the cluster state that it needs to accept one.
+    #[error("this node is starting")]
+    NodeStarting,
 }
 
 /// The result of a key lookup.

@@ -1,7 +1,7 @@
 //! Manages which keys and teams are recorded, and who can read the recordings.
 
 use crate::cluster::capture_sync;
-use crate::error::{AdminError, require_release};
+use crate::error::AdminError;
 use crate::routes::capture_settings::{active_policies, query, readers};
 use crate::routes::fields::PathName;
 use crate::routes::handler::{BodyInput, Input, Outcome, Reply};
@@ -149,7 +149,7 @@ pub(in crate::routes) async fn notices(admin: &Admin, caller: &Caller) -> Result
 
 /// Fails until the upgrade is finalized, because nodes of earlier releases would record nothing.
 fn require_upgrade(admin: &Admin) -> Result<(), AdminError> {
-    admin.capacity.leader().with_state(|state| require_release("content capture", 4, state))
+    admin.require_release("content capture", 4)
 }
 
 /// Looks up `scope`, which must be an API key or of the kind `other_kind`.

@@ -1,7 +1,7 @@
 //! Creates, updates, tests and deletes MCP servers, and accepts their tool definitions.
 
 use super::{find, view};
-use crate::error::{AdminError, require_release};
+use crate::error::AdminError;
 use crate::mcp::catalog::{Catalog, ToolStatus};
 use crate::mcp::checks::{self, CHECK_TIMEOUT};
 use crate::mcp::definition::{Definition, check_name, invalid_connection};
@@ -47,7 +47,7 @@ pub(in crate::routes) async fn create(
     let CreateMcpServerRequest { name, settings, secrets, skip_test } = input.body().await?;
     check_name(&name)?;
     let mut definition = Definition::default().apply(settings, secrets, true)?;
-    admin.capacity.leader().with_state(|state| require_release("MCP servers", 4, state))?;
+    admin.require_release("MCP servers", 4)?;
     let entries = admin.settings.mcp.reload().await?;
     if entries.contains_key(&name) {
         return Err(conflict("name", format!("An MCP server named \"{name}\" already exists.")));
