@@ -3,7 +3,7 @@
 mod production;
 
 use crate::command::{gateway, output_text};
-use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, client_with, sized_body, spawn_chat};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, client_with, sized_body, spawn_chat, wait_until};
 use crate::stores::{Stores, new_key};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
@@ -127,7 +127,13 @@ async fn a_full_redis_is_reported_even_though_it_responds() {
     let app = stores.app().start().await.unwrap();
     new_key(&app, "first").await;
     stores.redis.simulate_full_memory().unwrap();
-    assert_eq!(chat_status(&new_key(&app, "second").await).await, 200);
+    // The node finds out when it writes a key, and skips that write while Redis is slow to respond.
+    let is_reported = async || {
+        let client = new_key(&app, &format!("key-{}", support::clock::boot_us())).await;
+        assert_eq!(chat_status(&client).await, 200);
+        output_text(&gateway(&app.gateway, &["doctor"]).await).contains("maxmemory")
+    };
+    wait_until(is_reported).await;
     wait_for_first_issue(&app.gateway, "redis_down").await;
 }
 
@@ -160,7 +166,7 @@ async fn a_team_at_its_limit_and_a_looping_client_are_reported() {
     let of_team = crate::user_management::run_line_json(&app, &["refusals", "--reason", "rate_limit_exceeded"]).await;
     assert_eq!(of_team[0]["limit_of"], "team:core");
     let log = || app.gateway.log();
-    crate::rig::wait_until(async || log().contains("requests were rejected")).await;
+    wait_until(async || log().contains("requests were rejected")).await;
     assert!(log().lines().filter(|line| line.contains("requests were rejected")).count() <= 2, "{}", log());
 }
 
@@ -327,7 +333,7 @@ async fn a_drained_node_is_distinguished_from_one_that_cannot_reach_its_peers() 
     assert!(found["next"].as_str().unwrap().contains("gateway cluster drain 2 --undo"), "{found}");
     assert_eq!(found["severity"], "warning", "a drained node rejects no requests");
     crate::command::cli_json(&cluster.nodes[0], &["cluster", "drain", "2", "--undo"]).await;
-    crate::rig::wait_until(async || gateway(&cluster.nodes[1], &["doctor"]).await.status.code() == Some(0)).await;
+    wait_until(async || gateway(&cluster.nodes[1], &["doctor"]).await.status.code() == Some(0)).await;
 }
 
 #[tokio::test]
@@ -337,7 +343,7 @@ async fn every_saturated_model_is_reported() {
     let pending = ["a", "a", "b", "b"].map(|model| spawn_chat(&app.client, sized_body(model, "x", 50), &[]));
     app.upstream.wait_arrived(2).await;
     crate::rig::wait_for_queued(&app.client, 2).await;
-    crate::rig::wait_until(async || {
+    wait_until(async || {
         let output = gateway(&app.gateway, &["doctor", "--output", "json"]).await;
         let found: Vec<Value> = serde_json::from_slice(&output.stdout).unwrap();
         ["a", "b"].iter().all(|model| {
