@@ -130,7 +130,8 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
     assert_eq!(status(&app.client, "/health/ready").await, 200);
 
     let before = lookups(&app.client, "mode", "fail_open").await;
-    let (mut passed, mut slow) = (0, 0.0);
+    let mut passed = 0;
+    let mut slow = 0.0;
     for client in unknown_key_clients(&app.client, 100) {
         let started_us = clock::boot_us();
         let reply = client.chat(&sized_body("m", "x", 500)).await.unwrap();
