@@ -127,7 +127,7 @@ async fn a_full_redis_is_reported_even_though_it_responds() {
     let app = stores.app().start().await.unwrap();
     new_key(&app, "first").await;
     stores.redis.simulate_full_memory().unwrap();
-    // The node finds out when it writes a key, and skips that write while Redis is slow to respond.
+    // The node detects a full Redis when it writes a key. It skips that write if Redis is slow to respond.
     let is_reported = async || {
         let client = new_key(&app, &format!("key-{}", support::clock::boot_us())).await;
         assert_eq!(chat_status(&client).await, 200);

@@ -48,7 +48,7 @@ pub(crate) async fn collect(leader: &Leader) -> Vec<Finding> {
     all.map(|(_, finding)| Finding { since: now.clone(), ..finding }).collect()
 }
 
-/// Returns `status`, but takes the entry of each node that did not respond from `earlier`, if the node responded then.
+/// Merges two status queries. A node that responded only to the `earlier` query keeps its entry from that query.
 fn with_earlier_responses(mut status: ClusterStatus, earlier: &ClusterStatus) -> ClusterStatus {
     for node in status.nodes.iter_mut().filter(|node| !node.alive) {
         if let Some(response) = earlier.nodes.iter().find(|other| other.id == node.id && other.alive) {

@@ -40,8 +40,8 @@ pub(in crate::routes) async fn check(State(admin): State<Admin>, _: Input) -> Ou
 
 /// Returns the facts of every other node, or `None` for a node that does not report them.
 async fn other_nodes_facts(leader: &Leader) -> Vec<(u64, Option<NodeFacts>)> {
-    // A running node can be slow to collect its facts. A cheap call first excludes the unresponsive nodes, so that they
-    // do not delay the checklist for as long.
+    // Collecting the facts needs a long timeout. To avoid waiting that long for an unresponsive node, first send each
+    // node a cheap request. Its result is not used.
     let probes = peers::query_all(leader, CaptureCountsCall, PEER_TIMEOUT).await;
     let (responsive, unresponsive): (Vec<_>, Vec<_>) = probes.into_iter().partition(|(_, counts)| counts.is_some());
     let ids = responsive.into_iter().map(|(id, _)| id).collect();
