@@ -90,8 +90,8 @@ pub(crate) enum AdminError {
     /// tell which log entries are committed.
     #[error(
         "This node has not been able to contact a majority of the nodes since it started, so it does not have the \
-         current cluster state. Send the request to another node, or run `gateway cluster recover` to inspect the data \
-         on this node's disk."
+         current cluster state. Retry later, or send the request to another node. If the other nodes are permanently \
+         lost, run `gateway cluster recover` to inspect the data on this node's disk."
     )]
     CommitIndexUnknown,
     /// A change may or may not have been applied, e.g. because a connection was lost. Contains advice on how to check
