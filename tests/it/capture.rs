@@ -24,10 +24,6 @@ fn capture_app() -> TestAppBuilder {
     app.set("seal.key", SEAL_KEY)
 }
 
-fn with_clock(app: TestAppBuilder, clock: &WallClock) -> TestAppBuilder {
-    clock.env().iter().fold(app, |app, (name, value)| app.env(name, value))
-}
-
 async fn admin(client: &GatewayClient, method: Method, path: &str, body: Value) -> Value {
     let (status, reply) = client.admin(method, path, Some(&body).filter(|body| !body.is_null())).await.unwrap();
     assert!(status < 300, "{path}: {status} {reply}");
@@ -277,7 +273,7 @@ async fn notices(client: &GatewayClient) -> Value {
 #[tokio::test]
 async fn a_policy_samples_its_team_notifies_the_users_and_ends_on_time() {
     let clock = WallClock::new().unwrap();
-    let app = with_clock(capture_app(), &clock).start().await.unwrap();
+    let app = capture_app().clock(&clock).start().await.unwrap();
     cli_json(&app.gateway, &["team", "create", "search"]).await;
     let member = client_with(&app, json!({ "name": "bot", "team": "search" })).await;
     let reader = start_capture(&app.client, "key:test").await;

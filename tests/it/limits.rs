@@ -142,7 +142,7 @@ async fn a_monthly_budget_resets_as_soon_as_the_wall_clock_reaches_the_next_mont
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app =
         app.set("prices.m.input_nano_usd_per_1k", 200_000_000).set("prices.m.output_nano_usd_per_1k", 200_000_000);
-    let app = wall.env().iter().fold(app, |app, (name, value)| app.env(name, value)).start().await.unwrap();
+    let app = app.clock(&wall).start().await.unwrap();
     let key = json!({ "name": "limited", "budget_nano_usd": 1_000_000_000 });
     let client = app.client.with_key(&app.client.create_key(&key).await.unwrap());
     for months in 1..=3_u64 {

@@ -46,7 +46,7 @@ async fn a_configured_schedule_changes_limits_during_its_hours_and_across_a_rest
         .set("time_rules.night.from", in_hours(2))
         .set("time_rules.night.to", in_hours(4))
         .set("time_rules.night.set", set["lines"].clone());
-    let mut app = wall.env().iter().fold(app, |app, (name, value)| app.env(name, value)).start().await.unwrap();
+    let mut app = app.clock(&wall).start().await.unwrap();
     let listed = async |app: &support::TestApp| cli_json(&app.gateway, &["time-rule", "list"]).await;
     wait_until(async || listed(&app).await.as_array().unwrap().len() == 1).await;
     let rule = &listed(&app).await[0];
@@ -81,7 +81,7 @@ async fn a_configured_schedule_changes_limits_during_its_hours_and_across_a_rest
 async fn a_manual_override_lasts_until_the_next_transition_unless_kept() {
     let wall = WallClock::new().unwrap();
     let app = app().pool("m", |pool| pool.set("max_rpm", 60));
-    let app = wall.env().iter().fold(app, |app, (name, value)| app.env(name, value)).start().await.unwrap();
+    let app = app.clock(&wall).start().await.unwrap();
     let node = &app.gateway;
     let set = |from: u64, to: u64, rpm: &'static str| async move {
         let from = in_hours(from);

@@ -63,7 +63,7 @@ async fn a_missed_backup_is_reported_made_up_and_restored_from_the_bucket() {
     let bucket = Bucket::start(Health::Missing).await;
     let hook = WebhookReceiver::start(&[]).await.unwrap();
     let clock = WallClock::new().unwrap();
-    let builder = clock.env().iter().fold(app(), |builder, (name, value)| builder.env(name, value));
+    let builder = app().clock(&clock);
     let builder = builder
         .pool("m", |pool| pool)
         .set("quotas.alert_url", hook.url())
@@ -189,7 +189,7 @@ async fn a_lost_database_is_not_backed_up_but_a_cluster_whose_users_were_deleted
     let dir = tempfile::tempdir().unwrap();
     let database = |name: &str| format!("sqlite:{}", dir.path().join(name).display());
     let clock = WallClock::new().unwrap();
-    let builder = clock.env().iter().fold(app(), |builder, (name, value)| builder.env(name, value));
+    let builder = app().clock(&clock);
     let builder = builder
         .pool("m", |pool| pool)
         .set("identity.database_url", database("original.db"))

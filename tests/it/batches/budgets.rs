@@ -4,15 +4,21 @@
 use super::{batch_path, create, create_with, lines, results, wait_for_batch, wait_for_end};
 use crate::rig::{app, client_with};
 use crate::user_management::run_line_json;
+use jiff::{Timestamp, tz::TimeZone};
 use serde_json::{Value, json};
-use support::{Reply, TestApp};
+use std::time::Duration;
+use support::{Reply, TestApp, TestAppBuilder, WallClock, clock};
 
 pub(super) const CENT: u64 = 10_000_000;
 
 /// Starts a gateway on which a batch line has a worst-case cost of $1 and an actual cost of $0.10.
 pub(super) async fn start_with_prices() -> TestApp {
+    start_priced(app()).await
+}
+
+async fn start_priced(app: TestAppBuilder) -> TestApp {
     let app =
-        app().pool("m", |pool| pool.concurrent(50)).script(Reply::tokens(5).prompt_tokens(5)).start().await.unwrap();
+        app.pool("m", |pool| pool.concurrent(50)).script(Reply::tokens(5).prompt_tokens(5)).start().await.unwrap();
     run_line_json(
         &app,
         &["price", "set", "m", "--input-usd-per-million", "10000", "--output-usd-per-million", "10000"],
@@ -21,13 +27,24 @@ pub(super) async fn start_with_prices() -> TestApp {
     app
 }
 
+/// Returns the time until the end of next month, when monthly budgets reset.
+fn until_next_month_ends() -> Duration {
+    let now = Timestamp::from_microsecond(clock::wall_us().cast_signed()).unwrap();
+    let next_month = now.to_zoned(TimeZone::UTC).last_of_month().unwrap().tomorrow().unwrap();
+    let end = next_month.last_of_month().unwrap().end_of_day().unwrap().timestamp();
+    now.duration_until(end).unsigned_abs()
+}
+
 fn is_paused(batch: &Value) -> bool {
     batch["tokligence"]["paused"].is_string()
 }
 
 #[tokio::test]
 async fn a_batch_estimated_over_budget_is_rejected_with_its_cost_and_one_that_fits_runs() {
-    let app = start_with_prices().await;
+    // The budget must not reset within the batch's 24-hour completion window.
+    let wall = WallClock::new().unwrap();
+    wall.set_ahead(until_next_month_ends() - Duration::from_hours(25)).unwrap();
+    let app = start_priced(app().clock(&wall)).await;
     let client = client_with(&app, json!({ "name": "evals", "budget_usd": 25 })).await;
     let batch = wait_for_end(&client, &create(&client, &lines(400)).await).await;
     let message = batch["errors"]["data"][0]["message"].as_str().unwrap();
@@ -43,6 +60,24 @@ async fn a_batch_estimated_over_budget_is_rejected_with_its_cost_and_one_that_fi
         (&batch["status"], &extension["cost_nano_usd"], &extension["estimate_nano_usd"]),
         (&json!("completed"), &json!(1_300 * CENT), &json!(1_300 * CENT))
     );
+}
+
+#[tokio::test]
+async fn a_batch_estimated_over_budget_waits_for_a_reset_within_its_completion_window() {
+    let wall = WallClock::new().unwrap();
+    let until_reset = until_next_month_ends();
+    wall.set_ahead(until_reset - Duration::from_hours(1)).unwrap();
+    let app = start_priced(app().clock(&wall)).await;
+    let client = client_with(&app, json!({ "name": "evals", "budget_usd": 12 })).await;
+    let batch = create(&client, &lines(150)).await;
+    // After 111 lines, the remaining $0.90 cannot cover the worst-case cost of another line.
+    wait_for_batch(&client, &batch, |batch| is_paused(batch) && batch["request_counts"]["completed"] == 111).await;
+    assert_eq!(app.upstream.stats().requests, 111);
+
+    wall.set_ahead(until_reset + Duration::from_hours(1)).unwrap();
+    let batch = wait_for_end(&client, &batch).await;
+    assert_eq!((&batch["status"], &batch["tokligence"]["cost_nano_usd"]), (&json!("completed"), &json!(1_500 * CENT)));
+    assert_eq!(app.upstream.stats().requests, 150);
 }
 
 #[tokio::test]

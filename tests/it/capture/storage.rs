@@ -1,9 +1,7 @@
 //! Tests where captured content is stored, what happens if that fails, and that deleted content is gone.
 
 use super::bucket::{Bucket, Health};
-use super::{
-    SEAL_KEY, admin, capture_app, chat, content, files, first_text, start_capture, wait_for_count, with_clock,
-};
+use super::{SEAL_KEY, admin, capture_app, chat, content, files, first_text, start_capture, wait_for_count};
 use crate::command::{cli_json, output_text, run};
 use crate::rig::{GATEWAYD, client_with, wait_until};
 use crate::stores::Stores;
@@ -75,7 +73,7 @@ async fn a_missing_or_stalled_bucket_delays_no_request_and_every_loss_is_counted
 #[tokio::test]
 async fn the_oldest_content_is_deleted_at_the_size_cap_and_the_rest_when_it_expires() {
     let clock = WallClock::new().unwrap();
-    let app = with_clock(capture_app(), &clock).set("capture.max_total_mb", 1).set("capture.retention_hours", 1);
+    let app = capture_app().clock(&clock).set("capture.max_total_mb", 1).set("capture.retention_hours", 1);
     let app = app.start().await.unwrap();
     let reader = start_capture(&app.client, "key:test").await;
     // Each of these requests compresses to between a third and a half of the cap.
@@ -103,7 +101,7 @@ async fn forgotten_and_expired_content_is_deleted_from_the_bucket_with_postgres(
     let clock = WallClock::new().unwrap();
     let stores = Stores::start();
     let bucket = Bucket::start(Health::Working).await;
-    let app = bucket.configure(with_clock(stores.app(), &clock)).set("seal.key", SEAL_KEY);
+    let app = bucket.configure(stores.app().clock(&clock)).set("seal.key", SEAL_KEY);
     let script = Script::from(Reply::tokens(2)).on_body("waits", Reply::tokens(2).held());
     let app = app.set("capture.retention_hours", 1).script(script).start().await.unwrap();
     let webui = client_with(&app, json!({ "name": "webui", "people_by": "x-person" })).await;
@@ -168,7 +166,7 @@ async fn any_node_reads_any_content_and_an_erasure_reaches_a_node_that_was_down(
 async fn the_leader_deletes_the_objects_of_a_node_that_stays_down() {
     let clock = WallClock::new().unwrap();
     let bucket = Bucket::start(Health::Working).await;
-    let app = bucket.configure(with_clock(capture_app(), &clock)).start().await.unwrap();
+    let app = bucket.configure(capture_app().clock(&clock)).start().await.unwrap();
     admin(&app.client, Method::POST, "/users", json!({ "name": "zoe" })).await;
     let laptop = client_with(&app, json!({ "name": "laptop", "user": "zoe" })).await;
     let reader = start_capture(&app.client, "key:laptop").await;

@@ -17,8 +17,10 @@ pub fn boot_us() -> u64 {
 }
 
 /// Returns the wall clock time in microseconds since the Unix epoch.
+///
+/// Like the gateway, this function reads the clock through the C library, so a preloaded fake date applies to both.
 pub fn wall_us() -> u64 {
-    read_us(rustix::time::ClockId::Realtime)
+    u64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or(u64::MAX)
 }
 
 /// Returns the time elapsed since a timestamp from [`boot_us`].

@@ -4,6 +4,7 @@ use crate::client::GatewayClient;
 use crate::config::{Config, Pool};
 use crate::gateway::{GatewayBuilder, GatewayProcess};
 use crate::upstream::{Script, Upstream};
+use crate::wall_clock::WallClock;
 use serde_json::json;
 use std::path::PathBuf;
 use toml::Value;
@@ -97,6 +98,12 @@ impl TestAppBuilder {
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.env.push((name.to_owned(), value.to_owned()));
         self
+    }
+
+    /// Makes the gateway read the date and time from `clock`.
+    #[must_use]
+    pub fn clock(self, clock: &WallClock) -> Self {
+        clock.env().iter().fold(self, |app, (name, value)| app.env(name, value))
     }
 
     /// Makes the upstream record only counters.
