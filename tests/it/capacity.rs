@@ -4,39 +4,39 @@ use crate::rig::{app, join_replies, sized_body, spawn_chat, upstream_prompts, us
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::client::chat_body;
-use support::{ChatReply, Reply, Script};
+use support::{ChatReply, Reply, Script, clock};
 
 #[tokio::test]
 async fn p0_cap_001_the_eleventh_request_waits_for_refill() {
+    // The refill for one request takes four seconds, which is far longer than the scheduling delays on a busy machine.
+    const REFILL_MS: u64 = 4_000;
     let script = Script::from(Reply::default().held()).on_model("warm", Reply::tokens(1));
-    let limited = app().pool("m", |pool| pool.tokens_per_sec(1_000).burst_tokens(1_000));
+    let limited = app().pool("m", |pool| pool.tokens_per_sec(25).burst_tokens(1_000));
     let app = limited.pool("warm", |pool| pool).script(script).start().await.unwrap();
-    // Warm up the key cache and the connections, so that the burst ends before much capacity is refilled.
+    // An admission that is not sent within 100 ms can lose its tokens (decision 0050). The test avoids that delay by
+    // warming up the gateway, and by sending one request at a time.
     let warm = (0..11).map(|_| spawn_chat(&app.client, chat_body("warm", "hello", 1), &[])).collect();
     join_replies(warm).await;
     app.upstream.clear();
 
-    let first: Vec<_> =
-        (0..11).map(|i| spawn_chat(&app.client, sized_body("m", &format!("{i:02}"), 100), &[])).collect();
-    // The requests queued behind the burst consume the refill, so no burst capacity is available while they wait.
-    let behind: Vec<_> =
-        (0..20).map(|i| spawn_chat(&app.client, sized_body("m", &format!("behind {i}"), 100), &[])).collect();
+    let started_us = clock::boot_us();
+    let mut pending = Vec::new();
+    for count in 1..=11 {
+        pending.push(spawn_chat(&app.client, sized_body("m", &format!("{count:02}"), 100), &[]));
+        app.upstream.wait_arrived(count).await;
+    }
     let full = |metrics: &support::Metrics| usage(metrics, "tokens", "m").1 >= 0.96;
     let metrics = app.client.metrics_until(Duration::from_secs(5), full).await.unwrap();
     assert_eq!(format!("{:.1}", usage(&metrics, "tokens", "m").1), "1.0");
     app.upstream.open();
 
-    let mut waits = Vec::new();
-    for reply in join_replies(first).await.into_iter().chain(join_replies(behind).await) {
-        assert_eq!(reply.status, 200, "{}", reply.json());
-        waits.push(reply.queue_wait_ms());
-    }
-    waits.sort_by(f64::total_cmp);
-    // Refilling the capacity for one request takes 100 ms. The first ten requests did not wait for a refill, although
-    // they may have waited for the leader's decision, which is slow on a busy disk. The eleventh request waited for a
-    // refill, and each later request waited another 100 ms.
-    assert!(waits[9] < 95.0 && waits[10] >= 60.0 && waits[10] > waits[9], "{waits:?}");
-    assert!(waits[10] < 1_000.0 && waits[30] >= 1_500.0, "{waits:?}");
+    let arrivals: Vec<_> = app.upstream.calls().iter().map(|call| (call.arrived_us - started_us) / 1_000).collect();
+    let refills: Vec<_> = arrivals.iter().map(|ms| ms / REFILL_MS).collect();
+    assert_eq!(refills, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1], "arrivals in ms: {arrivals:?}");
+    let replies = join_replies(pending).await;
+    assert!(replies.iter().all(|reply| reply.status == 200));
+    let waits: Vec<_> = replies.iter().map(ChatReply::queue_wait_ms).collect();
+    assert!(waits[..10].iter().all(|wait| *wait < 1_000.0) && waits[10] >= 1_000.0, "{waits:?}");
 }
 
 #[tokio::test]
