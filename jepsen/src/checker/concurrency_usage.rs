@@ -27,6 +27,9 @@ const CANCEL_GRACE_US: u64 = 1_000_000;
 /// The time from the start of a fault until the leader stops granting slots to the lost node, in microseconds. The
 /// leader waits 500 ms for a message, and the rest is the time that a nemesis needs to act.
 const LOSS_DETECTION_US: u64 = 600_000;
+/// The longest time from the end of a request until the next holder of its slot reaches the upstream, in microseconds.
+/// A node that is lost during such a handover keeps the slot, although the upstream never sees its request.
+const HANDOVER_US: u64 = 100_000;
 /// The length of the time buckets in which the median latency of unqueued requests is computed, in microseconds.
 const SPAN_US: u64 = 5_000_000;
 /// The highest median latency of unqueued requests at which concurrency utilization is still measured, in microseconds.
@@ -116,14 +119,14 @@ fn usage_from_edges(edges: &mut [(u64, i64)], slots: u64) -> Vec<SlotUsage> {
 }
 
 /// Returns the number of slots that the leader granted to the nodes of `fault` before it noticed their loss. Grants are
-/// not visible outside the cluster, so this counts the slots that became free in that time and then stayed unused for
-/// longer than an election takes.
+/// not visible outside the cluster, so this counts the slots that became free in that time or just before it, and then
+/// stayed unused for longer than an election takes.
 fn slots_granted_to_lost_node(usage: &[SlotUsage], fault: &Fault) -> u64 {
     let peak = |from_us: u64, to_us: u64| {
         let later = &usage[usage.partition_point(|span| span.to_us <= from_us)..];
         later.iter().take_while(|span| span.from_us <= to_us).map(|span| span.slots).max().unwrap_or(0)
     };
-    let before = peak(fault.from_us, fault.from_us);
+    let before = peak(fault.from_us.saturating_sub(HANDOVER_US), fault.from_us);
     before.saturating_sub(peak(fault.from_us + LOSS_DETECTION_US, fault.from_us + LEASE_US))
 }
 
@@ -226,6 +229,8 @@ mod tests {
         };
         let running = (S, 30 * S);
         assert_eq!(used(&[running, (S, 10 * S + S / 2)]), Some(2));
+        assert_eq!(used(&[running, (S, 10 * S - S / 50)]), Some(2), "the slot was being handed over");
+        assert_eq!(used(&[running, (S, 10 * S - S / 5)]), Some(1), "the slot was already unused");
         assert_eq!(used(&[running, (S, 11 * S)]), Some(1), "the leader knew of the loss");
         assert_eq!(used(&[running, (S, 10 * S + S / 2), (12 * S, 14 * S)]), Some(1), "another node got the slot");
     }
