@@ -1,7 +1,7 @@
 //! Tests `kill -9` during requests. Every response that a client received in full is recorded exactly once, limits hold
 //! across the restart, and the node serves again immediately.
 
-use crate::rig::{TEST_TIMEOUT, app, client_with, prompt_tokens, report, sized_body, wait_until_idle};
+use crate::rig::{TEST_TIMEOUT, app, client_with, prompt_tokens, report, request_id_of, sized_body, wait_until_idle};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -82,9 +82,7 @@ async fn assert_usage_recorded(client: &GatewayClient, complete: &CompletedRespo
             let rows = rows(client).await;
             let mut known: HashMap<&str, Vec<&Value>> = HashMap::new();
             for row in &rows {
-                // All attempts of a request share the part of the ID before the dot.
-                let id = row["request_id"].as_str().unwrap().split('.').next().unwrap();
-                known.entry(id).or_default().push(row);
+                known.entry(request_id_of(row)).or_default().push(row);
             }
             let missing = complete.iter().filter(|(id, _)| !known.contains_key(id.as_str())).count();
             if missing > 0 {

@@ -271,8 +271,7 @@ async fn a_failed_request_is_found_by_the_id_that_its_client_received() {
     let log = app.gateway.log();
     let line = log.lines().find(|line| line.contains(&id)).unwrap_or_else(|| panic!("{log}"));
     assert!(line.contains("req_of-the-provider") && line.contains("500"), "{line}");
-    let rows = crate::rig::usage_rows(&app.client, 1).await;
-    let row = rows.iter().find(|row| row["request_id"] == *id).unwrap();
+    let row = crate::rig::usage_row_for(&app.client, &id).await;
     let shown = output_text(&gateway(&app.gateway, &["usage", "show", &id]).await);
     assert!(shown.contains("upstream error") && shown.contains("req_of-the-provider"), "{shown}");
     let unknown = output_text(&gateway(&app.gateway, &["usage", "show", "req_1"]).await);

@@ -3,7 +3,7 @@
 //! The data promptly causes an error in the client's API format, or is passed through unchanged. Each attempt has one
 //! usage record, and nothing panics.
 
-use crate::rig::{app, usage_rows, wait_until_idle};
+use crate::rig::{app, request_id_of, usage_rows, wait_until_idle};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -134,9 +134,9 @@ async fn malformed_upstream_data_causes_an_error_and_is_charged_once() {
         }
     }
     let rows = usage_rows(&app.client, ids.len()).await;
-    let rows: Vec<&str> = rows.iter().map(|row| row["request_id"].as_str().unwrap()).collect();
-    assert_eq!(rows.len(), ids.len());
-    assert!(rows.iter().all(|id| ids.contains(*id)));
+    let mut charged: Vec<&str> = rows.iter().map(request_id_of).collect();
+    charged.sort_unstable();
+    assert_eq!(charged, Vec::from_iter(&ids));
     wait_until_idle(&app.client).await;
     assert!(!app.gateway.log().contains("panicked"));
 }

@@ -128,17 +128,18 @@ pub(crate) async fn all_rows(client: &GatewayClient) -> Vec<Value> {
     rows.as_array().cloned().unwrap_or_default()
 }
 
-/// Waits for the usage record of a request and returns it.
+/// Returns the ID of the request that a usage record belongs to, without the number of the attempt.
 ///
-/// An attempt that was too late for its admission has no record, and the next attempt has a different number.
+/// Any record can have such a number, because an attempt that was too late for its admission has no record.
+pub(crate) fn request_id_of(row: &Value) -> &str {
+    row["request_id"].as_str().unwrap().split('.').next().unwrap()
+}
+
+/// Waits for the usage record of a request and returns it.
 pub(crate) async fn usage_row_for(client: &GatewayClient, request_id: &str) -> Value {
     let read = async {
         loop {
-            let is_its = |row: &Value| {
-                let rest = row["request_id"].as_str().and_then(|id| id.strip_prefix(request_id));
-                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-            };
-            let found = all_rows(client).await.into_iter().find(is_its);
+            let found = all_rows(client).await.into_iter().find(|row| request_id_of(row) == request_id);
             match found {
                 Some(row) => return row,
                 None => tokio::time::sleep(Duration::from_millis(10)).await,

@@ -323,7 +323,7 @@ async fn after_flaky_clients_and_upstreams_all_permits_are_released_and_tokens_r
     let left: u64 = last.header("x-tokligence-quota-remaining").parse().unwrap();
     let rows = crate::rig::usage_rows(&app.client, usize::try_from(calls + 1).unwrap()).await;
     let id = last.header("x-request-id");
-    let charged = rows.iter().filter(|row| row["request_id"] != json!(id));
+    let charged = rows.iter().filter(|row| crate::rig::request_id_of(row) != id);
     let charged: u64 = charged.map(|row| row["charged_tokens"].as_u64().unwrap()).sum();
     assert_eq!((rows.len() as u64, DAY - left), (calls + 1, charged + 50));
     report(&format!("{calls} calls of fickle clients, {charged} tokens"));

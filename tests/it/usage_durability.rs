@@ -3,7 +3,7 @@
 //! Each acknowledged response has exactly one usage record, nothing that the upstream counted is missing, and the
 //! ledger's totals agree with the records.
 
-use crate::rig::{GATEWAYD, report, sized_body, wait_until};
+use crate::rig::{GATEWAYD, report, request_id_of, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -133,8 +133,7 @@ async fn each_acked_response_has_one_row_matching_the_ledger_despite_node_and_db
     let rows = rows(&admin).await;
     let mut known: HashMap<&str, Vec<&Value>> = HashMap::new();
     for row in &rows {
-        // All attempts of a request share the part of the ID before the dot.
-        known.entry(row["request_id"].as_str().unwrap().split('.').next().unwrap()).or_default().push(row);
+        known.entry(request_id_of(row)).or_default().push(row);
     }
     for (id, cost) in &complete {
         let calls = known.get(id.as_str()).unwrap_or_else(|| panic!("{id} has no row"));
