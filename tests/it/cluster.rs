@@ -17,15 +17,19 @@ fn cluster_builder() -> ClusterBuilder {
 }
 
 /// Spreads `count` requests over the running nodes, sequentially on each node, and returns the number that were served.
+/// Each request waits at most 500 ms for capacity.
 async fn send(cluster: &Cluster, count: usize) -> u64 {
+    send_with(cluster, count, &[("x-tokligence-timeout-ms", "500")]).await
+}
+
+async fn send_with(cluster: &Cluster, count: usize, headers: &[(&str, &str)]) -> u64 {
     let running: Vec<_> = cluster.nodes.iter().zip(&cluster.clients).filter(|(node, _)| node.pid().is_some()).collect();
     let senders = running.iter().enumerate().map(|(at, (_, client))| {
         let share = count / running.len() + usize::from(at < count % running.len());
         async move {
             let mut served = 0;
             for item in 0..share {
-                let headers = [("x-tokligence-timeout-ms", "500")];
-                let reply = client.chat_with(&sized_body("m", &format!("{item}"), 50), &headers).await;
+                let reply = client.chat_with(&sized_body("m", &format!("{item}"), 50), headers).await;
                 served += u64::from(reply.is_ok_and(|reply| reply.status == 200));
             }
             served
@@ -67,7 +71,7 @@ async fn the_limit_holds_and_other_nodes_keep_serving_when_the_leader_is_killed(
     let mut cluster = cluster_builder().start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let started = clock::boot_us();
-    let before = send(&cluster, 30).await;
+    let before = send_with(&cluster, 30, &[]).await;
     cluster.nodes[leader - 1].kill9().await.unwrap();
     let killed = clock::boot_us();
     let mut after = 0;
