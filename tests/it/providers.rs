@@ -2,7 +2,7 @@
 //!
 //! The tests cover load balancing, which failures are retried and which never are, and timeouts.
 
-use crate::rig::{GATEWAYD, app, join_replies, spawn_chat, usage_row_for, usage_rows, wait_until_idle};
+use crate::rig::{GATEWAYD, app, join_replies, request_id_of, spawn_chat, usage_rows, wait_until_idle};
 use serde_json::{Value as Json, json};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -83,7 +83,10 @@ async fn a_failure_before_the_first_byte_fails_over_and_each_attempt_is_recorded
     assert_eq!(status_and_provider(&reply), routed_to(200, "b"));
     assert_eq!(rows(&app, 2).await, [row("failed", 500, 0, "a"), row("ok", 200, 25, "b")]);
     let id = reply.header("x-request-id");
-    assert_eq!(usage_row_for(&app.client, &format!("{id}.1")).await["status"], "ok");
+    let records = usage_rows(&app.client, 2).await;
+    assert_eq!(Vec::from_iter(records.iter().map(request_id_of)), [id, id]);
+    let retry = records.iter().find(|record| record["status"] == "ok").unwrap();
+    assert!(retry["request_id"].as_str().unwrap().starts_with(&format!("{id}.")), "{retry}");
     let metrics = app.client.metrics().await.unwrap();
     let calls = |provider, outcome| {
         metrics.get("tokligence_upstream_calls_total", &[("provider", provider), ("outcome", outcome)])
