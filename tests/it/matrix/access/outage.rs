@@ -5,6 +5,7 @@ use super::{
 };
 use crate::access::company::employee;
 use crate::command::{gateway, output_text};
+use crate::rig::wait_until;
 use serde_json::{Value, json};
 use support::PostgresServer;
 
@@ -36,6 +37,8 @@ async fn limits_and_restrictions_apply_during_a_database_outage_and_changes_are_
     }
 
     postgres.kill().unwrap();
+    // Until the node has noticed the outage, a change can also fail with an unknown outcome (504).
+    wait_until(async || root.get("~/doctor").await.to_string().contains("database_down")).await;
     for (route, body) in [
         ("POST ~/keys", json!({ "name": "new" })),
         ("PATCH ~/teams/red", json!({ "budget_nano_usd": 0 })),
