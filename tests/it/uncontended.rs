@@ -50,6 +50,8 @@ async fn ten_thousand_uncontended_requests_are_admitted_locally_and_add_few_log_
     let shown = format!("{entries} log entries in {took:?}; {local} local, {direct} direct, {queued} queued");
     report(&format!("green mode: {shown}"));
     assert_eq!(local + direct + queued, REQUESTS as f64, "{shown}");
-    assert!(entries < 200, "{shown}");
+    // The node renews its lease at a fixed interval, however many requests it serves.
+    let renewals = u64::try_from(took.as_micros()).unwrap() / ledger::time::RENEW_US;
+    assert!(entries < renewals + 100, "{shown}");
     assert!(local >= 0.95 * REQUESTS as f64, "{shown}");
 }
