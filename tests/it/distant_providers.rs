@@ -3,14 +3,15 @@
 use crate::command::command;
 use crate::far_provider::{FarProvider, assert_all_succeed, start_requests};
 use crate::rig::{
-    app, client_with, join_replies, report, sized_body, spawn_chat, upstream_prompts, usage_rows, wait_for_queued,
-    wait_until, wait_until_idle,
+    app, client_with, join_replies, report, request_id_of, sized_body, spawn_chat, upstream_prompts, usage_rows,
+    wait_for_queued, wait_until, wait_until_idle,
 };
+use crate::traces::spans;
 use serde_json::json;
 use std::process::Stdio;
 use std::time::Duration;
 use support::HttpVersion::{Http1, Http2};
-use support::{Distance, HttpVersion, Reply, Rule, Script};
+use support::{Distance, HttpVersion, Reply, Rule, Script, WebhookReceiver};
 use tokio::io::AsyncWriteExt;
 
 /// A delay of three times the validity period of an admission.
@@ -179,7 +180,9 @@ async fn the_previous_api_key_is_used_when_the_new_one_is_rejected_slowly() {
         Rule { header, ..Rule::match_all(reply) }
     };
     let rejecting = |key: &str| Script::default().rule(with(key, Reply::status(401).head_delay(FAR)));
-    let app = app().pool("m", |pool| pool.set("api_key", "sk-old")).start().await.unwrap();
+    let collector = WebhookReceiver::start(&[]).await.unwrap();
+    let app = app().pool("m", |pool| pool.set("api_key", "sk-old")).set("traces.endpoint", collector.url());
+    let app = app.start().await.unwrap();
     let endpoint = app.gateway.base_url();
     let admin_key = app.gateway.admin_key().unwrap();
     let mut set = command(&["target", "key", "set", "m", "--endpoint", &endpoint, "--admin-key", &admin_key]);
@@ -197,4 +200,11 @@ async fn the_previous_api_key_is_used_when_the_new_one_is_rejected_slowly() {
         }
         assert_eq!(app.upstream.stats().requests, 4, "{rejected_key} is tried once");
     }
+
+    // Each slow rejection made an admission expire, which is not an attempt of its own.
+    let rows = usage_rows(&app.client, 6).await;
+    assert!(rows.iter().all(|row| row["request_id"] == request_id_of(row)), "{rows:?}");
+    let spans_named = async |name: &str| spans(&collector, 0).await.iter().filter(|span| span["name"] == name).count();
+    wait_until(async || spans_named("request m").await == 6).await;
+    assert_eq!(spans_named("chat m").await, 6);
 }

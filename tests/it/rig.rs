@@ -129,8 +129,6 @@ pub(crate) async fn all_rows(client: &GatewayClient) -> Vec<Value> {
 }
 
 /// Returns the ID of the request that a usage record belongs to, without the number of the attempt.
-///
-/// Any record can have such a number, because an attempt that was too late for its admission has no record.
 pub(crate) fn request_id_of(row: &Value) -> &str {
     row["request_id"].as_str().unwrap().split('.').next().unwrap()
 }

@@ -108,7 +108,11 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         screening: read.screening.as_ref(),
     });
     let sent = send(app, &mut read, &chosen, (admitted, probe, checkout), (outgoing, batch_response), context).await?;
-    read.attempts.calls = read.attempts.calls.saturating_add(1);
+    // A call whose admission expired leaves no record, so the next call takes its number. A supplier's call is the
+    // exception, because its number also identifies the purchase.
+    if sent.call.gate_status() != GateStatus::Expired || chosen.target.supplier.is_some() {
+        read.attempts.calls = read.attempts.calls.saturating_add(1);
+    }
     log_failure(&read, context, &sent.outcome);
     let routed = RoutedRequest { read, chosen };
     Ok(match state_rejection::find_rejection(&sent.outcome) {

@@ -97,7 +97,7 @@ impl RequestTracker {
     /// Adds an attempt, after showing it to `inspect`. If the attempt ends the request, notifies the observers and
     /// returns the complete entry, which the caller must write with the attempt's usage record.
     ///
-    /// An attempt that the gateway withdrew before sending it (`Outcome::Rejected` without `was_sent`) is not added.
+    /// An attempt that the gateway withdrew before sending it (`Outcome::Rejected` without `was_sent`) is ignored.
     pub fn end_attempt(&self, report: AttemptReport, inspect: impl FnOnce(AttemptSummary<'_>)) -> Option<LogRecord> {
         let AttemptReport { mut head, mut details, started_us, first_output_us, completes_request } = report;
         let mut state = self.state.lock();
@@ -111,10 +111,10 @@ impl RequestTracker {
         }
         details.start_us = started_us.saturating_sub(self.arrival_us);
         let ttft_us = first_output_us.map(|at_us| at_us.saturating_sub(started_us));
-        inspect(AttemptSummary { head: &head, details: &details, ttft_us, request: record });
         if head.outcome == Outcome::Rejected && !head.was_sent {
             return None;
         }
+        inspect(AttemptSummary { head: &head, details: &details, ttft_us, request: record });
         let is_complete = completes_request && head.outcome == Outcome::Success;
         let Some(status) = response_status.or(is_complete.then_some(head.status)) else {
             record.push_attempt(head, details);
