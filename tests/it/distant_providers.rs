@@ -81,11 +81,43 @@ async fn a_slow_connection_does_not_make_a_request_exceed_its_own_limits() {
         tokio::time::timeout(crate::rig::TEST_TIMEOUT, request).await.unwrap();
     }
     assert_eq!((provider.upstream.stats().requests, provider.link.connections_opened()), (3, 3));
-    // Both are admitted before they have connections, and one renewal waits for the rate limit.
+    // Both are admitted before they have connections.
     let burst_of_two = client_with(&app, json!({"name": "two", "rpm": 30, "burst_requests": 2})).await;
     assert_all_succeed(start_requests(&burst_of_two, 2, Duration::ZERO).await).await;
     assert_eq!(one_per_minute.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429, "the limit still applies");
     wait_until_idle(&app.client).await;
+}
+
+/// Every request opens a connection, so its first admission expires. The limits refill by one request per minute.
+#[tokio::test]
+async fn an_admission_that_expires_costs_no_capacity() {
+    const BURST: u32 = 4;
+    let provider = FarProvider::start(Http1, OVERSEAS, "keepalive_timeout 0;").await;
+    let limited_model = provider.gateway(|pool| pool.set("max_rpm", 1).set("burst_requests", BURST));
+    let limited_model = limited_model.start().await.unwrap();
+    let unlimited_model = provider.gateway(|pool| pool).start().await.unwrap();
+    let limited_key = client_with(&unlimited_model, json!({"name": "k", "rpm": 1, "burst_requests": BURST})).await;
+    for client in [&limited_model.client, &limited_key] {
+        provider.upstream.clear();
+        let burst = assert_all_succeed(start_requests(client, BURST, Duration::ZERO).await);
+        tokio::time::timeout(crate::rig::TEST_TIMEOUT, burst).await.expect("no request waits for a refill");
+        let excess = client.chat_with(&sized_body("m", "x", 50), &[("x-tokligence-timeout-ms", "500")]).await.unwrap();
+        assert_eq!(excess.status, 429, "{}", excess.json());
+        assert_eq!(provider.upstream.stats().requests, u64::from(BURST));
+    }
+}
+
+#[tokio::test]
+async fn a_connection_that_hangs_does_not_keep_a_rate_limit_from_refilling() {
+    let provider = FarProvider::start(Http1, Distance::ms(60_000), "").await;
+    let gateway = provider.gateway(|pool| pool).pool("near", |pool| pool).set("upstream.connect_timeout_ms", 120_000);
+    let app = gateway.start().await.unwrap();
+    let client = client_with(&app, json!({"name": "k", "tpm": 6_000, "burst_tokens": 100})).await;
+    let hanging = spawn_chat(&client, sized_body("m", "x", 50), &[]);
+    wait_until(async || provider.link.connections_opened() == 1).await;
+    // This request does not fit in the bucket beside the first one's tokens.
+    wait_until(async || client.chat(&sized_body("near", "x", 80)).await.unwrap().status == 200).await;
+    assert!(!hanging.is_finished());
 }
 
 #[tokio::test]

@@ -53,12 +53,12 @@ struct SentCall {
 /// Sends an admitted request to its chosen target and returns the next step. If the outcome is `Reroute`, nothing has
 /// been sent to the client yet.
 pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestContext) -> Result<CallOutcome, Error> {
-    let ReadyRequest { routed: RoutedRequest { mut read, chosen }, permit: admitted } = ready;
+    let ReadyRequest { routed: RoutedRequest { mut read, chosen }, permit: mut admitted } = ready;
     // Every early return releases the connection, so that a request never holds one while it is routed or queued again.
     let kept_checkout = read.checkout.take();
     if recheck::is_due(&read, context) {
         // An admission that is dropped here is refunded in full.
-        match Box::pin(recheck::recheck(app, &mut read, &chosen, context)).await? {
+        match Box::pin(admitted.hold_during(Box::pin(recheck::recheck(app, &mut read, &chosen, context)))).await? {
             RecheckOutcome::Send => {}
             RecheckOutcome::Renew => {
                 let routed = RoutedRequest { read, chosen };
@@ -73,10 +73,11 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         read.attempts.mark_ineligible(&chosen, Error::UpstreamUnreachable);
         return Ok(CallOutcome::Reroute(read));
     }
-    let Some((outgoing, probe)) = prepare_call(app, &mut read, &chosen).await else {
+    let Some((outgoing, probe)) = prepare_call(app, &mut read, &chosen, &mut admitted).await else {
         return Ok(CallOutcome::Reroute(read));
     };
-    let ConnectOutcome { checkout, has_waited } = connect(app, &mut read, &chosen, kept_checkout, context).await;
+    let ConnectOutcome { checkout, has_waited } =
+        connect(app, &mut read, &chosen, (&mut admitted, kept_checkout), context).await;
     // An admission is valid only briefly, and may have expired while the connection was opening.
     if has_waited && checkout.as_ref().is_some_and(Checkout::is_connected) && !admitted.is_fully_valid() {
         // A target whose connections always close during the renewal would keep the request here forever.
@@ -96,7 +97,9 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         })));
     }
     let batch_response = match read.origin.batch_line() {
-        Some(line) => line.before_call(&outgoing.path, &outgoing.body.body).await?.map(Box::new),
+        Some(line) => {
+            Box::pin(admitted.hold_during(line.before_call(&outgoing.path, &outgoing.body.body))).await?.map(Box::new)
+        }
         None => None,
     };
     context.log.is_captured = app.capture.record_attempt(&mut context.recording, || engine::capture::Attempt {
@@ -273,6 +276,7 @@ async fn prepare_call(
     app: &App,
     read: &mut ParsedRequest,
     chosen: &ChosenTarget,
+    permit: &mut AdmissionPermit,
 ) -> Option<(EncodedRequest, Option<Probe>)> {
     if let Some(CacheStep::Hit { cache_write_percent, .. }) = read.cache.as_deref() {
         let wire = read.outline.wire;
@@ -282,7 +286,7 @@ async fn prepare_call(
     }
     let request_max = read.estimate.resolved.pool.request_max;
     if chosen.target.cloud.is_some()
-        && let Err(error) = Box::pin(app.client.await_token(&chosen.target)).await
+        && let Err(error) = Box::pin(permit.hold_during(Box::pin(app.client.await_token(&chosen.target)))).await
     {
         read.attempts.mark_ineligible(chosen, error);
         return None;

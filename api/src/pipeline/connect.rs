@@ -27,8 +27,8 @@ use tokio::time::Instant;
 /// leader.
 const CONNECTION_HOLD_TIME: Duration = Duration::from_secs(2);
 
-/// The minimum timeout for replacing an expired admission permit. It is just over a minute because the capacity that
-/// the expired permit reserved may not be refunded in full, and a rate limit can take a minute to refill.
+/// The minimum timeout for replacing an expired admission permit. It is just over a minute because a request that the
+/// provider rejected unprocessed may not be refunded in full, and a rate limit can take a minute to refill.
 const RENEWAL_WAIT_MIN: Duration = Duration::from_secs(65);
 
 /// The interval at which a request retries renewing its admission permit while the caller is at its concurrency limit.
@@ -84,8 +84,8 @@ fn needs_connection(read: &ParsedRequest) -> bool {
 /// Opens an upstream connection before admission, so that the short-lived admission permit does not expire while
 /// connecting.
 ///
-/// It does so only if no connection is idle and the request needs more than half of a rate limit's burst, which would
-/// make a second permit slow to get.
+/// It does so only if no connection is idle and the request needs more than half of a rate limit's burst. Such a permit
+/// would keep the bucket from refilling while the connection opens.
 pub(super) async fn warm_up(app: &App, read: &ParsedRequest, chosen: &ChosenTarget, context: &mut RequestContext) {
     let destination = Destination { target: &chosen.target, replica: None };
     // Admission chooses the replica, so its address is not known yet.
@@ -95,7 +95,7 @@ pub(super) async fn warm_up(app: &App, read: &ParsedRequest, chosen: &ChosenTarg
     }
     let mut pools = std::iter::once(read.estimate.resolved.pool.label.clone()).chain(chosen.own_pool(&app.admission));
     let is_worthwhile = pools.any(|pool| {
-        app.admission.is_slow_to_renew(&pool, &read.estimate.tenants, decision_record::spend_to_reserve(app, read))
+        app.admission.takes_most_of_a_burst(&pool, &read.estimate.tenants, decision_record::spend_to_reserve(app, read))
     });
     if is_worthwhile && app.routing_policy.circuits.status(&chosen.target.name) == CircuitStatus::Closed {
         let started_us = base::clock::boot_us();
@@ -117,7 +117,7 @@ pub(super) async fn connect(
     app: &App,
     read: &mut ParsedRequest,
     chosen: &ChosenTarget,
-    kept: Option<Checkout>,
+    (permit, kept): (&mut AdmissionPermit, Option<Checkout>),
     context: &mut RequestContext,
 ) -> ConnectOutcome {
     let destination = Destination { target: &chosen.target, replica: read.attempts.replicas.current.as_deref() };
@@ -129,7 +129,7 @@ pub(super) async fn connect(
     }
     let started = Instant::now();
     let mut pending = PendingDecision { app, decision: context.decision.take() };
-    let checkout = Box::pin(app.client.checkout(destination)).await;
+    let checkout = Box::pin(permit.hold_during(Box::pin(app.client.checkout(destination)))).await;
     context.decision = pending.decision.take();
     let elapsed = started.elapsed();
     // This time counts neither as the gateway's overhead nor against the request's maximum queue time.

@@ -3,7 +3,7 @@
 
 use super::decision_record;
 use super::{RoutedRequest, output_estimate};
-use engine::admission::{Admission, AdmissionPermit, AdmissionRequest, Rejection};
+use engine::admission::{AdmissionPermit, AdmissionRequest, Rejection};
 use engine::app::App;
 use engine::attempts::{ResendReason, TargetRequirements, Targets};
 use ledger::holder::Request;
@@ -62,11 +62,7 @@ async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<
     let renews = renewal.map(|renewal| renewal.expired.clone());
     let ask = AdmissionRequest { pool: read.estimate.resolved.pool.label.clone(), max_wait, waited, request, renews };
     if read.uses_batch_service() {
-        return Box::pin(
-            app.admission.admit(AdmissionRequest { pool: Admission::batch_service_pool(&ask.pool), ..ask }),
-        )
-        .await
-        .map(Box::new);
+        return Box::pin(app.admission.admit_to_batch_service(ask)).await.map(Box::new);
     }
     match routed.chosen.own_pool(&app.admission) {
         None => app.admission.admit(ask).await.map(Box::new),

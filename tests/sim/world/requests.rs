@@ -64,8 +64,8 @@ impl World {
         let life = self.nodes[node].life;
         let now = self.nodes[node].boot(self.now);
         let holder = &mut self.nodes[node].holder;
-        // Some requests act as if they also needed a target's capacity. They are confirmed when they are sent.
-        let admit = if job.id.is_multiple_of(7) { LeaseHolder::admit_provisionally } else { LeaseHolder::admit };
+        // The gateway confirms an admission when it sends the request, except for a provider's batch service.
+        let admit = if job.id.is_multiple_of(7) { LeaseHolder::admit } else { LeaseHolder::admit_provisionally };
         match admit(holder, now, &job.request) {
             Decision::Admit(ticket) => {
                 self.check_rest(node);

@@ -77,8 +77,8 @@ enum AdmissionKind {
 
 /// Permission to send one request upstream, with the capacity that is reserved for it.
 ///
-/// If this value is dropped before the request is sent, the whole reservation is released. If it is dropped afterward
-/// without being settled, the whole reservation is charged.
+/// The permit is provisional until [`Self::may_send`] confirms it, so dropping it earlier loses no capacity. If it is
+/// dropped afterward without being settled, the whole reservation is charged.
 pub struct AdmissionPermit {
     /// The way in which the request was admitted.
     pub path: AdmissionPath,
@@ -131,15 +131,20 @@ impl AdmissionPermit {
         self
     }
 
-    /// Makes this provisional permit, and the permit for the target's own limits, usable.
-    fn confirm(&mut self) {
-        let Some((shared, ticket)) = &mut self.ticket else { return };
+    /// Counts this permit and the permit for the target's own limits as spent, unless either has expired. Returns
+    /// whether the request can be sent.
+    pub(crate) fn confirm(&mut self) -> bool {
+        let Some((shared, ticket)) = &mut self.ticket else { return true };
         let target_ticket = self.target_permit.as_mut().and_then(|permit| permit.ticket.as_mut());
+        let mut tickets = [Some(ticket), target_ticket.map(|(_, ticket)| ticket)];
         shared.with_state(|state| {
-            state.holder.confirm(ticket);
-            target_ticket.into_iter().for_each(|(_, ticket)| state.holder.confirm(ticket));
-        });
-        self.lease_tokens_spent = ticket.tokens_spent();
+            let now = clock_now();
+            tickets.iter().flatten().all(|ticket| state.holder.is_in_time(now, ticket))
+                && tickets.iter_mut().flatten().all(|ticket| {
+                    state.holder.confirm(ticket);
+                    state.holder.can_send(now, ticket)
+                })
+        })
     }
 
     fn is_expired(&self) -> bool {
@@ -155,12 +160,13 @@ impl AdmissionPermit {
     /// ms, so call this immediately before writing the request headers. If it returns `false`, the request must be
     /// admitted again.
     pub fn may_send(&mut self) -> bool {
-        self.set_sent(self.is_fully_valid());
-        self.is_sent
+        let is_confirmed = self.confirm();
+        self.set_sent(is_confirmed);
+        is_confirmed
     }
 
     /// Marks the request as sent without checking that the permit is still valid, because a response has already been
-    /// received. Dropping the permit then charges the reservation.
+    /// received. Dropping the permit then charges the reservation. The permit must not be provisional.
     pub(crate) fn mark_responded(&mut self) {
         self.set_sent(true);
     }
@@ -178,7 +184,7 @@ impl AdmissionPermit {
     }
 
     fn is_valid(&self) -> bool {
-        self.ticket.as_ref().is_none_or(|(shared, ticket)| shared.lock().holder.can_send(clock_now(), ticket))
+        self.ticket.as_ref().is_none_or(|(shared, ticket)| shared.lock().holder.is_in_time(clock_now(), ticket))
     }
 
     /// Records the request's actual usage `used`, and refunds the unused part of the reservation.
@@ -275,15 +281,20 @@ impl Admission {
     /// # Errors
     /// Returns a [`Rejection`] if the request is rejected.
     pub fn admit(&self, request: AdmissionRequest) -> impl Future<Output = Result<AdmissionPermit, Rejection>> {
-        self.admit_as(AdmissionKind::Final, request)
+        self.admit_as(AdmissionKind::Provisional, request)
     }
 
-    /// Works like [`Self::admit`], but the permit must be confirmed before the request is sent.
-    fn admit_provisionally(
+    /// Works like [`Self::admit`] for a line that a provider's batch service processes. The capacity counts as spent
+    /// immediately, because the line keeps its permit for hours and never calls [`AdmissionPermit::may_send`].
+    ///
+    /// # Errors
+    /// Returns a [`Rejection`] if the request is rejected.
+    pub fn admit_to_batch_service(
         &self,
         request: AdmissionRequest,
     ) -> impl Future<Output = Result<AdmissionPermit, Rejection>> {
-        self.admit_as(AdmissionKind::Provisional, request)
+        let pool = Self::batch_service_pool(&request.pool);
+        self.admit_as(AdmissionKind::Final, AdmissionRequest { pool, ..request })
     }
 
     async fn admit_as(
@@ -299,8 +310,8 @@ impl Admission {
         wait_for_grant(shared, admission_request.max_wait, &request, place).await
     }
 
-    /// Works like [`Self::admit_provisionally`], but admits or queues the request during this call instead of when the
-    /// returned future is first polled.
+    /// Works like [`Self::admit`], but admits or queues the request during this call instead of when the returned
+    /// future is first polled.
     fn start_admission(
         shared: &Arc<SharedAdmission>,
         admission_request: AdmissionRequest,

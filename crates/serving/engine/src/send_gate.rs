@@ -109,6 +109,15 @@ impl SendGate {
         !is_open && !self.try_pass()
     }
 
+    /// Works like [`Self::try_pass`] for a request that counts as sent only if the provider responds, such as a
+    /// WebSocket handshake. Call [`Self::mark_sent_unchecked`] when the response arrives.
+    pub(crate) fn try_start(&self) -> bool {
+        let mut state = self.lock();
+        let is_open = state.may_call() && state.permit.as_mut().is_some_and(AdmissionPermit::confirm);
+        drop(state);
+        is_open || self.try_pass()
+    }
+
     /// Records that the upstream did not process the request. Such a request is not charged and gets no usage record.
     pub(crate) fn mark_unprocessed(&self, reason: UnprocessedReason) {
         let mut state = self.lock();

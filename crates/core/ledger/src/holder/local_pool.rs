@@ -145,9 +145,10 @@ impl LocalPool {
         Amounts::new(self.rates.map(|slice| slice.free()), self.permits_free())
     }
 
-    /// Returns the number of the pool's tokens that this node has spent under its current lease.
+    /// Returns the number of the pool's tokens that this node has spent under its current lease. Provisional tickets
+    /// are left out, because their tokens can be given back and spent again.
     pub(super) fn tokens_spent(&self) -> u64 {
-        self.rates[0].spent
+        self.rates[0].spent - self.rates[0].provisional
     }
 
     pub(super) fn permits_free(&self) -> u64 {

@@ -257,6 +257,25 @@ impl LeaseHolder {
 
     /// Decides whether a request is admitted immediately or has to wait for the leader.
     pub fn admit(&mut self, now: BootTime, request: &Request) -> Decision {
+        let decision = self.decide(now, request);
+        if matches!(&decision, Decision::Admit(ticket) if ticket.source == TicketSource::Lease) {
+            self.top_up_slice(request.pool);
+        }
+        decision
+    }
+
+    /// Requests more units before a pool's slice runs out. It does so immediately if the load is growing, and otherwise
+    /// at most a few times per renewal interval.
+    fn top_up_slice(&mut self, pool: PoolId) {
+        if let Some(local_pool) = self.pools.get_mut(pool)
+            && local_pool.is_low()
+            && (local_pool.grow_target_size() || self.now.0 >= self.last_sent.0 + RENEW_US / 4)
+        {
+            self.urgent = true;
+        }
+    }
+
+    fn decide(&mut self, now: BootTime, request: &Request) -> Decision {
         self.now = now;
         let Some(local_pool) = self.pools.get_mut(request.pool) else { return Decision::UnknownPool };
 
@@ -293,11 +312,6 @@ impl LeaseHolder {
             }
             let slot = self.stamp.slot();
             local_pool.spend(cost, slot);
-            // Request more units before the slice runs out. Do so immediately if the load is growing, and otherwise at
-            // most a few times per renewal interval.
-            if local_pool.is_low() && (local_pool.grow_target_size() || now.0 >= self.last_sent.0 + RENEW_US / 4) {
-                self.urgent = true;
-            }
             let spent = local_pool.tokens_spent();
             return Decision::Admit(Ticket {
                 pool: request.pool,
@@ -339,7 +353,12 @@ impl LeaseHolder {
     /// sent upstream, so that a delayed request cannot use capacity from an expired lease (rule g in the crate
     /// documentation).
     pub fn can_send(&self, now: BootTime, ticket: &Ticket) -> bool {
-        !ticket.is_provisional() && (!self.rules.send_checked_again || !ticket.is_expired(now))
+        !ticket.is_provisional() && self.is_in_time(now, ticket)
+    }
+
+    /// Returns whether the ticket's request can still be sent, once the ticket is confirmed.
+    pub fn is_in_time(&self, now: BootTime, ticket: &Ticket) -> bool {
+        !self.rules.send_checked_again || !ticket.is_expired(now)
     }
 
     /// Gives back the capacity that was reserved for an admitted request that was never sent upstream.
@@ -438,6 +457,7 @@ impl LeaseHolder {
     /// its concurrency permit. `used` is the actual usage, or `None` if the request was never sent. Rate limits also
     /// count `forfeited_tokens`.
     fn finish_request(&mut self, ticket: &Ticket, used: Option<Spend>, forfeited_tokens: u64) {
+        debug_assert!(used.is_none() || !ticket.is_provisional(), "a request was sent with a provisional ticket");
         let rate_usage = used.map(|used| used.with_forfeited(forfeited_tokens, ticket.max_usage));
         match ticket.source {
             TicketSource::Share | TicketSource::Unlimited => return self.finish_from_share(ticket, rate_usage),

@@ -1,9 +1,9 @@
 //! Provisional admissions, which a request can give back without losing any capacity.
 //!
-//! A request that needs capacity from two pools often has to give back the first admission while it waits for the
-//! second. Once the ledger has counted units as spent, it refunds them only as far as the bucket has room (rule f), and
-//! a small bucket has none. The node therefore reports a provisional admission only after it is confirmed. Until then,
-//! the ledger counts its units as leased, and the request cannot be sent.
+//! A request gives back its admission if the admission expires before the request is sent, or if a second pool that
+//! the request needs is full. Once the ledger has counted units as spent, it refunds them only as far as the bucket has
+//! had room (rule f), and a full bucket has none. The node therefore reports a provisional admission only after it is
+//! confirmed. Until then, the ledger counts its units as leased, and the request cannot be sent.
 
 use super::ticket::TicketSource;
 use super::{Decision, LeaseHolder, Request, Ticket};
@@ -12,7 +12,7 @@ use crate::time::BootTime;
 impl LeaseHolder {
     /// Works like [`Self::admit`], but the ticket must be passed to [`Self::confirm`] before its request is sent.
     pub fn admit_provisionally(&mut self, now: BootTime, request: &Request) -> Decision {
-        let mut decision = self.admit(now, request);
+        let mut decision = self.decide(now, request);
         match &mut decision {
             Decision::Admit(ticket) if ticket.source == TicketSource::Lease => {
                 ticket.source = TicketSource::ProvisionalSlice;
@@ -33,6 +33,9 @@ impl LeaseHolder {
             TicketSource::ProvisionalSlice => {
                 pool.reveal_spend(ticket.amounts);
                 ticket.source = TicketSource::Lease;
+                // The bucket has no room to refill for queued requests until these units are reported as spent.
+                self.urgent |= pool.contended;
+                self.top_up_slice(ticket.pool);
             }
             TicketSource::ProvisionalGrant { seq } => {
                 pool.close_slot(ticket.slot);
@@ -47,8 +50,11 @@ impl LeaseHolder {
     pub(super) fn hold_grant(&mut self, seq: u64, ticket: &mut Ticket) {
         ticket.source = TicketSource::ProvisionalGrant { seq };
         self.provisional_grants.insert(seq);
-        // A refund for the grant's time slot can still follow.
-        self.pools.get_mut(ticket.pool).into_iter().for_each(|pool| pool.open_slot(ticket.slot));
+        if let Some(pool) = self.pools.get_mut(ticket.pool) {
+            ticket.tokens_spent = pool.tokens_spent() + ticket.amounts.tokens;
+            // A refund for the grant's time slot can still follow.
+            pool.open_slot(ticket.slot);
+        }
     }
 
     /// Gives back a grant that was never confirmed. To the ledger, the request left the queue before the grant arrived.

@@ -6,7 +6,7 @@
 //! requires a leader that decides before the first admission expires. A distant leader instead receives both requests
 //! in one message and grants both in one reply.
 //!
-//! Both admissions are provisional until the request has the pair, so that either can be given back (decision 0024).
+//! Both admissions are provisional until the request is sent, so that either can be given back (decision 0024).
 
 use super::waiting::SharedAdmission;
 use super::{Admission, AdmissionPath, AdmissionPermit, AdmissionRequest, Rejection};
@@ -46,17 +46,6 @@ impl Admission {
         admission_request: AdmissionRequest,
         targets: &mut impl AlternativeTargets,
     ) -> Result<AdmissionPermit, Rejection> {
-        let mut permit = self.admit_pair(admission_request, targets).await?;
-        permit.confirm();
-        Ok(permit)
-    }
-
-    /// Returns a provisional permit for the model's limits and for the limits of one of `targets`.
-    async fn admit_pair(
-        &self,
-        admission_request: AdmissionRequest,
-        targets: &mut impl AlternativeTargets,
-    ) -> Result<AdmissionPermit, Rejection> {
         if let Some(shared) = &self.shared
             && let Some(round_trip) = shared.round_trip()
         {
@@ -74,13 +63,12 @@ impl Admission {
         loop {
             let max_wait = until.saturating_duration_since(Instant::now());
             let pool_request = AdmissionRequest { max_wait, ..admission_request.clone() };
-            let Some(pool) = targets.own_pool() else { return self.admit_provisionally(pool_request).await };
+            let Some(pool) = targets.own_pool() else { return self.admit(pool_request).await };
             let of_target = target_request(pool, &pool_request);
             let (first, second) = if target_first { (of_target, pool_request) } else { (pool_request, of_target) };
-            let first = self.admit_provisionally(first).await?;
-            let second = self
-                .admit_provisionally(AdmissionRequest { max_wait: SECOND_ADMISSION_TIMEOUT.min(max_wait), ..second })
-                .await;
+            let first = self.admit(first).await?;
+            let second =
+                self.admit(AdmissionRequest { max_wait: SECOND_ADMISSION_TIMEOUT.min(max_wait), ..second }).await;
             let rejection = match second {
                 Ok(second) => {
                     let (pool, target) = if target_first { (second, first) } else { (first, second) };
@@ -109,13 +97,12 @@ impl Admission {
         request: &AdmissionRequest,
         targets: &mut impl AlternativeTargets,
     ) -> Result<Option<AdmissionPermit>, Rejection> {
-        let mut model = self.admit_provisionally(request.clone()).await?;
+        let mut model = self.admit(request.clone()).await?;
         while let Some(pool) = targets.own_pool() {
             if let Some(target) = self.admit_unless_full(target_request(pool, request)).await {
                 // The search can outlast the model's permit. If it cannot be replaced locally, both are renewed later.
                 if model.is_expired()
-                    && let Ok(new) =
-                        self.admit_provisionally(AdmissionRequest { max_wait: Duration::ZERO, ..request.clone() }).await
+                    && let Ok(new) = self.admit(AdmissionRequest { max_wait: Duration::ZERO, ..request.clone() }).await
                 {
                     let old = std::mem::replace(&mut model, new);
                     (model.path, model.wait, model.queue_position) = (old.path, old.wait, old.queue_position);
@@ -155,7 +142,7 @@ impl Admission {
         loop {
             let Some(name) = skip_exhausted_targets(shared, &admission_request, targets) else {
                 drop(unpaired);
-                return self.admit_provisionally(remaining()).await;
+                return self.admit(remaining()).await;
             };
             let decided_by = Instant::now() + 3 * round_trip + SECOND_ADMISSION_TIMEOUT;
             let (pool, target) = {
@@ -209,7 +196,7 @@ impl Admission {
             if early.is_none() && was_local {
                 let again = AdmissionRequest { max_wait: Duration::ZERO, ..remaining() };
                 let again = if is_pool_early { again } else { target_request(name, &again) };
-                early = self.admit_provisionally(again).await.ok();
+                early = self.admit(again).await.ok();
             }
             let Some(early) = early else {
                 unpaired.push(late);

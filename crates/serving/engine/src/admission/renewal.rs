@@ -5,6 +5,10 @@ use ledger::holder::LeaseHolder;
 use ledger::model::{Spend, TenantLimits};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest time for which a slow step keeps a permit provisional. It covers the handshakes with a distant provider.
+const PROVISIONAL_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// An admission permit that expired before its request was sent, and that is about to be replaced by a new one.
 ///
@@ -34,12 +38,9 @@ impl ExpiredAdmission {
 }
 
 impl Admission {
-    /// Returns whether replacing an expired permit would be slow for a request that needs `spend`. It is slow if the
-    /// request needs more than half the burst size of any rate limit of the model (`pool`) or the caller (`tenants`).
-    ///
-    /// The ledger does not refund the old permit's units if the token bucket has been full since they were reserved
-    /// (rule f in the `ledger` crate). The new permit would then have to wait for the bucket to refill.
-    pub fn is_slow_to_renew(&self, pool: &str, tenants: &[TenantLimits], spend: Spend) -> bool {
+    /// Returns whether a request that needs `spend` takes more than half the burst size of any rate limit of the model
+    /// (`pool`) or the caller (`tenants`).
+    pub fn takes_most_of_a_burst(&self, pool: &str, tenants: &[TenantLimits], spend: Spend) -> bool {
         let Some(leader) = self.shared.as_ref().and_then(|shared| shared.leader()) else { return false };
         let now = leader.ledger_time();
         let pool_rates = leader.with_state(|state| state.pool(pool, now)).map(|view| view.terms.limits.rates());
@@ -50,6 +51,21 @@ impl Admission {
 }
 
 impl AdmissionPermit {
+    /// Waits for a step that can hang before the request is sent, such as opening a connection.
+    ///
+    /// The units of a provisional permit keep their buckets from refilling, so requests to an unreachable target could
+    /// block all other requests. If the step takes more than a second, the units therefore count as spent.
+    pub async fn hold_during<T>(&mut self, mut step: impl Future<Output = T> + Unpin) -> T {
+        if let Ok(output) = tokio::time::timeout(PROVISIONAL_TIME_MAX, &mut step).await {
+            return output;
+        }
+        let target_ticket = self.target_permit.as_mut().and_then(|permit| permit.ticket.as_mut());
+        for (shared, ticket) in self.ticket.iter_mut().chain(target_ticket) {
+            shared.with_state(|state| state.holder.confirm(ticket));
+        }
+        step.await
+    }
+
     /// Records that the upstream provably did not process the request, so that dropping this permit refunds its whole
     /// reservation.
     pub(crate) fn mark_unprocessed(&mut self) {

@@ -54,8 +54,7 @@ impl PastUsage {
         let lives: BTreeSet<Incarnation> = lives.chain(losses.iter().map(|loss| loss.incarnation)).collect();
         for life in lives {
             journal.for_each_call(life, |intent, settled| {
-                let spent = past.spent.entry((life, intent.epoch, intent.pool.clone())).or_default();
-                *spent = intent.spent.max(*spent);
+                // A request without an outcome is either in `recovered.open`, or was never sent and spent nothing.
                 let Some(settled) = settled else { return };
                 let used =
                     Spend { tokens: settled.charged_tokens, cost_nano_usd: settled.cost_nano_usd, ..Spend::default() };
@@ -66,6 +65,8 @@ impl PastUsage {
     }
 
     fn add(&mut self, intent: &Intent, used: Spend) {
+        let spent = self.spent.entry((intent.incarnation, intent.epoch, intent.pool.clone())).or_default();
+        *spent = intent.spent.max(*spent);
         let calls = self.reservations.entry((intent.incarnation, intent.reservation)).or_default();
         calls.request_count += 1;
         calls.tokens_reserved = calls.tokens_reserved.saturating_add(intent.tokens_reserved);
@@ -160,7 +161,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::open(dir.path(), &JournalOptions::default()).unwrap();
         journal.record_intent(intent(1, 0, 400)).unwrap().settle(&settled(30)).unwrap();
-        journal.record_intent(intent(2, 0, 500)).unwrap().void().unwrap();
+        journal.record_intent(intent(2, 0, 500)).unwrap().abandon();
+        // This request was never sent, so another request could have spent its tokens.
+        journal.record_intent(intent(3, 0, 600)).unwrap().void().unwrap();
+        drop(journal);
+        let journal = Journal::open(dir.path(), &JournalOptions::default()).unwrap();
         let read = |losses: &[Loss]| PastUsage::read(&journal, &journal.recover(), &[], losses).unwrap();
         // Of 1,000 granted tokens, 300 were reported to the ledger and the journal accounts for 500. Unrecorded
         // requests might have spent the other 500.

@@ -48,7 +48,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<UpstreamResponse, Error> {
         let (url, mut headers, secret) = self.prepare_handshake(target, path, headers).await?;
-        if gate.has_closed() {
+        if !gate.try_start() {
             return Err(Error::UpstreamUnreachable);
         }
         let key = generate_key();

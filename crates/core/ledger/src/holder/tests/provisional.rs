@@ -2,7 +2,7 @@
 
 use crate::entry::Op;
 use crate::holder::{Decision, Request, Ticket};
-use crate::model::{BucketLimit, Rate, Scope, ScopeKind, Spend, TenantLimits};
+use crate::model::{BucketLimit, PoolLimits, Rate, Scope, ScopeKind, Spend, TenantLimits};
 use crate::rules::Rules;
 use crate::schedules::test_cluster::{POOL, Rig, request, tenant_request, token_limits};
 use crate::time::{LEASE_US, RENEW_US};
@@ -116,5 +116,33 @@ fn a_ticket_from_an_ended_lease_cannot_be_confirmed() {
         assert_eq!(rig.spend(0, 1, 10), 1);
         rig.run(2 * RENEW_US);
         assert_eq!(spent(&rig), before + 10);
+    }
+}
+
+#[test]
+fn a_grant_that_outlives_its_lease_returns_its_permit() {
+    let mut rig = rig();
+    rig.set_pool(PoolLimits { concurrent: Some(1), ..token_limits(LIMIT) });
+    let ticket = provisional_ticket(&mut rig, &request(10));
+    rig.disconnect(0);
+    rig.run(2 * LEASE_US);
+    rig.reconnect(0);
+    rig.run(LEASE_US);
+    rig.holder(0).release(ticket);
+    rig.run(LEASE_US);
+    assert_eq!(rig.admit_all(1, 2, 10).len(), 1);
+}
+
+#[test]
+fn the_total_for_the_journal_leaves_out_other_provisional_tickets() {
+    for has_slice in [false, true] {
+        let mut rig = rig();
+        if has_slice {
+            rig.take_slice(0, BURST);
+            rig.run(RENEW_US / 2);
+        }
+        let before = spent(&rig);
+        let tickets = [10, 20].map(|tokens| provisional_ticket(&mut rig, &request(tokens)));
+        assert_eq!(tickets.map(|ticket| u128::from(ticket.tokens_spent())), [before + 10, before + 20]);
     }
 }

@@ -25,7 +25,7 @@ impl Admission {
         let request = AdmissionRequest { max_wait: request.max_wait.min(WAIT_MAX), ..request };
         // A renewal is returning the capacity that it needs, which the ledger does not show yet.
         let Some(shared) = self.shared.as_ref().filter(|_| request.renews.is_none()) else {
-            return self.admit_provisionally(request).await.ok();
+            return self.admit(request).await.ok();
         };
         let spend = request.request.spend;
         let pool = shared.lock().pool(&request.pool)?;
