@@ -6,7 +6,7 @@ use crate::command::{cli_json, gateway, output_text};
 use crate::market::{Seller, chat_until_served, llama_body, start_market};
 use crate::rig::{app, client_with, usage_rows, wait_until};
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const MODELS: &str = r#"
     global = { auth = "aws", region = "eu-central-1", upstream_model = "global.anthropic.claude-opus-5" }
@@ -122,16 +122,23 @@ async fn a_request_is_priced_by_its_region_and_profile() {
     cli_json(&app.gateway, &["price", "import", &catalogue]).await;
     let mut calls = 0;
     let mut costs = async || {
-        for model in ["claude", "claude", "claude", "claude", "global", "zone", "standard"] {
+        let earlier_calls = calls;
+        // Conversations with the same start rotate among the targets, but skip a target whose admission is slow.
+        let mut targets = BTreeSet::new();
+        for model in ["global", "zone", "standard"].into_iter().chain(["claude"; 30]) {
             calls += 1;
-            // After the first conversation, conversations with the same start rotate among the targets.
-            assert_eq!(send_chat(&app.client, model).await.status, 200);
+            let reply = send_chat(&app.client, model).await;
+            assert_eq!(reply.status, 200);
+            targets.insert(reply.header("x-tokligence-provider").to_owned());
+            if targets.len() == 6 {
+                break;
+            }
         }
         let rows = usage_rows(&app.client, calls).await;
         let cost = |row: &serde_json::Value| {
             (row["provider"].as_str().unwrap().to_owned(), row["cost_nano_usd"].as_u64().unwrap() / 3_000)
         };
-        rows[calls - 7..].iter().map(cost).collect::<BTreeMap<_, _>>()
+        rows[earlier_calls..].iter().map(cost).collect::<BTreeMap<_, _>>()
     };
     let expected = [("anywhere", 20), ("frankfurt", 12), ("global", 10), ("standard", 2), ("vertex", 22), ("zone", 3)];
     assert_eq!(costs().await, expected.map(|(name, usd)| (name.to_owned(), usd)).into());
