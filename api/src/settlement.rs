@@ -347,6 +347,11 @@ impl Call {
         self.gate.lock().probe.take()
     }
 
+    /// Takes the admission decision from a call that was not processed, so that the next call can record it.
+    pub(crate) fn take_decision(&mut self) -> Option<Box<Decision>> {
+        self.terms.decision.take()
+    }
+
     /// Ends the call, which charges its usage and releases its reservation. This must be called before the last byte of
     /// the response is sent to the client.
     pub(crate) fn end(mut self, ending: CallEnding) {
@@ -395,7 +400,7 @@ impl Call {
             EndedCall { intent, target: &target, ending: &ending, gate_status: passed, http_status: 0, details };
         // A call that was not sent never completes its request.
         self.report_attempt(ended, outcome);
-        // A request that reached its gate too late is admitted again and gets a new decision.
+        // After any other gate status, the request is sent again and its next call records a decision.
         if let Some(mut decision) = decision.filter(|_| passed == GateStatus::Pending) {
             let has_disconnected = matches!(
                 ending,

@@ -195,7 +195,7 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
                 call.set_error(error);
             }
             if let Verdict::Resend(reason) = verdict {
-                return prepare_resend(RoutedRequest { read, chosen }, call, reason);
+                return prepare_resend(RoutedRequest { read, chosen }, call, reason, context);
             }
             call.gate().give_up_resending();
             match provider_error {
@@ -214,7 +214,12 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
 }
 
 /// Ends a call that its target did not process, so that the request can be sent again.
-fn prepare_resend(mut routed: RoutedRequest, call: Call, reason: ResendReason) -> CallOutcome {
+fn prepare_resend(
+    mut routed: RoutedRequest,
+    mut call: Call,
+    reason: ResendReason,
+    context: &mut RequestContext,
+) -> CallOutcome {
     let attempts = &mut routed.read.attempts;
     let backoff = attempts.resends.backoff(reason);
     attempts.resends.record(reason);
@@ -223,6 +228,11 @@ fn prepare_resend(mut routed: RoutedRequest, call: Call, reason: ResendReason) -
     }
     let is_renewable = matches!(call.gate_status(), GateStatus::Expired | GateStatus::Unprocessed(_));
     let expired = call.gate().lock().permit.take_if(|_| is_renewable);
+    if expired.is_some() {
+        // The first admission explains the request's wait, so its record passes to the next call.
+        context.decision = call.take_decision();
+        context.decision.iter_mut().for_each(|decision| decision.attempt = attempts.calls);
+    }
     call.end(CallEnding::Unread);
     match expired {
         Some(expired) => CallOutcome::Renew(Box::new(RequestToRenew { routed, expired, checkout: None, backoff })),
