@@ -35,6 +35,12 @@ const RENEWAL_WAIT_MIN: Duration = Duration::from_secs(65);
 /// This is a polling interval, not a deadline.
 const CONCURRENCY_POLL: Duration = Duration::from_millis(100);
 
+/// The time by which a batch line's renewal is moved ahead in the queue, to allow for the delay of messages.
+///
+/// A line keeps its priority, but must go before the lines that arrived with it, because it may already be marked as
+/// sent. It would otherwise lose an attempt if its node failed, and delay the cancellation of its batch.
+const BATCH_RENEWAL_LEAD: Duration = Duration::from_secs(1);
+
 /// A request that was admitted but not processed by its target, and that needs a new admission permit before it is sent
 /// again.
 pub(super) struct RequestToRenew {
@@ -165,10 +171,16 @@ pub(super) async fn renew_admission(
     if !backoff.is_zero() {
         tokio::time::sleep(backoff).await;
     }
+    let age = match routed.read.origin.is_batch() {
+        true => {
+            Duration::from_micros(base::clock::boot_us().saturating_sub(context.arrival.at_us)) + BATCH_RENEWAL_LEAD
+        }
+        false => context.wait + Duration::from_micros(context.external_us),
+    };
     routed.read.renewal = Some(Box::new(Renewal {
         earlier_wait: expired.wait,
         expired: ExpiredAdmission::new(expired),
-        age: context.wait + Duration::from_micros(context.external_us),
+        age,
         until: Instant::now() + routed.read.max_wait.max(RENEWAL_WAIT_MIN),
     }));
     let mut renewing = pin!(admit(app, routed, context));

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use support::{Cluster, ClusterBuilder, GatewayClient, PostgresServer, Reply, clock};
+use support::{Cluster, ClusterBuilder, Distance, GatewayClient, Link, PostgresServer, Reply, clock};
 use tokio::time::{Instant, sleep};
 
 /// The model's rate limit, in requests per second. Interactive traffic cycles through `INTERACTIVE_RATES` (same
@@ -273,6 +273,24 @@ async fn a_line_only_queued_on_a_dead_node_keeps_both_attempts() {
     // Four upstream requests were lost. Each line that ended in an error accounts for two of them.
     assert!(errors.len() <= 2 && responses.len() + errors.len() == 8, "{errors:?}");
     assert_eq!(app.upstream.stats().requests as usize, 4 + responses.len());
+}
+
+/// Marking a line as sent takes three round trips, which is longer than its admission is valid.
+#[tokio::test]
+async fn with_a_distant_database_only_the_running_line_is_marked_as_sent() {
+    let server = PostgresServer::start().unwrap();
+    let link = Link::start(server.address()).await.unwrap();
+    let url = server.create_database("batches").unwrap();
+    let url = url.replace(&server.address().to_string(), &link.address().to_string());
+    let app = app().pool("m", |pool| pool.concurrent(1)).set("identity.database_url", url);
+    let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
+    link.set_distance(Distance::ms(50));
+    let batch = create(&app.client, &lines(8)).await;
+    app.upstream.wait_arrived(1).await;
+    assert_eq!(server.sql("batches", "SELECT count(*) FROM batch_lines WHERE is_sent = 1").unwrap(), "1");
+    app.upstream.open();
+    let batch = wait_for_end(&app.client, &batch).await;
+    assert_eq!((&batch["request_counts"]["completed"], app.upstream.stats().requests), (&json!(8), 8));
 }
 
 #[tokio::test]
