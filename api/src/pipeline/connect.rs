@@ -27,8 +27,8 @@ use tokio::time::Instant;
 /// leader.
 const CONNECTION_HOLD_TIME: Duration = Duration::from_secs(2);
 
-/// The minimum timeout for replacing an expired admission permit. It is just over a minute because a request that the
-/// provider rejected unprocessed may not be refunded in full, and a rate limit can take a minute to refill.
+/// The minimum timeout for replacing an expired admission permit. It is just over a minute because a permit that
+/// already counts as spent may not be refunded in full, and a rate limit can take a minute to refill.
 const RENEWAL_WAIT_MIN: Duration = Duration::from_secs(65);
 
 /// The interval at which a request retries renewing its admission permit while the caller is at its concurrency limit.

@@ -77,8 +77,9 @@ enum AdmissionKind {
 
 /// Permission to send one request upstream, with the capacity that is reserved for it.
 ///
-/// The permit is provisional until [`Self::may_send`] confirms it, so dropping it earlier loses no capacity. If it is
-/// dropped afterward without being settled, the whole reservation is charged.
+/// If this value is dropped before the request is sent, the whole reservation is released. That loses no capacity while
+/// the permit is provisional, which it normally is until [`Self::may_send`] confirms it. If the value is dropped after
+/// the request was sent and without being settled, the whole reservation is charged.
 pub struct AdmissionPermit {
     /// The way in which the request was admitted.
     pub path: AdmissionPath,

@@ -275,6 +275,7 @@ impl LeaseHolder {
         }
     }
 
+    /// Admits or queues a request, without asking the leader to top up the slice.
     fn decide(&mut self, now: BootTime, request: &Request) -> Decision {
         self.now = now;
         let Some(local_pool) = self.pools.get_mut(request.pool) else { return Decision::UnknownPool };

@@ -83,8 +83,8 @@ impl Ticket {
     }
 
     /// Returns the running total of the pool's tokens that the node had spent under its lease when it issued this
-    /// ticket, including this request's tokens. The total is written to the usage journal, so that if the node is lost,
-    /// the ledger can tell how much of its capacity was never spent.
+    /// ticket. The total includes this request's tokens, but not the tokens of other provisional tickets. It is written
+    /// to the usage journal, so that if the node is lost, the ledger can tell how much of its capacity was never spent.
     pub fn tokens_spent(&self) -> u64 {
         self.tokens_spent
     }
