@@ -3,7 +3,7 @@
 use crate::limits::decode_quota_kind;
 use crate::pb::{self, TimedValueKind, time_rules::Change, timed_subject::Subject};
 use crate::{DecodeError, malformed, required};
-use ledger::model::{NodeId, TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue};
+use ledger::model::{NodeId, TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue, VotePeriod};
 
 impl From<&TimeRuleChange> for Change {
     fn from(change: &TimeRuleChange) -> Self {
@@ -16,10 +16,11 @@ impl From<&TimeRuleChange> for Change {
                 limits: limits.iter().map(Into::into).collect(),
             }),
             TimeRuleChange::Remove(name) => Self::Remove(name.as_ref().to_owned()),
-            TimeRuleChange::Show { node, voters, rules } => Self::Show(pb::ShownTimeRules {
+            TimeRuleChange::Show { node, voters, rules, period } => Self::Show(pb::ShownTimeRules {
                 node: node.0,
                 voters: voters.iter().map(|voter| voter.0).collect(),
                 rules: rules.iter().map(|name| name.as_ref().to_owned()).collect(),
+                period: period.map(|VotePeriod { version, end_us }| pb::VotePeriod { version, end_us }),
             }),
             TimeRuleChange::Hold { of, kinds, keep, limits } => Self::Hold(pb::HeldValues {
                 of: Some(of.into()),
@@ -53,6 +54,7 @@ impl TryFrom<Change> for TimeRuleChange {
                 node: NodeId(report.node),
                 voters: report.voters.into_iter().map(NodeId).collect(),
                 rules: report.rules.into_iter().map(Into::into).collect(),
+                period: report.period.map(|pb::VotePeriod { version, end_us }| VotePeriod { version, end_us }),
             },
             Change::Hold(held) => Self::Hold {
                 of: required(held.of, "the subject of the held values")?.try_into()?,

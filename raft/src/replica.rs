@@ -311,7 +311,8 @@ mod tests {
             let mut other = Replica::new();
             other.restore(&replica.snapshot()).unwrap();
             assert_eq!(other.state(), replica.state());
-            let rest = bincode::serde::encode_to_vec(replica.state(), bincode::config::standard()).unwrap();
+            let encode = || bincode::serde::encode_to_vec(replica.state(), bincode::config::standard()).unwrap();
+            let rest = storage_format::with_format(storage_format::for_level(6), encode);
             replica.snapshot()[17..].strip_prefix(&rest[..]).unwrap().len()
         };
         assert_eq!(apply(2, Op::Finalize { level: 6 }), 0);

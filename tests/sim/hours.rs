@@ -3,8 +3,9 @@
 
 use super::world::World;
 use crate::entry::Op;
-use crate::model::{BucketLimit, NodeId, PoolLimits, Rate, TimeRule, TimeRuleChange, TimedSubject, TimedValue};
-use std::sync::Arc;
+use crate::model::{
+    BucketLimit, NodeId, PoolLimits, Rate, TimeRule, TimeRuleChange, TimedSubject, TimedValue, VotePeriod,
+};
 
 /// The length of a simulated half day. Every second half day is a night.
 const HALF_DAY_US: u64 = 2_500_000;
@@ -33,15 +34,17 @@ impl World {
 
     /// Reports the rules that are active by the node's clock, unless the ledger already has that information.
     pub(super) fn look_at_hours(&mut self, node: usize) {
-        let is_night = self.half_days(node) % 2 == 1;
-        let rules: Vec<Arc<str>> = is_night.then(|| "night".into()).into_iter().collect();
-        let known = self.nodes[node].state.time_rules();
-        if known.rules().is_empty() || known.reported_by(NodeId(node as u64)).iter().eq(&rules) {
+        let half_days = self.half_days(node);
+        let rules = (half_days % 2 == 1).then(|| "night".into()).into_iter().collect();
+        let state = &self.nodes[node].state;
+        if state.time_rules().rules().is_empty() {
             return;
         }
         let voters = (0..self.nodes.len()).map(|node| NodeId(node as u64)).collect();
-        let change = TimeRuleChange::Show { node: NodeId(node as u64), voters, rules };
-        self.send_op(node, Op::TimeRules { change, by: "".into() });
+        let period = VotePeriod { version: state.time_rules().version(), end_us: (half_days + 1) * HALF_DAY_US };
+        if let Some(change) = state.schedule_vote(NodeId(node as u64), voters, rules, period) {
+            self.send_op(node, Op::TimeRules { change, by: "".into() });
+        }
     }
 
     /// Checks that no scheduled change takes effect before a majority of the clocks have reached its time.

@@ -310,6 +310,14 @@ fn scheduled_limits_follow_the_majoritys_clocks_under_any_fault() {
 }
 
 #[test]
+fn a_stale_vote_does_not_start_a_scheduled_change_early() {
+    // With this seed, a vote for one day is still stored when two clocks reach the next day.
+    let report = run(Setup { nodes: 5, faults: Faults::all(), hours: true, ..Setup::new(191) });
+    report.assert_sound();
+    assert!(report.edges >= 6, "{} edges", report.edges);
+}
+
+#[test]
 fn random_runs_change_limits_early_when_one_clock_is_enough() {
     let rules = Rules::without('p');
     let with = |seed| Setup { faults: Faults::all(), rules, hours: true, ..Setup::new(seed) };

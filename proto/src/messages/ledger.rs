@@ -644,6 +644,19 @@ pub struct ShownTimeRules {
     pub voters: ::prost::alloc::vec::Vec<u64>,
     #[prost(string, repeated, tag = "3")]
     pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent below cluster level 7.
+    #[prost(message, optional, tag = "4")]
+    pub period: ::core::option::Option<VotePeriod>,
+}
+/// The period for which a node reports its active schedules.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VotePeriod {
+    /// The version of the schedules that the node had read.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// The next time at which a schedule starts or ends, in microseconds since the Unix epoch.
+    #[prost(uint64, tag = "2")]
+    pub end_us: u64,
 }
 /// Manually set values.
 #[derive(Clone, PartialEq, ::prost::Message)]

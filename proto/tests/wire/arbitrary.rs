@@ -7,7 +7,7 @@ use ledger::entry::{
 use ledger::model::{
     BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, LocalClock,
     ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, Quotas, Rate, Scope, ScopeKind, Spend, TenantLimits,
-    TimeRule, TimeRuleChange, TimedSubject, TimedValue,
+    TimeRule, TimeRuleChange, TimedSubject, TimedValue, VotePeriod,
 };
 use ledger::time::Stamp;
 use proptest::collection::vec;
@@ -118,11 +118,14 @@ fn time_rule_change() -> impl Strategy<Value = TimeRuleChange> {
             }
         ),
         name().prop_map(TimeRuleChange::Remove),
-        (number(), nodes, vec(name(), 0..4)).prop_map(|(node, voters, rules)| TimeRuleChange::Show {
-            node: NodeId(node),
-            voters,
-            rules
-        }),
+        (number(), nodes, vec(name(), 0..4), option::of((number(), number()))).prop_map(
+            |(node, voters, rules, period)| TimeRuleChange::Show {
+                node: NodeId(node),
+                voters,
+                rules,
+                period: period.map(|(version, end_us)| VotePeriod { version, end_us }),
+            }
+        ),
         (subject(), vec(kind(), 0..4), any::<bool>(), option::of(tenant_limits()))
             .prop_map(|(of, kinds, keep, limits)| TimeRuleChange::Hold { of, kinds, keep, limits }),
         (name(), pool_limits()).prop_map(|(pool, limits)| TimeRuleChange::SetBase { pool, limits }),

@@ -284,7 +284,7 @@ fn time_rules() -> Vec<Op> {
     let changes = [
         TimeRuleChange::Set { rule, over: 12, limits: vec![key] },
         TimeRuleChange::Remove("night".into()),
-        TimeRuleChange::Show { node: NodeId(3), voters: vec![NodeId(1), NodeId(3)], rules: shown },
+        TimeRuleChange::Show { node: NodeId(3), voters: vec![NodeId(1), NodeId(3)], rules: shown, period: None },
         TimeRuleChange::Hold { of: TimedSubject::Tenant(key.scope), kinds, keep: true, limits: Some(key) },
         TimeRuleChange::Hold { of: pool, kinds: vec![TimedKind::Weight], keep: false, limits: None },
     ];

@@ -8,7 +8,7 @@ use gateway_config::calendar::Calendar;
 use gateway_config::calendar::hours::Hours;
 use ledger::entry::{ApplyResult, Entry, LogPos, NodeMessage, Op, Outcome, Reply};
 use ledger::holder::{LeaseHolder, WaitId, WaitOutcome};
-use ledger::model::{NodeId, PoolId, PoolLimits, TenantLimits, TimeRule, TimeRuleChange, TimedSubject};
+use ledger::model::{NodeId, PoolId, PoolLimits, TenantLimits, TimeRule, TimeRuleChange, TimedSubject, VotePeriod};
 use ledger::policy::{Config, Policy};
 use ledger::rules::Rules;
 use ledger::state::State;
@@ -284,10 +284,11 @@ impl SimulatedCluster {
             self.holder.set_windows(current, self.state.windows());
         }
         let active = self.setup.rules.iter().filter(|(_, hours)| hours.contains(self.now_us));
-        let rules: Vec<Arc<str>> = active.map(|(rule, _)| rule.name.clone()).collect();
-        let known = self.state.time_rules().active();
-        if rules.len() != known.len() || rules.iter().any(|rule| !known.contains(rule)) {
-            self.change_rules(TimeRuleChange::Show { node: NODE, voters: vec![NODE], rules });
+        let rules = active.map(|(rule, _)| rule.name.clone()).collect();
+        // The only node's vote takes effect immediately, so the end of its period is never compared.
+        let period = VotePeriod { version: self.state.time_rules().version(), end_us: u64::MAX };
+        if let Some(vote) = self.state.schedule_vote(NODE, vec![NODE], rules, period) {
+            self.change_rules(vote);
         }
         if self.pools_version != self.state.pools_version() {
             self.pools_version = self.state.pools_version();

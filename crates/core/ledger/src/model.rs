@@ -21,7 +21,7 @@ pub use quotas::{QuotaLimit, Quotas};
 pub use rates::{ByRate, PoolTerms, RateKind};
 pub(crate) use spend::SinceFormat;
 pub use spend::Spend;
-pub use time_rules::{TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue};
+pub use time_rules::{TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue, VotePeriod};
 pub use windows::{LocalClock, Windows};
 
 use crate::state::storage_format;

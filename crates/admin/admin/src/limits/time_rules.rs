@@ -14,7 +14,9 @@ use engine::App;
 use gateway_config::Config;
 use gateway_config::calendar::hours::Hours;
 use ledger::entry::{Op, Outcome};
-use ledger::model::{NodeId, Scope, ScopeKind, TenantLimits, TimeRule, TimeRuleChange, TimedSubject, TimedValue};
+use ledger::model::{
+    NodeId, Scope, ScopeKind, TenantLimits, TimeRule, TimeRuleChange, TimedSubject, TimedValue, VotePeriod,
+};
 use ledger::state::{TIME_RULES_MAX, TimeRules as RulesOfLedger};
 use raft::group::Role;
 use raft::{Leader, ProposeError, Replica};
@@ -92,7 +94,7 @@ impl TimeRules {
                 hours = self.apply_scheduled();
                 known = Some(version);
             }
-            let mut wait = self.report_active(&hours).await;
+            let mut wait = self.report_active(&hours, version.0).await;
             if missing.is_empty() {
                 reporter.success();
             } else {
@@ -132,28 +134,25 @@ impl TimeRules {
     }
 
     /// Reports to the cluster which schedules are active according to this node's wall clock, unless the node's
-    /// previous report is still correct. Returns the time until the next check.
-    async fn report_active(&self, hours: &[(Arc<str>, Hours)]) -> Duration {
+    /// previous report is still correct. `version` is the version of the schedules that was read before `hours`.
+    /// Returns the time until the next check.
+    async fn report_active(&self, hours: &[(Arc<str>, Hours)], version: u64) -> Duration {
         if hours.is_empty() {
             return Duration::MAX;
         }
         let wall_us = clock::wall_us();
-        let shown = hours.iter().filter(|(_, hours)| hours.contains(wall_us)).map(|(name, _)| name);
-        let rules: Vec<Arc<str>> = shown.cloned().collect();
-        if !self.with_rules(|known| known.reported_by(self.0.node).iter().eq(&rules)) {
-            let members = self.0.leader.group().members().into_iter();
-            let voters = members.filter(|member| member.role == Role::Voter).map(|member| NodeId(member.id));
-            let voters: Vec<NodeId> = voters.collect();
-            if voters.contains(&self.0.node) {
-                let change = TimeRuleChange::Show { node: self.0.node, voters, rules };
-                let op = Op::TimeRules { change, by: "".into() };
-                if self.0.leader.propose(vec![op]).await.is_err() {
-                    return RETRY_DELAY;
-                }
-            }
-        }
+        let active = hours.iter().filter(|(_, hours)| hours.contains(wall_us)).map(|(name, _)| name.clone()).collect();
         let edges = hours.iter().filter_map(|(_, hours)| hours.next_boundary(wall_us));
         let next = edges.map(|(at, _)| at).min().unwrap_or(u64::MAX);
+        let members = self.0.leader.group().members().into_iter();
+        let voters = members.filter(|member| member.role == Role::Voter).map(|member| NodeId(member.id)).collect();
+        let period = VotePeriod { version, end_us: next };
+        let vote = self.0.leader.with_state(|state| state.schedule_vote(self.0.node, voters, active, period));
+        if let Some(change) = vote
+            && self.0.leader.propose(vec![Op::TimeRules { change, by: "".into() }]).await.is_err()
+        {
+            return RETRY_DELAY;
+        }
         Duration::from_micros(next.saturating_sub(clock::wall_us())).min(POLL_INTERVAL)
     }
 

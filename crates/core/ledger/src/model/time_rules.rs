@@ -102,6 +102,9 @@ pub enum TimeRuleChange {
         voters: Vec<NodeId>,
         /// The names of the active schedules.
         rules: Vec<Arc<str>>,
+        /// The period to which the report applies. Required from release 4 onward, and ignored before that.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        period: Option<VotePeriod>,
     },
     /// Records that an operator has manually overridden some settings of a pool, tenant or tier. The manual values take
     /// precedence over the values that schedules set.
@@ -123,6 +126,17 @@ pub enum TimeRuleChange {
         /// The pool's limits when no schedule is active.
         limits: PoolLimits,
     },
+}
+
+/// Identifies the period for which a node reports its active schedules. The same schedules are active again every day
+/// or week, so their names alone would let an old report count toward a later transition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct VotePeriod {
+    /// The version of the schedules that the node read before it read its wall clock.
+    pub version: u64,
+    /// The next time at which a schedule starts or ends, in microseconds since the Unix epoch, or `u64::MAX` if there
+    /// is none. Nodes whose clocks are in the same period report the same value.
+    pub end_us: u64,
 }
 
 impl TimedKind {

@@ -3,7 +3,7 @@
 use super::test_cluster::{Rig, token_limits};
 use super::{BURST, LIMIT, SECOND};
 use crate::entry::Op;
-use crate::model::{BucketLimit, NodeId, TimeRule, TimeRuleChange, TimedSubject, TimedValue};
+use crate::model::{BucketLimit, NodeId, TimeRule, TimeRuleChange, TimedSubject, TimedValue, VotePeriod};
 use crate::rules::Rules;
 
 /// Sends as many tokens as possible to a pool whose burst is scheduled to be four times as large at night, while only
@@ -15,8 +15,9 @@ fn spent_at_noon(rules: Rules) -> u64 {
     let rule = TimeRule { name: "night".into(), text: "".into(), sets };
     let op = |change| Op::TimeRules { change, by: "".into() };
     let voters: Vec<NodeId> = (0..3).map(NodeId).collect();
-    let shows = |node| TimeRuleChange::Show { node: NodeId(node), voters: voters.clone(), rules: vec!["night".into()] };
-    rig.propose(vec![op(TimeRuleChange::Set { rule, over: 0, limits: Vec::new() }), op(shows(2))]);
+    let period = Some(VotePeriod { version: 1, end_us: u64::MAX });
+    let vote = TimeRuleChange::Show { node: NodeId(2), voters, rules: vec!["night".into()], period };
+    rig.propose(vec![op(TimeRuleChange::Set { rule, over: 0, limits: Vec::new() }), op(vote)]);
     let limits = rig.state.pools(crate::time::Stamp(0))[0].common;
     (0..3).for_each(|node| rig.holder(node).set_pool(super::test_cluster::POOL, limits));
     rig.run(60 * SECOND);

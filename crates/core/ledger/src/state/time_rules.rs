@@ -8,9 +8,11 @@
 //! be restored. A tenant's limits arrive with each request, from copies that might be outdated. The tenant's base
 //! limits are therefore stored here, and the scheduled limits derived from them override the copy that a node sends.
 
-use super::State;
+use super::{State, storage_format};
 use crate::entry::Outcome;
-use crate::model::{NodeId, Scope, TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue};
+use crate::model::{
+    NodeId, Scope, TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue, VotePeriod,
+};
 use crate::rules::Rules;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +44,13 @@ pub struct TimeRules {
     /// permanent, and `false` if it ends the next time a schedule changes the setting.
     by_hand: BTreeMap<SettingKey, bool>,
     tenants: BTreeMap<Scope, ScheduledTenant>,
+    /// The end of the period to which each vote in `shown` applies. Only votes for the same period count together.
+    #[serde(serialize_with = "storage_format::write::<4, _, _>", deserialize_with = "storage_format::read::<4, _, _>")]
+    vote_ends_us: BTreeMap<NodeId, u64>,
+    /// The version at which the schedules or the active set last changed. A vote that is based on an earlier version
+    /// was delayed, and is ignored. Other changes also increase `version`, but do not invalidate votes.
+    #[serde(serialize_with = "storage_format::write::<4, _, _>", deserialize_with = "storage_format::read::<4, _, _>")]
+    voting_since: u64,
 }
 
 /// The base limits and effective limits of a tenant whose limits are changed by at least one schedule.
@@ -70,9 +79,13 @@ impl TimeRules {
         &self.in_force
     }
 
-    /// Returns the schedules that a node last reported as active according to its wall clock.
-    pub fn reported_by(&self, node: NodeId) -> &BTreeSet<Arc<str>> {
-        self.shown.get(&node).unwrap_or(&self.in_force)
+    /// Returns whether the ledger already records that `node` considers `rules` active in the period that ends at
+    /// `end_us`. A node without a stored vote agrees with the active set.
+    fn has_vote(&self, node: NodeId, rules: &BTreeSet<Arc<str>>, end_us: Option<u64>) -> bool {
+        match self.shown.get(&node) {
+            Some(stored) => stored == rules && self.vote_ends_us.get(&node).copied() == end_us,
+            None => self.in_force == *rules,
+        }
     }
 
     /// Returns the value that an active schedule gives to the setting `kind` of `wanted`, with the name of that
@@ -106,7 +119,7 @@ impl TimeRules {
         self.rules.iter().flat_map(|rule| &rule.sets).any(|(subject, value)| *subject == key.0 && value.kind() == key.1)
     }
 
-    fn set(&mut self, rule: &TimeRule, base_version: u64, limits: &[TenantLimits]) -> Outcome {
+    fn set(&mut self, rule: &TimeRule, base_version: u64, limits: &[TenantLimits], has_periods: bool) -> Outcome {
         let index = self.rules.binary_search_by(|known| known.name.cmp(&rule.name));
         if base_version != self.version || (index.is_err() && self.rules.len() >= TIME_RULES_MAX) {
             return Outcome::Nothing;
@@ -122,46 +135,64 @@ impl TimeRules {
                 tenant.own = *limits;
             }
         }
-        self.mark_changed()
+        self.mark_changed(has_periods)
     }
 
-    fn remove(&mut self, name: &str) -> Outcome {
+    fn remove(&mut self, name: &str, has_periods: bool) -> Outcome {
         let before = self.rules.len();
         self.rules.retain(|rule| &*rule.name != name);
         self.in_force.remove(name);
-        if self.rules.len() == before { Outcome::Nothing } else { self.mark_changed() }
+        if self.rules.len() == before { Outcome::Nothing } else { self.mark_changed(has_periods) }
     }
 
-    fn mark_changed(&mut self) -> Outcome {
-        // The nodes' earlier reports referred to the previous schedules.
-        self.shown.clear();
+    fn mark_changed(&mut self, has_periods: bool) -> Outcome {
+        self.reset_votes(has_periods);
         let overrides = std::mem::take(&mut self.by_hand);
         self.by_hand = overrides.into_iter().filter(|(key, _)| self.has_setting(key)).collect();
-        self.version += 1;
         Outcome::Done
     }
 
     /// Records that the schedules named in `rules` are active according to `node`'s wall clock. That set takes effect
-    /// once a majority of `voters` report it, so that one wrong clock cannot activate a schedule.
-    fn record_vote(&mut self, node: NodeId, voters: &[NodeId], rules: &[Arc<str>], switches: Rules) -> Outcome {
+    /// once a majority of `voters` report it for the same period, so that one wrong clock cannot activate a schedule.
+    fn record_vote(
+        &mut self,
+        node: NodeId,
+        voters: &[NodeId],
+        rules: &[Arc<str>],
+        period: Option<VotePeriod>,
+        switches: Rules,
+    ) -> Outcome {
         let is_known = |name: &&Arc<str>| self.rules.iter().any(|rule| rule.name == **name);
         let reported: BTreeSet<Arc<str>> = rules.iter().filter(is_known).cloned().collect();
-        if !voters.contains(&node) || *self.reported_by(node) == reported {
+        let end_us = period.map(|period| period.end_us);
+        let is_outdated = period.is_some_and(|period| period.version < self.voting_since);
+        if !voters.contains(&node) || is_outdated || self.has_vote(node, &reported, end_us) {
             return Outcome::Nothing;
         }
-        self.shown.retain(|node, _| voters.contains(node));
+        let is_kept = |other: &NodeId| *other != node && voters.contains(other);
+        self.shown.retain(|other, _| is_kept(other));
+        self.vote_ends_us.retain(|other, _| is_kept(other));
         if reported == self.in_force {
-            self.shown.remove(&node);
             return Outcome::Done;
         }
         self.shown.insert(node, reported.clone());
-        let agreeing = self.shown.values().filter(|other| **other == reported).count();
+        self.vote_ends_us.extend(end_us.map(|end_us| (node, end_us)));
+        let agreeing = self.shown.keys().filter(|other| self.has_vote(**other, &reported, end_us)).count();
         if agreeing > voters.len() / 2 || !switches.schedules_need_clock_majority {
             self.in_force = reported;
-            self.shown.clear();
-            self.version += 1;
+            self.reset_votes(period.is_some());
         }
         Outcome::Done
+    }
+
+    /// Discards all votes and increases the version, because the schedules or the active set have changed.
+    fn reset_votes(&mut self, has_periods: bool) {
+        self.shown.clear();
+        self.vote_ends_us.clear();
+        self.version += 1;
+        if has_periods {
+            self.voting_since = self.version;
+        }
     }
 
     fn set_override(&mut self, subject: &TimedSubject, kinds: &[TimedKind], keep: bool) -> Outcome {
@@ -266,16 +297,34 @@ impl State {
         &self.time_rules
     }
 
+    /// Returns the vote with which `node` reports that `rules` are active in `period`. Returns `None` if the ledger
+    /// already has that information, or if the node is not one of the `voters`.
+    pub fn schedule_vote(
+        &self,
+        node: NodeId,
+        voters: Vec<NodeId>,
+        rules: BTreeSet<Arc<str>>,
+        period: VotePeriod,
+    ) -> Option<TimeRuleChange> {
+        let period = self.has_release(4).then_some(period);
+        let is_recorded = self.time_rules.has_vote(node, &rules, period.map(|period| period.end_us));
+        let is_needed = !is_recorded && voters.contains(&node);
+        is_needed.then(|| TimeRuleChange::Show { node, voters, rules: Vec::from_iter(rules), period })
+    }
+
     /// Applies a change to the schedules, and atomically updates all settings that the change affects.
     pub(crate) fn change_time_rules(&mut self, change: &TimeRuleChange) -> Outcome {
         let before = self.time_rules.scheduled_values();
         let switches = self.rules;
+        let has_periods = self.has_release(4);
         let rules = &mut self.time_rules;
         let outcome = match change {
-            TimeRuleChange::Set { rule, over, limits } => rules.set(rule, *over, limits),
-            TimeRuleChange::Remove(name) => rules.remove(name),
-            TimeRuleChange::Show { node, voters, rules: reported } => {
-                rules.record_vote(*node, voters, reported, switches)
+            TimeRuleChange::Set { rule, over, limits } => rules.set(rule, *over, limits, has_periods),
+            TimeRuleChange::Remove(name) => rules.remove(name, has_periods),
+            // The node sent this vote before the upgrade was finalized, and will send it again with its period.
+            TimeRuleChange::Show { period: None, .. } if has_periods => Outcome::Nothing,
+            TimeRuleChange::Show { node, voters, rules: reported, period } => {
+                rules.record_vote(*node, voters, reported, period.filter(|_| has_periods), switches)
             }
             TimeRuleChange::Hold { of: pool_subject, kinds, keep, limits } => {
                 limits.iter().for_each(|limits| _ = rules.resolve_limits(limits));

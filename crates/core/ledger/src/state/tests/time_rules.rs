@@ -3,7 +3,7 @@
 use crate::entry::{Entry, LogPos, Op, Outcome, Retry};
 use crate::model::{
     BucketLimit, Dimension, NodeId, PoolId, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend,
-    TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue,
+    TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue, VotePeriod,
 };
 use crate::rules::Rules;
 use crate::state::{State, storage_format};
@@ -71,7 +71,26 @@ impl Ledger {
     fn show_at(&mut self, node: u64, voters: &[u64], rules: &[&str]) -> Outcome {
         let voters = voters.iter().copied().map(NodeId).collect();
         let rules = rules.iter().copied().map(Arc::from).collect();
-        self.change(TimeRuleChange::Show { node: NodeId(node), voters, rules })
+        self.change(TimeRuleChange::Show { node: NodeId(node), voters, rules, period: None })
+    }
+
+    /// Creates a ledger at this build's feature level, with a schedule that allows 600 requests per minute at night.
+    fn with_night() -> Self {
+        let mut ledger = Self::new();
+        ledger.apply(Op::Finalize { level: crate::LEVEL });
+        ledger.set("night", vec![(pool(), TimedValue::Requests(rate(600)))], Vec::new());
+        ledger
+    }
+
+    /// Returns the vote that one of three nodes sends when its clock is in `half_day`. Odd half days are nights.
+    fn ballot(&self, node: u64, half_day: u64) -> Option<TimeRuleChange> {
+        let rules = (half_day % 2 == 1).then(|| "night".into()).into_iter().collect();
+        let period = VotePeriod { version: self.state.time_rules().version(), end_us: half_day + 1 };
+        self.state.schedule_vote(NodeId(node), (1..=3).map(NodeId).collect(), rules, period)
+    }
+
+    fn vote(&mut self, node: u64, half_day: u64) {
+        assert_eq!(self.change(self.ballot(node, half_day).unwrap()), Outcome::Done);
     }
 
     fn by_hand(&mut self, of: TimedSubject, kind: TimedKind, keep: bool, limits: Option<TenantLimits>) {
@@ -151,6 +170,83 @@ fn a_majority_of_clocks_decides_and_a_late_clock_does_not_vote() {
     assert_eq!(ledger.pool().0, 600);
     ledger.show_at(1, &voters, &[]);
     assert_eq!(ledger.pool().0, 60);
+}
+
+#[test]
+fn a_vote_for_an_earlier_period_does_not_count_toward_a_later_one() {
+    let mut ledger = Ledger::with_night();
+    ledger.vote(2, 1);
+    ledger.vote(3, 1);
+    assert_eq!(ledger.pool().0, 600);
+    // Node 1's clock is slightly behind, so it votes for the day that has just ended. Then the node fails.
+    ledger.vote(1, 0);
+    // Node 3's clock jumps to the next day.
+    ledger.vote(3, 2);
+    assert_eq!(ledger.pool().0, 600);
+    ledger.assert_replays();
+    // Node 1 returns on the next day, and votes again although it names the same schedules.
+    assert_eq!(ledger.ballot(3, 2), None);
+    ledger.vote(1, 2);
+    assert_eq!(ledger.pool().0, 60);
+}
+
+#[test]
+fn delayed_votes_do_not_repeat_a_transition() {
+    let mut ledger = Ledger::with_night();
+    let copies = [1, 2].map(|node| ledger.ballot(node, 1).unwrap());
+    for half_day in [1, 2] {
+        ledger.vote(1, half_day);
+        ledger.vote(2, half_day);
+    }
+    assert_eq!(copies.map(|copy| ledger.change(copy)), [Outcome::Nothing, Outcome::Nothing]);
+    assert_eq!(ledger.pool().0, 60);
+    ledger.assert_replays();
+}
+
+#[test]
+fn a_changed_schedule_invalidates_a_vote_in_flight_but_an_override_does_not() {
+    let mut ledger = Ledger::with_night();
+    let outdated = ledger.ballot(1, 1).unwrap();
+    ledger.set("night", vec![(pool(), TimedValue::Requests(rate(900)))], Vec::new());
+    assert_eq!(ledger.change(outdated), Outcome::Nothing);
+    let votes = [1, 2].map(|node| ledger.ballot(node, 1).unwrap());
+    ledger.by_hand(pool(), TimedKind::Concurrent, false, None);
+    assert_eq!(votes.map(|vote| ledger.change(vote)), [Outcome::Done, Outcome::Done]);
+    assert_eq!(ledger.pool().0, 900);
+}
+
+#[test]
+fn schedules_follow_a_majority_of_clocks_that_is_set_back() {
+    let mut ledger = Ledger::with_night();
+    for (half_day, requests) in [(101, 600), (2, 60)] {
+        ledger.vote(1, half_day);
+        ledger.vote(2, half_day);
+        assert_eq!(ledger.pool().0, requests);
+    }
+}
+
+#[test]
+fn votes_have_periods_only_after_the_upgrade_is_finalized() {
+    let mut ledger = Ledger::new();
+    ledger.apply(Op::Finalize { level: 6 });
+    ledger.set("night", vec![(pool(), TimedValue::Requests(rate(600)))], Vec::new());
+    ledger.vote(1, 1);
+    let in_flight = ledger.ballot(2, 1).unwrap();
+    assert!(matches!(in_flight, TimeRuleChange::Show { period: None, .. }));
+    // A node of the previous release can store the whole state.
+    let config = bincode::config::standard();
+    let stored: State = crate::state::storage_format::with_format(3, || {
+        let bytes = bincode::serde::encode_to_vec(&ledger.state, config).unwrap();
+        bincode::serde::decode_from_slice(&bytes, config).unwrap().0
+    });
+    assert_eq!(stored, ledger.state);
+
+    ledger.apply(Op::Finalize { level: 7 });
+    assert_eq!(ledger.change(in_flight), Outcome::Nothing);
+    ledger.vote(2, 1);
+    assert_eq!(ledger.pool().0, 60);
+    ledger.vote(1, 1);
+    assert_eq!(ledger.pool().0, 600);
 }
 
 #[test]
