@@ -12,9 +12,13 @@ use std::time::Duration;
 const STAND_IN: &str = "#!/bin/sh\necho \"$@\"\nexec sleep 600\n";
 
 fn stand_in(dir: &Path, name: &str) {
+    write_script(dir, name, STAND_IN);
+}
+
+fn write_script(dir: &Path, name: &str, text: &str) {
     use std::os::unix::fs::PermissionsExt;
     let path = dir.join(name);
-    std::fs::write(&path, STAND_IN).unwrap();
+    std::fs::write(&path, text).unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
@@ -72,6 +76,7 @@ fn begin_with(root: &Path, report: &str, args: &[&str]) -> (std::process::Child,
         .arg(root)
         .arg("--out")
         .arg(&out)
+        .env("PATH", format!("{}:{}", root.display(), std::env::var("PATH").unwrap()))
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
@@ -170,4 +175,21 @@ fn after_ctrl_c_no_process_and_no_data_is_left() {
 #[test]
 fn even_a_killed_run_leaves_no_process() {
     broken_off_by("-KILL");
+}
+
+#[test]
+fn a_run_that_is_killed_while_it_starts_a_process_leaves_no_process() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().canonicalize().unwrap();
+    stand_in(&root, "gatewayd");
+    stand_in(&root, "scripted-upstream");
+    // This script runs the real `setpriv`, but requests the parent-death signal only after the harness has died.
+    let wait = r#"[ "$1" != --pdeathsig ] || while kill -0 "$PPID" 2>/dev/null; do sleep 0.05; done"#;
+    let script = format!("#!/bin/sh\n: >\"$0$1\"\n{wait}\nPATH=${{PATH#*:}}\nexec setpriv \"$@\"\n");
+    write_script(&root, "setpriv", &script);
+    let (mut run, out) = begin(&root, "report");
+    until("the script waits", || root.join("setpriv--pdeathsig").exists());
+    run.kill().unwrap();
+    run.wait().unwrap();
+    until("its processes are gone", || processes_of(&out).is_empty());
 }

@@ -51,11 +51,10 @@ impl ProcessSpec {
     }
 
     fn command(&self) -> Command {
-        // The parent-death signal ensures that even `kill -9` of the harness leaves no process behind. setpriv executes
-        // the program under the same process ID.
         let mut words: Vec<OsString> = Vec::new();
         if let Some(setpriv) = setpriv() {
-            words.extend([setpriv.into(), "--pdeathsig".into(), "KILL".into(), "--".into()]);
+            words.push(setpriv.into());
+            words.extend(die_with_harness().map(Into::into));
         }
         words.extend(self.wrapper.iter().cloned());
         words.push(self.program.clone().into());
@@ -71,6 +70,16 @@ impl ProcessSpec {
         command.process_group(0);
         command
     }
+}
+
+/// Returns the final arguments of `setpriv`, which run the program that follows them under the same process ID, and
+/// ensure that it does not survive `kill -9` of the harness.
+///
+/// The kernel sends no parent-death signal if the harness died before `setpriv` requested it. The shell therefore
+/// checks afterward that the harness is still the parent.
+pub(super) fn die_with_harness() -> [String; 7] {
+    let harness = std::process::id().to_string();
+    ["--pdeathsig", "KILL", "--", "sh", "-c", r#"[ "$PPID" = "$0" ] && exec "$@""#, &harness].map(str::to_owned)
 }
 
 /// Sends a signal to a child process.

@@ -1,7 +1,7 @@
 //! The key stores that a run can start: PostgreSQL, which keeps its data across restarts, and Redis, which always
 //! starts empty.
 
-use super::process::{ProcessSpec, signal};
+use super::process::{ProcessSpec, die_with_harness, signal};
 use super::{AddressBlock, READY_TIMEOUT, temporary_dir};
 use crate::clock;
 use crate::fabric::{Certificates, ExternalLinks};
@@ -120,10 +120,10 @@ impl Server {
             let given = Command::new("chown").arg(OWNER).arg(&folder).status()?;
             ensure!(given.success(), "cannot change the folder's owner to {OWNER}");
         }
-        // Drop root privileges, because PostgreSQL does not run with them.
-        let drop_rights =
-            ["setpriv", "--reuid", OWNER, "--regid", OWNER, "--clear-groups", "--pdeathsig", "KILL", "--"];
-        let prefix: Vec<String> = if is_root { drop_rights.map(str::to_owned).into() } else { vec!["env".to_owned()] };
+        // Drop root privileges, because PostgreSQL does not run with them. Changing the user clears the parent-death
+        // signal, so it is requested again.
+        let drop_rights = ["setpriv", "--reuid", OWNER, "--regid", OWNER, "--clear-groups"].map(str::to_owned);
+        let prefix = if is_root { [&drop_rights[..], &die_with_harness()].concat() } else { vec!["env".to_owned()] };
         let mut initdb = Command::new(&prefix[0]);
         initdb.args(&prefix[1..]).args(["initdb", "-A", "trust", "-U", OWNER, "--no-sync", "-D"]).arg(&data);
         if tls.is_some() {
