@@ -2,6 +2,7 @@
 //! available here.
 
 mod cluster;
+mod connections;
 mod disks;
 mod fulldisk;
 mod golden;

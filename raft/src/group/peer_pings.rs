@@ -16,8 +16,7 @@ use crate::types::NodeId;
 /// The interval at which the list of peers to ping and the round-trip estimates are refreshed from local state.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The delay between pings to a peer that measure the round-trip time or retry a failed connection. Pings have no
-/// timeout, so high latency cannot make them fail.
+/// The delay between pings to a peer that measure the round-trip time or retry a failed connection.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The delay between keep-alive pings on an established peer connection. The connection for heartbeats and votes

@@ -82,16 +82,17 @@ pub(crate) struct Client {
 
 impl Client {
     /// Returns a gRPC client for the target member. The client uses the persistent connection for the purpose `lane`,
-    /// such as heartbeats or log entries. If `lane` is `None`, it opens a new connection.
-    fn grpc_client(&mut self, lane: Option<Lane>) -> Result<RaftClient<Channel>, Status> {
+    /// such as heartbeats or log entries.
+    fn grpc_client(&mut self, lane: Lane) -> Result<RaftClient<Channel>, Status> {
+        self.refresh_address();
+        let client = RaftClient::new(self.dialer.persistent_channel(self.target, &self.addr, lane)?);
+        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    fn refresh_address(&mut self) {
         if let Some(addr) = self.dialer.changed_address(self.target, &self.addr) {
             self.addr = addr;
         }
-        let client = RaftClient::new(match lane {
-            Some(lane) => self.dialer.persistent_channel(self.target, &self.addr, lane)?,
-            None => self.dialer.connect_lazy(self.target, &self.addr)?,
-        });
-        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     fn timeout(&self, option: &RPCOption) -> Duration {
@@ -123,7 +124,7 @@ impl Client {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        let mut raft = self.grpc_client(Some(Lane::Log))?;
+        let mut raft = self.grpc_client(Lane::Log)?;
         let entries = coalesce_commit_updates(input).map(|request| wire::encode_append(&request));
         let responses = self.with_timeout(self.timeout(option), raft.append(self.with_credentials(entries))).await?;
         let responses = responses.map(|response| response.and_then(wire::decode_append_response).map_err(to_rpc_error));
@@ -139,7 +140,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        let mut raft = self.grpc_client(Some(Lane::Control)).map_err(to_rpc_error)?;
+        let mut raft = self.grpc_client(Lane::Control).map_err(to_rpc_error)?;
         let call = raft.heartbeat(self.with_credentials(wire::encode_append(&rpc)));
         self.with_timeout(self.timeout(&option), call)
             .await
@@ -179,7 +180,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let mut raft = self.grpc_client(Some(Lane::Control)).map_err(to_rpc_error)?;
+        let mut raft = self.grpc_client(Lane::Control).map_err(to_rpc_error)?;
         let call = raft.vote(self.with_credentials(wire::encode_vote_request(&rpc)));
         self.with_timeout(self.timeout(&option), call).await.and_then(wire::decode_vote_response).map_err(to_rpc_error)
     }
@@ -189,7 +190,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let mut raft = self.grpc_client(Some(Lane::Control)).map_err(to_rpc_error)?;
+        let mut raft = self.grpc_client(Lane::Control).map_err(to_rpc_error)?;
         self.dialer.pre_votes.record(&rpc);
         let call = raft.pre_vote(self.with_credentials(wire::encode_vote_request(&rpc)));
         self.with_timeout(self.timeout(&option), call).await.and_then(wire::decode_vote_response).map_err(to_rpc_error)
@@ -203,14 +204,17 @@ impl RaftNetworkV2<TypeConfig> for Client {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         use peer::snapshot_chunk::Part;
-        let mut raft = self.grpc_client(None).map_err(|status| StreamingError::Unreachable(to_unreachable(&status)))?;
+        self.refresh_address();
         let head = wire::encode_snapshot_head(&vote, &snapshot.meta, snapshot.snapshot.len());
         let body = snapshot.snapshot;
         let chunks = (0..body.len()).step_by(CHUNK_BYTES);
         let parts: Vec<_> = chunks.map(|at| body[at..body.len().min(at + CHUNK_BYTES)].to_vec()).collect();
         let parts = std::iter::once(Part::Head(head)).chain(parts.into_iter().map(Part::Body));
         let parts = stream::iter(parts.map(|part| peer::SnapshotChunk { part: Some(part) }));
-        let sent = self.with_timeout(SNAPSHOT_TIMEOUT, raft.snapshot(self.with_credentials(parts)));
+        let sent = self.with_timeout(SNAPSHOT_TIMEOUT, async {
+            let raft = RaftClient::new(self.dialer.connect(self.target, &self.addr).await?);
+            raft.max_encoding_message_size(MESSAGE_BYTES_MAX).snapshot(self.with_credentials(parts)).await
+        });
         let response = tokio::select! {
             response = sent => response,
             closed = cancel => return Err(closed.into()),
@@ -224,7 +228,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let mut raft = self.grpc_client(Some(Lane::Control)).map_err(to_rpc_error)?;
+        let mut raft = self.grpc_client(Lane::Control).map_err(to_rpc_error)?;
         let call = raft.transfer(self.with_credentials(wire::encode_transfer(&request)));
         self.with_timeout(self.timeout(&option), call)
             .await

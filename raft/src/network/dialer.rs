@@ -14,6 +14,7 @@ use super::connector::Connector;
 use super::peer_credentials::PeerCredentials;
 use super::pre_votes::PreVotes;
 use super::round_trips::RoundTrips;
+use super::single_use::SingleUseChannel;
 use super::tls::Tls;
 use crate::types::NodeId;
 
@@ -90,13 +91,15 @@ impl Dialer {
 
     /// Returns the persistent channel to the member `to` for the purpose `lane`, and creates the channel if necessary.
     /// The channel reconnects when its connection breaks, and the pings in `group::peer_pings` keep it connected.
+    ///
+    /// Every request on this channel needs a timeout, for the reason that `single_use` describes.
     pub(crate) fn persistent_channel(&self, to: NodeId, addr: &str, lane: Lane) -> Result<Channel, Status> {
         let mut channels = self.channels.lock();
         let key = (to, addr.to_owned(), lane);
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }
-        let channel = self.connect_lazy(to, addr)?;
+        let channel = self.endpoint(to, addr)?.connect_with_connector_lazy(self.connector.service(to));
         channels.insert(key, channel.clone());
         Ok(channel)
     }
@@ -106,15 +109,11 @@ impl Dialer {
         self.channels.lock().retain(|(node, addr, _), _| keep(*node, addr));
     }
 
-    /// Returns a new channel that connects when it is first used.
-    pub(crate) fn connect_lazy(&self, to: NodeId, addr: &str) -> Result<Channel, Status> {
-        Ok(self.endpoint(to, addr)?.connect_with_connector_lazy(self.connector.service(to)))
-    }
-
-    /// Opens a new connection, which also verifies that both sides still accept each other's certificates.
-    pub(crate) async fn connect(&self, to: NodeId, addr: &str) -> Result<Channel, Status> {
+    /// Opens a new connection for one request. This also verifies that both sides still accept each other's
+    /// certificates.
+    pub(crate) async fn connect(&self, to: NodeId, addr: &str) -> Result<SingleUseChannel, Status> {
         let connected = self.endpoint(to, addr)?.connect_with_connector(self.connector.service(to)).await;
-        connected.map_err(|error| Status::unavailable(super::accept::root_cause(&error)))
+        connected.map(SingleUseChannel::new).map_err(|error| Status::unavailable(super::accept::root_cause(&error)))
     }
 
     /// Returns the measured round-trip times to members.

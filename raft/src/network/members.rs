@@ -23,6 +23,8 @@ use crate::types::{Membership, Node, NodeId, TypeConfig};
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum wait for a completed change to appear in the member list.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for a ping. It is far longer than any supported round trip, so high latency cannot make a ping fail.
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Asks a joining node to save `cluster` as its cluster ID. Returns the UUID of that node's Raft store and the highest
 /// feature level that its build supports.
@@ -47,7 +49,8 @@ pub(crate) async fn assign_cluster_id(
 pub(crate) async fn ping(dialer: &Dialer, node: NodeId, addr: &str, lane: Lane) -> Result<(), Status> {
     let mut client = MembersClient::new(dialer.persistent_channel(node, addr, lane)?);
     let request = dialer.credentials.add_headers(Request::new(peer::StatusRequest { thorough: false }), node, None);
-    client.status(request).await.map(drop)
+    let response = tokio::time::timeout(PING_TIMEOUT, client.status(request)).await;
+    response.map_err(|_| Status::deadline_exceeded(format!("node {node} did not respond")))?.map(drop)
 }
 
 /// Requests a member's status. Opens a new connection each time, so that the TLS handshake detects a certificate that

@@ -18,6 +18,7 @@ mod quorum_check;
 mod round_trips;
 mod server;
 mod settings_exchange;
+mod single_use;
 mod stored_responses;
 mod tls;
 mod wire;

@@ -39,7 +39,7 @@ impl Fixture {
     }
 
     async fn channel(&self) -> Channel {
-        self.stranger.dialer().connect(1, &self.address).await.unwrap()
+        Channel::from_shared(format!("http://{}", self.address)).unwrap().connect().await.unwrap()
     }
 
     /// Builds a request with the credentials of the node from the other cluster, with one metadata field overridden.
