@@ -248,6 +248,8 @@ async fn assert_quota_matches_usage(key: Value) {
     let daily = app.client.with_key(daily.key());
     let last = daily.chat(&sized_body("m", &text(1), COST)).await.unwrap();
     let left: u64 = last.header("x-tokligence-quota-remaining").parse().unwrap();
+    // The number of records does not show whether this request's record has been written, so wait for it by its ID.
+    crate::rig::usage_row_for(&app.client, last.header("x-request-id")).await;
     let rows = crate::rig::usage_rows(&app.client, calls + 1).await;
     let charged: u64 = rows.iter().map(|row| row["charged_tokens"].as_u64().unwrap()).sum();
     let lost = rows.iter().filter(|row| row["status"] == "lost").count();

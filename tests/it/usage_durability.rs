@@ -174,8 +174,15 @@ async fn usage_rows_newer_than_a_restored_dump_are_recovered_automatically() {
     let dump = postgres.dump("gateway").unwrap();
     ask(4).await;
     wait_until(async || count() == "7").await;
+    // The node can recover the rows before the test counts them. The test therefore counts the rows of the dump in
+    // another database, and checks that the restore replaced the table.
+    postgres.create_database("copy").unwrap();
+    postgres.restore("copy", &dump).unwrap();
+    assert_eq!(postgres.sql("copy", "SELECT count(*) FROM usage_entries").unwrap(), "3");
+    let table_id = || postgres.sql("gateway", "SELECT 'usage_entries'::regclass::oid").unwrap();
+    let replaced_table = table_id();
     postgres.restore("gateway", &dump).unwrap();
-    assert_eq!(count(), "3");
+    assert_ne!(table_id(), replaced_table);
     // No further request is sent. The node must detect on its own that the database was restored to an older state.
     wait_until(async || count() == "7").await;
     ask(1).await;
