@@ -129,10 +129,12 @@ jepsen-self-test: ## Check that the fault-injection suite detects deliberately b
 # This is not a cargo test, because it needs both cores and the programs of several packages, which `cargo test` builds. The three
 # nemesis groups run in parallel. On a slow machine, the run continues beyond 55 seconds until each nemesis has run once.
 # Priority order has its own run: a single node that restarts every few seconds rarely has a full queue.
+# Throughput also has its own run: it needs pauses between faults, and all workloads together overload an unoptimized node.
 jepsen-short:
 	$(CARGO) test --workspace --no-run
-	sh jepsen/ci.sh --time 55 --seed 6 --workload all-except:priority \
+	sh jepsen/ci.sh --time 55 --seed 6 --workload all-except:priority,contended \
 		--nemesis 'kill,kill-opening,term,pause-long,power-loss,disk-full+redis-pause,redis-kill,postgres-kill,upstream-flaps+distance'
+	sh jepsen/ci.sh --time 30 --seed 6 --workload contended --nemesis kill-opening
 	sh jepsen/ci.sh --time 25 --seed 6 --nodes 3 --tls --workload priority --nemesis kill-leader,isolate,distance
 
 jepsen-previous: ## Build the commit PREVIOUS for NEMESIS=upgrade

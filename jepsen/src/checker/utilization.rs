@@ -13,7 +13,7 @@
 
 use super::limit_usage::{Kind, LimitUsage};
 use super::{Checker, Finding, Verdict};
-use crate::history::{DISTANCE, Fault, RunHistory};
+use crate::history::{DISTANCE, Fault, Outcome, RunHistory};
 use std::collections::BTreeMap;
 
 /// The minimum percentage of a limit that the gateway guarantees to serve while demand exceeds the limit.
@@ -36,6 +36,8 @@ const LOST_CAPACITY_US: u64 = 1_000_000;
 /// The name prefix of the nemeses (fault injectors) that break the upstream provider. No gateway can serve requests
 /// during those faults, so utilization is not guaranteed then.
 const UPSTREAM: &str = "upstream";
+/// The response of a node that temporarily cannot serve a request, e.g. because it is short of CPU.
+const OVERLOADED: &str = "503 overloaded";
 
 pub(super) const CHECKER: Checker = Checker {
     name: "useful",
@@ -96,11 +98,11 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     }
     limits
         .iter()
-        .map(|((name, kind), shares)| check_limit(&format!("useful {name} {kind:?}").to_lowercase(), shares))
+        .map(|((name, kind), shares)| check_limit(history, &format!("useful {name} {kind:?}").to_lowercase(), shares))
         .collect()
 }
 
-fn check_limit(name: &str, shares: &[WindowUtilization]) -> Finding {
+fn check_limit(history: &RunHistory, name: &str, shares: &[WindowUtilization]) -> Finding {
     // The window after one fault can be the same as the window before the next fault.
     let is_new = |place: usize| shares[..place].iter().all(|other| other.window != shares[place].window);
     let guaranteed = shares.iter().enumerate().filter(|(place, share)| share.is_guaranteed && is_new(*place));
@@ -115,7 +117,11 @@ fn check_limit(name: &str, shares: &[WindowUtilization]) -> Finding {
         let phase = format!("{:?}", share.phase).to_lowercase();
         let (from_us, to_us) = share.window;
         let length_s = (to_us - from_us) as f64 / 1e6;
-        format!("{percent:.0}% {phase} {} ({length_s:.1} s from {from_us} us)", share.nemesis)
+        let overload = match overloaded_count(history, share.window) {
+            0 => String::new(),
+            count => format!(", in which {count} requests got {OVERLOADED}"),
+        };
+        format!("{percent:.0}% {phase} {} ({length_s:.1} s from {from_us} us{overload})", share.nemesis)
     };
     let problems: Vec<String> =
         measured.iter().filter(|(_, percent)| *percent < GUARANTEED_PERCENT).map(problem).collect();
@@ -124,6 +130,13 @@ fn check_limit(name: &str, shares: &[WindowUtilization]) -> Finding {
         &problems,
         format!("at least {lowest:.0}% in {} windows (tolerance: one request); {unknown} unknown", measured.len()),
     )
+}
+
+/// Returns the number of requests in a window that got [`OVERLOADED`]. Overload can explain a shortfall, but the
+/// check still fails.
+fn overloaded_count(history: &RunHistory, (from_us, to_us): (u64, u64)) -> usize {
+    let sent = history.ops.iter().filter(|op| (from_us..to_us).contains(&op.invoked_us));
+    sent.filter(|op| matches!(&op.outcome, Outcome::Fail(error) if error == OVERLOADED)).count()
 }
 
 /// Returns the utilization of each saturated limit before, during and after each fault. For a run without faults,
@@ -241,7 +254,7 @@ fn end_us(history: &RunHistory) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Arrival, Call, Chat, Header, NodeState, Op, Outcome, Pool};
+    use crate::history::{Arrival, Call, Chat, Header, NodeState, Op, Pool};
 
     const S: u64 = 1_000_000;
 
@@ -297,6 +310,17 @@ mod tests {
         assert!(finding.said.contains("% after kill"), "{}", finding.said);
         // A tenth of the requests is missing throughout the run.
         assert_eq!(verdict(&history(3, &[1], |id| id % 10 != 0)), Verdict::Invalid);
+    }
+
+    #[test]
+    fn a_shortfall_reports_the_requests_that_were_shed_in_its_window() {
+        let mut history = history(1, &[1], |id| !(250..350).contains(&id));
+        assert!(!check(&history)[0].said.contains(OVERLOADED));
+        history.ops[250..350].iter_mut().for_each(|op| op.outcome = Outcome::Fail(OVERLOADED.into()));
+        let finding = check(&history).remove(0);
+        assert_eq!(finding.verdict, Verdict::Invalid);
+        // The window starts at 27 s, after the first 20 of these requests.
+        assert!(finding.said.contains("in which 80 requests got 503 overloaded"), "{}", finding.said);
     }
 
     #[test]
