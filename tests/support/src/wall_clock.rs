@@ -25,7 +25,8 @@ impl WallClock {
         let source = clock.file("wall.c");
         std::fs::write(&source, SOURCE)?;
         let mut cc = Command::new("cc");
-        let built = cc.args(["-shared", "-fPIC", "-O1", "-o"]).arg(clock.file("wall.so")).arg(source).status()?;
+        let built =
+            cc.args(["-shared", "-fPIC", "-O1", "-o"]).arg(clock.file("wall.so")).arg(source).arg("-ldl").status()?;
         ensure!(built.success(), "cc failed to compile the clock shim");
         clock.set_ahead(Duration::ZERO)?;
         Ok(clock)
@@ -34,7 +35,9 @@ impl WallClock {
     /// Returns the environment variables that make a process use this clock.
     pub fn env(&self) -> [(&'static str, String); 2] {
         let text = |path: &Path| path.display().to_string();
-        [("LD_PRELOAD", text(&self.file("wall.so"))), ("WALL_AHEAD", text(&self.file("ahead")))]
+        // If the test itself runs with a preloaded fake date, this clock starts from that date.
+        let preload = format!("{} {}", text(&self.file("wall.so")), std::env::var("LD_PRELOAD").unwrap_or_default());
+        [("LD_PRELOAD", preload), ("WALL_AHEAD", text(&self.file("ahead")))]
     }
 
     /// Sets the clock to run `ahead` of the machine's time.
