@@ -107,7 +107,7 @@ const RESTRICTED_DEPENDENCIES: [(&str, &[&str]); 12] = [
         "reqwest",
         &["cli", "gateway_config", "api", "engine", "mcp_client", "net", "admin", "demo", "store", "support", "jepsen"],
     ),
-    ("sqlx", &["gateway_config", "api", "batches", "engine", "marketplace", "admin", "store"]),
+    ("sqlx", &["gateway_config", "api", "batches", "engine", "marketplace", "admin", "store", "support"]),
     ("redis", &["gateway_config", "store"]),
     ("openraft", &["raft"]),
     ("sled", &["raft"]),

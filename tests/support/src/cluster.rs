@@ -145,6 +145,7 @@ impl ClusterBuilder {
         let mut starts = Vec::new();
         for id in 1..=self.size {
             let config = self.config(id, dir.path(), &peers, &links, &upstream)?;
+            crate::sqlite_template::create_database(&self.binary, &config).await?;
             let node = GatewayBuilder::serve(&self.binary, dir.path().join(format!("n{id}")), config);
             starts.push(self.env.iter().fold(node, |node, (name, value)| node.env(name, value)).start());
         }

@@ -26,6 +26,7 @@ pub mod raw;
 pub mod redis;
 pub mod redis_cluster;
 pub mod reply;
+mod sqlite_template;
 pub mod sse;
 pub mod stored;
 pub mod testapp;

@@ -129,6 +129,7 @@ impl TestAppBuilder {
         for (path, value) in self.settings {
             config = config.set(&path, value);
         }
+        crate::sqlite_template::create_database(&self.binary, &config).await?;
         let builder = GatewayBuilder::serve(self.binary, data, config);
         let builder = self.env.iter().fold(builder, |builder, (name, value)| builder.env(name, value));
         let gateway = builder.start().await?;
