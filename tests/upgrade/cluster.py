@@ -65,9 +65,11 @@ class Cluster(Deployment):
         self.psql("postgres", "-c", f"CREATE DATABASE {name}")
         return self.database_url(name)
 
-    def launch(self, node: int, build: Build) -> None:
+    def launch(self, node: int, build: Build, *environment: str) -> None:
+        """Starts a node. `environment` has additional NAME=VALUE pairs."""
         self.builds[node] = build
-        self.spawn(f"node{node}", self.folder / build / "gatewayd", "serve", "--config", f"node{node}.toml")
+        gatewayd = self.folder / build / "gatewayd"
+        self.spawn(f"node{node}", "env", *environment, gatewayd, "serve", "--config", f"node{node}.toml")
 
     def shut_down(self, node: int) -> None:
         process = self.processes[f"node{node}"]

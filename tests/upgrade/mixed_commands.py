@@ -6,6 +6,7 @@ from functools import partial
 
 from cluster import Build, Cluster
 from deployment import NODES, wait_for
+from node_config import DISTANT_WEEKDAY
 
 READS = """
 advise; audit; batch list --all-keys; cache list; circuit list; cluster members; cluster status; cluster verify;
@@ -23,7 +24,7 @@ alias set {name}-alias {name}; pool set {name} --rpm 900;
 price set {name} --input-usd-per-million 1 --output-usd-per-million 2; profile set {name} --rpm 600;
 team update {name} --profile {name}; quota set user:{name} --tokens-per-day 90000; cache on team:{name};
 firewall set phone monitor --team {name}; target key set {name} --key-file provider.key --untested --only;
-time-rule set {name} --from 03:00 --to 03:15 --days sun --set {name}.max_rpm=1200; cluster backup {name}.backup
+time-rule set {name} --from 03:00 --to 03:15 --days {day} --set {name}.max_rpm=1200; cluster backup {name}.backup
 """
 NUMBERS = itertools.count(1)
 
@@ -46,7 +47,7 @@ def check_reads(cluster: Cluster, node: int) -> Iterator[str]:
 def check_writes(cluster: Cluster, node: int) -> Iterator[str]:
     build = other_build(cluster, node)
     name = f"mixed{next(NUMBERS)}"
-    yield from check_commands(cluster, node, WRITES.format(name=name, url=cluster.services.url))
+    yield from check_commands(cluster, node, WRITES.format(name=name, day=DISTANT_WEEKDAY, url=cluster.services.url))
     cluster.create_key(name, f"--user {name} --rpm 600", node, build)
     for other in NODES:
         wait_for(f"the new key and model on node {other}", partial(has_status, cluster, other, name, 200), 20)

@@ -1,10 +1,14 @@
 """The configuration file of a node. It is written for the previous release, and both builds run it unchanged."""
 
 import json
+from datetime import UTC, datetime, timedelta
 
 from deployment import NODES, Deployment
 from issuer import AUDIENCE, CLIENT_ID
 from records import NANO_USD_PER_TOKEN
+
+# Schedules use this weekday, so that they cannot change a limit between two readings of the state.
+DISTANT_WEEKDAY = (datetime.now(UTC) + timedelta(days=3)).strftime("%a").lower()
 
 
 def node_config(deployment: Deployment, node: int, database_url: str, services: str) -> str:
@@ -62,8 +66,8 @@ def node_config(deployment: Deployment, node: int, database_url: str, services: 
         domains = ["example.com"]
         team = "groups"
         away_days = 30
-        [time_rules.weekend]
-        days = ["sat"]
+        [time_rules.weekly]
+        days = ["{DISTANT_WEEKDAY}"]
         from = "03:00"
         to = "03:15"
         set = [{{ of = "tier:external", priority = 6 }}]

@@ -11,6 +11,7 @@ from cluster import Cluster
 from deployment import wait_for
 from http_client import chat_body, upload
 from mock_services import PROVIDER_KEY
+from node_config import DISTANT_WEEKDAY
 
 # Every cloud model has an API key and a loopback URL, so no node requests a machine identity.
 MODELS = """
@@ -72,7 +73,7 @@ user suspend paused
 quota set team:lab --models claude --budget-usd 100
 quota adjust key:idle --quota tokens-total --by 1234
 quota extra team:lab --quota budget-usd --extra-usd 50 --until {later}
-time-rule set night --from 03:00 --to 03:15 --days sun --time-zone Europe/Berlin --set media.max_rpm=1200
+time-rule set night --from 03:00 --to 03:15 --days {day} --time-zone Europe/Berlin --set media.max_rpm=1200
 firewall set email redact --team guarded --allow *@partner.example
 firewall set projects enforce --team guarded --words words.txt --unreadable pass
 firewall set ticket monitor --pattern ACME-[0-9]+
@@ -114,7 +115,7 @@ class ReleasedFeatures:
 
     def run_lines(self, lines: str) -> None:
         later = (datetime.now(UTC) + timedelta(days=3)).date()
-        for line in lines.format(url=self.cluster.services.url, later=later).strip().splitlines():
+        for line in lines.format(url=self.cluster.services.url, later=later, day=DISTANT_WEEKDAY).strip().splitlines():
             self.cluster.cli(line)
 
     def configure(self) -> None:

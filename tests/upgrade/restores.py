@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import noon_clock
 import stored_state
 from cluster import Cluster
 from deployment import NODES, postgres_program, wait_for
@@ -63,8 +64,8 @@ def restore(cluster: Cluster, name: str, old_config: str, backup: str) -> None:
     cluster.cli(f"cluster restore {backup} --config node{NODE}.toml", NODE)
 
 
-def start(cluster: Cluster) -> None:
-    cluster.launch(NODE, "current")
+def start(cluster: Cluster, *environment: str) -> None:
+    cluster.launch(NODE, "current", *environment)
     cluster.wait_until_ready(NODE)
     cluster.cli("cluster status", NODE)
 
@@ -128,7 +129,8 @@ def check_fixture(cluster: Cluster, release: str) -> Iterator[str]:
             shutil.copy(old / settings, cluster.folder / name)
     cluster.keys |= {f"{release}-{key}": secret for key, secret in recorded["keys"].items()}
     try:
-        start(cluster)
+        # The recorded limits are the daytime ones. A stored schedule lowers them from 22:00 to 06:00 UTC.
+        start(cluster, *noon_clock.environment(cluster))
         yield from stored_state.differences(recorded["seen"], stored_state.read(cluster, NODE, list(recorded["seen"])))
         cluster.chat(NODE, f"{release}-app", "quick").expect(200)
         cluster.chat(NODE, f"{release}-revoked", "quick").expect(401)

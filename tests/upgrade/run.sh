@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 release=8aec84b
 target=${CARGO_TARGET_DIR:-$PWD/target}
 
-for program in openssl psql python3 redis-server; do
+for program in cc openssl psql python3 redis-server; do
     command -v "$program" >/dev/null || {
         echo "make upgrade-check needs $program. Run \`make services\`." >&2
         exit 2
