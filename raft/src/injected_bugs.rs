@@ -7,6 +7,8 @@
 use base::faults::is_enabled;
 #[cfg(feature = "sabotage")]
 use ledger::rules::Rules;
+#[cfg(feature = "sabotage")]
+use ledger::time::{BootTime, LedgerClock, Stamp};
 
 /// The environment variable that selects which deliberate bug a test build enables.
 pub(crate) const SABOTAGE: &str = "GATEWAYD_SABOTAGE";
@@ -32,4 +34,13 @@ pub(crate) fn rules() -> Rules {
         .into_iter()
         .find(|name| is_enabled(name));
     off.and_then(|name| name.chars().last()).map_or(Rules::ALL, Rules::without)
+}
+
+/// Resets a new leader's clock to zero if the deliberate `clock-from-zero` bug is enabled. Disabling rule `s` is not
+/// enough, because replaying the log also advances the clock.
+#[cfg(feature = "sabotage")]
+pub(crate) fn reset_clock_if_enabled(clock: &mut LedgerClock, now: BootTime) {
+    if is_enabled("clock-from-zero") {
+        *clock = LedgerClock::new(Stamp(0), now, rules());
+    }
 }

@@ -373,6 +373,8 @@ impl LeaderLoop {
         }
         let now = BootTime(clock::boot_us());
         let last = self.group.with_machine(|replica| replica.state().stamp());
+        #[cfg(feature = "sabotage")]
+        self.clock.with_clock(|clock| crate::injected_bugs::reset_clock_if_enabled(clock, now));
         self.clock.with_clock(|clock| clock.start_term(term, last, now));
         self.policy.start_term(term, now);
         self.term = Some(term);
