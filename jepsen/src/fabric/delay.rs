@@ -53,6 +53,10 @@ impl Delay {
         // Socket paths must be short.
         let socket = temporary_dir().join(format!("slow{node}"));
         std::fs::create_dir_all(temporary_dir())?;
+        // A killed switch leaves its socket behind. If the filter connects to that socket, it exits and cuts the link.
+        if socket.exists() {
+            std::fs::remove_dir_all(&socket)?;
+        }
         let near = format!("near{node}");
         let far = format!("{FAR_DEVICE_PREFIX}{node}");
         ip(&format!("tuntap add dev {near} mode tap"))?;
