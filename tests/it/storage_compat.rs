@@ -274,6 +274,7 @@ async fn record_stores(binary: &str, to: &Path) {
 }
 
 /// Returns the recorded state, except for limits that a time rule sets now but did not set at the time of recording.
+/// Call this after reading the current state, because a rule can take effect at any moment after the node starts.
 async fn without_scheduled_limits(client: &GatewayClient, recorded: &Value) -> Value {
     let mut recorded = recorded["seen"].clone();
     let rules = client.admin(Method::GET, "/time-rules", None).await.unwrap().1;
@@ -290,7 +291,8 @@ async fn without_scheduled_limits(client: &GatewayClient, recorded: &Value) -> V
 
 async fn assert_nothing_lost(client: &GatewayClient, recorded: &Value) {
     let mut missing = Vec::new();
-    lost(&without_scheduled_limits(client, recorded).await, &admin_state(client).await, "", &mut missing);
+    let now = admin_state(client).await;
+    lost(&without_scheduled_limits(client, recorded).await, &now, "", &mut missing);
     assert!(missing.is_empty(), "{}", missing.join("\n"));
     let app = client_for(client, &recorded["keys"], "app");
     assert_eq!(app.chat(&chat_body("quick", "more", 20)).await.unwrap().status, 200);
@@ -349,15 +351,14 @@ async fn a_backup_of_an_earlier_build_is_restored() {
         assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
         let (_node, client) = start(GATEWAYD, &data, config).await;
         let mut missing = Vec::new();
-        let then = without_scheduled_limits(&client, &then).await;
         let mut paths = vec!["/pools", "/circuits"];
         // The backups of the first two releases contain only the ledger.
-        if then.get("/profiles").is_some() {
+        if then["seen"].get("/profiles").is_some() {
             paths.extend(["/keys?revoked=true", "/users", "/teams", "/prices", "/profiles", "/caches", "/firewall"]);
         }
         for path in paths {
             let now = client.admin(Method::GET, path, None).await.unwrap().1;
-            lost(&then[path], &now, path, &mut missing);
+            lost(&without_scheduled_limits(&client, &then).await[path], &now, path, &mut missing);
         }
         assert!(missing.is_empty(), "{}", missing.join("\n"));
     }
