@@ -119,7 +119,7 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     },
     Sabotage {
         name: "clock-from-zero",
-        description: "a restarted leader's timestamps start again from 0",
+        description: "each new leader's timestamps start again from 0",
         detection: run(3, 40, ("contended", "restart-leader"), "useful"),
     },
     Sabotage {
