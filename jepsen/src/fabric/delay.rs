@@ -3,7 +3,7 @@
 
 use super::namespaces::{PEER_BRIDGE, ip};
 use crate::db::{ProcessSpec, temporary_dir};
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -92,14 +92,22 @@ impl Delay {
     /// Removes the slow link and reconnects the node directly to the bridge.
     ///
     /// # Errors
-    /// Returns an error if a device cannot be changed.
+    /// Returns an error if a device cannot be changed. Also returns an error, after removing the link, if a helper
+    /// process had exited early, because the node was then partitioned instead of delayed.
     pub(super) async fn stop(mut self) -> anyhow::Result<()> {
         let node = self.node;
         ip(&format!("link set {PEER_BRIDGE}{node} master {PEER_BRIDGE}"))?;
+        let filter_status = self.filter.try_wait()?;
+        let switch_status = self.switch.try_wait()?;
         self.filter.kill().await?;
         self.switch.kill().await?;
         for device in [format!("near{node}"), format!("{FAR_DEVICE_PREFIX}{node}"), format!("slow{node}")] {
             ip(&format!("link del {device}"))?;
+        }
+        for (program, status) in [("vde_switch", switch_status), ("wirefilter", filter_status)] {
+            if let Some(status) = status {
+                bail!("{program} exited early ({status}), which partitioned node {node}; see namespaces.log");
+            }
         }
         Ok(())
     }

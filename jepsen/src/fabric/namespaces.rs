@@ -193,9 +193,12 @@ impl Namespaces {
     /// Removes all injected delays, and then adds delays so that every pair of nodes has the round-trip time and jitter
     /// in `distance`.
     pub(super) async fn raise_latency(&self, distance: Distance) -> anyhow::Result<()> {
+        // Every link is repaired, even if one of them reports an error.
+        let mut stopped = Ok(());
         for delay in self.delays.lock().await.drain(..) {
-            delay.stop().await?;
+            stopped = stopped.and(delay.stop().await);
         }
+        stopped?;
         for &node in self.addresses.keys().filter(|_| !distance.is_zero()) {
             // A round trip passes the delays of both nodes twice.
             self.add_delay(node, distance.round_trip_ms / 4, distance.jitter_ms / 4).await?;
