@@ -89,7 +89,7 @@ def bases(engine: Engine) -> bool:
         else:
             subprocess.run(["chroot", str(tree), "apt-get", "install", "--yes", "--no-install-recommends", *packages],
                            check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-                           env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
+                           env={**os.environ, "DEBIAN_FRONTEND": "noninteractive", "TMPDIR": "/tmp"})
         options = ["--change", f"LABEL made-of={'+'.join(packages)}"]
         if name.startswith("postgres"):
             start = tree / "usr/local/bin/start-postgres"
