@@ -20,7 +20,7 @@ pub struct RedisCluster {
 }
 
 impl RedisCluster {
-    /// Starts the cluster. `make services` installs Redis.
+    /// Starts the cluster and waits until any master can fail over. `make services` installs Redis.
     ///
     /// # Errors
     /// Returns an error if Redis is not installed or the cluster does not form.
@@ -45,7 +45,7 @@ impl RedisCluster {
         create.extend(["--cluster-replicas", "1", "--cluster-yes"]);
         cluster.run_command(0, &create)?;
         let all = 0..cluster.ports.len();
-        wait_until("the Redis cluster", || all.clone().all(|at| cluster.is_healthy(at)))?;
+        wait_until("the Redis cluster", || all.clone().all(|at| cluster.is_ready(at)))?;
         Ok(cluster)
     }
 
@@ -112,14 +112,23 @@ impl RedisCluster {
         let mut command = Command::new("redis-server");
         command.args(["--save", "", "--appendonly", "no", "--bind", "127.0.0.1", "--port"]).arg(port.to_string());
         command.args(["--cluster-enabled", "yes", "--cluster-node-timeout", "1500"]);
+        command.args(["--repl-diskless-sync-delay", "0"]);
         command.args(["--requirepass", PASSWORD, "--masterauth", PASSWORD, "--dir"]).arg(dir);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         self.children[server] = Some(command.spawn().context("no Redis server is installed: run `make services`")?);
         wait_until("Redis", || TcpStream::connect(("127.0.0.1", port)).is_ok())
     }
 
-    fn is_healthy(&self, server: usize) -> bool {
-        self.run_command(server, &["cluster", "info"]).is_ok_and(|about| about.contains("cluster_state:ok"))
+    /// Returns whether a server can take part in a failover.
+    ///
+    /// `cluster_state:ok` is not enough: a replica that has not finished its first synchronization never replaces a
+    /// dead master, and a master votes only for a server that it knows to be a replica.
+    fn is_ready(&self, server: usize) -> bool {
+        let output = |words: &[&str]| self.run_command(server, words).unwrap_or_default();
+        let replication = output(&["info", "replication"]);
+        (replication.contains("role:master") || replication.contains("master_link_status:up"))
+            && output(&["cluster", "info"]).contains("cluster_state:ok")
+            && output(&["cluster", "nodes"]).lines().filter(|line| line.contains("slave")).count() == MASTERS
     }
 
     fn run_command(&self, server: usize, words: &[&str]) -> anyhow::Result<String> {
