@@ -460,7 +460,7 @@ async fn wait_until_long(condition: impl AsyncFn() -> bool) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(600), wait).await.expect("it comes to be so");
+    tokio::time::timeout(Duration::from_secs(600), wait).await.expect("timed out waiting for a condition");
 }
 
 /// Covers P3-BILL-002: for a response that costs $100 the buyer pays $105, and the three entries sum to zero.

@@ -4,6 +4,7 @@
 use reqwest::Method;
 use serde_json::Value;
 use std::io::Write;
+use std::panic::Location;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -96,14 +97,19 @@ pub(crate) async fn client_with(app: &TestApp, fields: Value) -> GatewayClient {
     app.client.with_key(&key)
 }
 
-/// Waits until `condition` returns true.
-pub(crate) async fn wait_until(condition: impl AsyncFn() -> bool) {
-    let wait = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TEST_TIMEOUT, wait).await.unwrap_or_else(|_| panic!("timed out waiting for a condition"));
+/// Waits until `condition` returns true. On a timeout, the panic names the line that waited.
+#[track_caller]
+pub(crate) fn wait_until(condition: impl AsyncFn() -> bool) -> impl Future<Output = ()> {
+    let caller = Location::caller();
+    async move {
+        let wait = async {
+            while !condition().await {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let result = tokio::time::timeout(TEST_TIMEOUT, wait).await;
+        assert!(result.is_ok(), "timed out waiting for the condition at {caller}");
+    }
 }
 
 /// Waits until there are at least `count` usage records, and returns all of them.
