@@ -1,6 +1,7 @@
 //! An in-process client that calls the admin routes as the signed-in user.
 
 use crate::Caller;
+use crate::fallback_cache::{CacheKey, FallbackCache};
 use admin_api::spend::{usage_summary, usage_trend};
 use admin_api::{ADMIN_PREFIX, ErrorResponse, Request};
 use axum::Router;
@@ -9,12 +10,10 @@ use axum::response::{IntoResponse, Response};
 use base::clock::wall_us;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, StatusCode};
-use lru::LruCache;
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use std::num::NonZeroUsize;
 use std::time::Duration;
 use tower::ServiceExt;
 
@@ -25,22 +24,7 @@ use tower::ServiceExt;
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time that a console page waits for usage totals from the admin API.
 const TOTALS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of admin API responses that are cached so that pages can still show data during a database
-/// outage. `CACHED_BYTES_MAX` limits the size of each response.
-const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(100).unwrap();
-const CACHED_BYTES_MAX: usize = 512 << 10;
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
-
-/// The most recent admin API responses, which pages show when fresh data is unavailable. Maps `(bearer token, request
-/// URI)` to `(fetch time in Unix microseconds, response body)`.
-#[derive(Debug)]
-pub(crate) struct FallbackCache(Mutex<LruCache<(String, String), (u64, Bytes)>>);
-
-impl Default for FallbackCache {
-    fn default() -> Self {
-        Self(Mutex::new(LruCache::new(CACHED_MAX)))
-    }
-}
 
 /// An error from an admin route or from the console itself.
 #[derive(Clone, Debug)]
@@ -192,23 +176,20 @@ impl Admin {
             let message = format!("The request timed out after {} s.", timeout.as_secs());
             Err(ConsoleError::new(StatusCode::GATEWAY_TIMEOUT, message))
         });
-        let cache_key = (self.bearer.clone(), uri);
-        let cache = || self.cache.0.lock();
+        let cache_key = CacheKey { bearer: self.bearer.clone(), uri };
         match result {
             Ok(body) => {
-                if body.len() <= CACHED_BYTES_MAX {
-                    cache().put(cache_key, (wall_us(), body.clone()));
-                }
+                self.cache.insert(cache_key, wall_us(), &body);
                 Ok(body)
             }
             Err(error) if error.status.is_server_error() => {
-                let Some((at, body)) = cache().get(&cache_key).cloned() else { return Err(error) };
+                let Some(cached) = self.cache.get(&cache_key) else { return Err(error) };
                 self.add_notice(format!(
                     "{}. Showing data from {}.",
                     error.message.trim_end_matches('.'),
-                    base::format::time(at)
+                    base::format::time(cached.fetched_at_us)
                 ));
-                Ok(body)
+                Ok(cached.body)
             }
             Err(error) => {
                 *self.is_signed_out.lock() |= error.status == StatusCode::UNAUTHORIZED;

@@ -17,6 +17,7 @@ mod cookie_auth;
 mod device;
 mod error_page;
 mod explanation;
+mod fallback_cache;
 mod filters;
 mod form;
 mod form_body;
@@ -45,7 +46,8 @@ mod traffic;
 mod ui;
 mod view;
 
-use crate::admin::{Admin, ConsoleError, FallbackCache};
+use crate::admin::{Admin, ConsoleError};
+use crate::fallback_cache::FallbackCache;
 use crate::layout::Page;
 use crate::tenant::TenantKind;
 use crate::view::{Account, View};
