@@ -61,10 +61,18 @@ struct Burst {
 #[derive(Clone, Debug, Default)]
 pub struct RejectedRequests(Arc<Inner>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Inner {
     recent: Mutex<VecDeque<RejectedRequest>>,
     bursts: Mutex<BTreeMap<BurstKey, Burst>>,
+}
+
+impl Default for Inner {
+    fn default() -> Self {
+        // A ring buffer eventually writes to its whole capacity. If the buffer grew by doubling, it would keep taking
+        // memory long after the list is full. Capacity that has never been written is not resident.
+        Self { recent: Mutex::new(VecDeque::with_capacity(ENTRIES_MAX)), bursts: Mutex::default() }
+    }
 }
 
 impl RejectedRequests {
@@ -151,5 +159,32 @@ impl RejectedRequests {
         let mut counts: Vec<_> = counts.into_values().collect();
         counts.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
         counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_list_keeps_the_newest_rejections_and_has_no_spare_capacity() {
+        let list = RejectedRequests::default();
+        for at_us in 0..25_000 {
+            list.push(RejectedRequest {
+                at_us,
+                id: RequestId([0; 16]),
+                status: 429,
+                reason: "overloaded",
+                message: "The node is overloaded.".into(),
+                key: None,
+                user: None,
+                client: None,
+                model: None,
+                limit_owner: None,
+            });
+        }
+        let kept = list.latest(usize::MAX, |_| true);
+        assert!(kept.iter().map(|rejected| rejected.at_us).eq((15_000..25_000).rev()));
+        assert_eq!(list.0.recent.lock().capacity(), kept.len());
     }
 }
