@@ -24,7 +24,7 @@ use store::usage::{Journal, JournalOptions};
 
 /// The same allocator that `gatewayd` uses.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const NODES: usize = 3;
 const ROUNDS: usize = 5;

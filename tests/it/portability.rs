@@ -23,12 +23,14 @@ const SYSTEM_SPECIFIC: [&str; 14] = [
 ];
 
 /// The only files of the programs that may depend on the operating system.
-const SYSTEM_FILES: [&str; 4] = [
+const SYSTEM_FILES: [&str; 5] = [
     "crates/platform/base/src/clock.rs",
     "crates/platform/base/src/os.rs",
     "crates/platform/base/src/os/linux_memory.rs",
     // Sets `TCP_USER_TIMEOUT`. On macOS, only keepalive probes and request timeouts detect a dead connection.
     "crates/serving/engine/src/upstream/pool/dialer.rs",
+    // Selects the allocator. If `base::os` did this, most crates would have to wait for jemalloc to compile.
+    "node/src/bin/gatewayd.rs",
 ];
 
 /// Paths of code that only tests and benchmarks use. These run on Linux.

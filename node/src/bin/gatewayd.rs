@@ -2,10 +2,11 @@
 
 use std::process::ExitCode;
 
-/// The global allocator. `mimalloc` suits the gateway's allocation pattern: each request makes dozens of small
-/// allocations and about a dozen of several kilobytes, on any thread.
+/// With jemalloc, the memory of a busy node levels off soon after it starts (decision 0071). Builds for macOS are only
+/// for development, and use the system allocator.
+#[cfg(target_os = "linux")]
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     node::daemon::main(build_commit::version!(), build_commit::commit!())
