@@ -140,6 +140,7 @@ mod sessions;
 mod settle;
 mod sign_in;
 mod slices;
+mod slow_disks;
 mod soak;
 mod sorted_lists;
 mod start;

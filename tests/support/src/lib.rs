@@ -20,6 +20,7 @@ pub mod metrics;
 mod nginx;
 mod ports;
 pub mod postgres;
+pub mod preload;
 mod prerequisite;
 mod process;
 pub mod raw;

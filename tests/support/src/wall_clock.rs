@@ -2,9 +2,7 @@
 //!
 //! Advancing this clock advances quota windows. Leases and rate limits use a different clock and are not affected.
 
-use anyhow::ensure;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::Duration;
 
 const SOURCE: &str = include_str!("../shim/wall.c");
@@ -13,6 +11,7 @@ const SOURCE: &str = include_str!("../shim/wall.c");
 #[derive(Debug)]
 pub struct WallClock {
     dir: tempfile::TempDir,
+    preload: String,
 }
 
 impl WallClock {
@@ -21,23 +20,15 @@ impl WallClock {
     /// # Errors
     /// Returns an error if there is no C compiler named `cc`. Rust also needs `cc` for linking.
     pub fn new() -> anyhow::Result<Self> {
-        let clock = Self { dir: tempfile::tempdir()? };
-        let source = clock.file("wall.c");
-        std::fs::write(&source, SOURCE)?;
-        let mut cc = Command::new("cc");
-        let built =
-            cc.args(["-shared", "-fPIC", "-O1", "-o"]).arg(clock.file("wall.so")).arg(source).arg("-ldl").status()?;
-        ensure!(built.success(), "cc failed to compile the clock shim");
+        let dir = tempfile::tempdir()?;
+        let clock = Self { preload: crate::preload::compile(dir.path(), SOURCE)?, dir };
         clock.set_ahead(Duration::ZERO)?;
         Ok(clock)
     }
 
     /// Returns the environment variables that make a process use this clock.
     pub fn env(&self) -> [(&'static str, String); 2] {
-        let text = |path: &Path| path.display().to_string();
-        // If the test itself runs with a preloaded fake date, this clock starts from that date.
-        let preload = format!("{} {}", text(&self.file("wall.so")), std::env::var("LD_PRELOAD").unwrap_or_default());
-        [("LD_PRELOAD", preload), ("WALL_AHEAD", text(&self.file("ahead")))]
+        [("LD_PRELOAD", self.preload.clone()), ("WALL_AHEAD", self.file("ahead").display().to_string())]
     }
 
     /// Sets the clock to run `ahead` of the machine's time.

@@ -4,7 +4,8 @@
 //! An admission is valid for only 100 ms, so a request cannot hold one admission while it waits for the other. The
 //! request waits for whichever limit lacked capacity and then reserves from the other, which usually has capacity. This
 //! requires a leader that decides before the first admission expires. A distant leader instead receives both requests
-//! in one message and grants both in one reply.
+//! in one message and grants both in one reply. A nearby leader can be just as slow, e.g. because of its disk, so a
+//! request also switches to one message if it could not get its admissions one after the other.
 //!
 //! Both admissions are provisional until the request is sent, so that either can be given back (decision 0024).
 
@@ -20,6 +21,9 @@ use tokio::time::Instant;
 /// model and its target have limits. The timeout is not extended for network latency, because the first permit would
 /// expire in the meantime.
 const SECOND_ADMISSION_TIMEOUT: Duration = Duration::from_millis(40);
+
+/// The number of times that a request's two permits can arrive too far apart before it tries another target.
+const MISSED_PAIRS_MAX: u32 = 3;
 
 /// The targets that a request can be sent to.
 pub trait AlternativeTargets {
@@ -46,12 +50,12 @@ impl Admission {
         admission_request: AdmissionRequest,
         targets: &mut impl AlternativeTargets,
     ) -> Result<AdmissionPermit, Rejection> {
-        if let Some(shared) = &self.shared
-            && let Some(round_trip) = shared.round_trip()
-        {
-            return Box::pin(self.admit_together(shared, round_trip, admission_request, targets)).await;
-        }
         let started_at = Instant::now();
+        if let Some(shared) = &self.shared
+            && (admission_request.renews.is_some() || shared.round_trip().is_some())
+        {
+            return Box::pin(self.admit_together(shared, started_at, None, admission_request, targets)).await;
+        }
         let until = Instant::now() + admission_request.max_wait;
         if targets.fills_in_order()
             && let Some(permit) = Box::pin(self.admit_in_order(&admission_request, targets)).await?
@@ -76,7 +80,6 @@ impl Admission {
                 }
                 Err(rejection) => rejection,
             };
-            drop(first);
             has_waited = true;
             if !target_first && targets.try_next() {
                 continue;
@@ -86,6 +89,11 @@ impl Admission {
                 Rejection::Tenant { .. } | Rejection::QuotaReserved { .. } | Rejection::NeverFits { .. }
             ) {
                 return Err(rejection);
+            }
+            // Neither order has worked, so both limits are full or the leader is slow.
+            if target_first && let Some(shared) = &self.shared {
+                return Box::pin(self.admit_together(shared, started_at, Some(first), admission_request, targets))
+                    .await;
             }
             target_first = !target_first;
         }
@@ -117,16 +125,19 @@ impl Admission {
     }
 
     /// Admits a request against both the model's and the target's limits by asking the leader for both permits in one
-    /// message. Retries until it holds both at the same time. It is used when the latency to the leader is so high that
+    /// message. Retries until it holds both at the same time. It is used when the leader takes so long to decide that
     /// the first permit would expire while the second is requested.
+    ///
+    /// The request has been waiting since `started_at`. `unused` is a permit that it has already waited for.
     async fn admit_together(
         &self,
         shared: &Arc<SharedAdmission>,
-        round_trip: Duration,
+        started_at: Instant,
+        unused: Option<AdmissionPermit>,
         admission_request: AdmissionRequest,
         targets: &mut impl AlternativeTargets,
     ) -> Result<AdmissionPermit, Rejection> {
-        let started_at = Instant::now();
+        let round_trip = shared.round_trip().unwrap_or(SECOND_ADMISSION_TIMEOUT);
         let remaining = || {
             let elapsed = started_at.elapsed();
             AdmissionRequest {
@@ -135,10 +146,11 @@ impl Admission {
                 ..admission_request.clone()
             }
         };
+        let mut has_queued = unused.is_some();
         // Admissions that expired or have no counterpart.
-        let mut unpaired: Vec<AdmissionPermit> = Vec::new();
+        let mut unpaired = Vec::from_iter(unused);
         let mut was_pool_late = false;
-        let mut has_queued = false;
+        let mut missed_pairs = 0;
         loop {
             let Some(name) = skip_exhausted_targets(shared, &admission_request, targets) else {
                 drop(unpaired);
@@ -200,6 +212,10 @@ impl Admission {
             }
             let Some(early) = early else {
                 unpaired.push(late);
+                missed_pairs += 1;
+                if missed_pairs >= MISSED_PAIRS_MAX && targets.try_next() {
+                    missed_pairs = 0;
+                }
                 continue;
             };
             let (pool, target) = if is_pool_early { (early, late) } else { (late, early) };

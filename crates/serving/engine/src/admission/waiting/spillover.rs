@@ -23,8 +23,7 @@ impl Admission {
     /// mistake a slow leader, or capacity in another node's slice, for a full pool.
     pub(in crate::admission) async fn admit_unless_full(&self, request: AdmissionRequest) -> Option<AdmissionPermit> {
         let request = AdmissionRequest { max_wait: request.max_wait.min(WAIT_MAX), ..request };
-        // A renewal is returning the capacity that it needs, which the ledger does not show yet.
-        let Some(shared) = self.shared.as_ref().filter(|_| request.renews.is_none()) else {
+        let Some(shared) = &self.shared else {
             return self.admit(request).await.ok();
         };
         let spend = request.request.spend;
