@@ -138,14 +138,7 @@ impl Admission {
         targets: &mut impl AlternativeTargets,
     ) -> Result<AdmissionPermit, Rejection> {
         let round_trip = shared.round_trip().unwrap_or(SECOND_ADMISSION_TIMEOUT);
-        let remaining = || {
-            let elapsed = started_at.elapsed();
-            AdmissionRequest {
-                max_wait: admission_request.max_wait.saturating_sub(elapsed),
-                waited: admission_request.waited + elapsed,
-                ..admission_request.clone()
-            }
-        };
+        let remaining = || after_waiting(&admission_request, started_at.elapsed());
         let mut has_queued = unused.is_some();
         // Admissions that expired or have no counterpart.
         let mut unpaired = Vec::from_iter(unused);
@@ -221,6 +214,15 @@ impl Admission {
             let (pool, target) = if is_pool_early { (early, late) } else { (late, early) };
             return Ok(combine_permits(pool, target, has_queued, started_at));
         }
+    }
+}
+
+/// Returns a copy of `request` that keeps its deadline and its place in the queue after it has waited for `elapsed`.
+fn after_waiting(request: &AdmissionRequest, elapsed: Duration) -> AdmissionRequest {
+    AdmissionRequest {
+        max_wait: request.max_wait.saturating_sub(elapsed),
+        waited: request.waited + elapsed,
+        ..request.clone()
     }
 }
 
