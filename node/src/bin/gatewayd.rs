@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// With jemalloc, the memory of a busy node levels off soon after it starts (decision 0071). Builds for macOS are only
+/// jemalloc keeps little unused memory on a busy node (decision 0071). Builds for macOS are only
 /// for development, and use the system allocator.
 #[cfg(target_os = "linux")]
 #[global_allocator]

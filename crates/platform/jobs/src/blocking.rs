@@ -7,8 +7,8 @@ use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 /// The time after which an idle thread of the blocking pool exits.
 ///
 /// Tokio wakes idle threads in turn, and each task resets its thread's timeout. With the default of 10 s, a few
-/// tasks per second would keep all the threads of an earlier burst alive. Each thread can hold several megabytes in
-/// the allocator (decision 0071).
+/// tasks per second would keep all the threads of an earlier burst alive. Each thread has a stack and an
+/// allocator cache (decision 0071).
 const IDLE_THREAD_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Builds a runtime for a long-running process. It has I/O and timers, and its blocking pool shrinks after a burst.
