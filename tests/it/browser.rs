@@ -19,21 +19,28 @@ pub(crate) struct Browser {
     client: Client,
 }
 
+/// Waits for chromedriver to report that it has started. Panics with its output if it exits instead.
+fn wait_until_listening(driver: &mut Child) {
+    let mut lines = BufReader::new(driver.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let mut output = Vec::new();
+    let has_started =
+        lines.by_ref().inspect(|line| output.push(line.clone())).any(|line| line.contains("started successfully"));
+    assert!(has_started, "chromedriver exited during startup:\n{}", output.join("\n"));
+    // Keep draining the driver's output so that the pipe never fills up.
+    std::thread::spawn(move || lines.for_each(drop));
+}
+
 impl Browser {
     /// Starts a browser.
     pub(crate) async fn start(is_dark: bool) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let driver = Command::new("chromedriver").arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
-        let mut driver = driver.expect("This test needs chromedriver. Run `make services` to install it");
-        let mut lines = BufReader::new(driver.stdout.take().unwrap()).lines().map_while(Result::ok);
-        let port = lines.find_map(|line| {
-            let port = line.split_once("successfully on port ")?.1.trim_end_matches('.');
-            port.parse::<u16>().ok()
-        });
-        // Keep draining the driver's output so that the pipe never fills up.
-        std::thread::spawn(move || lines.for_each(drop));
-        let mut browser =
-            Self { driver, session: format!("http://127.0.0.1:{}", port.unwrap()), client: Client::new() };
+        // With `--port=0`, chromedriver picks a port that is free for IPv6, and exits if it is in use for IPv4.
+        let address = support::free_addresses(1).unwrap()[0];
+        let port_flag = format!("--port={}", address.port());
+        let driver = Command::new("chromedriver").arg(port_flag).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
+        let driver = driver.expect("This test needs chromedriver. Run `make services` to install it");
+        let mut browser = Self { driver, session: format!("http://{address}"), client: Client::new() };
+        wait_until_listening(&mut browser.driver);
         let mut args =
             vec!["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars"];
         args.extend(is_dark.then_some("--blink-settings=preferredColorScheme=0"));
