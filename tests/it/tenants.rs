@@ -1,7 +1,8 @@
 //! Tests per-key limits: tokens per day, requests per second and concurrency. Requests never queue for these limits.
 
 use crate::rig::{
-    app, client_with, join_replies, prompt_tokens, sized_body, spawn_chat, usage_row_for, usage_rows, wait_until_idle,
+    app, client_with, join_replies, prompt_tokens, sized_body, spawn_chat, usage_row_for, usage_rows, wait_until,
+    wait_until_idle,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -103,6 +104,21 @@ async fn a_keys_concurrency_limit_rejects_immediately_and_its_permits_are_releas
     assert!(join_replies(two).await.iter().all(|reply| reply.status == 200));
     assert_eq!(other.await.unwrap().status, 200);
     assert_eq!(client.chat(&sized_body("m", "again", 100)).await.unwrap().status, 200);
+}
+
+#[tokio::test]
+async fn a_keys_concurrency_limit_rejects_only_the_excess_of_a_burst_to_a_full_model() {
+    let app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
+    let client = client_with(&app, json!({"name": "burst", "concurrency": 15})).await;
+    let other = spawn_chat(&app.client, sized_body("m", "other key", 100), &[]);
+    app.upstream.wait_in_flight(1).await;
+    let burst: Vec<_> = (0..20).map(|i| spawn_chat(&client, sized_body("m", &format!("{i}"), 100), &[])).collect();
+    wait_until(async || burst.iter().filter(|request| request.is_finished()).count() >= 5).await;
+    app.upstream.open();
+    assert_eq!(other.await.unwrap().status, 200);
+    let replies = join_replies(burst).await;
+    let count = |status| replies.iter().filter(|reply| reply.status == status).count();
+    assert_eq!((count(200), count(429)), (15, 5));
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@
 
 mod batch_requests;
 mod grants;
+mod new_requests;
 mod permit_checks;
 mod placement;
 mod queue;

@@ -63,6 +63,10 @@ impl PermitChecks {
         self.parked.insert(key, (scope, waiter));
     }
 
+    pub(super) fn parked(&self) -> impl Iterator<Item = &(Scope, Waiter)> {
+        self.parked.values()
+    }
+
     pub(super) fn is_parked(&self, node: NodeId, seq: u64) -> bool {
         self.parked.contains_key(&(node, seq))
     }

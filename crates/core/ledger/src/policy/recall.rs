@@ -82,6 +82,10 @@ impl Recalls {
         self.parked.insert((waiter.node, waiter.seq), (scope, waiter));
     }
 
+    pub(super) fn parked(&self) -> impl Iterator<Item = &(Scope, Waiter)> {
+        self.parked.values()
+    }
+
     pub(super) fn is_parked(&self, node: NodeId, seq: u64) -> bool {
         self.parked.contains_key(&(node, seq))
     }

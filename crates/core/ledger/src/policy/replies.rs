@@ -1,10 +1,11 @@
 //! Converts the outcomes of an applied log entry into the leader's replies to the nodes.
 
+use super::new_requests::CheckedRequest;
 use super::{Plan, Policy, ReceivedMessage, Waiter};
 use crate::entry::{
     Amounts, ApplyResult, Backlog, Hold, LeaderDecision, LeaseId, Outcome, PoolReply, Reply, Retry, SliceRecall,
 };
-use crate::model::{CallerAmounts, Dimension, NodeId, PoolId, Scope, ScopeKind};
+use crate::model::{Dimension, NodeId, PoolId, Scope, ScopeKind};
 use crate::state::State;
 use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
@@ -207,24 +208,9 @@ impl Policy {
         concurrency_rejections: &mut ConcurrencyRejections,
         replies: &mut PendingReplies,
     ) {
-        for &(pool, node, seq) in new {
-            let Some(waiter) = self.queues.get(pool).and_then(|queue| queue.get(node, seq)) else { continue };
-            let request = &waiter.request;
-            let rejection = request.tenants.iter().find_map(|limits| {
-                let total_demand = self.queued_demand.get(&limits.scope).copied().unwrap_or_default();
-                let request_demand = CallerAmounts::for_request(request.spend);
-                let (dimension, retry) = state.rejecting_limit(
-                    limits,
-                    request_demand,
-                    total_demand.saturating_sub(request_demand),
-                    state.stamp(),
-                )?;
-                Some((limits.scope, dimension, retry))
-            });
-            let Some((scope, dimension, retry)) = rejection else {
-                self.queues.record_position(node, seq);
-                continue;
-            };
+        let checked = self.check_new_requests(state, new, &concurrency_rejections.unchecked);
+        for &CheckedRequest { node, seq, exceeded } in &checked {
+            let Some((scope, dimension, retry)) = exceeded else { continue };
             let Some(waiter) = self.queues.remove(node, seq) else { continue };
             if !self.recalls.is_rejection_final(state, scope) {
                 self.recalls.park(scope, waiter);
@@ -237,6 +223,10 @@ impl Policy {
             self.release_demand(&waiter.request);
             let decision = build_rejection(state, scope, dimension, retry);
             replies.entry(node).or_default().decisions.push((seq, decision));
+        }
+        // The positions must not count the requests that were just removed.
+        for request in checked.iter().filter(|request| request.exceeded.is_none()) {
+            self.queues.record_position(request.node, request.seq);
         }
     }
 

@@ -2,6 +2,7 @@
 //! contents of rejections.
 
 mod batch_requests;
+mod bursts;
 mod estimates;
 mod fairness;
 mod labelled_rig;
