@@ -58,12 +58,17 @@ impl Scanner {
     /// # Errors
     /// Returns an error if an event exceeds the size limit.
     pub fn push(&mut self, chunk: Bytes, inspector: &mut impl EventInspector) -> Result<Bytes, EventTooLarge> {
+        if inspector.is_done() {
+            return Ok(Bytes::new());
+        }
         if !self.pending.is_empty() {
             self.pending.extend_from_slice(&chunk);
             let scan = scan(&self.pending, self.line_start, self.event_bytes_max, inspector)?;
             let whole = self.pending.split_to(scan.end).freeze();
             self.line_start = scan.line_start - scan.end;
-            self.check_size()?;
+            if !inspector.is_done() {
+                self.check_size()?;
+            }
             return Ok(remove_ranges(whole, &scan.removals));
         }
         let scan = scan(&chunk, 0, self.event_bytes_max, inspector)?;
@@ -264,9 +269,28 @@ mod tests {
         }
     }
 
+    #[test]
+    fn everything_after_the_end_marker_is_ignored() {
+        let stream = b"data: [DONE]\n\ndata: late\n\ndata: an event that exceeds the size limit";
+        for cut in 0..=stream.len() {
+            let mut scanner = Scanner::new(20);
+            let mut notes = Notes::default();
+            let chunks = [&stream[..cut], &stream[cut..]];
+            let forwarded = chunks.map(|chunk| scanner.push(Bytes::from_static(chunk), &mut notes).unwrap());
+            assert_eq!(forwarded.concat(), b"data: [DONE]\n\n", "{cut}");
+            assert!(scanner.finish(&mut notes).is_empty(), "{cut}");
+            assert_eq!(notes.data, ["[DONE]"], "{cut}");
+        }
+    }
+
     fn stream() -> impl Strategy<Value = Vec<u8>> {
-        let line =
-            prop_oneof!["data: ?[a-z{}\"]{0,8}", Just("data: drop".into()), Just("data:xcut".into()), ": [a-z]*"];
+        let line = prop_oneof![
+            "data: ?[a-z{}\"]{0,8}",
+            Just("data: drop".into()),
+            Just("data:xcut".into()),
+            Just("data: [DONE]".into()),
+            ": [a-z]*"
+        ];
         let end = prop_oneof![Just("\n"), Just("\r\n")];
         let piece =
             prop_oneof![4 => (line, end.clone()).prop_map(|(a, b)| format!("{a}{b}")), 2 => end.prop_map(String::from)];
