@@ -146,11 +146,13 @@ pub(crate) fn dispatch(
     })
 }
 
-/// Adds `Connection: close` to an HTTP/1.1 response while the node is draining. If the node closed the idle connection
+/// Adds `Connection: close` to an HTTP/1 response while the node is draining. If the node closed the idle connection
 /// itself, the close could race with the client's next request.
 pub(crate) fn close_if_draining(app: &App, version: Version, response: &mut Response<Body>) {
-    if version == Version::HTTP_11 && app.is_draining() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+    if version <= Version::HTTP_11 && app.is_draining() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        // Otherwise, hyper would add `keep-alive` to the header for an HTTP/1.0 client.
+        *response.version_mut() = version;
     }
 }
 

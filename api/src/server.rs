@@ -47,6 +47,10 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 /// be short because clients were already told to close their connections during the preceding `drain_notice_ms`.
 const LAST_REQUEST_GRACE: Duration = Duration::from_millis(50);
 
+/// During shutdown, how long an HTTP/1 connection must be idle before it is closed. A stream that started before the
+/// shutdown has no `Connection: close` header, so its client may send another request as soon as the stream ends.
+const REUSE_GRACE: Duration = Duration::from_secs(1);
+
 /// During shutdown, the maximum time to wait for the first request on a connection that was just accepted. The request
 /// directly follows the TCP handshake, so this allows for a busy client rather than for network latency.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
@@ -78,6 +82,8 @@ struct ListenerState {
     proxies: TrustedProxies,
     origins: AllowedOrigins,
     stopping: CancellationToken,
+    /// [`REUSE_GRACE`], or `drain_notice_ms` if that is shorter.
+    reuse_grace: Duration,
     rejected_clients: RejectedClients,
     cores: Cores,
     /// The node's main runtime, for requests that may be slow to process.
@@ -116,6 +122,7 @@ pub fn serve<'a>(
             proxies: TrustedProxies::new(config),
             origins: AllowedOrigins::new(config),
             stopping: stopping.clone(),
+            reuse_grace: REUSE_GRACE.min(Duration::from_millis(config.drain_notice_ms)),
             rejected_clients: RejectedClients::default(),
             cores,
             runtime: Handle::current(),
@@ -283,7 +290,13 @@ async fn serve_requests(
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _stream: stream }))
         })
     });
-    let closing = Box::pin(activity.closing.cancelled());
+    let closing = Box::pin(async {
+        activity.closing.cancelled().await;
+        // HTTP/2 needs no grace period, because GOAWAY tells the client which requests to send again.
+        if version == Version::Http1 && state.stopping.is_cancelled() {
+            Box::pin(activity.wait_until_idle_for(state.reuse_grace)).await;
+        }
+    });
     match version {
         Version::Http1 => {
             let timer = RequestTimer { activity: activity.clone(), header_timeout: state.timeouts.first_bytes };

@@ -3,6 +3,7 @@
 mod charges;
 mod fixture;
 mod headers;
+mod shutdown;
 mod sockets;
 
 use engine::routing::Pools;

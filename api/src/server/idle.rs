@@ -51,6 +51,17 @@ impl ConnectionActivity {
         (!has_streams && since_us != BUSY).then(|| Duration::from_micros(boot_us().saturating_sub(since_us)))
     }
 
+    /// Waits until the connection has had no request for `period`. Returns immediately if `period` is zero.
+    pub(super) async fn wait_until_idle_for(&self, period: Duration) {
+        loop {
+            let remaining = period.saturating_sub(self.idle_for().unwrap_or_default());
+            if remaining.is_zero() {
+                return;
+            }
+            tokio::time::sleep(remaining).await;
+        }
+    }
+
     /// Registers an open HTTP/2 stream on this connection. The connection does not count as idle until the returned
     /// guard is dropped.
     pub(super) fn open_stream(self: &Arc<Self>) -> OpenStream {

@@ -35,6 +35,7 @@ pub(super) fn chat(model: &str) -> String {
 struct Notes {
     sent: Mutex<Vec<(HeaderMap, Vec<u8>)>>,
     closed: Notify,
+    finish_stream: Notify,
 }
 
 /// The gateway under test.
@@ -51,9 +52,14 @@ pub(super) struct Gateway {
 
 impl Gateway {
     pub(super) async fn start() -> Self {
+        Self::start_with(|_| {}).await
+    }
+
+    pub(super) async fn start_with(configure: impl FnOnce(&mut Config)) -> Self {
         let notes = Arc::new(Notes::default());
         let base_url = upstream(notes.clone()).await;
-        let config = config(&base_url);
+        let mut config = config(&base_url);
+        configure(&mut config);
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("id.db").display())).await.unwrap();
         let key = identity.create_key(&new_key(), None, &Actor::node()).await.unwrap().1.expose().to_owned();
@@ -124,6 +130,11 @@ impl Gateway {
     /// Waits until the upstream notices that its client disconnected.
     pub(super) async fn upstream_closed(&self) {
         tokio::time::timeout(Duration::from_secs(5), self.notes.closed.notified()).await.unwrap();
+    }
+
+    /// Makes the upstream finish a stream of the model `endless`.
+    pub(super) fn finish_stream(&self) {
+        self.notes.finish_stream.notify_one();
     }
 
     /// Waits until no call is in flight.
@@ -208,7 +219,7 @@ async fn act(State(notes): State<Arc<Notes>>, headers: HeaderMap, body: Bytes) -
     match asked["model"].as_str().unwrap() {
         "stream" => events(vec![EVENT, USAGE, "data: [DONE]\n\n"], End::Close, notes),
         "cut" => events(vec![EVENT], End::Break, notes),
-        "endless" => events(vec![EVENT], End::Never, notes),
+        "endless" => events(vec![EVENT], End::OnRequest, notes),
         "late" => events(vec![EVENT], End::Late, notes),
         "hang" | "slow" => std::future::pending().await,
         "refuse" => {
@@ -230,7 +241,7 @@ async fn act(State(notes): State<Arc<Notes>>, headers: HeaderMap, body: Bytes) -
 enum End {
     Close,
     Break,
-    Never,
+    OnRequest,
     Late,
 }
 
@@ -257,7 +268,10 @@ fn events(events: Vec<&'static str>, end: End, notes: Arc<Notes>) -> Response {
                     tokio::task::yield_now().await;
                     Some((Err(std::io::Error::other("cut")), (left, None, held)))
                 }
-                End::Never => std::future::pending().await,
+                End::OnRequest => {
+                    held.0.finish_stream.notified().await;
+                    Some((Ok(Bytes::from("data: [DONE]\n\n")), (left, None, held)))
+                }
                 End::Late => {
                     tokio::time::sleep(Duration::from_millis(200)).await;
                     Some((Ok(Bytes::from("data: [DONE]\n\n")), (left, None, held)))
