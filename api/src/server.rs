@@ -290,13 +290,7 @@ async fn serve_requests(
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _stream: stream }))
         })
     });
-    let closing = Box::pin(async {
-        activity.closing.cancelled().await;
-        // HTTP/2 needs no grace period, because GOAWAY tells the client which requests to send again.
-        if version == Version::Http1 && state.stopping.is_cancelled() {
-            Box::pin(activity.wait_until_idle_for(state.reuse_grace)).await;
-        }
-    });
+    let closing = Box::pin(wait_for_close(state, version, activity));
     match version {
         Version::Http1 => {
             let timer = RequestTimer { activity: activity.clone(), header_timeout: state.timeouts.first_bytes };
@@ -330,6 +324,15 @@ async fn serve_requests(
         }
     }
     Ok(())
+}
+
+/// Waits until a connection should close gracefully, because it was evicted or the node is stopping.
+async fn wait_for_close(state: &ListenerState, version: Version, activity: &ConnectionActivity) {
+    activity.closing.cancelled().await;
+    // HTTP/2 needs no grace period, because GOAWAY tells the client which requests to send again.
+    if version == Version::Http1 && state.stopping.is_cancelled() {
+        Box::pin(activity.wait_until_idle_for(state.reuse_grace)).await;
+    }
 }
 
 /// Serves a request that has passed the overload protection.
