@@ -43,8 +43,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-/// During shutdown, the time for which open connections can still start a request after the listener has closed. It can
-/// be short because clients were already told to close their connections during the preceding `drain_notice_ms`.
+/// During shutdown, the minimum time for which open connections can still start a request after the listener has
+/// closed. A recently used HTTP/1 connection stays open longer (see [`REUSE_GRACE`]).
 const LAST_REQUEST_GRACE: Duration = Duration::from_millis(50);
 
 /// During shutdown, how long an HTTP/1 connection must be idle before it is closed. A stream that started before the
