@@ -34,3 +34,18 @@ jobs:
         run: |
           make "$SUITE" 2>&1 | tee suite.log
           if grep "^make $SUITE: skipped" suite.log; then exit 1; fi
+
+  # Other jobs use a fixed seed, so only this job tries new inputs.
+  new-seed:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    timeout-minutes: 90
+    env:
+      PROPTEST_RNG_SEED: ${{ github.run_id }}
+    steps:
+      - uses: actions/checkout@v4
+      - run: apt-get update -q && make services
+      - run: echo "To reproduce a failure, set PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
+      - run: cargo test --workspace --lib
