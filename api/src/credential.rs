@@ -6,6 +6,7 @@ use engine::admission::Rejection;
 use engine::error::Error;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, Uri};
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,14 +76,29 @@ pub(crate) async fn resolve_payer(
     caller: Arc<Caller>,
     headers: &HeaderMap,
 ) -> Result<Arc<Caller>, Error> {
-    let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    if let Some(name) = caller.end_user_source().filter(|by| *by != END_USER_IN_BODY).and_then(text) {
+    if let Some(header) = caller.end_user_source().filter(|by| *by != END_USER_IN_BODY)
+        && let Some(name) = payer_name(headers, header)?
+    {
         return Ok(Box::pin(identity.caller_for_end_user(&caller, &name)).await?);
     }
-    match caller.user.and_then(|_| text(TEAM_HEADER)) {
-        Some(team) => Ok(Box::pin(identity.caller_for_team(&caller, &team)).await?),
-        None => Ok(caller),
+    if caller.user.is_some()
+        && let Some(team) = payer_name(headers, TEAM_HEADER)?
+    {
+        return Ok(Box::pin(identity.caller_for_team(&caller, &team)).await?);
     }
+    Ok(caller)
+}
+
+/// Returns the name in `header`. Different values are an error, because a proxy that adds the header can leave the
+/// client's own value in front of it.
+fn payer_name<'a>(headers: &'a HeaderMap, header: &str) -> Result<Option<Cow<'a, str>>, Error> {
+    let mut values = headers.get_all(header).into_iter();
+    let Some(first) = values.next() else { return Ok(None) };
+    if values.any(|other| other != first) {
+        let message = format!("The {header} header has several different values. Send it only once.");
+        return Err(Error::Invalid { message, param: Some(header.to_owned().into()) });
+    }
+    Ok(Some(base::header::text(first.as_bytes())))
 }
 
 pub(crate) fn key_from_headers(headers: &HeaderMap) -> Option<&str> {

@@ -277,8 +277,7 @@ async fn serve_requests(
             Version::Http1 => request.map(|body| Body::new(DrainOnDropBody::new(body, waits))),
             Version::Http2 => request.map(Body::new),
         };
-        let arrival =
-            Arrival { id: shared.app.request_ids.next(), at_us: base::clock::boot_us(), client: Some(client) };
+        let arrival = Arrival { id: shared.app.request_ids.next(), at_us: base::clock::boot_us(), client };
         let response = match shedding::try_start(&shared.app, &request) {
             Ok(()) => Either::Left(respond(&shared, arrival, request)),
             Err(stage) => Either::Right(respond_or_shed(shared.clone(), arrival, request, stage)),

@@ -131,9 +131,8 @@ impl Handshake {
                  over HTTP/1.1).",
             ));
         };
-        let offered = head.headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());
-        let offered: Vec<&str> = offered.flat_map(|list| list.split(',')).map(str::trim).collect();
-        let protocol = offered.contains(&"realtime").then(|| HeaderValue::from_static("realtime"));
+        let offered: Vec<_> = base::header::elements(head.headers.get_all(SEC_WEBSOCKET_PROTOCOL), b',').collect();
+        let protocol = offered.iter().any(|name| name == "realtime").then(|| HeaderValue::from_static("realtime"));
         let key = offered
             .iter()
             .find_map(|name| HeaderValue::try_from(format!("Bearer {}", name.strip_prefix(KEY_PROTOCOL)?)).ok());

@@ -58,6 +58,22 @@ async fn each_end_user_has_a_quota_across_nodes_even_without_the_database() {
 }
 
 #[tokio::test]
+async fn a_suspended_end_user_cannot_return_with_another_encoding_or_a_second_header() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let client = client_with(&app, json!({ "name": "webui", "people_by": HEADER })).await;
+    let status = async |names: &[&[u8]]| {
+        let request = client.request(reqwest::Method::POST, "/v1/chat/completions").json(&sized_body("m", "x", 30));
+        client.send(names.iter().fold(request, |request, name| request.header(HEADER, *name))).await.unwrap().status
+    };
+    let jose = "josé".as_bytes();
+    assert_eq!(status(&[jose, jose]).await, 200);
+    let users = cli_json(&app.gateway, &["user", "list"]).await;
+    cli_json(&app.gateway, &["user", "suspend", users[0]["name"].as_str().unwrap()]).await;
+    wait_until(async || status(&[jose]).await == 403).await;
+    assert_eq!([status(&[b"jos\xe9"]).await, status(&[b"ann", jose]).await, status(&[b"ann"]).await], [403, 400, 200]);
+}
+
+#[tokio::test]
 async fn the_end_user_identity_is_not_sent_to_providers() {
     let all = toml::Value::Array(vec!["x-openwebui-*".into()]);
     let app = app().pool("m", |pool| pool).set("provider.local.m.client_headers", all).start().await.unwrap();

@@ -95,6 +95,7 @@ async fn inputs_that_affect_a_response_change_the_cache_key_and_failures_are_not
         [with(("cache-control", "no-store")).await, with(("cache-control", "no-cache")).await],
         ["bypass", "miss"]
     );
+    assert_eq!(with(("cache-control", "é, No-Store")).await, "bypass");
     let changed = |name: &str, value: Value| {
         let mut body = hello.clone();
         body[name] = value;

@@ -56,7 +56,8 @@ async fn find_cached_response(
     context: &RequestContext,
 ) -> Option<CacheLookup> {
     let has_directive = |word: &str| {
-        headers.get_all(CACHE_CONTROL).iter().any(|value| value.to_str().is_ok_and(|value| value.contains(word)))
+        let mut directives = base::header::elements(headers.get_all(CACHE_CONTROL), b',');
+        directives.any(|directive| directive.to_ascii_lowercase().contains(word))
     };
     let is_stateful = read.conversation.as_ref().is_some_and(|conversation| conversation.is_stateful());
     // An external guardrail may judge the same response differently later.

@@ -20,30 +20,26 @@ impl TrustedProxies {
         self.0.iter().any(|network| network.contains(&address))
     }
 
-    /// Returns the client address of a request that arrived from `peer`.
+    /// Returns the client address of a request that arrived from `peer`, or `None` if it is unknown.
     ///
-    /// Each proxy appends its own peer, so the client is the rightmost address that is not a trusted proxy. Entries to
-    /// the left of that address may be forged.
-    pub(super) fn client_address(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+    /// Each proxy appends its own peer, so the client is the rightmost entry that is not a trusted proxy. Entries to
+    /// the left of it may be forged. If that entry is not an address, the proxy's address must not take its place,
+    /// because allowlists often contain the proxy.
+    pub(super) fn client_address(&self, peer: IpAddr, headers: &HeaderMap) -> Option<IpAddr> {
         if self.0.is_empty() || !self.contains(peer) {
-            return peer;
+            return Some(peer);
         }
-        let lines = headers.get_all(FORWARDED_FOR).into_iter().filter_map(|value| value.to_str().ok());
-        let mut heard: Vec<&str> = lines.flat_map(|line| line.split(',')).collect();
+        let mut entries: Vec<_> = base::header::elements(headers.get_all(FORWARDED_FOR), b',').collect();
         let mut client = peer;
-        while let Some(address) = heard.pop().and_then(parse_address) {
-            client = address;
-            if !self.contains(address) {
-                break;
-            }
+        while let Some(entry) = entries.pop().filter(|_| self.contains(client)) {
+            client = parse_address(&entry)?;
         }
-        client
+        Some(client)
     }
 }
 
 /// Parses an `X-Forwarded-For` entry, which may include a port.
 fn parse_address(text: &str) -> Option<IpAddr> {
-    let text = text.trim();
     let bare = text.trim_start_matches('[').trim_end_matches(']');
     let address = bare.parse().ok().or_else(|| Some(text.parse::<SocketAddr>().ok()?.ip()));
     address.map(|address: IpAddr| address.to_canonical())
@@ -57,10 +53,14 @@ mod tests {
     fn the_client_is_the_rightmost_address_that_is_not_a_trusted_proxy() {
         let config =
             Http { trusted_proxies: vec!["10.0.0.0/8".into(), "127.0.0.1".into(), "::1".into()], ..Http::default() };
-        let client = |peer: &str, lines: &[&'static str]| {
+        let client = |peer: &str, lines: &[&str]| {
             let mut headers = HeaderMap::new();
-            lines.iter().for_each(|line| _ = headers.append(FORWARDED_FOR, line.parse().unwrap()));
-            TrustedProxies::new(&config).client_address(peer.parse().unwrap(), &headers).to_string()
+            for line in lines {
+                let latin_1: Vec<u8> = line.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
+                headers.append(FORWARDED_FOR, latin_1.try_into().unwrap());
+            }
+            let client = TrustedProxies::new(&config).client_address(peer.parse().unwrap(), &headers);
+            client.map_or("unknown".to_owned(), |client| client.to_string())
         };
         for (peer, lines, expected) in [
             ("127.0.0.1", &["192.0.2.7"][..], "192.0.2.7"),
@@ -69,7 +69,11 @@ mod tests {
             ("::1", &["192.0.2.7:4711"], "192.0.2.7"),
             ("10.0.0.1", &["[2001:db8::7]:4711"], "2001:db8::7"),
             ("10.0.0.1", &["2001:db8::7"], "2001:db8::7"),
-            ("10.0.0.1", &["192.0.2.7, unknown"], "10.0.0.1"),
+            ("10.0.0.1", &["é, 192.0.2.7"], "192.0.2.7"),
+            ("10.0.0.1", &["10.0.0.5", "é,192.0.2.7, 10.1.2.3"], "192.0.2.7"),
+            ("10.0.0.1", &["192.0.2.7, unknown"], "unknown"),
+            ("10.0.0.1", &["192.0.2.7é, 10.0.0.5"], "unknown"),
+            ("10.0.0.1", &[""], "unknown"),
             ("10.0.0.1", &["10.0.0.5"], "10.0.0.5"),
             ("10.0.0.1", &[], "10.0.0.1"),
             ("192.0.2.99", &["203.0.113.9"], "192.0.2.99"),

@@ -4,7 +4,11 @@ use super::company::{Caller, Company, GROUPS, assert_rejected};
 use crate::command::{cli_json, gateway, output_text};
 use crate::rig::wait_until;
 use crate::stores::Stores;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
+use std::net::IpAddr;
+use support::{HttpVersion, Nginx};
 use toml::Value as Toml;
 
 const OFFICE: [(&str, &str); 1] = [("x-forwarded-for", "10.1.2.3")];
@@ -84,4 +88,35 @@ async fn a_forwarded_address_counts_only_from_a_trusted_proxy() {
     let company = Company::start().await;
     let key = company.root.key("POST ~/keys", json!({ "name": "app", "allowed_ips": ["10.0.0.0/8"] })).await;
     assert_eq!(key.chat("small", &OFFICE).await, 403);
+}
+
+#[tokio::test]
+async fn no_header_of_a_client_behind_nginx_gives_it_the_proxys_address() {
+    let company = Company::start_with(GROUPS, |app| {
+        let networks = || vec![Toml::from("127.0.0.1"), Toml::from("127.0.0.2")];
+        app.set("http.trusted_proxies", vec![Toml::from("127.0.0.1")]).set("http.admin_allowed_ips", networks())
+    })
+    .await;
+    let key = company.root.key("POST ~/keys", json!({ "name": "app", "allowed_ips": ["127.0.0.0/30"] })).await;
+    let append = "proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;";
+    let nginx = Nginx::start(company.app.gateway.address().parse().unwrap(), HttpVersion::Http1, append).unwrap();
+    let authority = CertificateDer::from_pem_file(nginx.ca_file()).unwrap();
+    let routes = [("/v1/models", key.0.key()), ("/api/v1/admin/keys", company.root.0.admin_key())];
+    for (source, status) in [([127, 0, 0, 2], 200), ([127, 0, 0, 9], 403)] {
+        let tls = net::tls::config_with(std::slice::from_ref(&authority)).unwrap();
+        let client = reqwest::Client::builder().tls_backend_preconfigured(tls).local_address(IpAddr::from(source));
+        let client = client.no_proxy().build().unwrap();
+        for forged in [&b"\xe9"[..], b"127.0.0.2\xe9", b"127.0.0.2", b"unknown", b"\"", b","] {
+            for (path, secret) in routes {
+                let request = client.get(format!("https://{}{path}", nginx.address())).bearer_auth(secret);
+                let response = request.header("x-forwarded-for", forged).send().await.unwrap();
+                assert_eq!(response.status(), status, "{source:?} {path} {}", forged.escape_ascii());
+            }
+        }
+    }
+
+    // A proxy that cannot name its client does not lend it its own address.
+    let unnamed = [("x-forwarded-for", "unknown")];
+    assert_rejected(&key.send("GET /v1/models", &Value::Null, &unnamed).await, 403, "an unknown address");
+    assert_rejected(&company.root.send("GET ~/keys", &Value::Null, &unnamed).await, 403, "an unknown address");
 }

@@ -111,9 +111,8 @@ impl CookieAuth {
 
     /// Returns the console session in the request's cookie, or `None` if the cookie is missing, invalid or expired.
     pub(crate) fn session(&self, headers: &HeaderMap) -> Option<SessionTicket> {
-        let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
-        let mut ours = cookies.flat_map(|all| all.split(';')).filter_map(|one| one.trim().split_once('='));
-        ours.find_map(|(name, ticket)| (name == COOKIE_NAME).then(|| decrypt_ticket(&self.cookies, ticket)).flatten())
+        let mut cookies = base::header::elements(headers.get_all(COOKIE), b';');
+        cookies.find_map(|cookie| decrypt_ticket(&self.cookies, cookie.strip_prefix(COOKIE_NAME)?.strip_prefix('=')?))
     }
 
     /// Returns a response that signs the user in by setting the encrypted session cookie, and redirects to the console

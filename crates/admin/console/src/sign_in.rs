@@ -129,9 +129,10 @@ pub(crate) async fn callback(
 }
 
 fn read_cookie(console: &Console, headers: &HeaderMap) -> Option<PendingSignIn> {
-    let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok()).flat_map(|all| all.split(';'));
-    let mut ours = cookies.filter_map(|one| one.trim().split_once('=')).filter(|(name, _)| *name == COOKIE_NAME);
-    ours.find_map(|(_, encrypted)| serde_json::from_str(&console.auth.decrypt(encrypted)?).ok())
+    base::header::elements(headers.get_all(COOKIE), b';').find_map(|cookie| {
+        let encrypted = cookie.strip_prefix(COOKIE_NAME)?.strip_prefix('=')?;
+        serde_json::from_str(&console.auth.decrypt(encrypted)?).ok()
+    })
 }
 
 impl Console {

@@ -1,11 +1,12 @@
-//! Basics that every part of a node uses: clocks, text formats, query strings, atomic file writes, operating system
-//! calls, and the error type for invalid settings.
+//! Basics that every part of a node uses: clocks, text formats, header values, query strings, atomic file writes,
+//! operating system calls, and the error type for invalid settings.
 
 pub mod atomic_file;
 pub mod clock;
 #[cfg(feature = "sabotage")]
 pub mod faults;
 pub mod format;
+pub mod header;
 pub mod os;
 mod problem;
 pub mod query;

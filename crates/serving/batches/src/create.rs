@@ -38,7 +38,7 @@ pub(crate) async fn prepare_batch(
     if !caller.scopes.allows(group) {
         return Err(Error::RouteNotAllowed { group: group.as_str() });
     }
-    let text = |name: &str| Some(String::from_utf8_lossy(headers.get(name)?.as_bytes()).into_owned());
+    let text = |name: &str| Some(base::header::text(headers.get(name)?.as_bytes()).into_owned());
     if text(TAG_HEADER).is_some_and(|tag| read_tag(&tag).is_err()) {
         return Err(Error::invalid(
             "X-Tokligence-Tag",

@@ -160,7 +160,8 @@ impl Secrets {
         let mut secrets = Vec::new();
         for (name, value) in &self.credentials {
             let bytes_min = if name == AUTHORIZATION { SECRET_BYTES_MIN } else { bytes_min };
-            let words = value.to_str().unwrap_or_default().split([' ', ';']);
+            let value = base::header::text(value.as_bytes());
+            let words = value.split([' ', ';']);
             secrets.extend(words.filter(|word| word.len() >= bytes_min).map(str::to_owned));
         }
         for pair in self.server.url.query().unwrap_or_default().split('&') {

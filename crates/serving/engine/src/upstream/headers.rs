@@ -50,9 +50,8 @@ pub fn forwardable_headers(
     patterns: &[HeaderPattern],
     withheld: &WithheldHeaders,
 ) -> HeaderMap {
-    let named = headers.get_all(header::CONNECTION);
-    let named: Vec<&str> = named.iter().filter_map(|value| value.to_str().ok()).flat_map(|v| v.split(',')).collect();
-    let is_named = |name: &HeaderName| named.iter().any(|other| other.trim().eq_ignore_ascii_case(name.as_str()));
+    let named: Vec<_> = base::header::elements(headers.get_all(header::CONNECTION), b',').collect();
+    let is_named = |name: &HeaderName| named.iter().any(|other| other.eq_ignore_ascii_case(name.as_str()));
     let mut unknown = Vec::new();
     let mut forwardable = HeaderMap::new();
     for (name, value) in headers {
