@@ -344,7 +344,7 @@ impl LeaderLoop {
         let policy = &mut self.policy;
         let mut plan =
             with_planned_state(&self.group, &self.pipeline, |state| policy.plan(now, stamp, state, contacts));
-        self.reassign_shares(now, &mut plan);
+        self.follow_membership(now, &mut plan);
         let pending_ops = append_proposals(&mut plan, messages);
         if plan.ops.is_empty() {
             return;
@@ -377,14 +377,20 @@ impl LeaderLoop {
         self.clock.with_clock(|clock| crate::injected_bugs::reset_clock_if_enabled(clock, now));
         self.clock.with_clock(|clock| clock.start_term(term, last, now));
         self.policy.start_term(term, now);
+        self.policy.set_voters(self.voters());
         self.term = Some(term);
         true
     }
 
-    /// If the set of voters has changed, adds operations to `plan` that divide each pool's fallback shares among the
-    /// current voters. A node uses its fallback share of the capacity while it cannot reach a majority. Also starts a
-    /// leadership transfer if this node is being drained. Runs at most once per `OWNER_CHECK_INTERVAL_US`.
-    fn reassign_shares(&mut self, now: BootTime, plan: &mut Plan) {
+    fn voters(&self) -> Vec<NodeId> {
+        let voters = self.group.members().into_iter().filter(|member| member.role == Role::Voter);
+        voters.map(|member| NodeId(member.id)).collect()
+    }
+
+    /// Passes the current voters to the policy. If they have changed, adds operations to `plan` that divide each pool's
+    /// fallback shares among them. Also starts a leadership transfer if this node is being drained. Runs at most once
+    /// per `OWNER_CHECK_INTERVAL_US`.
+    fn follow_membership(&mut self, now: BootTime, plan: &mut Plan) {
         if now < self.owner_check_due {
             return;
         }
@@ -397,8 +403,8 @@ impl LeaderLoop {
             let group = self.group.clone();
             self.leadership_transfer = Some(tokio::spawn(async move { group.step_down().await }));
         }
-        let voters = self.group.members().into_iter().filter(|member| member.role == Role::Voter);
-        let owners: Vec<NodeId> = voters.map(|member| NodeId(member.id)).collect();
+        let owners = self.voters();
+        self.policy.set_voters(owners.clone());
         let stale = self.group.with_machine(|replica| replica.state().pools_with_other_owners(&owners));
         plan.ops.extend(stale.into_iter().map(|(pool, mode, share_percent)| Op::SetMode {
             pool,

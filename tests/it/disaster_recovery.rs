@@ -52,7 +52,7 @@ async fn remaining_burst(client: &GatewayClient) -> usize {
     }
 }
 
-fn client_for(process: &GatewayProcess, key: &str) -> GatewayClient {
+pub(crate) fn client_for(process: &GatewayProcess, key: &str) -> GatewayClient {
     GatewayClient::new(&process.base_url(), key, &process.admin_key().unwrap())
 }
 
@@ -156,7 +156,7 @@ async fn a_survivor_of_quorum_loss_continues_alone_and_accepts_new_nodes() {
 }
 
 /// Starts a node with a new ID that waits to be added to the cluster. Returns the node and its peer address.
-async fn start_new_node(cluster: &Cluster, at: &GatewayProcess, id: u64) -> (GatewayProcess, String) {
+pub(crate) async fn start_new_node(cluster: &Cluster, at: &GatewayProcess, id: u64) -> (GatewayProcess, String) {
     let data = cluster.dir().join(format!("n{id}"));
     let listen = support::free_addresses(1).unwrap()[0].to_string();
     let config = at.config().unwrap().clone().set("node.id", id as i64).set("node.data_dir", path_str(&data));

@@ -14,6 +14,7 @@ mod backups;
 mod batches;
 mod billing;
 mod browser;
+mod budget_periods;
 mod bursts;
 mod capacity;
 mod capture;

@@ -18,7 +18,7 @@ mod world;
 use super::model::DegradedMode;
 use super::rules::Rules;
 use faults::Faults;
-use world::{Report, Setup, World};
+use world::{Membership, Report, Setup, World};
 
 fn run(setup: Setup) -> Report {
     World::new(setup).run()
@@ -293,6 +293,39 @@ fn drained_and_fenced_nodes_break_no_limit_and_leave_nothing_outstanding() {
             run(Setup { nodes, faults: Faults::all(), mode, operators: true, ..Setup::new(seed) }).assert_sound();
         }
     }
+}
+
+/// Runs a cluster through `membership`, with and without faults, and then across several midnights.
+fn check_days(nodes: usize, membership: Membership) {
+    for seed in first_seed()..first_seed() + seeds() {
+        let faults = if seed % 3 == 0 { Faults::default() } else { Faults::all() };
+        let report = run(Setup { nodes, faults, membership: Some(membership), ..Setup::new(seed) });
+        report.assert_sound();
+        assert_eq!(report.voter_changes + 1, membership.voters.len(), "{report:?}");
+    }
+}
+
+#[test]
+fn days_end_on_time_after_every_node_is_replaced() {
+    let voters: &[&[usize]] =
+        &[&[0, 1, 2], &[0, 1, 2, 3], &[1, 2, 3], &[1, 2, 3, 4], &[2, 3, 4], &[2, 3, 4, 5], &[3, 4, 5]];
+    check_days(6, Membership { voters, wrong_clocks: &[4] });
+}
+
+#[test]
+fn days_end_on_time_after_a_cluster_is_recovered_on_one_node() {
+    check_days(3, Membership { voters: &[&[0, 1, 2], &[1]], wrong_clocks: &[2] });
+}
+
+#[test]
+fn days_end_on_time_after_a_cluster_shrinks_to_two_nodes() {
+    let voters: &[&[usize]] = &[&[0, 1, 2, 3, 4], &[1, 2, 3, 4], &[2, 3, 4], &[3, 4]];
+    check_days(5, Membership { voters, wrong_clocks: &[3] });
+}
+
+#[test]
+fn the_clocks_of_learners_do_not_end_a_day() {
+    check_days(3, Membership { voters: &[&[0]], wrong_clocks: &[1, 2] });
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The simulated world: true time, the network, the log and the traffic that reaches the upstream.
 
 mod breaking;
+mod calendar;
 mod consensus;
 mod many_callers;
 mod rare_callers;
@@ -24,6 +25,7 @@ use crate::policy::Plan;
 use crate::rules::Rules;
 use crate::state::Digest;
 use crate::time::{SEND_TIMEOUT_US, Stamp};
+pub(super) use calendar::Membership;
 use many_callers::{CallerCounts, CallerUse};
 use requests::{LARGE_MAX, SESSION_BUDGET, TENANT_REQUESTS, TENANT_TOKENS, TenantUse, monthly, session, tenant};
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,6 +83,8 @@ pub(super) struct Setup {
     pub(super) many_callers: bool,
     /// Whether faults occur one at a time, with throughput measured after each fault.
     pub(super) useful: bool,
+    /// The changes of the voters. Without them, every node is a voter.
+    pub(super) membership: Option<Membership>,
     pub(super) busy_us: u64,
 }
 
@@ -121,6 +125,7 @@ impl Setup {
             rare_callers: false,
             many_callers: false,
             useful,
+            membership: None,
             busy_us,
         }
     }
@@ -164,6 +169,7 @@ pub(super) struct Report {
     pub(super) probes: u64,
     /// The number of scheduled limit changes that took effect.
     pub(super) edges: u64,
+    pub(super) voter_changes: usize,
 }
 
 impl Report {
@@ -251,6 +257,7 @@ pub(super) enum Event {
     Write { node: usize, life: u64, disk: Disk },
     Heal,
     Elect,
+    Tick,
 }
 
 pub(super) struct World {
@@ -264,6 +271,9 @@ pub(super) struct World {
     stored: Vec<usize>,
     committed: usize,
     leader: usize,
+    voters: Vec<usize>,
+    /// The nodes that have left the cluster permanently.
+    removed: BTreeSet<usize>,
     term: u64,
     blocked: BTreeSet<(usize, usize)>,
     limits: PoolLimits,
@@ -321,6 +331,8 @@ impl World {
             stored,
             committed: 0,
             leader: 0,
+            voters: setup.membership.map_or_else(|| (0..setup.nodes).collect(), |changes| changes.voters[0].to_vec()),
+            removed: BTreeSet::new(),
             term: 0,
             blocked: BTreeSet::new(),
             limits,
@@ -350,6 +362,9 @@ impl World {
             self.at(50_000, Event::Arrive(node));
         }
         self.at(2_000_000, Event::Fault);
+        if self.setup.membership.is_some() {
+            self.at(1_000, Event::Tick);
+        }
         let busy = self.setup.busy_us;
         let settled = busy + 20_000_000;
         let quiet = busy + 200_000_000;
@@ -479,6 +494,7 @@ impl World {
             Event::Write { node, life, disk } => self.write(node, life, disk),
             Event::Heal => self.blocked.clear(),
             Event::Elect => self.elect_someone(),
+            Event::Tick => self.tick(),
         }
     }
 
@@ -526,10 +542,8 @@ impl World {
         self.look_at_shares(node);
         self.nodes[node].give_overflow(self.now);
         let now = self.nodes[node].boot(self.now);
-        // Wall clocks differ by tenths of a second. A day lasts five seconds, and the month never ends.
-        let wall = self.now + 100_000 * node as u64;
         let ledger = self.nodes[node].state.windows();
-        let shown = Windows { day: 1 + wall / DAY_US, month: 1, quarter: 4 + wall / QUARTER_US };
+        let shown = self.wall_windows(node);
         self.nodes[node].holder.set_windows(shown, ledger);
         if let Some(contact) = self.nodes[node].holder.next_message(now) {
             let to = self.nodes[node].believes;
@@ -548,6 +562,7 @@ impl World {
         let boot = this.boot(self.now);
         let contacts = std::mem::take(&mut this.inbox);
         let stamp = this.clock.stamp(boot);
+        this.policy.set_voters(self.voters.iter().map(|&voter| NodeId(voter as u64)).collect());
         let mut plan = this.policy.plan(boot, stamp, &this.state, contacts);
         let leads = this.leads == Some(self.term);
         if leads {

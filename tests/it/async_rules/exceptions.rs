@@ -60,7 +60,7 @@ pub(super) const DETACHED: &[(&str, &[&str])] = &[
             "crates/serving/engine/src/upstream/pool/origin.rs: warm_up",
             "raft/src/group/membership_check.rs: run",
             "raft/src/group/stalls.rs: watch",
-            "raft/src/leader.rs: reassign_shares",
+            "raft/src/leader.rs: follow_membership",
             "raft/src/network/connector.rs: service",
             "crates/platform/store/src/db/database.rs: migrate_detached",
             "crates/platform/store/src/identity/mod.rs: query_stores",

@@ -70,7 +70,7 @@ impl World {
     }
 
     pub(super) fn restart(&mut self, node: usize) {
-        if self.nodes[node].alive {
+        if self.nodes[node].alive || self.removed.contains(&node) {
             return;
         }
         self.nodes[node].restart(self.now, &mut self.chance, (POOL, REQUEST_US_MAX));

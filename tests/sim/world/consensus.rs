@@ -64,7 +64,7 @@ impl World {
             return;
         }
         self.stored[node] = self.stored[node].max(length);
-        let mut lengths = self.stored.clone();
+        let mut lengths: Vec<usize> = self.voters.iter().map(|&voter| self.stored[voter]).collect();
         lengths.sort_unstable();
         let agreed = lengths[(lengths.len() - 1) / 2];
         let leader = self.leader;
@@ -126,8 +126,8 @@ impl World {
             other == node
                 || (up(other) && !self.blocked.contains(&(node, other)) && !self.blocked.contains(&(other, node)))
         };
-        let peers: Vec<usize> = (0..self.nodes.len()).filter(|&other| linked(other)).collect();
-        (up(node) && peers.len() * 2 > self.nodes.len()).then_some(peers)
+        let peers: Vec<usize> = self.voters.iter().copied().filter(|&other| linked(other)).collect();
+        (up(node) && self.voters.contains(&node) && peers.len() * 2 > self.voters.len()).then_some(peers)
     }
 
     /// Elects a leader, unless the current leader is still serving and no leader change is injected.

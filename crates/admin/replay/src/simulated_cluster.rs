@@ -131,6 +131,7 @@ impl SimulatedCluster {
             pools_version: 0,
         };
         cluster.policy.start_term(TERM, cluster.uptime());
+        cluster.policy.set_voters(vec![NODE]);
         let up = Op::NodeUp { node: NODE, boot_id: "replay".into(), life: 1 };
         if let [Outcome::Up(incarnation), ..] =
             cluster.apply(vec![up, Op::Finalize { level: ledger::LEVEL }]).outcomes[..]

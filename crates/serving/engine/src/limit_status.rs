@@ -120,6 +120,11 @@ pub trait LimitStatus: Send + Sync {
         false
     }
 
+    /// Returns the name of the longest quota period that should have ended but has not, e.g. `day`.
+    fn overdue_period(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Returns whether the node can admit requests, and in which mode.
     fn health(&self) -> Health {
         Health::Ready

@@ -95,6 +95,7 @@ pub(crate) fn merge(local: Vec<KeyedFinding>, others: Vec<KeyedFinding>) -> Vec<
 pub(crate) fn check_local(app: &App) -> Vec<KeyedFinding> {
     let mut all = check_node(app);
     all.extend(check_peer_latency(app));
+    all.extend(check_quota_period(app));
     all.extend(check_duplicates(app));
     all.extend(check_notices(app));
     all.extend(check_incidents(app));
@@ -197,6 +198,18 @@ fn check_peer_latency(app: &App) -> Vec<KeyedFinding> {
         new_finding("nodes_far_apart", &pair, false, [summary, impact, next])
     };
     app.limit_status.nodes_too_far().into_iter().map(finding).collect()
+}
+
+/// Returns a `doctor` finding if a quota period should have ended, but the cluster still counts usage in it.
+fn check_quota_period(app: &App) -> Option<KeyedFinding> {
+    let period = app.limit_status.overdue_period()?;
+    let texts = [
+        &*format!("The {period} has ended, but the cluster has not started the next budget period"),
+        "Budgets and quotas do not reset, and usage is recorded in the period that has ended",
+        "A majority of the voters must be running and agree on the time. Check their clocks with `gateway cluster \
+         status`, and check that every node has the same `quotas.time_zone`",
+    ];
+    Some(new_finding("period_overdue", "", true, texts.map(str::to_owned)))
 }
 
 /// Returns `doctor` findings about a second cluster that uses the same database, or a second running copy of a node.

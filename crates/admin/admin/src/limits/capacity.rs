@@ -392,6 +392,11 @@ impl LimitStatus for Capacity {
         self.leader.group().ledgers_differ()
     }
 
+    fn overdue_period(&self) -> Option<&'static str> {
+        // Without a majority, this node's copy of the ledger is outdated, and another finding names the cause.
+        self.shared.overdue_period().filter(|_| self.is_confirmed())
+    }
+
     fn health(&self) -> Health {
         if self.leader.group().watch_fatal_error().borrow().is_some() {
             return Health::NotReady(LEFT_REASON);

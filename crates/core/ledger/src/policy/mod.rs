@@ -101,6 +101,7 @@ pub struct Policy {
     term: u64,
     queues: Queues,
     peers: BTreeMap<NodeId, TrackedNode>,
+    voters: Vec<NodeId>,
     /// The node messages that the leader has received but not processed yet, each with its arrival time. Routine lease
     /// renewals wait here so that several can share one log entry.
     pending_messages: Vec<(BootTime, NodeMessage)>,
@@ -202,6 +203,7 @@ impl Policy {
             term: 0,
             queues: Queues::default(),
             peers: BTreeMap::new(),
+            voters: Vec::new(),
             pending_messages: Vec::new(),
             queued_demand: BTreeMap::new(),
             recalls: Recalls::default(),
@@ -215,7 +217,9 @@ impl Policy {
     pub fn start_term(&mut self, term: u64, now: BootTime) {
         let inversion_us_max = self.inversion_us_max;
         let recalls = Recalls::for_term(term);
-        *self = Self { term, last_checkpoint: now, inversion_us_max, recalls, ..Self::new(self.config.clone()) };
+        let voters = std::mem::take(&mut self.voters);
+        *self =
+            Self { term, last_checkpoint: now, inversion_us_max, recalls, voters, ..Self::new(self.config.clone()) };
     }
 
     /// Processes the nodes' messages (`contacts`) and the queued requests, and returns the operations to propose as the
@@ -233,7 +237,7 @@ impl Policy {
         }
 
         // Then handle what depends on time: new quota windows, expired leases, and recalls that completed or timed out.
-        self.propose_window_rollovers(stamp, state, &mut plan);
+        self.propose_window_rollovers(state, &mut plan);
         self.drop_unresponsive_nodes(now, stamp, state, &mut plan);
         self.finish_recalls(stamp, &mut plan);
         self.finish_permit_checks(now, &mut plan);

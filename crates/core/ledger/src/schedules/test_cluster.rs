@@ -143,6 +143,7 @@ impl Rig {
             arrivals: Vec::new(),
             has_token_slices_only: false,
         };
+        rig.policy.set_voters((0..clocks.len() as u64).map(NodeId).collect());
         rig.make_leader(0);
         rig.set_pool(limits);
         (0..clocks.len()).for_each(|node| rig.start_node(node, "boot", 1));

@@ -9,6 +9,10 @@ use ledger::state::NodeStatus;
 use raft::Replica;
 use std::sync::Arc;
 
+/// The time after the end of a quota period within which the ledger must start the next one, in microseconds. It covers
+/// a leader election and the differences between synchronized clocks.
+const ROLLOVER_GRACE_US: u64 = 60_000_000;
+
 impl SharedAdmission {
     /// Runs the background loop that renews this node's capacity lease with the leader and applies changes to pool
     /// limits. It runs until the node stops or is declared dead by an operator.
@@ -43,6 +47,17 @@ impl SharedAdmission {
             self.send_urgent(&mut state);
         }
         paced.abort();
+    }
+
+    /// Returns the name of the longest quota period that has ended by the cluster's clock but is still open in the
+    /// ledger.
+    pub fn overdue_period(&self) -> Option<&'static str> {
+        let open = self.leader()?.with_state(ledger::state::State::windows);
+        let due = self.calendar.windows(base::clock::cluster_wall_us().saturating_sub(ROLLOVER_GRACE_US));
+        let periods =
+            [("month", open.month, due.month), ("day", open.day, due.day), ("quarter hour", open.quarter, due.quarter)];
+        // The ledger has the number 0 for a period that it does not track yet.
+        periods.into_iter().find(|&(_, open, due)| (1..due).contains(&open)).map(|(name, ..)| name)
     }
 
     /// Donates the surplus of this node's fixed share of each `fair_share` pool to the capacity that all nodes can use.

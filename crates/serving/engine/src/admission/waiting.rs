@@ -47,7 +47,7 @@ pub struct SharedAdmission {
     /// The cached feature level of the cluster, which determines which gateway release's features are enabled.
     level: AtomicU32,
     queue_depth: usize,
-    calendar: Calendar,
+    pub(super) calendar: Calendar,
     pub(super) reported_providers: ReportedProviders,
     /// Wakes the background task that sends delayed urgent messages to the leader. A message is delayed if it would
     /// follow the previous message too closely.
