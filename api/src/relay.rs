@@ -16,14 +16,15 @@ use bytes::{Bytes, BytesMut};
 pub(crate) use cached::{CacheStep, CacheWriter};
 use dialects::chat::{Event, ModelResponse as WholeAnswer, ResponseSummary, StopReason, Usage};
 use dialects::endpoints::{EndpointKind, OutputKind};
+use dialects::json_limits::Input;
 use dialects::openai::summary;
 use dialects::tokens::Meter;
 use dialects::{Reader, ResponseMeta, Rewrites, Wire, embed, json};
 pub(crate) use endpoints::is_audio;
-use engine::blocking_work::scan_off_reactor;
 use engine::envelope;
-use engine::error::Error;
+use engine::error::{Error, ResponseError};
 use engine::limit_status::LimitStatus;
+use engine::memory::ResponseMemory;
 use engine::screening::{DeferredCompletion, ExternalFilterStream, Findings, ResponseRules, ScreeningError};
 use engine::upstream::{Client, CloudResponseMarker, UpstreamResponse, headers_for_client};
 pub(crate) use first_event::read_until_content;
@@ -64,6 +65,10 @@ pub(crate) struct RelayOptions {
     pub(crate) limit_status: Option<Arc<dyn LimitStatus>>,
     /// The response chunks that have already been read.
     pub(crate) first_chunks: Vec<Bytes>,
+    /// The body of a non-streaming response, if it has already been read and counted.
+    pub(crate) buffered: Option<Bytes>,
+    /// The response's reservation in the memory budget.
+    pub(crate) memory: ResponseMemory,
     /// The request body, which must not appear in the stored form of a provider's error.
     pub(crate) request: Bytes,
     /// The guardrail rules for the response.
@@ -139,9 +144,9 @@ pub(crate) async fn relay(
     } else if is_audio(&terms, &head.headers) {
         Response::new(endpoints::relay_audio(client, call, head.status, body, &terms))
     } else if terms.kind.is_some() && is_translated {
-        Box::pin(endpoints::relay_translated_images(client, call, head.status, body, &terms)).await?
+        Box::pin(endpoints::relay_translated_images(client, call, head.status, body, &mut terms)).await?
     } else if let Some(kind) = terms.kind.filter(|kind| !kind.has_chat_responses()) {
-        Response::new(Box::pin(endpoints::relay_buffered(client, (call, kind), head.status, body, &terms)).await?)
+        Response::new(Box::pin(endpoints::relay_buffered(client, (call, kind), head.status, body, &mut terms)).await?)
     } else {
         relay_buffered(client, call, head.status, body, terms).await?
     };
@@ -172,9 +177,9 @@ async fn relay_buffered(
     mut call: Call,
     status: StatusCode,
     body: reqwest::Body,
-    terms: Box<RelayOptions>,
+    mut terms: Box<RelayOptions>,
 ) -> Result<Response<Body>, Error> {
-    let bytes = match collect_body(client, body, terms.deadline, client.first_byte_max).await {
+    let bytes = match collect_body(client, body, &mut terms, client.first_byte_max).await {
         Ok(bytes) => bytes,
         Err(error) => {
             call.end(CallEnding::Unknown { by: InterruptSource::from_error(&error) });
@@ -231,7 +236,7 @@ async fn relay_buffered(
     if let Some(conversation) = terms.conversation {
         written = Box::pin(conversation.store_response(written.clone(), written)).await;
     }
-    let mut response = Response::new(Body::from(written));
+    let mut response = Response::new(Body::from(terms.memory.attach_to(written)));
     if terms.client != wire {
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
@@ -292,11 +297,11 @@ pub(crate) async fn relay_error(
     client: &Client,
     call: Call,
     reply: UpstreamResponse,
-    terms: Box<RelayOptions>,
+    mut terms: Box<RelayOptions>,
 ) -> Result<Response<Bytes>, Error> {
     let (head, body) = reply.into_parts();
     let status = head.status;
-    let bytes = collect_body(client, body, terms.deadline, client.idle_max).await;
+    let bytes = collect_body(client, body, &mut terms, client.idle_max).await;
     let http_status = status.as_u16();
     let ending = match &bytes {
         Ok(_) if terms.kind.is_some_and(|kind| !kind.has_chat_responses()) => {
@@ -325,7 +330,7 @@ pub(crate) async fn relay_error(
     let is_foreign = head.extensions.get::<CloudResponseMarker>().is_some()
         && !dialects::error_body::has_standard_format(family, &bytes);
     if is_json && !is_foreign && dialects::error_body::can_forward(&failure, terms.upstream, terms.client) {
-        let mut response = Response::new(bytes);
+        let mut response = Response::new(terms.memory.attach_to(bytes));
         *response.status_mut() = status;
         *response.headers_mut() = headers_for_client(&head.headers, false);
         return Ok(response);
@@ -351,13 +356,18 @@ fn usage_from_error(bytes: &[u8], call: &Call, meter: Meter) -> Usage {
 /// makes them retry.
 const MALFORMED_TOOL_CALL: &str = "contains a malformed tool call";
 
-/// Reads a complete body within the size and time limits. A body that arrives in one chunk is not copied.
+/// Reads a complete body within the size and time limits, and reserves the memory for processing it in `terms`. A body
+/// that arrives in one chunk is not copied.
 pub(crate) async fn collect_body(
     client: &Client,
     mut body: reqwest::Body,
-    deadline: Instant,
+    terms: &mut RelayOptions,
     first_byte_max: Duration,
 ) -> Result<Bytes, Error> {
+    if let Some(buffered) = terms.buffered.take() {
+        return Ok(buffered);
+    }
+    let deadline = terms.deadline;
     let mut first = Bytes::new();
     let mut all = BytesMut::new();
     loop {
@@ -368,9 +378,11 @@ pub(crate) async fn collect_body(
         let Some(frame) = frame else { break };
         let frame = frame.map_err(|_| Error::UpstreamInterrupted)?;
         let Ok(data) = frame.into_data() else { continue };
-        if first.len() + all.len() + data.len() > client.response_bytes_max {
-            return Err(Error::UpstreamBroken("is too large"));
+        let length = first.len() + all.len() + data.len();
+        if length > client.response_bytes_max {
+            return Err(ResponseError::TooLarge.into());
         }
+        terms.memory.resize(length, Some(deadline)).await?;
         if first.is_empty() && all.is_empty() {
             first = data;
         } else {
@@ -379,10 +391,8 @@ pub(crate) async fn collect_body(
         }
     }
     let bytes = if all.is_empty() { first } else { all.freeze() };
-    match scan_off_reactor(&bytes, dialects::json_limits::is_acceptable_response).await? {
-        true => Ok(bytes),
-        false => Err(Error::UpstreamBroken("has too many JSON values")),
-    }
+    terms.memory.reserve_for_parsing(Input::Response, &bytes, Some(deadline)).await?;
+    Ok(bytes)
 }
 
 /// The maximum time for which an upstream stream is drained after its final event, so that the connection can be

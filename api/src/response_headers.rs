@@ -127,6 +127,7 @@ fn log_error(context: &RequestContext, error: &Error) {
         | Error::UpstreamInterrupted
         | Error::UpstreamClosed
         | Error::UpstreamBroken(_)
+        | Error::ResponseMemory(_)
         | Error::UntranslatableResponse(_)
         | Error::UpstreamBusy { .. }
         | Error::UpstreamOutOfCredit

@@ -62,6 +62,9 @@ pub(crate) enum InterruptSource {
     /// The gateway canceled the call because the client disconnected. The upstream may take a moment to notice, so the
     /// reserved capacity is released only after a grace period.
     Client,
+    /// The gateway canceled the call because the response did not fit in its memory budget. This is no fault of the
+    /// target.
+    Memory,
 }
 
 impl InterruptSource {
@@ -69,6 +72,7 @@ impl InterruptSource {
     pub(crate) fn from_error(error: &Error) -> Self {
         match error {
             Error::UpstreamUnreachable | Error::UpstreamInterrupted | Error::UpstreamClosed => Self::Upstream,
+            Error::ResponseMemory(_) => Self::Memory,
             _ => Self::Gateway,
         }
     }
@@ -450,8 +454,8 @@ fn classify_call_end(passed: GateStatus, ending: &CallEnding, target: &Target) -
         (_, CallEnding::Completed { .. }) => CallEnd::Rejected,
         (
             _,
-            CallEnding::Interrupted { by: InterruptSource::Client, .. }
-            | CallEnding::Unknown { by: InterruptSource::Client },
+            CallEnding::Interrupted { by: InterruptSource::Client | InterruptSource::Memory, .. }
+            | CallEnding::Unknown { by: InterruptSource::Client | InterruptSource::Memory },
         ) => CallEnd::Canceled,
         (_, CallEnding::Interrupted { .. } | CallEnding::Unknown { .. }) => CallEnd::Failed,
     })

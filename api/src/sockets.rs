@@ -3,7 +3,6 @@
 //! This module makes no admission decisions. Each response on a socket is a request that goes through the pipeline with
 //! the handshake's headers.
 
-mod metered_connection;
 mod realtime;
 mod responses;
 
@@ -20,6 +19,7 @@ use engine::app::App;
 use engine::envelope;
 use engine::error::Error;
 use engine::marketplace;
+use engine::memory::MeteredConnection;
 use engine::request_context::Arrival;
 use futures_util::future::BoxFuture;
 use futures_util::{SinkExt, StreamExt};
@@ -30,7 +30,6 @@ use http::header::{
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use metered_connection::MeteredConnection;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -181,11 +180,8 @@ impl Handshake {
                 .max_message_size(message_bytes_max)
                 .max_frame_size(message_bytes_max);
             let key_id = asker.authenticate(group).await.map_or([0; 16], |caller| caller.key_id);
-            let stream = MeteredConnection {
-                io: TokioIo::new(stream),
-                memory: asker.app.body_limits.memory.buffer_reservation(key_id),
-                rejection: None,
-            };
+            let memory = asker.app.body_limits.memory.buffer_reservation(key_id);
+            let stream = MeteredConnection::new(TokioIo::new(stream), memory);
             let stream = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
             let now = Instant::now();
             let mut check_interval = tokio::time::interval_at(Instant::now() + KEY_CHECK_INTERVAL, KEY_CHECK_INTERVAL);
@@ -247,7 +243,7 @@ impl SocketContext {
 
 /// The gateway's end of a WebSocket connection to a client.
 struct ClientSocket {
-    stream: WebSocketStream<MeteredConnection>,
+    stream: WebSocketStream<MeteredConnection<TokioIo<hyper::upgrade::Upgraded>>>,
     key_id: [u8; 16],
     stopping: CancellationToken,
     check_interval: Interval,

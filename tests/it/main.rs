@@ -127,6 +127,7 @@ mod request_logs;
 mod reruns;
 mod reserved_quota;
 mod response_cache;
+mod response_memory;
 mod response_schemas;
 mod responses;
 mod revoked;

@@ -25,7 +25,7 @@ use engine::admission::AdmissionPermit;
 use engine::app::App;
 use engine::attempts::{ChosenTarget, FinalFailure, ResendReason};
 use engine::circuits::Probe;
-use engine::error::Error;
+use engine::error::{Error, ResponseError};
 use engine::marketplace::Purchase;
 use engine::metrics::RequestOutcome;
 use engine::request_context::RequestContext;
@@ -342,7 +342,7 @@ async fn send(
     }
     let mut headers = upstream::for_target(&read.headers, target, wire != read.outline.wire);
     attach_pass(app, read, target, &body, &mut headers, context).await;
-    let mut terms = Box::new(relay_options(read, (wire, turned), context, deadline));
+    let mut terms = Box::new(relay_options(app, read, (wire, turned), context, deadline));
     terms.limit_status = pool.allows_long_streams.then(|| app.limit_status.clone());
     let mut call_terms = Box::new(call_terms(app, read, chosen, cache_write_percent, context));
     call_terms.decision = take_decision(context, target, &call_terms.price, batch_response.is_some());
@@ -364,7 +364,8 @@ async fn send(
     let is_here = read.is_cached() || read.origin.is_realtime() || batch_response.is_some();
     let mut outcome = if let Some(response) = batch_response {
         call.gate().mark_sent_unchecked();
-        Ok(response.map(Into::into))
+        let dropped = response.extensions().get::<ResponseError>().copied();
+        dropped.map_or(Ok(response.map(Into::into)), |cause| Err(cause.into()))
     } else if is_here {
         // The response is already available, or the socket's owner will request it.
         call.gate().try_pass().then(UpstreamResponse::default).ok_or(Error::UpstreamUnreachable)
@@ -482,7 +483,8 @@ async fn send_to_endpoint(
     until: Instant,
 ) -> Result<UpstreamResponse, Error> {
     if is_on_socket(read) {
-        return app.client.open_socket((&chosen.target, path), headers, call.gate(), until).await;
+        let memory = app.body_limits.memory.response_buffer_reservation(read.caller.key_id);
+        return app.client.open_socket((&chosen.target, path), headers, call.gate(), until, memory).await;
     }
     let payload = match &read.upload {
         Some(upload) => {

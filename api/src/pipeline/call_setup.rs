@@ -94,13 +94,7 @@ pub(super) async fn await_first_token(
     // The client receives pings while waiting, unless it requested a JSON array (`stream_keepalive.rs`).
     let silence_max = if terms.meta.is_array { app.client.ping_after } else { app.client.idle_max };
     let until = first_token_by.min(Instant::now() + silence_max);
-    let first = relay::read_until_content(
-        &app.client,
-        (terms.upstream, terms.kind.is_some()),
-        upstream_response.body_mut(),
-        until,
-    )
-    .await;
+    let first = relay::read_until_content(&app.client, terms, upstream_response.body_mut(), until).await;
     let http_status = upstream_response.status().as_u16();
     let broken = |ending, response, outcome| {
         let failed = FinalFailure { response, outcome: Some(outcome) };
@@ -149,11 +143,11 @@ pub(super) async fn await_first_token(
 pub(super) async fn buffer_response(
     app: &App,
     upstream_response: &mut UpstreamResponse,
-    terms: &RelayOptions,
+    terms: &mut RelayOptions,
     call: &Call,
 ) -> Option<FailedCall> {
     let body = std::mem::take(upstream_response.body_mut());
-    let whole = match relay::collect_body(&app.client, body, terms.deadline, app.client.first_byte_max).await {
+    let whole = match relay::collect_body(&app.client, body, terms, app.client.first_byte_max).await {
         Ok(whole) => whole,
         Err(error) => return Some(FailedCall::without_response(error, GateStatus::Passed)),
     };
@@ -161,7 +155,8 @@ pub(super) async fn buffer_response(
     let (client, upstream) =
         terms.kind.map_or((terms.client, terms.upstream), |_| (Wire::Embeddings, Wire::Embeddings));
     let Some(FailedResponse { failure, usage }) = dialects::detect_failed_response(client, upstream, &whole) else {
-        *upstream_response.body_mut() = whole.into();
+        *upstream_response.body_mut() = whole.clone().into();
+        terms.buffered = Some(whole);
         return None;
     };
     let status = StatusCode::from_u16(failure.status).ok().filter(|status| !status.is_success());
@@ -230,6 +225,7 @@ pub(super) fn call_terms(
 }
 
 pub(super) fn relay_options(
+    app: &App,
     read: &ParsedRequest,
     (upstream, rewrites): (Wire, Rewrites),
     context: &RequestContext,
@@ -263,6 +259,8 @@ pub(super) fn relay_options(
         deadline: deadline.min(Instant::now() + read.estimate.resolved.pool.request_max),
         limit_status: None,
         first_chunks: Vec::new(),
+        buffered: None,
+        memory: app.body_limits.memory.for_response(read.caller.key_id),
         request: read.body.clone(),
         screening: read.screening.clone(),
         kind: read.outline.kind,

@@ -72,10 +72,10 @@ pub(super) async fn relay_buffered(
     (mut call, kind): (Call, &'static EndpointKind),
     status: StatusCode,
     body: reqwest::Body,
-    terms: &RelayOptions,
+    terms: &mut RelayOptions,
 ) -> Result<Body, Error> {
     let read = async {
-        let bytes = collect_body(client, body, terms.deadline, client.first_byte_max).await?;
+        let bytes = collect_body(client, body, terms, client.first_byte_max).await?;
         let (is_json, reported) =
             off_reactor(&bytes, move |bytes| (is_json_result(kind, bytes), ReportedUsage::parse(kind, bytes))).await?;
         // Only transcriptions may be plain text or subtitles.
@@ -101,7 +101,7 @@ pub(super) async fn relay_buffered(
         Ok(_) => CallEnding::Completed { http_status, usage },
         Err(_) => CallEnding::Interrupted { http_status, usage, by: InterruptSource::Upstream },
     });
-    written.map(Body::from)
+    Ok(Body::from(terms.memory.attach_to(written?)))
 }
 
 /// Returns whether `body` is a JSON object, or the bare array that `SGLang` returns for a rerank request.
@@ -116,10 +116,10 @@ pub(super) async fn relay_translated_images(
     mut call: Call,
     status: StatusCode,
     body: reqwest::Body,
-    terms: &RelayOptions,
+    terms: &mut RelayOptions,
 ) -> Result<Response<Body>, Error> {
     let read = async {
-        let bytes = collect_body(client, body, terms.deadline, client.first_byte_max).await?;
+        let bytes = collect_body(client, body, terms, client.first_byte_max).await?;
         let rewrites = terms.rewrites.clone();
         let created_s = terms.meta.created_s;
         let translated = off_reactor(&bytes, move |bytes| translate_image_response(bytes, &rewrites, created_s));
@@ -148,7 +148,7 @@ pub(super) async fn relay_translated_images(
         Ok(_) => CallEnding::Completed { http_status, usage },
         Err(_) => CallEnding::Interrupted { http_status, usage, by: InterruptSource::Upstream },
     });
-    let mut response = Response::new(Body::from(written?));
+    let mut response = Response::new(Body::from(terms.memory.attach_to(written?)));
     let content_type = if is_stream { "text/event-stream; charset=utf-8" } else { "application/json" };
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     Ok(response)

@@ -1,13 +1,18 @@
 //! Reads a stream until its first content, so that a stream that fails earlier can be retried on another target like
 //! any other failed call.
 
+use super::RelayOptions;
 use bytes::Bytes;
+use dialects::Reader;
 use dialects::chat::{Block, Event, EventAction, Failure};
-use dialects::sse::{EventInspector, Scanner};
-use dialects::{Reader, Wire};
+use dialects::sse::EventInspector;
+use engine::memory::EventScanner;
 use engine::upstream::Client;
 use http_body_util::BodyExt;
 use tokio::time::Instant;
+
+/// The number of bytes after which a stream is relayed even without content, so that it cannot fill the memory.
+const HELD_BYTES_MAX: usize = 4 << 20;
 
 /// The part of an upstream stream that was read while waiting for its first content, and whether the stream failed
 /// during that time.
@@ -57,27 +62,29 @@ impl EventInspector for ContentDetector {
 /// were read and any failure.
 pub(crate) async fn read_until_content(
     client: &Client,
-    (wire, is_non_chat): (Wire, bool),
+    terms: &RelayOptions,
     body: &mut reqwest::Body,
     until: Instant,
 ) -> StreamStart {
-    let mut scanner = Scanner::new(client.event_bytes_max);
-    let reader = Reader::new(wire, "");
+    let mut scanner = EventScanner::new(client.event_bytes_max, terms.memory.sibling());
+    let reader = Reader::new(terms.upstream, "");
+    let is_non_chat = terms.kind.is_some();
     let mut listener = ContentDetector { reader, events: Vec::new(), has_content: false, is_non_chat, failure: None };
     let mut first = StreamStart::default();
-    while !listener.is_done() {
+    while !listener.is_done() && scanner.retained_bytes < HELD_BYTES_MAX {
         let Ok(frame) = tokio::time::timeout_at(until, body.frame()).await else { break };
         match frame.transpose() {
             Ok(Some(frame)) => {
                 let Ok(data) = frame.into_data() else { continue };
                 first.chunks.push(data.clone());
+                scanner.retained_bytes += data.len();
                 if scanner.push(data, &mut listener).is_err() {
                     break;
                 }
             }
             Ok(None) => {
-                scanner.finish(&mut listener);
-                first.is_interrupted = !listener.is_done();
+                // The relay reports an event that exceeds a limit.
+                first.is_interrupted = scanner.finish(&mut listener).is_ok() && !listener.is_done();
                 break;
             }
             Err(_) => {

@@ -13,11 +13,12 @@ use dialects::endpoints::{self, EndpointKind};
 use dialects::gemini::reply::Framing;
 use dialects::openai::summary;
 use dialects::responses::reply::error_event;
-use dialects::sse::{EventInspector, Scanner};
+use dialects::sse::EventInspector;
 use dialects::tokens::INLINE_BYTES_MAX;
 use dialects::{Family, Wire, Writer};
 use engine::envelope;
 use engine::error::Error;
+use engine::memory::EventScanner;
 use engine::screening::{DeferredCompletion, Findings, StreamScreener};
 use engine::upstream::Client;
 use futures_util::future::BoxFuture;
@@ -48,7 +49,7 @@ pub(super) struct Relay {
     /// A future that saves the response to its stored conversation and then yields the stream's final bytes. `None` if
     /// no save is in progress.
     delayed_end: Option<BoxFuture<'static, Bytes>>,
-    scanner: Scanner,
+    scanner: EventScanner,
     reader: Reader,
     /// The guardrail filter for the stream.
     screening: Option<Box<StreamScreener>>,
@@ -289,7 +290,7 @@ impl Relay {
             has_started: false,
             request: Some(std::mem::take(&mut terms.request)).filter(|body| body.len() <= INLINE_BYTES_MAX),
             delayed_end: None,
-            scanner: Scanner::new(client.event_bytes_max),
+            scanner: EventScanner::new(client.event_bytes_max, terms.memory.sibling()),
             id: terms.id,
             deadline: Deadline::new(terms.deadline, terms.limit_status.clone()),
             call: Some(call),
@@ -308,8 +309,11 @@ impl Relay {
     fn process_chunk(&mut self, chunk: Bytes) -> Option<Bytes> {
         self.last_byte = Instant::now();
         self.call.iter_mut().for_each(|call| call.detect_preemption(&chunk));
+        if let ForwardMode::Translated(writer) = &self.reader.mode {
+            self.scanner.retained_bytes = writer.buffered_bytes();
+        }
         match self.scanner.push(chunk, &mut self.reader) {
-            Err(_) => Some(self.fail(&Error::UpstreamBroken("contains a stream event that is too large"))),
+            Err(error) => Some(self.fail(&error.into())),
             Ok(passed) => {
                 self.record_progress();
                 if let Some(final_bytes) = self.abort_on_error() {
@@ -398,7 +402,10 @@ impl Relay {
     /// sent to the client immediately.
     fn close(&mut self) -> Option<Bytes> {
         self.upstream = None;
-        let rest = self.scanner.finish(&mut self.reader);
+        let rest = match self.scanner.finish(&mut self.reader) {
+            Ok(rest) => rest,
+            Err(error) => return Some(self.fail(&error.into())),
+        };
         self.record_progress();
         if let Some(final_bytes) = self.abort_on_error() {
             return Some(final_bytes);
@@ -535,7 +542,7 @@ impl Body for Relay {
         while let Some(upstream) = &mut this.upstream {
             if let Some(chunk) = this.first_chunks.next() {
                 if let Some(out) = this.process_chunk(chunk) {
-                    return Poll::Ready(Some(Ok(Frame::data(out))));
+                    return Poll::Ready(Some(Ok(Frame::data(this.scanner.finish_chunk(out)))));
                 }
                 continue;
             }
@@ -550,7 +557,7 @@ impl Body for Relay {
             };
             if let Some(out) = out {
                 this.last_sent = this.last_byte;
-                return Poll::Ready(Some(Ok(Frame::data(out))));
+                return Poll::Ready(Some(Ok(Frame::data(this.scanner.finish_chunk(out)))));
             }
         }
         let Some(saving) = &mut this.delayed_end else { return Poll::Ready(None) };

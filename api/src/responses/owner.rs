@@ -9,9 +9,9 @@ use crate::credential::END_USER_IN_BODY;
 use bytes::Bytes;
 use engine::app::App;
 use engine::blocking_work::run_sized;
-use engine::body::{BodyMemory, MemoryReservation};
 use engine::encrypted_conversations::{END_USER_FIELD, EncryptedConversations};
 use engine::error::Error;
+use engine::memory::{BodyMemory, MemoryReservation};
 use store::conversations::{Selection, StoredResponse};
 use store::identity::Caller;
 

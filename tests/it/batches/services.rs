@@ -88,6 +88,22 @@ async fn lines_use_the_batch_service_at_half_price_in_both_dialects_unless_time_
 }
 
 #[tokio::test]
+async fn a_provider_result_that_does_not_fit_in_memory_is_still_charged() {
+    // These results exceed half of the gateway's memory budget only together.
+    let large = (100..112).fold(Script::from(provider_reply()), |script, line| {
+        script.on_body(&format!("l{line}"), provider_reply().text("x".repeat(100_000)))
+    });
+    let provider = start_provider(large).await;
+    let mut app = start_in_front_of(&provider, "openai").await;
+    app.gateway.set_config(app.gateway.config().unwrap().clone().set("http.max_bodies_mb", 2));
+    app.restart().await.unwrap();
+    wait_for_end(&app.client, &create(&app.client, &lines(112)).await).await;
+    let rows = usage_rows(&app.client, usize::try_from(provider.upstream.stats().requests).unwrap()).await;
+    assert!(rows.iter().all(|row| row["cost_nano_usd"].as_u64() > Some(0)), "{rows:?}");
+    assert!(app.gateway.log().contains("short of memory"), "{}", app.gateway.log());
+}
+
+#[tokio::test]
 async fn submitted_lines_reserve_budget_not_capacity_and_are_billed_once_despite_a_crash() {
     let provider = start_provider(Script::from(provider_reply().held()).on_body("person", provider_reply())).await;
     let mut app = start_in_front_of(&provider, "openai").await;

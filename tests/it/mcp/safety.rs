@@ -126,6 +126,6 @@ async fn origins_and_sizes_are_checked_before_a_server_is_called() {
     assert!(server.calls().is_empty());
 
     client.call("large", json!({ "bytes": 6 << 20 })).await.assert_error("exceeds the limit of 6,291,456 bytes");
-    client.call("large", json!({ "bytes": 5 << 20 })).await.assert_error("the gateway is short of memory");
-    assert_eq!(client.call("large", json!({ "bytes": 1 << 20 })).await.text().len(), 1 << 20);
+    client.call("large", json!({ "bytes": 5 << 20 })).await.assert_error("one response can use at most 4 MiB");
+    assert_eq!(client.call("large", json!({ "bytes": 1_000_000 })).await.text().len(), 1_000_000);
 }

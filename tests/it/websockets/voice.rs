@@ -71,6 +71,10 @@ async fn serve_realtime(stream: TcpStream, got: ReceivedEvents) {
                     out.push(done(id, event["response"]["max_output_tokens"].as_u64().unwrap_or(u64::MAX).min(1_000)));
                 }
             }
+            "send_padding" => {
+                let padding = "x".repeat(usize::try_from(event["bytes"].as_u64().unwrap()).unwrap());
+                out.push(json!({"type": "padding", "text": padding}));
+            }
             "response.cancel" => out.push(done(id, 40)),
             _ => {}
         }

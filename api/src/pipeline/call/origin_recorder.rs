@@ -8,8 +8,9 @@ use bytes::Bytes;
 use dialects::Wire;
 use dialects::chat::EventAction;
 use dialects::conversation::{Fingerprint, ResponseReferences};
-use dialects::sse::{EventInspector, Scanner};
+use dialects::sse::EventInspector;
 use engine::app::App;
+use engine::memory::EventScanner;
 use engine::upstream::UpstreamResponse;
 use futures_util::StreamExt;
 use http_body_util::BodyExt;
@@ -30,7 +31,7 @@ struct Recorder {
 struct RecordingStream {
     recorder: Recorder,
     /// The event scanner, or `None` after an event that is too large. The relay reports that error.
-    scanner: Option<Scanner>,
+    scanner: Option<EventScanner>,
     body: reqwest::Body,
 }
 
@@ -54,7 +55,7 @@ pub(super) async fn record_origin(
         recorder.references.read(wire, response.body().as_bytes().unwrap_or_default());
         return recorder.write().await;
     }
-    let scanner = Some(Scanner::new(app.client.event_bytes_max));
+    let scanner = Some(EventScanner::new(app.client.event_bytes_max, terms.memory.sibling()));
     let mut stream = RecordingStream { recorder, scanner, body: std::mem::take(response.body_mut()) };
     for chunk in &terms.first_chunks {
         stream.read(chunk.clone()).await;
@@ -84,7 +85,10 @@ impl EventInspector for Recorder {
 
 impl RecordingStream {
     async fn read(&mut self, chunk: Bytes) {
-        self.scanner.take_if(|scanner| scanner.push(chunk, &mut self.recorder).is_err());
+        // The relay reports an event that exceeds a limit.
+        self.scanner.take_if(|scanner| {
+            scanner.push(chunk, &mut self.recorder).map(|passed| scanner.finish_chunk(passed)).is_err()
+        });
         if self.recorder.references.is_complete() {
             self.recorder.write().await;
         }
@@ -97,7 +101,7 @@ impl RecordingStream {
             // A client can continue from a response that was interrupted.
             Some(Err(_)) | None => {
                 if let Some(mut scanner) = self.scanner.take() {
-                    scanner.finish(&mut self.recorder);
+                    _ = scanner.finish(&mut self.recorder);
                 }
                 self.recorder.write().await;
             }

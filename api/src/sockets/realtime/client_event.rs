@@ -2,8 +2,8 @@
 //! rejected, never forwarded.
 
 use dialects::json_limits::{Input, Shape};
-use engine::body::{BodyMemory, MemoryReservation};
 use engine::error::Error;
+use engine::memory::{BodyMemory, MemoryReservation};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

@@ -18,11 +18,12 @@ use dialects::chat::Usage;
 use dialects::endpoints::{
     Attachments, EndpointKind, REALTIME, REALTIME_TRANSCRIPTION, ReportedUsage, restore_base64, strip_base64,
 };
+use dialects::json_limits::{self, Input};
 use dialects::tokens::Meter;
-use dialects::{Family, Route, Wire, json_limits};
+use dialects::{Family, Route, Wire};
 use engine::blocking_work::{analyze_off_reactor, off_reactor};
-use engine::body::MemoryReservation;
-use engine::error::Error;
+use engine::error::{Error, ResponseError};
+use engine::memory::MemoryReservation;
 use engine::request_context::RequestContext;
 use engine::screening::Findings;
 use http::{HeaderValue, Response};
@@ -208,13 +209,21 @@ impl Conversation {
     }
 
     pub(super) async fn on_provider_event(&mut self, message: Option<Message>) -> Result<(), CloseReason> {
+        let connection = self.provider.get_mut();
+        if matches!(message, Some(Message::Text(_) | Message::Binary(_))) {
+            connection.memory.reset_for_next_message();
+        }
+        if connection.rejection.take().is_some() {
+            return self.end_with_error(&ResponseError::NoMemory.into()).await;
+        }
         let text = match message {
             Some(Message::Text(text)) => text,
             Some(Message::Close(_)) | None => return Err(CloseReason::ProviderDisconnected),
             Some(_) => return Ok(()),
         };
-        if !json_limits::is_acceptable_response(text.as_bytes()) {
-            return self.end_with_error(&Error::UpstreamBroken("has too many JSON values")).await;
+        let mut memory = self.context.app.body_limits.memory.for_response(self.client.key_id);
+        if let Err(error) = memory.reserve_for_parsing(Input::Response, text.as_ref(), None).await {
+            return self.end_with_error(&error.into()).await;
         }
         let Ok(head) = serde_json::from_str::<ProviderEventHead<'_>>(&text) else {
             return self.send_to_client(text.to_string()).await;

@@ -1,6 +1,7 @@
 //! Downloads a public file over HTTP.
 
-use futures_util::StreamExt;
+use engine::error::ResponseError;
+use engine::memory::read_document;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
@@ -15,14 +16,11 @@ pub(crate) fn fetch_text(url: &str, timeout: Duration, bytes_max: usize) -> BoxF
         let tls = net::tls::config().map_err(|error| error.to_string())?;
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(timeout);
         let response = http.build().map_err(describe_error)?.get(url).send().await;
-        let mut body = response.and_then(reqwest::Response::error_for_status).map_err(describe_error)?.bytes_stream();
-        let mut text = Vec::new();
-        while let Some(chunk) = body.next().await {
-            text.extend_from_slice(&chunk.map_err(describe_error)?);
-            if text.len() > bytes_max {
-                return Err(format!("the file is larger than {} MB", bytes_max >> 20));
-            }
-        }
-        String::from_utf8(text).map_err(|_| "the file is not valid UTF-8".to_owned())
+        let response = response.and_then(reqwest::Response::error_for_status).map_err(describe_error)?;
+        let text = read_document(response, bytes_max).await.map_err(|cause| match cause {
+            ResponseError::TooLarge => format!("the file is larger than {} MB", bytes_max >> 20),
+            cause => format!("the response {cause}"),
+        })?;
+        str::from_utf8(&text).map(str::to_owned).map_err(|_| "the file is not valid UTF-8".to_owned())
     })
 }

@@ -28,7 +28,8 @@ const REPEATED_BYTES_MAX: usize = 4 << 20;
 /// a B-tree node of 632 bytes.
 const CONTAINER_BYTES: usize = 768;
 const SCALAR_BYTES: usize = 256;
-const TOKEN_ID_BYTES: usize = 8;
+/// The estimated memory in bytes of a token ID, or of a number in an embedding. Neither becomes part of a tree.
+const NUMBER_BYTES: usize = 8;
 
 /// The type of JSON document, such as a chat request or a provider's response. Each type has different limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,9 +41,9 @@ pub enum Input {
     Texts,
     /// A client's event in a realtime session.
     RealtimeEvent,
-    /// The body of an admin request.
+    /// The body of an admin request, or a service's response that is parsed into a tree.
     Admin,
-    /// A provider's response, or one event of its stream.
+    /// The response of a model or an MCP server, or one event of its stream.
     Response,
 }
 
@@ -70,7 +71,7 @@ impl Input {
             (_, Item::Messages | Item::Inputs) => 100_000,
             (_, Item::Parts) => 250_000,
             (_, Item::Tools) => UNCOUNTED_VALUES_MAX,
-            (_, Item::TokenIds) => 10_000_000,
+            (_, Item::TokenIds | Item::ArrayNumbers) => 10_000_000,
         }
     }
 }
@@ -86,6 +87,8 @@ enum Item {
     Parts,
     Tools,
     Inputs,
+    /// The values of a response that are fractions or short numbers in an array, as in an embedding.
+    ArrayNumbers,
     TokenIds,
 }
 
@@ -98,6 +101,7 @@ impl Item {
             Self::Parts => "content parts",
             Self::Tools => "tools",
             Self::Inputs => "inputs",
+            Self::ArrayNumbers => "numbers",
             Self::TokenIds => "token IDs",
         }
     }
@@ -129,8 +133,9 @@ impl Shape {
     /// strings.
     pub fn parsed_bytes(&self) -> usize {
         let containers = self.count(Item::Containers);
-        let scalars = self.count(Item::Values) - containers;
-        containers * CONTAINER_BYTES + scalars * SCALAR_BYTES + self.count(Item::TokenIds) * TOKEN_ID_BYTES
+        let scalars = self.count(Item::Values) - containers - self.count(Item::ArrayNumbers);
+        let numbers = self.count(Item::ArrayNumbers) + self.count(Item::TokenIds);
+        containers * CONTAINER_BYTES + scalars * SCALAR_BYTES + numbers * NUMBER_BYTES
     }
 
     fn count(&self, item: Item) -> usize {
@@ -144,26 +149,19 @@ pub fn has_at_most_values(text: &[u8], max_values: usize) -> bool {
     text.len() < max_values || json_string::max_value_count(text) <= max_values
 }
 
-/// Checks a JSON request body against the structure limits. Returns the estimated memory in bytes needed to parse it
+/// Checks a JSON text against the structure limits. Returns the estimated memory in bytes needed to parse it
 /// (see [`Shape::parsed_bytes`]), or 0 if it has too few values to count against the memory budget.
 ///
 /// # Errors
 /// Returns an error in the same cases as [`Shape::measure`].
 pub fn check(input: Input, text: &[u8]) -> Result<usize, Error> {
-    if has_at_most_values(text, UNCOUNTED_VALUES_MAX) {
+    // The quick bound holds only for valid JSON, and guardrails also scan responses that are invalid.
+    if input != Input::Response && has_at_most_values(text, UNCOUNTED_VALUES_MAX) {
         return Ok(0);
     }
     let shape = Shape::measure(input, text)?;
     let values = shape.count(Item::Values) + shape.count(Item::TokenIds);
     Ok(if values > UNCOUNTED_VALUES_MAX { shape.parsed_bytes() } else { 0 })
-}
-
-/// Returns whether a provider's response or stream event is within the limits on JSON values and containers. Returns
-/// `true` for audio and other responses that are not JSON.
-pub fn is_acceptable_response(text: &[u8]) -> bool {
-    has_at_most_values(text, Input::Response.limit(Item::Containers))
-        || !matches!(text.trim_ascii_start(), [b'{' | b'[', ..])
-        || scan::scan(Input::Response, text).is_ok()
 }
 
 /// Returns whether the JSON `text` has at most `TREE_VALUES_MAX` values, which is few enough to parse it into a tree

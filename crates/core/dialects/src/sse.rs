@@ -11,6 +11,9 @@ use bytes::{Bytes, BytesMut};
 use std::borrow::Cow;
 use std::ops::Range;
 
+/// The size in bytes of the largest buffer that is reused. A larger one would stay allocated until the stream ends.
+const KEPT_BUFFER_BYTES_MAX: usize = 64 << 10;
+
 /// Appends one server-sent event to `out`: an `event:` line if `name` is set, and a `data:` line with `data`.
 pub fn write(out: &mut Vec<u8>, name: Option<&str>, data: &str) {
     if let Some(name) = name {
@@ -65,6 +68,9 @@ impl Scanner {
             self.pending.extend_from_slice(&chunk);
             let scan = scan(&self.pending, self.line_start, self.event_bytes_max, inspector)?;
             let whole = self.pending.split_to(scan.end).freeze();
+            if whole.len() > KEPT_BUFFER_BYTES_MAX {
+                self.pending = BytesMut::from(&self.pending[..]);
+            }
             self.line_start = scan.line_start - scan.end;
             if !inspector.is_done() {
                 self.check_size()?;
@@ -89,8 +95,13 @@ impl Scanner {
             return Bytes::new();
         }
         let mut cuts = Vec::new();
-        end_event(&rest, 0..rest.len(), inspector, &mut cuts)
-            .map_or_else(|_| Bytes::new(), |()| remove_ranges(rest, &cuts))
+        end_event(&rest, 0..rest.len(), inspector, &mut cuts);
+        remove_ranges(rest, &cuts)
+    }
+
+    /// Returns the size of the incomplete event, in bytes.
+    pub fn buffered_bytes(&self) -> usize {
+        self.pending.len()
     }
 
     fn check_size(&self) -> Result<(), EventTooLarge> {
@@ -122,7 +133,7 @@ fn scan(
             if scan.line_start - scan.end > event_bytes_max {
                 return Err(EventTooLarge);
             }
-            end_event(bytes, scan.end..scan.line_start, inspector, &mut scan.removals)?;
+            end_event(bytes, scan.end..scan.line_start, inspector, &mut scan.removals);
             scan.end = scan.line_start;
             if inspector.is_done() {
                 break;
@@ -132,16 +143,8 @@ fn scan(
     Ok(scan)
 }
 
-fn end_event(
-    bytes: &[u8],
-    event: Range<usize>,
-    inspector: &mut impl EventInspector,
-    cuts: &mut Vec<Range<usize>>,
-) -> Result<(), EventTooLarge> {
-    let Some((data, at)) = event_data(&bytes[event.clone()]) else { return Ok(()) };
-    if !crate::json_limits::is_acceptable_response(&data) {
-        return Err(EventTooLarge);
-    }
+fn end_event(bytes: &[u8], event: Range<usize>, inspector: &mut impl EventInspector, cuts: &mut Vec<Range<usize>>) {
+    let Some((data, at)) = event_data(&bytes[event.clone()]) else { return };
     match inspector.inspect(&data) {
         EventAction::Forward => {}
         EventAction::Discard => cuts.push(event),
@@ -151,7 +154,6 @@ fn end_event(
             }
         }
     }
-    Ok(())
 }
 
 /// Returns the contents of the `data:` lines of a server-sent event, joined by newlines, or `None` if it has none. The

@@ -12,6 +12,9 @@ pub fn event(json: &str) -> String {
     }
 }
 
+/// The size in bytes of the largest line buffer that is reused. A larger one would stay allocated with the stream.
+const KEPT_LINE_BYTES_MAX: usize = 16 << 10;
+
 /// The error for an event that exceeds the decoder's size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("an event exceeds the size limit")]
@@ -62,6 +65,11 @@ impl Decoder {
         Ok(None)
     }
 
+    /// Returns the size of the incomplete event, in bytes.
+    pub fn buffered_bytes(&self) -> usize {
+        self.data.len() + self.line.len()
+    }
+
     fn end_line(&mut self) -> Option<Vec<u8>> {
         if self.line.is_empty() {
             let data = std::mem::take(&mut self.data);
@@ -78,6 +86,7 @@ impl Decoder {
             self.is_other_type = !matches!(name.trim_ascii(), b"" | b"message");
         }
         self.line.clear();
+        self.line.shrink_to(KEPT_LINE_BYTES_MAX);
         None
     }
 }

@@ -26,7 +26,7 @@ pub struct Http {
     pub max_upload_bytes: usize,
     /// The maximum total disk space for buffered uploads.
     pub max_uploads_mb: u64,
-    /// The maximum total memory for the bodies of queued and running requests, in MiB. 0 selects a quarter of the
+    /// The maximum total memory for requests and responses in progress, in MiB. 0 selects a quarter of the
     /// memory of the machine or container.
     pub max_bodies_mb: u64,
     /// The maximum combined size of the request line and all headers. Larger requests are rejected with 431.

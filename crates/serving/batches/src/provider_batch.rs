@@ -210,7 +210,11 @@ impl BatchSubmitter {
             })
         };
         let (status, body) = responses.await.get(&slot.line.number).cloned()?;
-        let mut response = Response::new(body);
+        let mut response = Response::new(body.clone().unwrap_or_default());
+        if body.is_none() {
+            // The provider bills the request, so it must be charged instead of being treated as not run.
+            response.extensions_mut().insert(engine::error::ResponseError::NoMemory);
+        }
         *response.status_mut() = status;
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         Some(response)

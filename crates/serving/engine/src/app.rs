@@ -204,7 +204,9 @@ impl App {
         let pools = Pools::new(config)?;
         let firewall = Arc::<Firewall>::default();
         let jobs = parts.identity.jobs().clone();
-        let client = Client::new(&config.upstream, config.provider.marketplace.networks(), jobs.clone());
+        let body_limits = BodyLimits::new(&config.http, parts.upload_dir);
+        let networks = config.provider.marketplace.networks();
+        let client = Client::new(&config.upstream, networks, jobs.clone(), body_limits.memory.clone());
         let client = client.map_err(StartError::Client)?;
         let place = (parts.node.0, parts.capture_dir);
         let traces = Traces::start(&config.traces, &parts.identity).map_err(StartError::Client)?;
@@ -249,7 +251,7 @@ impl App {
             scheduled_priorities: ScheduledPriorities::default(),
             queue_wait: Duration::from_millis(config.scheduling.queue_timeout_ms),
             queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
-            body_limits: BodyLimits::new(&config.http, parts.upload_dir),
+            body_limits,
             firewall,
             traces,
             tool_cancellations: Arc::default(),

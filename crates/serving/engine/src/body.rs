@@ -2,16 +2,15 @@
 
 mod audio_duration;
 mod drain;
-mod memory_budget;
 mod parsing;
 mod upload;
 
 pub use drain::DrainOnDropBody;
-pub use memory_budget::{BodyMemory, BufferReservation, MemoryReservation};
 pub use parsing::{ParsingCost, ParsingMemory, reserve_for_parsing};
 pub use upload::{Upload, collect_body_or_form, multipart_error, stream_large_body};
 
 use crate::error::Error;
+use crate::memory::{BodyMemory, MemoryReservation, SMALL_BODY_BYTES_MAX};
 use crate::request_context::RequestContext;
 use axum::body::Body;
 use bytes::Bytes;
@@ -19,7 +18,6 @@ use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use memory_budget::SMALL_BODY_BYTES_MAX;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -47,6 +45,7 @@ pub struct BodyLimits {
 impl BodyLimits {
     pub(crate) fn new(config: &gateway_config::Http, folder: PathBuf) -> Self {
         let memory = BodyMemory::new(config.max_bodies_mb);
+        memory.install();
         let disk = BodyMemory::new(config.max_uploads_mb);
         Self {
             upload_bytes_max: config.max_upload_bytes.min(disk.body_bytes_max()),

@@ -1,6 +1,6 @@
 //! Converts errors into HTTP responses in the caller's API format. This is the only module that does so.
 
-use crate::error::{Error, Subject, is_quota};
+use crate::error::{Error, ResponseError, Subject, is_quota};
 use crate::rejection::Rejection;
 use axum::body::{Body, Bytes};
 use dialects::chat::Failure;
@@ -56,7 +56,11 @@ fn build_response(
         headers.insert(RETRY_AFTER_MS, HeaderValue::from(ceil_units(after, Duration::from_millis(1))));
     }
     // A retry would be charged again for a response that the client cannot receive either.
-    if class.is_final || matches!(error, Error::UntranslatableResponse(_)) {
+    let is_undeliverable = matches!(
+        error,
+        Error::UntranslatableResponse(_) | Error::ResponseMemory(ResponseError::NeedsTooMuchMemory { .. })
+    );
+    if class.is_final || is_undeliverable {
         headers.insert(SHOULD_RETRY, HeaderValue::from_static("false"));
     }
     if *error == Error::NoWebSocket {
@@ -234,6 +238,7 @@ fn classify(error: &Error) -> ErrorClass {
         | Error::UploadWriteFailed
         | Error::NoFileDescriptors
         | Error::NodeOverloaded
+        | Error::ResponseMemory(ResponseError::NoMemory)
         | Error::Shed
         | Error::Draining => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded")),
         Error::UpstreamBusy { .. } => (StatusCode::TOO_MANY_REQUESTS, "requests", Some("rate_limit_exceeded")),
@@ -247,6 +252,7 @@ fn classify(error: &Error) -> ErrorClass {
         Error::UpstreamInterrupted | Error::UpstreamClosed | Error::UpstreamBroken(_) => {
             (StatusCode::BAD_GATEWAY, "server_error", Some("upstream_broken"))
         }
+        Error::ResponseMemory(_) => (StatusCode::BAD_GATEWAY, "server_error", Some("response_too_large")),
         Error::UntranslatableResponse(_) => (StatusCode::BAD_GATEWAY, "server_error", Some("untranslatable_response")),
         Error::UpstreamTimeout => (StatusCode::GATEWAY_TIMEOUT, "server_error", Some("upstream_timeout")),
         Error::NoSupplier { .. } => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("no_supplier")),

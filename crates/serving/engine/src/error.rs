@@ -2,9 +2,11 @@
 
 pub mod catalog;
 mod limits;
+mod responses;
 
 pub use limits::Subject;
 pub(crate) use limits::{describe_quota, describe_rate_limit, format_amount, retry_hint};
+pub use responses::ResponseError;
 
 use crate::rejection::Rejection;
 use ledger::model::Dimension;
@@ -348,6 +350,12 @@ pub enum Error {
     /// response ...".
     #[error("The provider's response {0}. Try again, and contact an administrator if the problem persists.")]
     UpstreamBroken(&'static str),
+    /// The provider's response does not fit in the memory budget, which is no fault of the provider.
+    #[error(
+        "The provider's response {0}. Request a smaller response, or ask an administrator to raise \
+         `http.max_bodies_mb`."
+    )]
+    ResponseMemory(ResponseError),
     /// The provider's response is valid, but the client's API format cannot express the part that the value describes.
     #[error(
         "The model's response contains {0}, which cannot be translated to the API format of your request. Call this \

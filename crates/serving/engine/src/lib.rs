@@ -24,6 +24,7 @@ pub mod error;
 pub mod limit_status;
 pub mod marketplace;
 pub mod mcp_servers;
+pub mod memory;
 pub mod metrics;
 pub mod overload;
 pub mod price_lookup;

@@ -136,7 +136,7 @@ impl Metrics {
         registry.register(Box::new(in_flight.clone()))?;
         let body_bytes = Gauge::new(
             "tokligence_request_body_bytes",
-            "Memory used by large requests that are queued or in progress.",
+            "Memory used by large requests and responses that are queued or in progress.",
         )?;
         registry.register(Box::new(body_bytes.clone()))?;
         let snapshot = [

@@ -36,6 +36,7 @@ pub use socket::{ProviderSocket, take_socket};
 
 use crate::admission::Admission;
 use crate::error::Error;
+use crate::memory::BodyMemory;
 use crate::routing::credential::Credential;
 use crate::routing::{Pool, Target, TargetLocation, pacing};
 use crate::send_gate::{GateStatus, SendGate};
@@ -81,13 +82,14 @@ impl Client {
         config: &gateway_config::Upstream,
         networks: Vec<IpNet>,
         jobs: jobs::Jobs,
+        budget: BodyMemory,
     ) -> Result<Self, String> {
         let millis = Duration::from_millis;
         let tls = net::tls::config().map_err(|error| error.to_string())?;
         let proxies = ProxyRules::from_config(&config.proxy)?;
         Ok(Self {
             http_clients: HttpClients::new(config, tls.clone(), &proxies)?,
-            mcp: http_clients::mcp_client(config, tls.clone(), proxies.clone())?,
+            mcp: http_clients::mcp_client(config, tls.clone(), proxies.clone(), budget)?,
             pool: Arc::new(ConnectionPool::new(config, tls, proxies, networks, jobs.clone())),
             jobs,
             simulator: Arc::default(),

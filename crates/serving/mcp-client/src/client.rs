@@ -6,6 +6,7 @@ use crate::exchange::{self, Exchange};
 use crate::failure::Failure;
 use crate::link::{CLEANUP_TIMEOUT, Link};
 use crate::lists::{Pages, ToolList};
+use crate::memory::MessageMemory;
 use crate::negotiation::{self, CLIENT_INFO, Connection, next_request_id};
 use crate::server::Server;
 use crate::sessions::{Session, Slot};
@@ -25,15 +26,17 @@ pub struct Client(Arc<Transport>);
 
 impl Client {
     /// Creates the client. `new_builder` supplies the TLS, proxy and connection settings, and `message_bytes_max` is
-    /// the maximum size of one message from a server.
+    /// the maximum size of one message from a server. `new_memory` creates an empty reservation for a message to the
+    /// given [`Context::account`].
     ///
     /// # Errors
     /// Returns an error if the HTTP client cannot be built.
     pub fn new(
         new_builder: impl Fn() -> reqwest::ClientBuilder + Send + Sync + 'static,
         message_bytes_max: usize,
+        new_memory: impl Fn([u8; 16]) -> Box<dyn MessageMemory> + Send + Sync + 'static,
     ) -> Result<Self, reqwest::Error> {
-        Transport::new(new_builder, message_bytes_max).map(|transport| Self(Arc::new(transport)))
+        Transport::new(new_builder, message_bytes_max, Box::new(new_memory)).map(|transport| Self(Arc::new(transport)))
     }
 
     /// Selects the generation, and obtains the access token and the legacy session, so that [`Client::start`] can send

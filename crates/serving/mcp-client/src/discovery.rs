@@ -3,7 +3,7 @@
 
 use crate::failure::Cause;
 use crate::server::{Server, is_downgrade, parse_url};
-use crate::transport::{self, DOCUMENT_BYTES_MAX, Transport};
+use crate::transport::{self, Transport};
 use http::header::{ACCEPT, CONTENT_TYPE, WWW_AUTHENTICATE};
 use mcp_protocol::{Object, Request, method};
 use reqwest::Url;
@@ -80,8 +80,7 @@ async fn fetch(transport: &Transport, server: &Server, location: &str) -> Result
         let request = transport.guarded_client(server, &url).await?.get(url).header(ACCEPT, "application/json");
         let response = request.send().await.map_err(transport::unreachable)?;
         if response.status().is_success() {
-            let body = transport::read_body(response, DOCUMENT_BYTES_MAX).await?;
-            return Ok(Object::parse(&String::from_utf8_lossy(&body)).ok());
+            return transport.read_document(response, |body| Object::parse(&String::from_utf8_lossy(body)).ok()).await;
         }
         let Some(target) = transport::redirect_target(&response) else { break };
         url = checked_url(server, target.as_str())?;

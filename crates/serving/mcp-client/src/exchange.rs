@@ -2,9 +2,10 @@
 
 use crate::failure::{Cause, Failure, excerpt};
 use crate::link::{Link, Secrets};
+use crate::memory::MessageMemory;
 use crate::messages::{self, EventStream, parse_message};
 use crate::sessions::Session;
-use crate::transport::{self, DOCUMENT_BYTES_MAX};
+use crate::transport;
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderValue, Method};
@@ -14,7 +15,8 @@ use std::time::Duration;
 /// The maximum number of a server's requests that the gateway itself responds to during one exchange.
 const OWN_REPLIES_MAX: usize = 1000;
 
-/// A request in progress. Dropping it before the response cancels the request.
+/// A request in progress. Dropping it before the response cancels the request. The memory for the latest message stays
+/// reserved until the next one is read or the exchange is dropped.
 pub struct Exchange {
     link: Link,
     method: String,
@@ -27,6 +29,8 @@ pub struct Exchange {
     /// The lowest level of log messages that a modern client requested.
     pub(crate) log_level: Option<String>,
     body: Body,
+    /// The reservation for the response.
+    memory: Option<Box<dyn MessageMemory>>,
     /// The session's own stream, which is open during a tool call to a stateful server.
     session_stream: Option<Box<EventStream>>,
     /// Whether the server may still be working on the request.
@@ -75,6 +79,7 @@ impl Exchange {
             assigned_session: None,
             log_level: None,
             body: Body::Empty,
+            memory: None,
             session_stream,
             is_running: true,
             is_stream: false,
@@ -98,7 +103,8 @@ impl Exchange {
             self.is_stream = true;
             return Ok(());
         }
-        let body = self.link.within(transport::read_body(response, limit)).await.map_err(Failure::MayHaveRun)?;
+        let reading = transport::read_body(response, limit, &mut **self.memory.insert(self.link.new_memory()));
+        let body = self.link.within(reading).await.map_err(Failure::MayHaveRun)?;
         match parse_message(&body, &secrets).map_err(Failure::MayHaveRun)? {
             Message::Response(response) if self.is_own(&response) => self.body = Body::Complete(response),
             _ => return Err(Failure::MayHaveRun(Cause::InvalidResponse("it has another request's ID".into()))),
@@ -161,7 +167,7 @@ impl Exchange {
     fn finish(&mut self, mut response: Response) -> Response {
         self.is_running = false;
         if let Body::Stream(stream) = std::mem::replace(&mut self.body, Body::Empty) {
-            stream.drain();
+            self.memory = Some(stream.drain());
         }
         self.session_stream = None;
         response.id = Some(self.client_id.clone());
@@ -246,7 +252,7 @@ pub(crate) async fn read_error(
     if matches!(status, 401 | 403) {
         return Err(Failure::NotRun(Cause::Unauthorized { status }));
     }
-    let body = secrets.mask(&link.within(transport::read_body(response, DOCUMENT_BYTES_MAX)).await.unwrap_or_default());
+    let body = link.within(link.transport.read_document(response, |body| secrets.mask(body))).await.unwrap_or_default();
     let detail = match Message::parse(body.as_bytes()) {
         Ok(Message::Response(Response { id: found, outcome: Err(error), extra })) => {
             let is_rejection = status < 500 && is_transport_error(&error);

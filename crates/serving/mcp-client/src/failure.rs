@@ -83,6 +83,9 @@ pub enum Cause {
         /// The limit, in bytes.
         limit: usize,
     },
+    /// The response has too many values, or does not fit in the memory budget. The value gives the reason.
+    #[error("the server's response {0}")]
+    Unprocessed(String),
     /// The server sent a redirect that is not followed. The value is the target without its query.
     #[error("the server redirects to {0}; if you trust that address, set it as the server's URL")]
     Redirect(String),
@@ -118,7 +121,7 @@ impl Cause {
             Self::Status { .. } => "http_error",
             Self::Rpc { .. } => "rpc_error",
             Self::InvalidResponse(_) => "invalid_response",
-            Self::TooLarge { .. } => "response_too_large",
+            Self::TooLarge { .. } | Self::Unprocessed(_) => "response_too_large",
             Self::Redirect(_) => "redirect",
             Self::AddressNotAllowed { .. } => "address_not_allowed",
             Self::Token(_) => "token_error",

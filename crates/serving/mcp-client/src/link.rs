@@ -3,6 +3,7 @@
 
 use crate::context::Context;
 use crate::failure::{Cause, Failure, excerpt};
+use crate::memory::MessageMemory;
 use crate::server::{Server, parse_header};
 use crate::transport::{self, Transport};
 use bytes::Bytes;
@@ -44,6 +45,11 @@ impl Link {
             context: Arc::new(context.clone()),
             deadline: Instant::now() + context.timeout.min(TIMEOUT_MAX),
         }
+    }
+
+    /// Creates an empty reservation for a message from the server.
+    pub(crate) fn new_memory(&self) -> Box<dyn MessageMemory> {
+        (self.transport.new_memory)(self.context.account)
     }
 
     /// Runs `work` until the deadline.

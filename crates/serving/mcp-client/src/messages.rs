@@ -2,8 +2,8 @@
 
 use crate::failure::Cause;
 use crate::link::{Link, Secrets};
+use crate::memory::MessageMemory;
 use crate::sessions::Session;
-use crate::transport;
 use bytes::{Buf, Bytes};
 use http::Method;
 use http::header::CONTENT_TYPE;
@@ -19,6 +19,9 @@ pub(crate) struct EventStream {
     secrets: Secrets,
     decoder: sse::Decoder,
     unread: Bytes,
+    /// A complete message that is waiting for its memory.
+    unparsed: Option<Bytes>,
+    memory: Box<dyn MessageMemory>,
     limit: usize,
 }
 
@@ -30,7 +33,9 @@ pub(crate) fn is_event_stream(response: &reqwest::Response) -> bool {
 impl EventStream {
     pub(crate) fn new(link: &Link, response: reqwest::Response, secrets: Secrets) -> Box<Self> {
         let limit = link.transport.message_bytes_max;
-        Box::new(Self { response, secrets, decoder: sse::Decoder::new(limit), unread: Bytes::new(), limit })
+        let decoder = sse::Decoder::new(limit);
+        let memory = link.new_memory();
+        Box::new(Self { response, secrets, decoder, unread: Bytes::new(), unparsed: None, memory, limit })
     }
 
     /// Opens the stream on which a legacy server sends messages that belong to no request. Returns `None` if the server
@@ -44,19 +49,29 @@ impl EventStream {
     /// Returns the next message. No message is lost if the future is dropped.
     pub(crate) async fn read(&mut self) -> Result<Message, Cause> {
         loop {
+            if let Some(data) = &self.unparsed {
+                self.memory.reserve_message(data).await?;
+                return parse_message(&self.unparsed.take().unwrap_or_default(), &self.secrets);
+            }
+            let buffered = self.decoder.buffered_bytes() + self.unread.len();
+            self.memory.reserve_buffer(buffered).await?;
             let mut rest = &self.unread[..];
             let data = self.decoder.read(&mut rest).map_err(|_| Cause::TooLarge { limit: self.limit })?;
             self.unread.advance(self.unread.len() - rest.len());
             match data {
-                Some(data) => return parse_message(&data, &self.secrets),
+                Some(data) => self.unparsed = Some(data.into()),
                 None => self.unread = self.response.chunk().await.ok().flatten().ok_or(Cause::Interrupted)?,
             }
         }
     }
 
     /// Waits briefly for the end of a completed stream, because only then can its HTTP/1.1 connection be reused.
-    pub(crate) fn drain(self) {
-        tokio::spawn(tokio::time::timeout(STREAM_TIMEOUT, transport::read_body(self.response, 4096)));
+    /// Returns the reservation for its last message.
+    pub(crate) fn drain(self) -> Box<dyn MessageMemory> {
+        let mut response = self.response;
+        let rest = async move { while let Ok(Some(_)) = response.chunk().await {} };
+        tokio::spawn(tokio::time::timeout(STREAM_TIMEOUT, rest));
+        self.memory
     }
 }
 

@@ -13,6 +13,19 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const MODERN: Revision = Revision::July2026;
 const LEGACY: Revision = Revision::June2025;
 
+/// A budget that accepts every message. The integration tests cover the real one.
+struct UnlimitedMemory;
+
+impl MessageMemory for UnlimitedMemory {
+    fn reserve_buffer(&mut self, _: usize) -> BoxFuture<'_, Result<(), Cause>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn reserve_message<'a>(&'a mut self, _: &'a bytes::Bytes) -> BoxFuture<'a, Result<(), Cause>> {
+        self.reserve_buffer(0)
+    }
+}
+
 /// One gateway node's view of a server.
 struct Node {
     client: Client,
@@ -24,7 +37,10 @@ impl Node {
         let mut settings = ServerSettings { name: "test".into(), url: upstream.url(), ..ServerSettings::default() };
         change(&mut settings);
         let builder = || reqwest::Client::builder().tls_backend_preconfigured(net::tls::config().unwrap()).no_proxy();
-        Self { client: Client::new(builder, 100_000).unwrap(), server: Arc::new(Server::new(settings).unwrap()) }
+        Self {
+            client: Client::new(builder, 100_000, |_| Box::new(UnlimitedMemory)).unwrap(),
+            server: Arc::new(Server::new(settings).unwrap()),
+        }
     }
 
     async fn start(&self, context: &Context, tool: &str) -> Exchange {

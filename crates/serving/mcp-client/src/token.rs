@@ -2,7 +2,7 @@
 
 use crate::failure::{Cause, excerpt};
 use crate::server::{ClientCredentials, Server};
-use crate::transport::{self, DOCUMENT_BYTES_MAX, Transport};
+use crate::transport::{self, Transport};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use mcp_protocol::Object;
@@ -67,8 +67,8 @@ impl TokenCache {
         loop {
             let response = self.build_request(&http, server, form).send().await.map_err(transport::unreachable)?;
             let status = response.status();
-            let body = transport::read_body(response, DOCUMENT_BYTES_MAX).await?;
-            let document = Object::parse(&String::from_utf8_lossy(&body)).unwrap_or_default();
+            let parse = |body: &[u8]| Object::parse(&String::from_utf8_lossy(body)).unwrap_or_default();
+            let document = transport.read_document(response, parse).await?;
             if status.is_success() {
                 let invalid = || Cause::Token("the response contains no valid bearer token".into());
                 return read_token(&document).ok_or_else(invalid);

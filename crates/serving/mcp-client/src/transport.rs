@@ -1,7 +1,9 @@
 //! The HTTP clients for MCP servers, and the address check for URLs that an administrator did not choose.
 
 use crate::failure::Cause;
+use crate::memory::MessageMemory;
 use crate::server::Server;
+use bytes::Bytes;
 use reqwest::{ClientBuilder, Url};
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use std::time::Duration;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The maximum size of a metadata document, a token response or an error body, in bytes.
-pub(crate) const DOCUMENT_BYTES_MAX: usize = 256 << 10;
+const DOCUMENT_BYTES_MAX: usize = 256 << 10;
 
 /// The HTTP clients that all servers share.
 pub(crate) struct Transport {
@@ -18,12 +20,17 @@ pub(crate) struct Transport {
     pub(crate) http: reqwest::Client,
     new_builder: Box<dyn Fn() -> ClientBuilder + Send + Sync>,
     pub(crate) message_bytes_max: usize,
+    pub(crate) new_memory: NewMemory,
 }
+
+/// Creates an empty reservation for a message to an account.
+type NewMemory = Box<dyn Fn([u8; 16]) -> Box<dyn MessageMemory> + Send + Sync>;
 
 impl Transport {
     pub(crate) fn new(
         new_builder: impl Fn() -> ClientBuilder + Send + Sync + 'static,
         message_bytes_max: usize,
+        new_memory: NewMemory,
     ) -> Result<Self, reqwest::Error> {
         let new_builder = Box::new(move || {
             new_builder()
@@ -32,7 +39,17 @@ impl Transport {
                 .pool_idle_timeout(IDLE_TIMEOUT)
                 .user_agent(concat!("tokligence-gateway/", env!("CARGO_PKG_VERSION")))
         });
-        Ok(Self { http: new_builder().build()?, new_builder, message_bytes_max })
+        Ok(Self { http: new_builder().build()?, new_builder, message_bytes_max, new_memory })
+    }
+
+    /// Reads a metadata document, a token response or an error body, and passes it to `parse`.
+    pub(crate) async fn read_document<T>(
+        &self,
+        response: reqwest::Response,
+        parse: impl FnOnce(&[u8]) -> T,
+    ) -> Result<T, Cause> {
+        let mut memory = (self.new_memory)([0; 16]);
+        Ok(parse(&read_body(response, DOCUMENT_BYTES_MAX, &mut *memory).await?))
     }
 
     /// Returns a client for a metadata or token URL of `server`.
@@ -58,8 +75,12 @@ pub(crate) fn unreachable(error: reqwest::Error) -> Cause {
     Cause::Unreachable(net::root_cause(&error.without_url()))
 }
 
-/// Reads a response body of at most `limit` bytes.
-pub(crate) async fn read_body(mut response: reqwest::Response, limit: usize) -> Result<Vec<u8>, Cause> {
+/// Reads a response body of at most `limit` bytes, and reserves the memory for parsing it.
+pub(crate) async fn read_body(
+    mut response: reqwest::Response,
+    limit: usize,
+    memory: &mut dyn MessageMemory,
+) -> Result<Bytes, Cause> {
     if response.content_length().is_some_and(|length| length > limit as u64) {
         return Err(Cause::TooLarge { limit });
     }
@@ -68,8 +89,11 @@ pub(crate) async fn read_body(mut response: reqwest::Response, limit: usize) -> 
         if body.len() + chunk.len() > limit {
             return Err(Cause::TooLarge { limit });
         }
+        memory.reserve_buffer(body.len() + chunk.len()).await?;
         body.extend_from_slice(&chunk);
     }
+    let body = Bytes::from(body);
+    memory.reserve_message(&body).await?;
     Ok(body)
 }
 

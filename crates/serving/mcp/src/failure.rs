@@ -178,7 +178,7 @@ impl UpstreamFailure {
         let code = self.failure.cause().code();
         let message = self.summary();
         match self.failure.cause() {
-            Cause::TooLarge { .. } if self.failure.may_have_run() => {
+            Cause::TooLarge { .. } | Cause::Unprocessed(_) if self.failure.may_have_run() => {
                 ToolCallEnd::Blocked(Error::UpstreamBroken("is too large"))
             }
             _ if self.failure.may_have_run() => ToolCallEnd::Failed { code, message },

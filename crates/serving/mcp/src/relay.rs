@@ -40,8 +40,8 @@ pub(crate) struct Relay<'a> {
 
 impl Relay<'_> {
     /// Relays the messages of `exchange` until the response arrives.
-    pub(crate) async fn run(mut self, exchange: Exchange, call: &mut ToolCall) -> Result<Outcome, Stop> {
-        let response = self.read_response(exchange).await;
+    pub(crate) async fn run(mut self, mut exchange: Exchange, call: &mut ToolCall) -> Result<Outcome, Stop> {
+        let response = self.read_response(&mut exchange).await;
         call.context().findings.extend(std::mem::take(&mut self.guardrails.findings));
         let mut response = response?;
         let end = match &response.outcome {
@@ -59,11 +59,13 @@ impl Relay<'_> {
             };
             captured = self.guardrails.redact_for_capture(ToolData::Result, json).await;
         }
+        // Until here, the exchange has reserved the memory for screening the response.
+        drop(exchange);
         let json = self.encode(response.to_json()).map_err(Stop::Withheld)?;
         Ok(Outcome { end, reply: Reply { status: response.http_status(self.revision), json }, captured })
     }
 
-    async fn read_response(&mut self, mut exchange: Exchange) -> Result<Response, Stop> {
+    async fn read_response(&mut self, exchange: &mut Exchange) -> Result<Response, Stop> {
         // The ID that the client has received for each of the server's requests.
         let mut client_ids = HashMap::new();
         loop {
@@ -71,7 +73,6 @@ impl Relay<'_> {
             let message = message.map_err(|failure| Stop::Upstream(self.target.failure(self.client, failure)))?;
             let json = match message {
                 Message::Response(mut response) => {
-                    drop(exchange);
                     self.guardrails
                         .screen_response(ToolData::Result, self.method, &mut response)
                         .await
@@ -79,7 +80,7 @@ impl Relay<'_> {
                     return Ok(response);
                 }
                 Message::Notification(notification) => self.convert_notification(notification, &client_ids).await,
-                Message::Request(request) => self.convert_request(request, &exchange, &mut client_ids).await?,
+                Message::Request(request) => self.convert_request(request, exchange, &mut client_ids).await?,
             };
             if let (Some(json), Some(interim)) = (json, &self.interim) {
                 // The receiver lives as long as this future.

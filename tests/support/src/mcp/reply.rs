@@ -56,6 +56,16 @@ impl Responder {
         if self.is_stream { events(stream::iter([message])) } else { json(200, &message) }
     }
 
+    /// Returns a result with `count` empty objects. It is written as text, because its tree could take gigabytes.
+    pub(super) fn rows(&self, count: usize) -> HttpReply {
+        let message = self.message(json!({"content": [], "structuredContent": {"rows": "@"}})).to_string();
+        let message = message.replace("\"@\"", &format!("[{}{{}}]", "{},".repeat(count - 1)));
+        match self.is_stream {
+            true => build(200, "text/event-stream", format!("data: {message}\n\n").into()),
+            false => build(200, "application/json", message.into()),
+        }
+    }
+
     /// Returns a result that a modern client may share with other users.
     pub(super) fn cacheable(&self, mut result: Value) -> HttpReply {
         if self.is_modern {

@@ -9,7 +9,7 @@
 //! | `elicit` | requests input, and returns the client's response as JSON |
 //! | `fail`, `rpc_error` | return a tool error and a JSON-RPC error |
 //! | `disconnect` | runs, and closes the connection without a response |
-//! | `large` | returns a text with as many bytes as the argument `bytes` specifies |
+//! | `large` | returns a text with as many bytes as the argument `bytes` specifies, or `rows` empty objects |
 //! | `region` | requires a modern client to repeat the argument `region` in a header |
 
 use super::reply::{self, HttpReply, Responder};
@@ -68,6 +68,9 @@ pub(super) fn call(
         "fail" => tool_error("The tool failed."),
         "rpc_error" => return Some(reply::error(200, &responder.id, -32603, "The server failed.")),
         "disconnect" => return None,
+        "large" if let Some(count) = arguments["rows"].as_u64() => {
+            return Some(responder.rows(usize::try_from(count).ok()?));
+        }
         "large" => text(&"x".repeat(usize::try_from(arguments["bytes"].as_u64().unwrap_or(0)).ok()?)),
         _ => {
             let mut result = text(&arguments["text"].as_str().map_or_else(|| arguments.to_string(), str::to_owned));

@@ -5,7 +5,7 @@
 
 use super::token::TokenMetadata;
 use base::clock::boot_us;
-use futures_util::StreamExt;
+use engine::memory::read_document;
 use gateway_config::KUBERNETES;
 use parking_lot::Mutex;
 use reqwest::{Client, Response};
@@ -206,19 +206,12 @@ impl DiscoveryInner {
 }
 
 /// Parses the body of an issuer's response as JSON. Returns an error message if the request failed, the status is not a
-/// success, or the body exceeds `BYTES_MAX`.
+/// success, or the body exceeds `BYTES_MAX` or the memory budget.
 pub(super) async fn read_json_body(response: reqwest::Result<Response>) -> Result<Value, String> {
     let describe_error = |error: reqwest::Error| net::root_cause(&error.without_url());
     let response = response.map_err(describe_error)?;
     let status = response.status();
-    let mut text = Vec::new();
-    let mut body = response.bytes_stream();
-    while let Some(chunk) = body.next().await {
-        text.extend_from_slice(&chunk.map_err(describe_error)?);
-        if text.len() > BYTES_MAX {
-            return Err("the response is larger than 1 MB".to_owned());
-        }
-    }
+    let text = read_document(response, BYTES_MAX).await.map_err(|cause| format!("the response {cause}"))?;
     let read: Value = serde_json::from_slice(&text).unwrap_or_default();
     match (status.is_success(), &read) {
         (true, Value::Object(_)) => Ok(read),

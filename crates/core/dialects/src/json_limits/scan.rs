@@ -62,14 +62,18 @@ struct ValueCounter {
     input: Input,
     shape: Shape,
     depth: usize,
+    /// Whether the last member name has no value yet.
+    has_open_name: bool,
     /// The state of each open object or array, indexed by nesting depth. Index 0 stands for the top level, outside any
     /// brackets.
     levels: [OpenContainer; LISTS_DEPTH + 1],
 }
 
 pub(super) fn scan(input: Input, text: &[u8]) -> Result<Shape, ExceededLimit> {
-    let mut scan = ValueCounter { input, shape: Shape::default(), depth: 0, levels: Default::default() };
+    let mut scan =
+        ValueCounter { input, shape: Shape::default(), depth: 0, has_open_name: false, levels: Default::default() };
     let mut name: &[u8] = &[];
+    let mut is_member = false;
     let mut at = 0;
     while let Some(&byte) = text.get(at) {
         at += 1;
@@ -79,15 +83,23 @@ pub(super) fn scan(input: Input, text: &[u8]) -> Result<Shape, ExceededLimit> {
                 let rest = text.get(end + 1..).unwrap_or_default().trim_ascii_start();
                 if rest.first() == Some(&b':') {
                     name = &text[at..end];
+                    scan.count_name()?;
                 } else {
                     scan.count_value(false)?;
                 }
                 at = text.len() - rest.len();
             }
-            b'{' | b'[' => scan.open(byte == b'[', std::mem::take(&mut name))?,
+            b'{' | b'[' => {
+                scan.open(byte == b'[', std::mem::take(&mut name))?;
+                is_member = false;
+            }
             b'}' | b']' => scan.depth = scan.depth.saturating_sub(1),
-            b',' => name = &[],
-            b':' | ..=b' ' => {}
+            b',' => {
+                name = &[];
+                is_member = false;
+            }
+            b':' => is_member = true,
+            ..=b' ' => {}
             _ => {
                 let start = at - 1;
                 while text
@@ -96,11 +108,19 @@ pub(super) fn scan(input: Input, text: &[u8]) -> Result<Shape, ExceededLimit> {
                 {
                     at += 1;
                 }
-                scan.count_value(byte.is_ascii_digit() && at - start <= TOKEN_ID_DIGITS)?;
+                let is_short = at - start <= TOKEN_ID_DIGITS;
+                scan.count_value(byte.is_ascii_digit() && is_short)?;
+                if input == Input::Response && !is_member && (is_short || is_fraction(&text[start..at])) {
+                    scan.add(Item::ArrayNumbers, None)?;
+                }
             }
         }
     }
     Ok(scan.shape)
+}
+
+fn is_fraction(number: &[u8]) -> bool {
+    matches!(number.iter().find(|byte| !matches!(byte, b'-' | b'0'..=b'9')), Some(b'.' | b'e' | b'E'))
 }
 
 /// Returns the offset of the closing quote of the JSON string whose content starts at `at`, or `text.len()` if the
@@ -129,9 +149,15 @@ impl ValueCounter {
         if *count > self.input.limit(item) { Err((item, field)) } else { Ok(()) }
     }
 
+    /// Counts a member name only if the previous one had no value, which happens only in invalid JSON.
+    fn count_name(&mut self) -> Result<(), ExceededLimit> {
+        if std::mem::replace(&mut self.has_open_name, true) { self.add(Item::Values, None) } else { Ok(()) }
+    }
+
     /// Counts one value of the innermost open object or array, either as a token ID or as an ordinary value. Returns an
     /// error if a limit is exceeded.
     fn count_value(&mut self, may_be_token_id: bool) -> Result<(), ExceededLimit> {
+        self.has_open_name = false;
         if let Some(level) = self.levels.get_mut(self.depth) {
             let list = level.list;
             if level.takes_token_ids && *level.has_token_ids.get_or_insert(may_be_token_id) && may_be_token_id {

@@ -55,9 +55,28 @@ fn values_after_an_invalid_string_are_counted() {
 
 #[test]
 fn responses_and_trees_have_limits() {
-    assert!(!is_acceptable_response(&vec![b'['; 2_000_001]));
-    assert!(is_acceptable_response(&[b"RIFF".to_vec(), vec![b'['; 2_000_001]].concat()));
+    assert!(check(Input::Response, &vec![b'['; 2_000_000]).is_ok());
+    // Guardrails also scan error bodies that are not JSON.
+    for start in ["", "\u{feff}", "error "] {
+        assert!(check(Input::Response, &[start.as_bytes(), &vec![b'['; 2_000_001]].concat()).is_err(), "{start}");
+    }
+    for token in [r#""" "#, r#""":"#, r#""":,"#] {
+        assert!(check(Input::Response, token.repeat(20_000).as_bytes()).unwrap() > 19_000 * 256, "{token}");
+    }
     assert!(parse_tree(&with("[@]", "0", 99_999)).is_some() && parse_tree(&with("[@]", "0", 100_000)).is_none());
+}
+
+#[test]
+fn only_the_fractions_and_short_numbers_in_a_responses_arrays_are_cheap() {
+    let bytes_per_value =
+        |input, template, value| check(input, with(template, value, 20_000).as_bytes()).unwrap() / 20_000;
+    for number in ["-0.0123456", "1e-07", "12345e-7", "255"] {
+        assert_eq!(bytes_per_value(Input::Response, r#"{"embedding":[@]}"#, number), 8, "{number}");
+        assert_eq!(bytes_per_value(Input::Admin, r#"{"embedding":[@]}"#, number), 256, "{number}");
+    }
+    for (template, value) in [("[@]", "1234567"), ("[@]", r#""a""#), ("{@}", r#""":0"#)] {
+        assert_eq!(bytes_per_value(Input::Response, template, value), 256, "{value}");
+    }
 }
 
 fn values(value: &Value) -> usize {

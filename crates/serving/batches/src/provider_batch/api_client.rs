@@ -5,13 +5,16 @@
 use crate::results::strip_newlines;
 use crate::worker_state::BatchWork;
 use bytes::Bytes;
-use engine::error::truncate_input;
+use dialects::json_limits;
+use engine::body::BodyLimits;
+use engine::error::{ResponseError, truncate_input};
+use engine::memory::read_document;
 use engine::routing::Target;
 use engine::upstream::{Client, UpstreamResponse};
 use gateway_config::Dialect;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -28,8 +31,8 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const JSON: &str = "application/json";
 
 /// The provider's `(HTTP status, body)` for each request, keyed by its line number in the input file. Requests that the
-/// provider failed to process or skipped are absent.
-pub(super) type LineResponses = HashMap<u64, (StatusCode, Bytes)>;
+/// provider failed to process or skipped are absent. A body that did not fit in the memory budget is `None`.
+pub(super) type LineResponses = HashMap<u64, (StatusCode, Option<Bytes>)>;
 
 /// The status of a batch at the provider.
 pub(super) enum ProviderBatchStatus {
@@ -43,13 +46,18 @@ pub(super) enum ProviderBatchStatus {
 pub(super) struct BatchApiClient<'a> {
     client: &'a Client,
     target: &'a Target,
+    limits: &'a BodyLimits,
+    /// The ID of the batch's API key.
+    key_id: [u8; 16],
     /// The client's `anthropic-beta` header, which Anthropic's beta features require.
     beta: Option<&'a HeaderValue>,
 }
 
 impl<'a> BatchApiClient<'a> {
     pub(super) fn new(work: &'a BatchWork, target: &'a Target) -> Self {
-        Self { client: &work.shared.app.client, target, beta: work.headers.get("anthropic-beta") }
+        let app = &work.shared.app;
+        let beta = work.headers.get("anthropic-beta");
+        Self { client: &app.client, target, limits: &app.body_limits, key_id: work.batch.key_id, beta }
     }
 
     fn is_anthropic(&self) -> bool {
@@ -135,21 +143,29 @@ impl<'a> BatchApiClient<'a> {
         }
         let mut body = response.into_body();
         let mut line = Vec::new();
+        let line_bytes_max = self.client.response_bytes_max.min(self.limits.bytes_max);
+        let mut memory = self.limits.memory.for_response(self.key_id);
+        let mut add = |line: &[u8]| {
+            let Some((number, (status, body))) = parse_result_line(line) else { return };
+            responses.insert(number, (status, self.limits.memory.track_body(self.key_id, body).ok()));
+        };
         while let Some(frame) =
             timeout(TRANSFER_TIMEOUT, body.frame()).await.map_err(|_| "the download of the results timed out")?
         {
             let data =
                 frame.map_err(|_| "the download of the results was interrupted")?.into_data().unwrap_or_default();
             for part in data.split_inclusive(|byte| *byte == b'\n') {
-                if line.len() <= self.client.response_bytes_max {
+                if line.len() <= line_bytes_max {
+                    let reserved = memory.resize(line_bytes_max.min(line.len() + part.len()), None).await;
+                    reserved.map_err(|cause| format!("the result file {cause}"))?;
                     line.extend_from_slice(part);
                 }
                 if part.ends_with(b"\n") {
-                    responses.extend(parse_result_line(&std::mem::take(&mut line)));
+                    add(&std::mem::take(&mut line));
                 }
             }
         }
-        responses.extend(parse_result_line(&line));
+        add(&line);
         Ok(())
     }
 
@@ -173,8 +189,8 @@ impl<'a> BatchApiClient<'a> {
 
 async fn read_json(response: UpstreamResponse) -> Result<Value, String> {
     let status = response.status();
-    let body = timeout(TRANSFER_TIMEOUT, Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect()).await;
-    let body = body.ok().and_then(Result::ok).ok_or("the response was interrupted")?.to_bytes();
+    let body = timeout(TRANSFER_TIMEOUT, read_document(response.into_body(), RESPONSE_BYTES_MAX)).await;
+    let body = body.unwrap_or(Err(ResponseError::Interrupted)).map_err(|cause| format!("the response {cause}"))?;
     let value: Value = serde_json::from_slice(&body).unwrap_or_default();
     if status.is_success() {
         return Ok(value);
@@ -192,7 +208,7 @@ fn extract_id(value: &Value) -> Result<String, String> {
 
 /// Parses one line of a provider's batch result file into `(request's line number, (HTTP status, body))`. Returns
 /// `None` unless the request succeeded or was rejected as invalid.
-fn parse_result_line(line: &[u8]) -> Option<(u64, (StatusCode, Bytes))> {
+fn parse_result_line(line: &[u8]) -> Option<(u64, (StatusCode, Vec<u8>))> {
     #[derive(Deserialize)]
     struct Line<'a> {
         custom_id: String,
@@ -209,7 +225,7 @@ fn parse_result_line(line: &[u8]) -> Option<(u64, (StatusCode, Bytes))> {
     }
     let Line { custom_id, response } = serde_json::from_slice(line).ok()?;
     let is_invalid_request = |error: &RawValue| {
-        serde_json::from_str::<Value>(error.get()).is_ok_and(|value| value["error"]["type"] == "invalid_request_error")
+        json_limits::parse_tree(error.get()).is_some_and(|value| value["error"]["type"] == "invalid_request_error")
     };
     let (status, body) = match response {
         Reply { status_code: Some(status @ (200 | 400 | 413 | 422)), body: Some(body), .. } => (status, body),
@@ -217,7 +233,7 @@ fn parse_result_line(line: &[u8]) -> Option<(u64, (StatusCode, Bytes))> {
         Reply { status_code: None, error: Some(error), .. } if is_invalid_request(error) => (400, error),
         _ => return None,
     };
-    Some((custom_id.parse().ok()?, (StatusCode::from_u16(status).ok()?, Bytes::copy_from_slice(body.get().as_bytes()))))
+    Some((custom_id.parse().ok()?, (StatusCode::from_u16(status).ok()?, body.get().into())))
 }
 
 #[cfg(test)]

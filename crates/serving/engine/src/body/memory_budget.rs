@@ -1,7 +1,8 @@
 //! Limits the memory used by the bodies of queued and running requests, in total and per API key.
 //!
 //! A key can hold at most as much memory as remains free. A busy key therefore leaves memory for other keys, and a
-//! single key can use at most half.
+//! single key can use at most half. The responses to a key have a separate share under the same rule, so that its
+//! queued requests leave memory for the responses that it has already paid for.
 
 use crate::error::Error;
 use bytes::Bytes;
@@ -9,15 +10,15 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The size in bytes up to which a request body needs no memory reservation. Thousands of such small bodies use less
 /// memory than a few large ones, so they are served even when the memory budget is exhausted.
-pub(super) const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
+pub(crate) const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 
 /// By default, bodies can use `1 / MEMORY_DIVISOR` of the node's memory.
 ///
-/// The rest is needed because translating a request to another API format duplicates its bytes, and responses also use
-/// memory.
+/// The rest is needed for the overflow slot, for translations that exceed the budget, and for the node's other data.
 const MEMORY_DIVISOR: u64 = 4;
 
 /// The size in bytes up to which a WebSocket read buffer's memory reservation is released after each message. A larger
@@ -27,6 +28,13 @@ const UNCOUNTED_BUFFER_MAX: u64 = 1 << 20;
 /// The ID of an API key.
 type KeyId = [u8; 16];
 
+/// The holder of one share of the budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Share {
+    Requests(KeyId),
+    Responses(KeyId),
+}
+
 /// The length of the intervals over which the rate of freed memory is measured, in microseconds. The rate is used to
 /// estimate `Retry-After`.
 const MEASURE_INTERVAL_US: u64 = 5_000_000;
@@ -34,7 +42,7 @@ const MEASURE_INTERVAL_US: u64 = 5_000_000;
 /// The minimum and maximum `Retry-After` delay.
 const RETRY_AFTER_RANGE: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
 
-/// The memory budget for request bodies.
+/// The memory budget for requests and responses.
 #[derive(Clone, Debug)]
 pub struct BodyMemory(Arc<MemoryState>);
 
@@ -42,13 +50,22 @@ pub struct BodyMemory(Arc<MemoryState>);
 struct MemoryState {
     limit_bytes: u64,
     usage: Mutex<MemoryUse>,
+    /// The overflow slot, which lets one response at a time proceed outside the budget. Without it, responses that have
+    /// filled the budget with their first bytes would wait for each other forever.
+    overflow: Arc<Semaphore>,
 }
 
 #[derive(Debug, Default)]
 struct MemoryUse {
     total: u64,
-    by_key: HashMap<KeyId, u64>,
+    by_share: HashMap<Share, u64>,
     freed: FreedBytes,
+}
+
+impl MemoryState {
+    fn share_bytes_max(&self) -> usize {
+        usize::try_from(self.limit_bytes / 2).unwrap_or(usize::MAX)
+    }
 }
 
 /// The number of reserved bytes that were freed in the current and the previous measurement interval. It is used to
@@ -84,7 +101,7 @@ impl FreedBytes {
 #[derive(Debug)]
 pub struct MemoryReservation {
     budget: Arc<MemoryState>,
-    key: KeyId,
+    share: Share,
     bytes: u64,
 }
 
@@ -121,8 +138,7 @@ impl BufferReservation {
     pub fn reset_for_next_message(&mut self) {
         self.bytes = 0;
         if (1..=UNCOUNTED_BUFFER_MAX).contains(&self.reservation.bytes) {
-            self.reservation =
-                MemoryReservation { budget: self.reservation.budget.clone(), key: self.reservation.key, bytes: 0 };
+            self.reservation.shrink_to(0);
         }
     }
 }
@@ -130,7 +146,21 @@ impl BufferReservation {
 impl BodyMemory {
     /// Creates an empty memory reservation for a read buffer. The reservation counts toward the API key `key`.
     pub fn buffer_reservation(&self, key: KeyId) -> BufferReservation {
-        BufferReservation { reservation: MemoryReservation { budget: self.0.clone(), key, bytes: 0 }, bytes: 0 }
+        BufferReservation { reservation: self.empty_reservation(Share::Requests(key)), bytes: 0 }
+    }
+
+    /// Works like [`Self::buffer_reservation`], for a buffer that receives a provider's messages.
+    pub fn response_buffer_reservation(&self, key: KeyId) -> BufferReservation {
+        BufferReservation { reservation: self.response_reservation(key), bytes: 0 }
+    }
+
+    /// Creates an empty reservation for a response to the API key `key`.
+    pub(super) fn response_reservation(&self, key: KeyId) -> MemoryReservation {
+        self.empty_reservation(Share::Responses(key))
+    }
+
+    fn empty_reservation(&self, share: Share) -> MemoryReservation {
+        MemoryReservation { budget: self.0.clone(), share, bytes: 0 }
     }
 
     /// Creates a budget of `limit_mb` MiB. If `limit_mb` is 0, the budget is a fraction of the memory that the process
@@ -140,13 +170,14 @@ impl BodyMemory {
             0 => base::os::memory_limit_bytes().map_or(u64::MAX, |memory| memory / MEMORY_DIVISOR),
             limit_mb => limit_mb << 20,
         };
-        Self(Arc::new(MemoryState { limit_bytes: limit, usage: Mutex::default() }))
+        let overflow = Arc::new(Semaphore::new(1));
+        Self(Arc::new(MemoryState { limit_bytes: limit, usage: Mutex::default(), overflow }))
     }
 
     /// Returns the size in bytes of the largest body that can ever be reserved. This is half of the memory budget,
     /// which is the most that one API key can use.
     pub(crate) fn body_bytes_max(&self) -> usize {
-        usize::try_from(self.0.limit_bytes / 2).unwrap_or(usize::MAX)
+        self.0.share_bytes_max()
     }
 
     /// Returns the number of reserved bytes.
@@ -158,8 +189,8 @@ impl BodyMemory {
     ///
     /// # Errors
     /// Returns [`Error::NoMemory`] with a retry delay if there is not enough memory.
-    pub(super) fn acquire(&self, key: KeyId, bytes: usize) -> Result<MemoryReservation, Error> {
-        let mut reservation = MemoryReservation { budget: self.0.clone(), key, bytes: 0 };
+    pub(crate) fn acquire(&self, key: KeyId, bytes: usize) -> Result<MemoryReservation, Error> {
+        let mut reservation = self.empty_reservation(Share::Requests(key));
         reservation.grow(bytes)?;
         Ok(reservation)
     }
@@ -178,19 +209,20 @@ impl BodyMemory {
         self.acquire(key, bytes).map(Some)
     }
 
-    pub(super) fn check_fits(&self, needed: usize) -> Result<(), Error> {
+    pub(crate) fn check_fits(&self, needed: usize) -> Result<(), Error> {
         let limit = self.body_bytes_max();
         if needed > limit { Err(Error::NeedsTooMuchMemory { needed, limit }) } else { Ok(()) }
     }
 
     /// Reserves `bytes` for `key` even if that exceeds the memory budget, for memory that has to be used anyway. While
     /// the budget is exceeded, new reservations are rejected.
-    pub(super) fn reserve_over_budget(&self, key: KeyId, bytes: usize) -> MemoryReservation {
+    pub(crate) fn reserve_over_budget(&self, key: KeyId, bytes: usize) -> MemoryReservation {
         let bytes = bytes as u64;
         let mut usage = self.0.usage.lock();
         usage.total += bytes;
-        *usage.by_key.entry(key).or_default() += bytes;
-        MemoryReservation { budget: self.0.clone(), key, bytes }
+        let share = Share::Requests(key);
+        *usage.by_share.entry(share).or_default() += bytes;
+        MemoryReservation { budget: self.0.clone(), share, bytes }
     }
 
     /// Reserves memory for a body that was assembled from other bodies. The reservation lasts as long as any reference
@@ -211,11 +243,11 @@ impl MemoryReservation {
     ///
     /// # Errors
     /// Returns the same errors as [`BodyMemory::acquire`].
-    pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
+    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         let more = bytes as u64;
         let limit = self.budget.limit_bytes;
         let mut usage = self.budget.usage.lock();
-        let key_bytes = usage.by_key.get(&self.key).copied().unwrap_or(0).saturating_add(more);
+        let key_bytes = usage.by_share.get(&self.share).copied().unwrap_or(0).saturating_add(more);
         let all = usage.total.saturating_add(more);
         let is_key_limit = all <= limit;
         let missing = all.saturating_sub(limit).max(key_bytes.saturating_sub(limit.saturating_sub(all)));
@@ -224,8 +256,47 @@ impl MemoryReservation {
             return Err(Error::NoMemory { is_key_limit, retry_after });
         }
         (usage.total, self.bytes) = (all, self.bytes + more);
-        usage.by_key.insert(self.key, key_bytes);
+        usage.by_share.insert(self.share, key_bytes);
         Ok(())
+    }
+
+    /// Changes the reservation to `bytes`. Returns `false`, and changes nothing, if there is not enough memory.
+    pub(super) fn resize(&mut self, bytes: usize) -> bool {
+        self.shrink_to(bytes as u64);
+        let missing = bytes - self.bytes as usize;
+        missing == 0 || self.grow(missing).is_ok()
+    }
+
+    fn shrink_to(&mut self, bytes: u64) {
+        let freed = self.bytes.saturating_sub(bytes);
+        if freed == 0 {
+            return;
+        }
+        self.bytes = bytes;
+        let mut usage = self.budget.usage.lock();
+        usage.total -= freed;
+        if let Some(share_bytes) = usage.by_share.get_mut(&self.share) {
+            *share_bytes -= freed;
+            if *share_bytes == 0 {
+                usage.by_share.remove(&self.share);
+            }
+        }
+        usage.freed.add(freed, base::clock::boot_us());
+    }
+
+    /// Returns the size in bytes that this reservation can never exceed.
+    pub(super) fn bytes_max(&self) -> usize {
+        self.budget.share_bytes_max()
+    }
+
+    /// Returns an empty reservation in the same share of the budget.
+    pub(super) fn sibling(&self) -> Self {
+        Self { budget: self.budget.clone(), share: self.share, bytes: 0 }
+    }
+
+    /// Takes the budget's overflow slot, unless another response has it.
+    pub(super) fn try_overflow(&self) -> Option<OwnedSemaphorePermit> {
+        self.budget.overflow.clone().try_acquire_owned().ok()
     }
 
     /// Wraps `bytes` so that this reservation lasts as long as any reference to them.
@@ -236,24 +307,17 @@ impl MemoryReservation {
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        let mut usage = self.budget.usage.lock();
-        usage.total -= self.bytes;
-        if let Some(key_bytes) = usage.by_key.get_mut(&self.key) {
-            *key_bytes -= self.bytes;
-            if *key_bytes == 0 {
-                usage.by_key.remove(&self.key);
-            }
-        }
-        usage.freed.add(self.bytes, base::clock::boot_us());
+        self.shrink_to(0);
     }
 }
 
-struct OwnedBytes<T> {
-    bytes: T,
-    _reservation: MemoryReservation,
+/// Bytes that keep a reservation alive.
+pub(super) struct OwnedBytes<T, R> {
+    pub(super) bytes: T,
+    pub(super) _reservation: R,
 }
 
-impl<T: AsRef<[u8]>> AsRef<[u8]> for OwnedBytes<T> {
+impl<T: AsRef<[u8]>, R> AsRef<[u8]> for OwnedBytes<T, R> {
     fn as_ref(&self) -> &[u8] {
         self.bytes.as_ref()
     }
@@ -276,7 +340,7 @@ mod tests {
         assert!(matches!(room.acquire(other, MB), Err(Error::NoMemory { is_key_limit: true, .. })));
         assert!(matches!(room.acquire([3; 16], 3 * MB), Err(Error::NoMemory { is_key_limit: false, .. })));
         drop(held);
-        assert_eq!((room.reserved_bytes(), room.0.usage.lock().by_key.len()), (0, 0));
+        assert_eq!((room.reserved_bytes(), room.0.usage.lock().by_share.len()), (0, 0));
         assert!(room.acquire(one, room.body_bytes_max()).is_ok());
     }
 

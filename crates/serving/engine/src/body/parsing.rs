@@ -5,9 +5,9 @@
 //! because queued requests that fill the budget would otherwise block each other. The budget can therefore be exceeded
 //! by at most one translation per thread.
 
-use super::memory_budget::{BodyMemory, MemoryReservation, SMALL_BODY_BYTES_MAX};
 use crate::blocking_work::scan_off_reactor;
 use crate::error::Error;
+use crate::memory::{BodyMemory, MemoryReservation, SMALL_BODY_BYTES_MAX};
 use bytes::Bytes;
 use dialects::SegmentedBytes;
 use dialects::json_limits::{self, Input};

@@ -4,9 +4,9 @@
 //! encoded as the parts that the provider will receive. They are stored in an unnamed temporary file that disappears
 //! with the request.
 
-use super::memory_budget::MemoryReservation;
 use super::{BodyLimits, audio_duration, chunk_deadline, collect, reject_compressed};
 use crate::error::Error;
+use crate::memory::MemoryReservation;
 use crate::request_context::RequestContext;
 use crate::upstream::Files;
 use axum::body::Body;

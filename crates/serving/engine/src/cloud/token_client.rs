@@ -1,5 +1,7 @@
 //! The HTTP client for token services. Secrets that were sent to a service are redacted from its error messages.
 
+use crate::memory::read_document;
+use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Method, RequestBuilder};
@@ -53,38 +55,35 @@ pub(super) fn url_encode(fields: &[(&str, &str)]) -> String {
 
 /// Sends a request to the service named `service_name` and returns the response body. `secrets` are redacted from error
 /// responses.
+async fn fetch(service_name: &str, request: RequestBuilder, secrets: &[&str]) -> Result<Bytes, String> {
+    let network_error = |cause: reqwest::Error| match cause.is_timeout() {
+        true => format!("{service_name} timed out"),
+        false => format!("{service_name} is unreachable: {}", net::root_cause(&cause)),
+    };
+    let response = request.send().await.map_err(network_error)?;
+    let status = response.status();
+    let body = read_document(response, BYTES_MAX).await;
+    let body = body.map_err(|cause| format!("{service_name} returned a response that {cause}"))?;
+    if status.is_success() {
+        return Ok(body);
+    }
+    let message = error_message(&String::from_utf8_lossy(&body), secrets);
+    Err(format!("{service_name} returned HTTP status {}: {message}", status.as_u16()))
+}
+
+/// Sends a request with [`fetch`] and returns the response as text.
 pub(super) async fn fetch_text(
     service_name: &str,
     request: RequestBuilder,
     secrets: &[&str],
 ) -> Result<String, String> {
-    let network_error = |cause: reqwest::Error| match cause.is_timeout() {
-        true => format!("{service_name} timed out"),
-        false => format!("{service_name} is unreachable: {}", net::root_cause(&cause)),
-    };
-    let mut response = request.send().await.map_err(network_error)?;
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(network_error)? {
-        body.extend_from_slice(&chunk);
-        if body.len() > BYTES_MAX {
-            return Err(format!("{service_name} returned a response that is too large"));
-        }
-    }
-    let body = String::from_utf8_lossy(&body);
-    match response.status().is_success() {
-        true => Ok(body.trim().to_owned()),
-        false => Err(format!(
-            "{service_name} returned HTTP status {}: {}",
-            response.status().as_u16(),
-            error_message(&body, secrets)
-        )),
-    }
+    Ok(String::from_utf8_lossy(&fetch(service_name, request, secrets).await?).trim().to_owned())
 }
 
-/// Sends a request with [`fetch_text`] and parses the response as JSON. If the response is not valid JSON, the error
+/// Sends a request with [`fetch`] and parses the response as JSON. If the response is not valid JSON, the error
 /// omits the body because it might contain a token.
 pub(super) async fn fetch_json(service_name: &str, request: RequestBuilder, secrets: &[&str]) -> Result<Value, String> {
-    serde_json::from_str(&fetch_text(service_name, request, secrets).await?)
+    serde_json::from_slice(&fetch(service_name, request, secrets).await?)
         .map_err(|_| format!("{service_name} returned invalid JSON"))
 }
 

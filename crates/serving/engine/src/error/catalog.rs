@@ -257,6 +257,13 @@ pub const ERROR_CODES: &[ErrorCode] = &[
         action: "Retry with backoff. The failed request may have been charged.",
     },
     ErrorCode {
+        code: "response_too_large",
+        status: 502,
+        meaning: "The provider's response needs more memory than the gateway allows for one response.",
+        action: "Do not retry. Request a smaller response, or ask an administrator to raise `http.max_bodies_mb`. \
+                 The request was charged.",
+    },
+    ErrorCode {
         code: "untranslatable_response",
         status: 502,
         meaning: "The model's response contains a part that your API format cannot express, such as audio.",

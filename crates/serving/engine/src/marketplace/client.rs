@@ -1,5 +1,6 @@
 //! A client for the marketplace's JSON API.
 
+use crate::memory::read_document;
 use http::Method;
 use serde_json::Value;
 use std::time::Duration;
@@ -90,15 +91,10 @@ impl MarketplaceClient {
             request = request.json(body);
         }
         let unavailable = |error: reqwest::Error| MarketplaceError::Unavailable(net::root_cause(&error.without_url()));
-        let mut response = request.send().await.map_err(unavailable)?;
+        let response = request.send().await.map_err(unavailable)?;
         let status = response.status();
-        let mut read = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(unavailable)? {
-            read.extend_from_slice(&chunk);
-            if read.len() > RESPONSE_BYTES_MAX {
-                return Err(MarketplaceError::Unavailable("the response is too large".to_owned()));
-            }
-        }
+        let read = read_document(response, RESPONSE_BYTES_MAX).await;
+        let read = read.map_err(|cause| MarketplaceError::Unavailable(format!("the response {cause}")))?;
         let parsed: Value = serde_json::from_slice(&read).unwrap_or_default();
         let message = || {
             let message =

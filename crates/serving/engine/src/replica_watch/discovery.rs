@@ -1,5 +1,6 @@
 //! Discovers the addresses of a model's replicas from a static list, DNS, Kubernetes or a command.
 
+use crate::memory::read_document;
 use gateway_config::{ReplicaDiscovery, Replicas, replica_address};
 use ledger::state::REPLICAS_MAX;
 use reqwest::Url;
@@ -16,6 +17,8 @@ use tokio::io::AsyncReadExt;
 
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 const STDOUT_BYTES_MAX: u64 = 1 << 20;
+/// The maximum size of a response from the Kubernetes API.
+const OBJECT_BYTES_MAX: usize = 8 << 20;
 
 /// The messages with which the C libraries of Linux and macOS report that a name has no address.
 ///
@@ -113,7 +116,11 @@ impl ReplicaFinder {
             .map_err(|_| "cannot connect to the Kubernetes API; check `kubernetes_url` and `ca.crt`")?;
         self.kubernetes_client = Some(client);
         match response.status().as_u16() {
-            200 => response.json().await.map_err(|_| "the Kubernetes API did not return JSON".to_owned()),
+            200 => {
+                let body = read_document(response, OBJECT_BYTES_MAX).await;
+                let body = body.map_err(|cause| format!("the response of the Kubernetes API {cause}"))?;
+                serde_json::from_slice(&body).map_err(|_| "the Kubernetes API did not return JSON".to_owned())
+            }
             401 | 403 => {
                 Err(format!("the Kubernetes API denied access; allow the gateway's service account to {permission}"))
             }

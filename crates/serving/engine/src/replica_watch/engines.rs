@@ -1,11 +1,12 @@
 //! Queries an inference engine for its health, capacity and load. The type of engine is inferred from its responses.
 
 use super::gauges;
+use crate::memory::read_document;
 use crate::routing::Target;
 use crate::upstream::Client;
+use bytes::Bytes;
 use gateway_config::Replicas;
 use http::StatusCode;
-use http_body_util::{BodyExt, Limited};
 use ledger::entry::EngineMetrics;
 use reqwest::Url;
 use serde_json::Value;
@@ -53,7 +54,7 @@ impl Engine<'_> {
     pub(super) async fn fetch_capacity(&self) -> Result<EngineMetrics, EngineError> {
         for path in ["/props", "/server_info", "/get_server_info", "/info", "/api/version"] {
             let (status, text) = self.get(path).await?;
-            let parsed = serde_json::from_str(&text).ok().filter(|_| status.is_success());
+            let parsed = serde_json::from_slice(&text).ok().filter(|_| status.is_success());
             if let Some(size) = parsed.and_then(|parsed| parse_capacity(path, &parsed)) {
                 return Ok(size);
             }
@@ -72,7 +73,8 @@ impl Engine<'_> {
         if status == StatusCode::SERVICE_UNAVAILABLE {
             return Err(EngineError::Status("/metrics", status.as_u16()));
         }
-        let reported = if status.is_success() { gauges::parse_metrics(&text, size) } else { size };
+        let reported =
+            if status.is_success() { gauges::parse_metrics(&String::from_utf8_lossy(&text), size) } else { size };
         let chosen = |number: u32| (number > 0).then_some(number);
         Ok(EngineMetrics {
             slots: chosen(config.slots).or(reported.slots),
@@ -82,7 +84,7 @@ impl Engine<'_> {
     }
 
     /// Sends a GET request for `path`, relative to the base URL without its `/v1` suffix.
-    async fn get(&self, path: &str) -> Result<(StatusCode, String), EngineError> {
+    async fn get(&self, path: &str) -> Result<(StatusCode, Bytes), EngineError> {
         let mut url = self.base.clone();
         let root = self.base.path().trim_end_matches('/');
         url.set_path(&format!("{}{path}", root.strip_suffix("/v1").unwrap_or(root)));
@@ -91,9 +93,7 @@ impl Engine<'_> {
         let exchange = async {
             let (head, body) =
                 self.client.send_side_request(request).await.map_err(|_| EngineError::Unreachable)?.into_parts();
-            let body =
-                Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-            Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
+            Ok((head.status, read_document(body, RESPONSE_BYTES_MAX).await.unwrap_or_default()))
         };
         tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or(Err(EngineError::Timeout))
     }

@@ -22,6 +22,7 @@ pub fn error_outcome(error: &Error) -> Outcome {
         | Error::UpstreamClosed
         | Error::UpstreamInterrupted
         | Error::UpstreamBroken(_)
+        | Error::ResponseMemory(_)
         | Error::UntranslatableResponse(_) => Outcome::UpstreamError,
         _ => Outcome::Rejected,
     }

@@ -27,6 +27,9 @@ use store::usage::RequestId;
 /// text is sent at the next sentence boundary, or unconditionally at twice this size.
 pub(crate) const SEGMENT_BYTES: usize = 400;
 
+/// The size in bytes at which held events are checked and forwarded, however little text they contain.
+const HELD_BYTES_MAX: usize = 1 << 20;
+
 /// A response body that passes a stream through external guardrails.
 pub struct ExternalFilterStream {
     /// The underlying stream, or `None` once it has ended.
@@ -109,7 +112,8 @@ impl ExternalFilterStream {
             let ends = |text: &String| text.trim_end_matches(' ').ends_with(['.', '!', '?', '\n', '。']);
             self.texts.values().all(ends)
         };
-        is_over || bytes >= 2 * SEGMENT_BYTES || bytes >= SEGMENT_BYTES && is_sentence()
+        let is_full = bytes >= 2 * SEGMENT_BYTES || self.events.len() >= HELD_BYTES_MAX;
+        is_over || is_full || bytes >= SEGMENT_BYTES && is_sentence()
     }
 
     fn start_check(&mut self) {

@@ -6,16 +6,17 @@ use super::exchange::Checkout;
 use super::{Client, UpstreamResponse, event_stream};
 use crate::blocking_work::off_reactor;
 use crate::error::Error;
+use crate::memory::ResponseMemory;
 use crate::send_gate::SendGate;
 use bytes::Bytes;
 use dialects::converse::{EMBED_OPERATION, OPERATION, STREAM_OPERATION};
 use dialects::embed::ResponseCollector;
+use dialects::json_limits::Input;
 use dialects::{Family, SegmentedBytes};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use http::header::CONTENT_LENGTH;
 use http::{Response, StatusCode};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
 use tokio::time::Instant;
 
 /// The maximum number of concurrent upstream requests for one embeddings request.
@@ -116,12 +117,9 @@ impl Client {
     async fn buffer(&self, response: UpstreamResponse, deadline: Instant) -> Result<Response<Bytes>, Error> {
         let (head, body) = response.into_parts();
         let until = deadline.min(Instant::now() + self.first_byte_max);
-        match tokio::time::timeout_at(until, Limited::new(body, self.response_bytes_max).collect()).await {
-            Ok(Ok(body)) => Ok(Response::from_parts(head, body.to_bytes())),
-            Ok(Err(cause)) if cause.is::<LengthLimitError>() => Err(Error::UpstreamBroken("is too large")),
-            Ok(Err(_)) => Err(Error::UpstreamInterrupted),
-            Err(_) => Err(Error::UpstreamTimeout),
-        }
+        let reading = ResponseMemory::for_gateway().read(body, self.response_bytes_max, Input::Response);
+        let body = tokio::time::timeout_at(until, reading).await.map_err(|_| Error::UpstreamTimeout)??;
+        Ok(Response::from_parts(head, body))
     }
 }
 

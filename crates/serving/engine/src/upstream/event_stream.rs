@@ -4,6 +4,7 @@
 //! Smithy, "Amazon Event Stream Specification".
 
 use super::UpstreamResponse;
+use crate::memory::ResponseMemory;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes, BytesMut};
@@ -22,6 +23,8 @@ const PRELUDE_BYTES: usize = 12;
 const CHECKSUM_BYTES: usize = 4;
 /// The maximum size in bytes of one message, according to the AWS event stream specification.
 const BYTES_MAX: usize = 25 << 20;
+/// The number of copies of a message while it is converted: the buffer, the decoded payload and the event.
+const MESSAGE_COPIES: usize = 3;
 
 /// An error for a stream that violates the AWS event stream specification.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,22 +58,21 @@ pub(super) fn as_sse(mut response: UpstreamResponse, is_converse: bool) -> Upstr
     set_sse_headers(response.headers_mut());
     let to_event = if is_converse { to_converse_event } else { to_sse_event };
     response.map(|body| {
-        let events =
-            stream::try_unfold((body.into_data_stream(), BytesMut::new()), move |(mut body, mut buffer)| async move {
-                loop {
-                    if let Some(message) = take_message(&mut buffer).map_err(io::Error::other)? {
-                        return Ok(Some((
-                            to_event(&message).ok_or_else(|| io::Error::other(MalformedStream))?,
-                            (body, buffer),
-                        )));
-                    }
-                    match body.next().await {
-                        Some(chunk) => buffer.extend_from_slice(&chunk.map_err(io::Error::other)?),
-                        None if buffer.is_empty() => return Ok(None),
-                        None => return Err(io::Error::other(MalformedStream)),
-                    }
+        let reading = (body.into_data_stream(), BytesMut::new(), ResponseMemory::for_gateway());
+        let events = stream::try_unfold(reading, move |(mut body, mut buffer, mut memory)| async move {
+            loop {
+                memory.resize(MESSAGE_COPIES * buffer.len(), None).await.map_err(io::Error::other)?;
+                if let Some(message) = take_message(&mut buffer).map_err(io::Error::other)? {
+                    let event = to_event(&message).ok_or_else(|| io::Error::other(MalformedStream))?;
+                    return Ok(Some((event, (body, buffer, memory))));
                 }
-            });
+                match body.next().await {
+                    Some(chunk) => buffer.extend_from_slice(&chunk.map_err(io::Error::other)?),
+                    None if buffer.is_empty() => return Ok(None),
+                    None => return Err(io::Error::other(MalformedStream)),
+                }
+            }
+        });
         reqwest::Body::wrap_stream(events)
     })
 }

@@ -3,6 +3,11 @@
 
 use super::proxy::ProxyRules;
 use crate::cloud::TokenClient;
+use crate::memory::{BodyMemory, ResponseMemory};
+use bytes::Bytes;
+use dialects::json_limits::Input;
+use futures_util::future::BoxFuture;
+use mcp_client::{Cause, MessageMemory};
 use rustls::ClientConfig;
 use std::time::Duration;
 
@@ -37,11 +42,27 @@ pub(super) fn mcp_client(
     config: &gateway_config::Upstream,
     tls: ClientConfig,
     proxies: ProxyRules,
+    budget: BodyMemory,
 ) -> Result<mcp_client::Client, String> {
     let message_bytes_max = config.max_response_bytes;
     let config = config.clone();
-    mcp_client::Client::new(move || builder(&config, tls.clone(), &proxies), message_bytes_max)
+    let new_memory = move |key| Box::new(budget.for_response(key)) as Box<dyn MessageMemory>;
+    mcp_client::Client::new(move || builder(&config, tls.clone(), &proxies), message_bytes_max, new_memory)
         .map_err(|cause| cause.to_string())
+}
+
+impl MessageMemory for ResponseMemory {
+    fn reserve_buffer(&mut self, bytes: usize) -> BoxFuture<'_, Result<(), Cause>> {
+        Box::pin(async move { self.resize(bytes, None).await.map_err(|cause| Cause::Unprocessed(cause.to_string())) })
+    }
+
+    fn reserve_message<'a>(&'a mut self, message: &'a Bytes) -> BoxFuture<'a, Result<(), Cause>> {
+        Box::pin(async move {
+            self.reserve_for_parsing(Input::Response, message, None)
+                .await
+                .map_err(|cause| Cause::Unprocessed(cause.to_string()))
+        })
+    }
 }
 
 fn builder(config: &gateway_config::Upstream, mut tls: ClientConfig, proxies: &ProxyRules) -> reqwest::ClientBuilder {

@@ -16,17 +16,16 @@ pub use verdicts::CheckStatus;
 
 use super::cloud_request::{CloudRequest, normalize_response};
 use super::{Client, UpstreamResponse, add_required_headers, join_url, loopback, secret_masking};
+use crate::memory::read_document;
 use crate::routing::credential::Credential;
 use crate::routing::{Target, TargetLocation};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use dialects::chat::{Block, Event, PromptCaching, RequestChanges};
 use dialects::cloud::ClaudeHeaders;
 use dialects::{Reader, Rewrites, Route, Wire};
-use futures_util::StreamExt;
 use gateway_config::redact::SentSecrets;
 use http::Method;
 use http::header::{CONTENT_TYPE, HeaderValue};
-use http_body_util::BodyExt;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -265,15 +264,7 @@ impl Client {
 }
 
 async fn read_body(response: UpstreamResponse) -> Result<Bytes, String> {
-    let mut body = response.into_body().into_data_stream();
-    let mut whole = BytesMut::new();
-    while let Some(chunk) = body.next().await {
-        whole.extend_from_slice(&chunk.map_err(|_| "the provider's response was interrupted".to_owned())?);
-        if whole.len() > BYTES_MAX {
-            return Err("the response is too large".to_owned());
-        }
-    }
-    Ok(whole.freeze())
+    read_document(response.into_body(), BYTES_MAX).await.map_err(|cause| format!("the provider's response {cause}"))
 }
 
 /// Checks that the response body `whole` contains what the test named `call` requested, e.g. a tool call. Returns a

@@ -4,10 +4,11 @@
 //! `databricks-sdk` packages.
 
 use super::{Client, add_required_headers, join_url};
+use crate::error::ResponseError;
+use crate::memory::read_document;
 use crate::routing::Target;
-use futures_util::StreamExt;
+use bytes::Bytes;
 use http::Method;
-use http_body_util::BodyExt;
 use reqwest::Url;
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -41,6 +42,9 @@ pub enum DiscoveryError {
     /// The list exceeds the limit on its size or on its number of pages.
     #[error("the list is larger than {} MiB, or has more than {PAGES_MAX} pages", BYTES_MAX >> 20)]
     TooLarge,
+    /// The list has too many values, or does not fit in the memory budget.
+    #[error("the list {0}")]
+    Unprocessed(ResponseError),
     /// The response has an unknown format.
     #[error("the response is not a list of models. Check the base URL and the API format")]
     NotAList,
@@ -116,7 +120,7 @@ impl Client {
         tokio::time::timeout(TIMEOUT, all_pages).await.unwrap_or(Err(DiscoveryError::Timeout))
     }
 
-    async fn fetch_model_page(&self, target: &Target, url: Url, bytes_max: usize) -> Result<Vec<u8>, DiscoveryError> {
+    async fn fetch_model_page(&self, target: &Target, url: Url, bytes_max: usize) -> Result<Bytes, DiscoveryError> {
         let mut request = reqwest::Request::new(Method::GET, url);
         target.add_key_header(request.headers_mut());
         add_required_headers(target.dialect, request.headers_mut());
@@ -128,15 +132,11 @@ impl Client {
             }
             status => return Err(DiscoveryError::Status(status)),
         }
-        let mut chunks = response.into_body().into_data_stream();
-        let mut body = Vec::new();
-        while let Some(chunk) = chunks.next().await {
-            body.extend_from_slice(&chunk.map_err(|_| DiscoveryError::Unreachable)?);
-            if body.len() > bytes_max {
-                return Err(DiscoveryError::TooLarge);
-            }
-        }
-        Ok(body)
+        read_document(response.into_body(), bytes_max).await.map_err(|cause| match cause {
+            ResponseError::Interrupted => DiscoveryError::Unreachable,
+            ResponseError::TooLarge => DiscoveryError::TooLarge,
+            cause => DiscoveryError::Unprocessed(cause),
+        })
     }
 }
 

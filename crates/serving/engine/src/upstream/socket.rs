@@ -4,6 +4,7 @@
 use super::cloud_request::CloudRequest;
 use super::{Client, UpstreamResponse, error_normalization, join_url, record_rate_limits, secret_masking};
 use crate::error::Error;
+use crate::memory::{BufferReservation, MeteredConnection};
 use crate::routing::{CallFailure, Cause, Target, TargetLocation};
 use crate::send_gate::SendGate;
 use http::header::{CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
@@ -18,7 +19,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 /// A WebSocket to a provider.
-pub type ProviderSocket = WebSocketStream<reqwest::Upgraded>;
+pub type ProviderSocket = WebSocketStream<MeteredConnection<reqwest::Upgraded>>;
 
 /// A response extension that carries the WebSocket that the response opened.
 #[derive(Clone)]
@@ -46,6 +47,7 @@ impl Client {
         headers: HeaderMap,
         gate: SendGate,
         deadline: Instant,
+        memory: BufferReservation,
     ) -> Result<UpstreamResponse, Error> {
         let (url, mut headers, secret) = self.prepare_handshake(target, path, headers).await?;
         if !gate.try_start() {
@@ -68,7 +70,7 @@ impl Client {
         let accepted = handshake_response.headers().get(SEC_WEBSOCKET_ACCEPT);
         let is_accepted = accepted.is_some_and(|accepted| *accepted == derive_accept_key(key.as_bytes()));
         let response = match handshake_response.status() {
-            StatusCode::SWITCHING_PROTOCOLS if is_accepted => self.finish_upgrade(handshake_response).await?,
+            StatusCode::SWITCHING_PROTOCOLS if is_accepted => self.finish_upgrade(handshake_response, memory).await?,
             status if status.is_client_error() || status.is_server_error() => {
                 let mut response =
                     error_normalization::normalize(handshake_response.into(), target.dialect.family()).await;
@@ -103,7 +105,11 @@ impl Client {
         Ok((join_url(base, path), headers, credential.map(|credential| credential.key().to_vec()).unwrap_or_default()))
     }
 
-    async fn finish_upgrade(&self, handshake_response: reqwest::Response) -> Result<UpstreamResponse, Error> {
+    async fn finish_upgrade(
+        &self,
+        handshake_response: reqwest::Response,
+        memory: BufferReservation,
+    ) -> Result<UpstreamResponse, Error> {
         let mut response = Response::new(reqwest::Body::default());
         *response.headers_mut() = handshake_response.headers().clone();
         let stream = handshake_response.upgrade().await.map_err(|_| Error::UpstreamUnreachable)?;
@@ -112,7 +118,8 @@ impl Client {
             .read_buffer_size(16 << 10)
             .max_message_size(message_bytes_max)
             .max_frame_size(message_bytes_max);
-        let socket = WebSocketStream::from_raw_socket(stream, Role::Client, Some(config)).await;
+        let socket =
+            WebSocketStream::from_raw_socket(MeteredConnection::new(stream, memory), Role::Client, Some(config)).await;
         response.extensions_mut().insert(OpenedSocket(Arc::new(Mutex::new(Some(socket)))));
         Ok(response)
     }

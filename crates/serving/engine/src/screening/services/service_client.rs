@@ -2,11 +2,11 @@
 
 use super::{Failure, Filter, prompt_shields};
 use crate::cloud::{CloudIdentity, SignableRequest, body_hash};
+use crate::memory::read_document;
 use crate::upstream::Client;
 use bytes::Bytes;
 use firewall::rules::Service;
 use http::HeaderMap;
-use http_body_util::{BodyExt, Limited};
 use reqwest::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use reqwest::{Method, Url};
 use serde::Serialize;
@@ -72,12 +72,10 @@ impl<'a> ServiceClient<'a> {
         if !response.status().is_success() {
             return Err(Failure::Status(response.status().as_u16()));
         }
-        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-        let body =
-            body.map_err(|_| failed("the service's response was interrupted or is larger than 8 MB".to_owned()))?;
+        let body = read_document(response.into_body(), RESPONSE_BYTES_MAX).await;
+        let body = body.map_err(|cause| failed(format!("the service's response {cause}")))?;
         // The serde error is discarded, because it can quote part of the response.
-        serde_json::from_slice(&body.to_bytes())
-            .map_err(|_| failed("the service's response has an unexpected format".to_owned()))
+        serde_json::from_slice(&body).map_err(|_| failed("the service's response has an unexpected format".to_owned()))
     }
 
     async fn headers(self, url: &Url, body: &[u8]) -> Result<HeaderMap, Failure> {

@@ -91,7 +91,13 @@ impl Gateway {
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("id.db").display())).await.unwrap();
         let (_, key) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
         let services = Services::new(
-            Client::new(&gateway_config::Upstream::default(), Vec::new(), jobs::Jobs::default()).unwrap(),
+            Client::new(
+                &gateway_config::Upstream::default(),
+                Vec::new(),
+                jobs::Jobs::default(),
+                crate::memory::BodyMemory::new(0),
+            )
+            .unwrap(),
             CloudVariables::from_env(&variables),
         );
         Self { services, caller: identity.lookup(key.expose()).await.unwrap() }

@@ -1,23 +1,32 @@
-//! The connection beneath a client's WebSocket. It counts the bytes of each incoming message against the API key's
-//! memory budget.
+//! The connection beneath a WebSocket to a client or a provider. It counts the bytes of each incoming message against
+//! the API key's memory budget.
 
-use engine::body::BufferReservation;
-use engine::error::Error;
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
+use super::BufferReservation;
+use crate::error::Error;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-pub(super) struct MeteredConnection {
-    pub(super) io: TokioIo<Upgraded>,
-    pub(super) memory: BufferReservation,
+/// A connection whose incoming bytes count against the memory budget.
+#[derive(Debug)]
+pub struct MeteredConnection<T> {
+    /// The underlying connection, whose bytes are not counted.
+    pub io: T,
+    /// The reservation for the socket's read buffer.
+    pub memory: BufferReservation,
     /// The error to report to the client if reading stopped because the memory budget was exhausted. Otherwise `None`.
-    pub(super) rejection: Option<Error>,
+    pub rejection: Option<Error>,
 }
 
-impl AsyncRead for MeteredConnection {
+impl<T> MeteredConnection<T> {
+    /// Wraps the connection `io`.
+    pub fn new(io: T, memory: BufferReservation) -> Self {
+        Self { io, memory, rejection: None }
+    }
+}
+
+impl<T: AsyncRead + Unpin> AsyncRead for MeteredConnection<T> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, into))?;
@@ -26,7 +35,7 @@ impl AsyncRead for MeteredConnection {
     }
 }
 
-impl AsyncWrite for MeteredConnection {
+impl<T: AsyncWrite + Unpin> AsyncWrite for MeteredConnection<T> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.io).poll_write(cx, bytes)
     }
