@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds converse conformance mcp-conformance frameworks kinds names models-check replicas qualify upgrade-check soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-compare bench-disk bench-mcp bench-rivals bench-company bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring backup-alerts tracing manifests ci clean console-check console-short
+.PHONY: help dev gfr db-migrate start d-start check cluster build repo-check test bt doc-tests proto proto-check books distance access prices litellm list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds converse conformance mcp-conformance frameworks kinds names models-check replicas qualify upgrade-check soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-compare bench-disk bench-mcp bench-rivals bench-company bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth growth-short admin-golden admin-client monitoring backup-alerts tracing manifests ci clean console-check console-short
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -53,7 +53,11 @@ cluster: ## Run a three-node cluster on loopback
 build: ## Build all binaries with optimizations
 	$(CARGO) build --workspace --release
 
+repo-check: ## Check the layers, conventions and links, without building the gateway
+	$(CARGO) test --quiet -p tokligence-repository-checks
+
 test: services ## Install missing services, then run all tests
+	@$(MAKE) --no-print-directory repo-check
 	@mkdir -p data && : >$(RERUN_LOG)
 	@CARGO="$(CARGO)" RERUN_LOG=$(RERUN_LOG) sh tests/run.sh
 	@$(MAKE) --no-print-directory admin-golden growth-short

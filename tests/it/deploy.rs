@@ -5,7 +5,6 @@
 
 use crate::command::GATEWAY;
 use crate::rig::GATEWAYD;
-use crate::tidy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -50,7 +49,7 @@ fn every_alert_links_to_a_help_section() {
 
 #[test]
 fn the_dashboard_and_alerts_query_only_existing_metrics() {
-    let sources: String = tidy::files(&[".rs"])
+    let sources: String = repository::files(&[".rs"])
         .into_iter()
         .filter(|(path, _)| {
             ["crates/serving/engine/src/", "raft/src/", "crates/platform/store/src/"]

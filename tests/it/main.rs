@@ -1,5 +1,4 @@
-//! The single integration test binary. It checks the repository's own rules and runs scenarios against the real
-//! programs over HTTP.
+//! The single integration test binary. It runs scenarios against the real programs over HTTP.
 
 #![expect(clippy::unwrap_used, reason = "tests panic on unexpected errors")]
 
@@ -7,7 +6,6 @@ mod access;
 mod accounts;
 mod alert_rules;
 mod alerts;
-mod async_rules;
 mod azure_clients;
 mod background_jobs;
 mod backups;
@@ -39,7 +37,6 @@ mod console_pages;
 mod console_shell;
 mod console_spend;
 mod containers;
-mod conventions;
 mod crash;
 mod decisions;
 mod degraded;
@@ -77,7 +74,6 @@ mod import_merge;
 mod init_and_top;
 mod input;
 mod input_limits;
-mod invariants;
 mod large_requests;
 mod limits;
 mod linearizable_limits;
@@ -99,11 +95,9 @@ mod model_limits;
 mod model_policy;
 mod model_quotas;
 mod models;
-mod module_cycles;
 mod outcomes;
 mod overload;
 mod peers;
-mod portability;
 mod presets;
 mod price_corrections;
 mod prices;
@@ -156,7 +150,6 @@ mod suppliers;
 mod target_keys;
 mod telemetry;
 mod tenants;
-mod tidy;
 mod time_rules;
 mod tool_loops;
 mod trace_replay;

@@ -202,3 +202,11 @@ async fn outbound_features_run_on_a_machine_without_ca_certificates() {
     let listed = { listed }.envs(none).output().await.unwrap();
     assert_eq!(listed.status.code(), Some(0), "{}", crate::command::output_text(&listed));
 }
+
+#[test]
+fn release_builds_contain_no_fault_injection() {
+    let mark = concat!("GATEWAYD_", "SABOTAGE");
+    let program = std::fs::read(crate::rig::GATEWAYD).unwrap();
+    assert!(program.windows(9).any(|bytes| bytes == b"gatewayd:"), "the program does not hold what it prints");
+    assert!(!program.windows(mark.len()).any(|bytes| bytes == mark.as_bytes()), "this is a test build");
+}

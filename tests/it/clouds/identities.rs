@@ -276,7 +276,7 @@ async fn a_request_to_any_other_address_is_detected() {
 
     // Requests without TLS bypass the proxy. Such addresses must all be in one file, whose test overrides each address.
     let names = |text: &str| ["//169.254.", "\"169.254.169", "google.internal"].iter().any(|part| text.contains(part));
-    let sources = crate::tidy::files(&[".rs"]).into_iter().filter(|(path, _)| {
+    let sources = repository::files(&[".rs"]).into_iter().filter(|(path, _)| {
         ["crates/serving/engine/src/cloud", "crates/platform/config/src"].iter().any(|prefix| path.starts_with(prefix))
     });
     assert_eq!(

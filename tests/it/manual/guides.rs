@@ -1,9 +1,9 @@
 //! Runs the `sh` code blocks of the main guides against a dev node. Blocks that cannot run here are marked `bash`.
 
-use super::{parse, root};
 use crate::command::{GATEWAY, output_text};
 use crate::rig::{GATEWAYD, TEST_TIMEOUT};
-use pulldown_cmark::{CodeBlockKind, Event, Tag, TagEnd};
+use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag, TagEnd};
+use repository::{assert_none, root};
 use std::path::Path;
 use std::process::Stdio;
 use support::mcp::{Generation, McpServer, tool};
@@ -45,7 +45,7 @@ const MCP_GUIDES: [(&str, &str); 3] = [
 fn shell_blocks(page: &str) -> String {
     let mut script = String::new();
     let mut is_shell = false;
-    for event in parse(page) {
+    for event in Parser::new(page) {
         match event {
             Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(language))) => is_shell = &*language == "sh",
             Event::End(TagEnd::CodeBlock) => is_shell = false,
@@ -89,7 +89,7 @@ async fn the_commands_in_the_guides_succeed() {
     for guide in GUIDES {
         problems.extend(run_guide(guide, "", &[]).await.err());
     }
-    super::assert_none(&problems);
+    assert_none(&problems);
 }
 
 #[tokio::test]
@@ -105,7 +105,7 @@ async fn the_commands_in_the_mcp_guides_succeed() {
     for (guide, setup) in MCP_GUIDES {
         problems.extend(run_guide(guide, setup, &addresses).await.err());
     }
-    super::assert_none(&problems);
+    assert_none(&problems);
     // A rejected tool call also has the status 200, so check that the call in the first guide arrived.
     assert_eq!(server.calls().len(), 1);
 }

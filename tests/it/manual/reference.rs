@@ -1,9 +1,8 @@
 //! Generates the reference pages for the configuration and the metrics. `make docs-reference` rewrites them.
 
-use super::{assert_none, root};
 use crate::rig::{app, sized_body, wait_until};
-use crate::tidy::{files, is_test};
 use regex::Regex;
+use repository::{assert_none, files, is_test, root};
 use reqwest::Method;
 use std::collections::BTreeMap;
 use std::fmt::Write;

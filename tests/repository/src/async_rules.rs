@@ -4,7 +4,7 @@
 
 mod exceptions;
 
-use crate::tidy::{files, is_test};
+use crate::{files, is_test};
 use exceptions::{BLOCKING, DETACHED};
 use std::collections::{BTreeMap, BTreeSet};
 

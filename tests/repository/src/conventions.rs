@@ -1,6 +1,6 @@
 //! Checks the conventions in `CONTRIBUTING.md` that keep the code readable: layout, function length, bindings and names.
 
-use crate::tidy::{files, is_test};
+use crate::{files, is_test};
 use regex::Regex;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

@@ -1,7 +1,7 @@
 //! Checks the invariants listed in `docs/architecture.md`, allowing for the exceptions documented there.
 
 use crate::module_cycles::uses_of;
-use crate::tidy::{files, is_test};
+use crate::{files, is_test};
 use std::collections::BTreeSet;
 
 /// Returns the files under `folders` that have a line matching `is_match`, ignoring tests and comments.

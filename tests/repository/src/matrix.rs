@@ -1,6 +1,6 @@
 //! Checks the feature matrix in `tests/matrix`: every cell has tests or a reason, and every feature has a file.
 
-use crate::tidy::files;
+use crate::files;
 use std::collections::{BTreeMap, BTreeSet};
 use toml::{Table, Value};
 

@@ -1,7 +1,7 @@
 //! Checks that the modules of a crate have no dependency cycles. Each module is layered above the modules that it uses,
 //! so that it can be read and changed independently.
 
-use crate::tidy::{files, is_test};
+use crate::{files, is_test};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) type Dependencies = BTreeMap<String, BTreeSet<String>>;

@@ -1,6 +1,6 @@
 //! Checks the repository rules that keep the programs working on macOS, and that a Linux build does not enforce.
 
-use crate::tidy::{files, is_test};
+use crate::{files, is_test};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

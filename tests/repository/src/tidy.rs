@@ -1,15 +1,15 @@
 //! Checks the repository rules that the compiler does not: layering, file sizes, module docs, clocks and paths.
 
+use crate::{assert_none, files, is_test, root};
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// The maximum number of lines in a file, excluding its inline tests. A longer file must be split.
 const LINES_MAX: usize = 600;
 
 /// The workspace crates that each crate may depend on.
-const LAYERS: [(&str, &[&str]); 31] = [
+const LAYERS: [(&str, &[&str]); 32] = [
     ("build_commit", &[]),
     ("base", &[]),
     ("jobs", &["base"]),
@@ -97,6 +97,7 @@ const LAYERS: [(&str, &[&str]); 31] = [
     ),
     ("marketplace", &["gateway_config", "base", "jobs", "net", "store", "market_protocol"]),
     ("support", &[]),
+    ("repository", &[]),
     ("jepsen", &[]),
 ];
 
@@ -124,37 +125,6 @@ const GENERATED: &str = "proto/src/messages/";
 
 /// The only dependencies that the ledger may have. This list proves that the ledger is pure.
 const LEDGER_DEPENDENCIES: [&str; 2] = ["serde", "thiserror"];
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
-}
-
-/// Returns the root-relative path and the text of every repository file whose name has one of the `endings`.
-pub(crate) fn files(endings: &[&str]) -> Vec<(String, String)> {
-    let mut found = Vec::new();
-    let mut folders = vec![root()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            let name = path.file_name().unwrap().to_string_lossy().into_owned();
-            if path.is_dir() {
-                if !["target", "data", "bench-results", ".git"].contains(&name.as_str()) {
-                    folders.push(path);
-                }
-            } else if endings.iter().any(|ending| name.ends_with(ending)) {
-                let from_root = path.strip_prefix(root()).unwrap().to_string_lossy().into_owned();
-                found.push((from_root, fs::read_to_string(&path).unwrap()));
-            }
-        }
-    }
-    found.sort();
-    assert!(found.len() > 3, "the repository was not found");
-    found
-}
-
-fn check(problems: &[String]) {
-    assert!(problems.is_empty(), "\n{}\n", problems.join("\n"));
-}
 
 fn manifest(folder: &str) -> Table {
     fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap().parse().unwrap()
@@ -195,7 +165,7 @@ fn a_crate_depends_only_on_lower_layers() {
             }
         }
     }
-    check(&problems);
+    assert_none(&problems);
 }
 
 #[test]
@@ -215,7 +185,7 @@ fn external_dependencies_stay_in_their_designated_crates() {
     if ledger.iter().any(|dependency| !LEDGER_DEPENDENCIES.contains(&dependency.as_str())) {
         problems.push(format!("the ledger is pure and uses {LEDGER_DEPENDENCIES:?} only, not {ledger:?}"));
     }
-    check(&problems);
+    assert_none(&problems);
 }
 
 #[test]
@@ -231,11 +201,7 @@ fn no_file_is_too_long() {
             problems.push(format!("{path} has {lines} lines, split it below {LINES_MAX}"));
         }
     }
-    check(&problems);
-}
-
-pub(crate) fn is_test(path: &str) -> bool {
-    path.contains("/tests/") || path.starts_with("tests/") || path.ends_with("tests.rs")
+    assert_none(&problems);
 }
 
 #[test]
@@ -243,7 +209,7 @@ fn every_file_has_a_module_doc() {
     let silent = files(&[".rs"]).into_iter().filter(|(_, text)| !text.starts_with("//! "));
     let problems: Vec<_> =
         silent.map(|(path, _)| format!("{path} must start with a `//! ` comment that states its job")).collect();
-    check(&problems);
+    assert_none(&problems);
 }
 
 #[test]
@@ -266,41 +232,38 @@ fn clocks_are_read_in_one_place() {
             }
         }
     }
-    check(&problems);
+    assert_none(&problems);
 }
 
+/// A default feature could put the injected faults into a release.
 #[test]
-fn release_builds_contain_no_fault_injection() {
-    let mark = concat!("GATEWAYD_", "SABOTAGE");
-    let program = fs::read(crate::rig::GATEWAYD).unwrap();
-    assert!(program.windows(9).any(|bytes| bytes == b"gatewayd:"), "the program does not hold what it prints");
-    assert!(!program.windows(mark.len()).any(|bytes| bytes == mark.as_bytes()), "this is a test build");
+fn no_crate_has_default_features() {
     let by_default = LAYERS.iter().filter(|(folder, _)| {
         let features = crate_manifest(folder).get("features").and_then(Value::as_table).cloned().unwrap_or_default();
         features.contains_key("default")
     });
-    check(&by_default.map(|(folder, _)| format!("{folder} has default features")).collect::<Vec<_>>());
+    assert_none(&by_default.map(|(folder, _)| format!("{folder} has default features")).collect::<Vec<_>>());
 }
 
 #[test]
 fn no_test_is_ignored() {
     let mark = concat!("#[", "ignore");
     let ignoring = files(&[".rs"]).into_iter().filter(|(_, text)| text.contains(mark));
-    check(&ignoring.map(|(path, _)| format!("{path} ignores a test")).collect::<Vec<_>>());
+    assert_none(&ignoring.map(|(path, _)| format!("{path} ignores a test")).collect::<Vec<_>>());
 }
 
 #[test]
 fn no_file_contains_a_machine_specific_path() {
     let places = [concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/Us", "ers/"), concat!("/wo", "rk/")];
     let mut problems = Vec::new();
-    for (path, text) in files(&[".rs", ".toml", ".md", ".sh", ".sql", ".in", ".awk", "Makefile", "run"]) {
+    for (path, text) in files(&[".rs", ".toml", ".md", ".sh", ".sql", ".in", ".awk", "Makefile", ".mk", "run"]) {
         for (number, line) in text.lines().enumerate() {
             if places.iter().any(|place| line.contains(place)) {
                 problems.push(format!("{path}:{}: names a place on a machine", number + 1));
             }
         }
     }
-    check(&problems);
+    assert_none(&problems);
 }
 
 /// Every log line has its origin in `target`. A field of the same name would be a duplicate key, which many parsers
@@ -319,5 +282,5 @@ fn no_log_line_has_a_duplicate_target_field() {
             }
         }
     }
-    check(&problems);
+    assert_none(&problems);
 }

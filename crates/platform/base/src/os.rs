@@ -1,7 +1,8 @@
 //! Hides the differences between Linux and macOS.
 //!
 //! The functions branch on a constant instead of `#[cfg]` wherever they can, so that a Linux build also compiles and
-//! lints the macOS code. `tests/it/portability.rs` lists the few other files that may depend on the operating system.
+//! lints the macOS code. `tests/repository/src/portability.rs` lists the few other files that may depend on the
+//! operating system.
 
 mod linux_memory;
 mod macos_kernel;

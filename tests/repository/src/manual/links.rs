@@ -1,7 +1,7 @@
 //! Every link to a page, a heading or a file of the repository has a target, and every page is in the table of contents.
 
-use super::{assert_none, pages, parse, root};
-use crate::tidy::files;
+use super::{pages, parse};
+use crate::{assert_none, files, root};
 use pulldown_cmark::{Event, Tag, TagEnd};
 use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,7 +85,7 @@ fn pages_that_messages_and_comments_mention_exist() {
     let mention = Regex::new(r#"(?:^|[ (`"])(docs/[a-z/-]+\.md)(?:#([a-z0-9-]+))?"#).unwrap();
     let foreign = Regex::new(r"(?i)github\.com|litellm|vllm|opentelemetry|semantic.conventions").unwrap();
     let mut problems = Vec::new();
-    for (path, text) in files(&[".rs", ".toml", ".yml", ".yaml", ".service", "Makefile", "Dockerfile"]) {
+    for (path, text) in files(&[".rs", ".toml", ".yml", ".yaml", ".service", "Makefile", ".mk", "Dockerfile"]) {
         for line in text.lines().filter(|line| line.contains("docs/") && !foreign.is_match(line)) {
             for found in mention.captures_iter(line) {
                 if !exists(&anchors, &found[1], found.get(2).map_or("", |anchor| anchor.as_str())) {

@@ -1,7 +1,7 @@
 //! The manual and the product's messages use standard terms, and the terms that people search for lead to a section.
 
-use super::{assert_none, pages, parse};
-use crate::tidy::{files, is_test};
+use super::{pages, parse};
+use crate::{assert_none, files, is_test};
 use pulldown_cmark::{Event, Tag, TagEnd};
 use regex::Regex;
 
