@@ -219,7 +219,7 @@ containers: ## Run docker-compose.yml and the Kubernetes pods
 	@python3 tests/containers/compose.py
 	@python3 tests/containers/pods.py
 
-services: ## Install the services that the tests need (uses apt as root, and otherwise lists them)
+services: ## Install the programs that the tests need (asks before it uses sudo)
 	@sh tests/install-services.sh
 
 docs: ## Build the manual as a searchable site in target/docs (needs mdbook)
