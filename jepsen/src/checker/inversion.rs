@@ -38,6 +38,12 @@ impl ServedRequest {
         let gained = at_us.saturating_sub(self.arrived_us) / (AGING_QUANTUM_MS * 1_000);
         u64::from(self.priority).saturating_sub(gained).max(u64::from(self.priority.min(1)))
     }
+
+    /// Returns the time from which the request is more urgent than `priority`: its arrival, or a later aging step.
+    fn more_urgent_since(self, priority: u64) -> u64 {
+        let steps = (u64::from(self.priority) + 1).saturating_sub(priority);
+        self.arrived_us + steps * AGING_QUANTUM_MS * 1_000
+    }
 }
 
 fn check(history: &RunHistory) -> Vec<Finding> {
@@ -91,13 +97,15 @@ pub(super) fn served_requests(history: &RunHistory, pool: &str) -> Vec<ServedReq
 
 /// Returns the longest priority inversion that the request `passed` suffered, in microseconds. An inversion occurs when
 /// a less urgent request in `all` is admitted while `passed` is waiting. Its length is the shorter of two times: how
-/// long `passed` had already waited, and how much longer it waited. `all` must be sorted by admission time.
+/// long `passed` had been the more urgent one, and how much longer it waited. `all` must be sorted by admission time.
 fn inversion_us(passed: ServedRequest, all: &[ServedRequest]) -> u64 {
     let from = all.partition_point(|other| other.admitted_us <= passed.arrived_us);
     let overtakers = all[from..].iter().take_while(|other| other.admitted_us < passed.admitted_us);
     let less = overtakers.filter(|other| other.priority_at(other.admitted_us) > passed.priority_at(other.admitted_us));
-    let long =
-        |other: &ServedRequest| (other.admitted_us - passed.arrived_us).min(passed.admitted_us - other.admitted_us);
+    let long = |other: &ServedRequest| {
+        let since_us = passed.more_urgent_since(other.priority_at(other.admitted_us));
+        (other.admitted_us - since_us).min(passed.admitted_us - other.admitted_us)
+    };
     less.map(long).max().unwrap_or(0)
 }
 
@@ -115,6 +123,15 @@ mod tests {
         assert_eq!(inversion_us(urgent, &[one(5, 0, 200), urgent]), 100_000);
         assert_eq!(inversion_us(urgent, &[one(0, 0, 200), urgent]), 0);
         assert_eq!(inversion_us(urgent, &[one(5, 0, 90), urgent, one(5, 0, 600)]), 0);
+    }
+
+    #[test]
+    fn an_inversion_between_equal_priorities_starts_when_aging_separates_them() {
+        let quantum = AGING_QUANTUM_MS;
+        let first = one(5, 0, 4 * quantum);
+        // These two arrived at almost the same time, and reached the leader in the opposite order.
+        assert_eq!(inversion_us(first, &[one(5, 3, quantum + 2), first]), 2_000);
+        assert_eq!(inversion_us(first, &[one(5, quantum, quantum + 200), first]), 200_000);
     }
 
     #[test]
