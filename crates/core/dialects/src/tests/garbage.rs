@@ -149,7 +149,7 @@ const NAMES: [&str; 18] = [
 const VALUES: [&str; 9] = ["null", "1", "-1", "1e999", "\"x\"", "[]", "{}", "true", "{\"type\":\"text\",\"text\":7}"];
 
 #[test]
-fn deep_json_is_rejected_without_recursion() {
+fn deep_json_in_any_field_does_not_overflow_the_stack() {
     let deep = |name: &str| format!(r#"{{"{name}":{}{}}}"#, "[".repeat(200_000), "]".repeat(200_000));
     for wire in WIRES {
         for name in NAMES {
