@@ -29,6 +29,16 @@ jobs:
           node-version: 20
       - run: apt-get update -q && apt-get install -q -y python3-venv
       - run: rustup component add clippy rustfmt
+      - id: rust
+        run: echo "version=$(rustc --version | cut -d ' ' -f 2)" >>"$GITHUB_OUTPUT"
+      # .ci/run keeps the compiled dependencies in the first folder.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/tokligence-gateway
+            /usr/local/cargo/registry
+            /usr/local/cargo/bin/cargo-nextest
+          key: dependencies-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: ./.ci/run
 
   # The test suite needs Linux. This job checks that the programs build and run on a developer's Mac.
