@@ -52,7 +52,7 @@ repo-check: ## Check the layers, conventions and links, without building the gat
 test: services ## Install missing services, then run all tests
 	@$(MAKE) --no-print-directory repo-check
 	@mkdir -p data && : >$(RERUN_LOG)
-	@CARGO="$(CARGO)" RERUN_LOG=$(RERUN_LOG) sh tests/run.sh
+	@CARGO="$(CARGO)" RERUN_LOG=$(RERUN_LOG) sh tests/run.sh data/slowest-tests.txt
 	@$(MAKE) --no-print-directory admin-golden growth-short
 	@RERUN_LOG=$(RERUN_LOG) $(MAKE) --no-print-directory jepsen-short
 	@cat $(RERUN_LOG)

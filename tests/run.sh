@@ -60,7 +60,11 @@ while read -r name reason; do
 	echo "$name"
 done <"$dir/entries" >"$dir/listed"
 
-run_tests && exit 0
+run_tests
+status=$?
+# The optional argument is a file that receives the ten slowest tests.
+[ $# -eq 0 ] || sed -n 's/^ *PASS \[ *\([0-9]*\)\.[0-9]*s\] .* \([^ ]*\)$/  \1 s  \2/p' "$dir/log" | sort -rn | head -n 10 >"$1"
+[ "$status" -ne 0 ] || exit 0
 
 failed=$(summary | awk '{ total += $1 - $2 } END { print total + 0 }')
 [ "$failed" -gt 0 ] || fail "the test run did not finish; nothing was rerun"
