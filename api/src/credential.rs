@@ -4,9 +4,9 @@
 use crate::azure;
 use engine::admission::Rejection;
 use engine::error::Error;
+use engine::payer_header::payer_name;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, Uri};
-use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,18 +87,6 @@ pub(crate) async fn resolve_payer(
         return Ok(Box::pin(identity.caller_for_team(&caller, &team)).await?);
     }
     Ok(caller)
-}
-
-/// Returns the name in `header`. Different values are an error, because a proxy that adds the header can leave the
-/// client's own value in front of it.
-fn payer_name<'a>(headers: &'a HeaderMap, header: &str) -> Result<Option<Cow<'a, str>>, Error> {
-    let mut values = headers.get_all(header).into_iter();
-    let Some(first) = values.next() else { return Ok(None) };
-    if values.any(|other| other != first) {
-        let message = format!("The {header} header has several different values. Send it only once.");
-        return Err(Error::Invalid { message, param: Some(header.to_owned().into()) });
-    }
-    Ok(Some(base::header::text(first.as_bytes())))
 }
 
 pub(crate) fn key_from_headers(headers: &HeaderMap) -> Option<&str> {

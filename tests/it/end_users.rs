@@ -71,6 +71,11 @@ async fn a_suspended_end_user_cannot_return_with_another_encoding_or_a_second_he
     cli_json(&app.gateway, &["user", "suspend", users[0]["name"].as_str().unwrap()]).await;
     wait_until(async || status(&[jose]).await == 403).await;
     assert_eq!([status(&[b"jos\xe9"]).await, status(&[b"ann", jose]).await, status(&[b"ann"]).await], [403, 400, 200]);
+    for path in ["/api/v1/me", "/api/v1/me/why"] {
+        let request = client.request(reqwest::Method::GET, path).header(HEADER, "ann").header(HEADER, jose);
+        let reply = client.send(request).await.unwrap();
+        assert!(reply.status == 400 && reply.json().to_string().contains("different values"), "{path}: {reply:?}");
+    }
 }
 
 #[tokio::test]

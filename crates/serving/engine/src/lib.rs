@@ -27,6 +27,7 @@ pub mod mcp_servers;
 pub mod memory;
 pub mod metrics;
 pub mod overload;
+pub mod payer_header;
 pub mod price_lookup;
 pub mod priority;
 pub mod prompt_files;

@@ -51,8 +51,8 @@ impl Viewer {
         headers: &http::HeaderMap,
     ) -> Result<Self, AdminError> {
         let mut caller = principal.caller.ok_or(AdminError::Unauthorized)?;
-        if let Some(name) = caller.end_user_source().and_then(|header| headers.get(header)) {
-            let end_user = admin.identity.caller_for_end_user(&caller, &base::header::text(name.as_bytes())).await;
+        if let Some(name) = super::fields::payer_name(headers, caller.end_user_source())? {
+            let end_user = admin.identity.caller_for_end_user(&caller, &name).await;
             caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
         }
         Ok(Self::Caller(engine::decisions::caller_ids(&caller)))

@@ -12,6 +12,7 @@ use http::header::IF_MATCH;
 use http::request::Parts;
 use http::{HeaderMap, Uri};
 use serde_json::Value;
+use std::borrow::Cow;
 use time::Date;
 use time::macros::format_description;
 
@@ -40,6 +41,12 @@ pub(super) fn expected_version(given: Option<u64>, headers: &HeaderMap) -> Resul
     text.parse()
         .map(Some)
         .map_err(|_| AdminError::invalid("If-Match", "The `If-Match` header must be a version number."))
+}
+
+/// Returns the end user or team that `header` identifies, by the same rules as for a model request.
+pub(super) fn payer_name<'a>(headers: &'a HeaderMap, header: Option<&str>) -> Result<Option<Cow<'a, str>>, AdminError> {
+    let Some(header) = header else { return Ok(None) };
+    engine::payer_header::payer_name(headers, header).map_err(|error| AdminError::invalid(header, error.to_string()))
 }
 
 /// Parses a date without a time.

@@ -21,8 +21,9 @@ pub(super) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
     let Some(caller) = principal.caller else {
         return Ok(Reply::ok(&Me { admin: true, models: allowed_models(&admin, |_| true), ..Me::default() }));
     };
-    let text = |name: &str| input.head.headers.get(name).map(|value| base::header::text(value.as_bytes()));
-    let paying = match (caller.end_user_source().and_then(text), caller.user.and_then(|_| text(TEAM_HEADER))) {
+    let end_user = super::fields::payer_name(&input.head.headers, caller.end_user_source())?;
+    let team = super::fields::payer_name(&input.head.headers, caller.user.map(|_| TEAM_HEADER))?;
+    let paying = match (end_user, team) {
         (Some(end_user), _) => admin.identity.caller_for_end_user(&caller, &end_user).await,
         (None, Some(team)) => admin.identity.caller_for_team(&caller, &team).await,
         (None, None) => Ok(caller),
