@@ -1,4 +1,4 @@
-//! What an upstream returns is counted and reserved before it is parsed, so that no response can end a node.
+//! Upstream responses are counted and reserved before they are parsed, so that no response can abort a node.
 
 use crate::access::company::{GROUPS, employee};
 use crate::access::issuer::{Issuer, merged};
@@ -100,6 +100,36 @@ async fn no_model_response_ends_a_node_or_opens_a_circuit_breaker() {
         assert!(reply.status == 200 && reply.body.len() > 450_000, "{}", body_text(reply));
     }
     assert_eq!(chat("huge error").await.status, 400);
+    wait_for_empty_budget(&app).await;
+}
+
+#[tokio::test]
+async fn an_oversized_response_is_not_retried_and_an_abandoned_one_frees_its_memory() {
+    let event = format!("data: {}\n\ndata: [DONE]\n\n", completion(1_000_000));
+    let script = Script::default()
+        .on_body("huge whole", Reply::raw_body("application/json", &completion(1_000_000)))
+        .on_body("huge stream", Reply::raw_body("text/event-stream", &event))
+        .on_body("long text", Reply::giant_line(20 << 20));
+    let app = app().pool("m", |pool| pool.set("fallback", vec!["spare"])).pool("spare", |pool| pool).script(script);
+    let app = app.set("http.max_bodies_mb", BUDGET_MB).start().await.unwrap();
+    cli_json(&app.gateway, &["model", "alias", "set", "short", "m"]).await;
+    cli_json(&app.gateway, &["team", "create", "blue"]).await;
+    let blue = crate::rig::client_with(&app, json!({ "name": "other", "team": "blue" })).await;
+    let request = |prompt: &str| {
+        let mut body = chat_body("short", prompt, 50);
+        body["stream"] = prompt.ends_with("stream").into();
+        app.client.request(Method::POST, "/v1/chat/completions").json(&body)
+    };
+    for prompt in ["huge whole", "huge stream"] {
+        let text = body_text(&app.client.send(request(prompt)).await.unwrap());
+        assert!(text.contains("response_too_large"), "{text}");
+    }
+    assert_eq!(app.upstream.stats().requests, 2, "a fallback would be charged for the same response again");
+
+    let unread = request("long text").send().await.unwrap();
+    assert!(app.client.metrics().await.unwrap().sum("tokligence_request_body_bytes", &[]) >= f64::from(20 << 20));
+    assert_eq!(blue.chat(&chat_body("short", "Hello", 5)).await.unwrap().status, 200);
+    drop(unread);
     wait_for_empty_budget(&app).await;
 }
 
