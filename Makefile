@@ -7,6 +7,8 @@ RERUN_LOG = data/reruns.txt
 DAILY = dev gfr db-migrate start d-start check cluster test bt repo-check fmt clippy ci docs docs-reference help-all
 # Local runs use the `try` profile, which builds quickly. Set PROFILE=release for optimized programs.
 TRY = $(or $(PROFILE),try)
+# The Python suites share the package `harness`.
+export PYTHONPATH := $(CURDIR)/tests/python
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all dev gfr db-migrate start d-start check cluster build repo-check test bt doc-tests proto \

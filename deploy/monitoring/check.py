@@ -7,18 +7,17 @@ that each alert is told, and when, is in alerts.test.yml.
 """
 import argparse
 import concurrent.futures
-import http.client
-import http.server
 import json
-import os
 import pathlib
 import re
-import socket
 import subprocess
 import tempfile
 import threading
 import time
 import urllib.parse
+
+from harness import client, processes, providers
+from harness.ports import free_ports
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -29,52 +28,18 @@ SERIES = re.compile(r"\b(?:up|tokligence_[a-z_]+)\b(?:\{[^}]*\})?")
 PATIENCE = 60
 
 
-class Failing(http.server.BaseHTTPRequestHandler):
+class Failing(providers.Handler):
     """A provider that is down."""
 
     def do_POST(self) -> None:
-        self.rfile.read(int(self.headers.get("content-length", 0)))
+        self.read_body()
         self.send_error(500)
-
-    def log_message(self, *_: object) -> None:
-        pass
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports of loopback that nobody has."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [taken.getsockname()[1] for taken in sockets]
-    for taken in sockets:
-        taken.close()
-    return ports
 
 
 def ask(port: int, method: str, path: str, body: object = None, key: str = ADMIN) -> tuple[int, bytes]:
     """One request to a server of this check."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
-    try:
-        headers = {"authorization": f"Bearer {key}", "content-type": "application/json"}
-        connection.request(method, path, None if body is None else json.dumps(body), headers)
-        reply = connection.getresponse()
-        return reply.status, reply.read()
-    finally:
-        connection.close()
-
-
-def wait_for(what: str, is_so: object) -> None:
-    """Waits until something is so."""
-    end = time.monotonic() + PATIENCE
-    while not is_so():
-        if time.monotonic() > end:
-            raise SystemExit(f"{what}: not within {PATIENCE} s")
-        time.sleep(0.2)
-
-
-def is_ready(port: int, path: str) -> bool:
-    try:
-        return ask(port, "GET", path)[0] == 200
-    except OSError:
-        return False
+    status, _, reply = client.send(f"127.0.0.1:{port}", method, path, key, body)
+    return status, reply
 
 
 def node_file(node: int, folder: pathlib.Path, http_ports: list[int], peer_ports: list[int], failing: int) -> str:
@@ -172,16 +137,13 @@ def answers(prometheus: int, expression: str) -> bool:
     return any(sample["value"][1] != "NaN" for sample in reply["data"]["result"])
 
 
-def check(programs: pathlib.Path, folder: pathlib.Path, running: list[subprocess.Popen[bytes]]) -> int:
+def check(programs: pathlib.Path, folder: pathlib.Path, running: list[processes.Program]) -> int:
     def start(name: str, words: list[str]) -> None:
-        log = (folder / f"{len(running)}.log").open("wb")
-        # Nothing of the environment: no variable of it is to change the nodes.
-        running.append(subprocess.Popen(words, stdout=log, stderr=log, env={"PATH": os.environ["PATH"]}, cwd=folder))
+        running.append(processes.spawn(words, folder / f"{name}-{len(running)}.log"))
 
     script = ROOT / "config/cluster/certificates.sh"
     subprocess.run(["sh", str(script), str(folder / "certificates"), "3"], check=True, capture_output=True)
-    failing = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Failing)
-    threading.Thread(target=failing.serve_forever, daemon=True).start()
+    failing = providers.Server(Failing)
     *ports, prometheus = free_ports(7)
     nodes, peers = ports[:3], ports[3:]
     for node in (1, 2, 3):
@@ -195,9 +157,9 @@ def check(programs: pathlib.Path, folder: pathlib.Path, running: list[subprocess
         f"  static_configs: [{{targets: [{targets}]}}]}}]\n")
     start("prometheus", ["prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/prometheus",
                          f"--web.listen-address=127.0.0.1:{prometheus}"])
-    for port in nodes:
-        wait_for("a node is ready", lambda port=port: is_ready(port, "/health/ready"))
-    wait_for("prometheus is ready", lambda: is_ready(prometheus, "/-/ready"))
+    for program, port in zip(running, nodes):
+        program.wait_for(lambda port=port: client.responds(f"127.0.0.1:{port}", "/health/ready"))
+    running[-1].wait_for(lambda: client.responds(f"127.0.0.1:{prometheus}", "/-/ready"))
 
     command = [str(programs / "gateway"), "--endpoint", f"http://127.0.0.1:{nodes[0]}", "--admin-key", ADMIN]
     for words in (["firewall", "set", "all", "monitor"], ["firewall", "set", "api_key", "enforce", "--unreadable", "pass"]):
@@ -231,15 +193,13 @@ def main() -> int:
     programs = parser.parse_args().bin.resolve()
     subprocess.run(["promtool", "check", "rules", "alerts.yml"], check=True, cwd=HERE)
     subprocess.run(["promtool", "test", "rules", "alerts.test.yml"], check=True, cwd=HERE)
-    running: list[subprocess.Popen[bytes]] = []
+    running: list[processes.Program] = []
     with tempfile.TemporaryDirectory() as folder:
         try:
             return check(programs, pathlib.Path(folder), running)
         finally:
-            for process in running:
-                process.terminate()
-            for process in running:
-                process.wait()
+            for program in running:
+                program.stop()
 
 
 if __name__ == "__main__":

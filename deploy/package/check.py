@@ -18,16 +18,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from first_use import open_console, sign_in_form, stream_response
+from harness.ports import free_port
 from machines import TIME_LIMIT_S, CheckError, Machine, Shell, debian, progress, run, this_machine
 
 ROOT = Path(__file__).resolve().parents[2]
 CONSOLE_LINK = re.compile(r"(http://127\.0\.0\.1:\d+)/console/enter/\w+(?=\s)")
-
-
-def free_address() -> str:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
 @dataclass
@@ -139,10 +134,10 @@ class Check:
     def try_service(self, shell: Shell, unit: dict[str, str], started: float) -> float:
         """Runs the unit's commands as systemd would, because systemd itself does not run in a chroot."""
         shell.run("sh", "-c", f"umask {unit['UMask']} && {unit['ExecStartPre']}")
-        address = free_address()
+        address = f"127.0.0.1:{free_port()}"
         url = f"http://{address}"
         # The chroot shares this machine's network, where the default ports might be in use.
-        ports = {"TOKLIGENCE_HTTP__LISTEN": address, "TOKLIGENCE_PEER__LISTEN": free_address()}
+        ports = {"TOKLIGENCE_HTTP__LISTEN": address, "TOKLIGENCE_PEER__LISTEN": f"127.0.0.1:{free_port()}"}
         service = Shell(self.machine, shell.directory, shell.environment | ports, shell.user)
         service.environment["NOTIFY_SOCKET"] = "/run/notify"
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifications:

@@ -10,7 +10,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from node import ADMIN_KEY, Node, running
+from harness.nodes import ADMIN_KEY
+
+from node import Node, running
 
 PACKAGE = "gateway_client"
 USAGE_WAIT_SECONDS = 60

@@ -32,7 +32,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from node import ADMIN_KEY, Node, running
+from harness.nodes import ADMIN_KEY
+
+from node import Node, running
 
 TRANSCRIPTS = Path(__file__).parent.parent / "golden" / "admin"
 WAIT_SECONDS = 60

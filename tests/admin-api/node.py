@@ -1,27 +1,16 @@
-"""Runs one gateway node and a scripted provider on loopback."""
+"""Runs one gateway node with the model `m`, which the scripted upstream serves."""
 
-import os
-import socket
 import subprocess
 import tempfile
-import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-ADMIN_KEY = "adm_" + "0123456789abcdef" * 3
-STARTUP_SECONDS = 120
+from harness import client, nodes, providers
+
 CONFIG = """
-[node]
-data_dir = "$FOLDER/data"
-[http]
-listen = "127.0.0.1:$PORT"
-[identity]
 database_url = "sqlite:$FOLDER/identity.db"
-admin_key = "$ADMIN_KEY"
 [usage]
 low_disk_percent = 0
 [provider.local.m]
@@ -41,19 +30,15 @@ class Node:
 
     binaries: Path
     folder: Path
-    url: str
+    address: str
     provider_url: str
 
-    def send(self, method: str, path: str, key: str, body: str = "") -> tuple[int, str, bytes]:
-        """Sends a request, and returns the status, media type and body of the response."""
-        headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
-        request = urllib.request.Request(self.url + path, body.encode() or None, headers, method=method)
-        try:
-            response = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=120)
-        except urllib.error.HTTPError as error:
-            response = error
-        with response:
-            return response.status, response.headers.get("Content-Type", ""), response.read()
+    @property
+    def url(self) -> str:
+        return f"http://{self.address}"
+
+    def send(self, method: str, path: str, key: str, body: str = "") -> client.Response:
+        return client.send(self.address, method, path, key, body.encode() or None)
 
     def run_cli(self, arguments: list[str], key: str) -> subprocess.CompletedProcess[str]:
         environment = {"HOME": str(self.folder), "TOKLIGENCE_ADMIN_KEY": key}
@@ -68,43 +53,11 @@ class Node:
             text=True,
         )
 
-    def is_ready(self) -> bool:
-        try:
-            return self.send("GET", "/health/ready", "")[0] == 200
-        except OSError:
-            return False
-
 
 @contextmanager
 def running(binaries: Path, extra_config: str = "") -> Iterator[Node]:
-    """Runs a node with the model `m`. `$PROVIDER` in the extra configuration is the scripted provider's URL."""
-    with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="admin-api-")))
-        log = stack.enter_context((folder / "log").open("wb"))
-        environment = {"PATH": os.environ["PATH"]}
-
-        def spawn(*command: object) -> subprocess.Popen[bytes]:
-            process = subprocess.Popen([str(word) for word in command], stdout=log, stderr=log, env=environment)
-            stack.callback(process.wait)
-            stack.callback(process.kill)
-            return process
-
-        with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
-            port = first.getsockname()[1]
-            provider = f"127.0.0.1:{second.getsockname()[1]}"
-        node = Node(binaries, folder, f"http://127.0.0.1:{port}", f"http://{provider}")
-        config = CONFIG + extra_config
-        values = {"$FOLDER": folder, "$PORT": port, "$PROVIDER": node.provider_url, "$ADMIN_KEY": ADMIN_KEY}
-        for name, value in values.items():
-            config = config.replace(name, str(value))
-        config_file = folder / "gateway.toml"
-        config_file.write_text(config)
-        spawn(binaries / "scripted-upstream", "--listen", provider)
-        spawn(binaries / "gatewayd", "migrate", "--config", config_file).wait()
-        gatewayd = spawn(binaries / "gatewayd", "serve", "--config", config_file)
-        deadline = time.monotonic() + STARTUP_SECONDS
-        while not node.is_ready():
-            if gatewayd.poll() is not None or time.monotonic() > deadline:
-                raise RuntimeError(f"The node did not start:\n{(folder / 'log').read_text()}")
-            time.sleep(0.05)
-        yield node
+    """Runs the node. `$PROVIDER` in the extra configuration is the scripted upstream's URL."""
+    with tempfile.TemporaryDirectory(prefix="admin-api-") as name, providers.scripted_upstream(binaries) as provider:
+        tables = (CONFIG + extra_config).replace("$FOLDER", name).replace("$PROVIDER", f"http://{provider}")
+        with nodes.serve(binaries, Path(name), tables) as node:
+            yield Node(binaries, Path(name), node.address, f"http://{provider}")

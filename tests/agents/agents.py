@@ -15,6 +15,8 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 
+from harness import nodes
+from harness.nodes import ADMIN_KEY
 from standins import (
     LAST_WORDS,
     Json,
@@ -27,19 +29,8 @@ from standins import (
     responses,
 )
 
-ADMIN_KEY = "adm_agents-only-0123456789abcdef0123456789abcdef"
 PATIENCE_S = 120
 PROMPT = "Write a file."
-CONFIG = """
-[node]
-data_dir = {data}
-[http]
-listen = "127.0.0.1:0"
-[peer]
-listen = "127.0.0.1:0"
-[identity]
-admin_key = "{admin}"
-"""
 
 Models = dict[str, tuple[str, str, Callable[[str, Json], Json | list[str]]]]
 # A model's name, the dialect and API of its server, and who stands in for it.
@@ -143,18 +134,8 @@ def gateway_of(programs: pathlib.Path, models: Models, stand_ins: dict[str, Stan
 @contextlib.contextmanager
 def serving(programs: pathlib.Path, tables: str, environment: dict[str, str] | None = None) -> Iterator[tuple[str, str]]:
     """A gateway with these tables in its file: its address and a key."""
-    with tempfile.TemporaryDirectory() as folder:
-        data = pathlib.Path(folder, "data")
-        config = pathlib.Path(folder, "gateway.toml")
-        config.write_text(CONFIG.format(data=json.dumps(str(data)), admin=ADMIN_KEY) + tables)
-        with pathlib.Path(folder, "log").open("w") as log:
-            start = [str(programs / "gatewayd"), "serve", "--config", str(config)]
-            gateway = subprocess.Popen(start, stdout=log, stderr=log, env=environment)
-        try:
-            yield client_of(data / "ready.json", gateway)
-        finally:
-            gateway.terminate()
-            gateway.wait()
+    with tempfile.TemporaryDirectory() as folder, nodes.serve(programs, pathlib.Path(folder), tables, environment) as node:
+        yield node.url, node.create_key("agents")
 
 
 def main() -> int:
@@ -186,20 +167,6 @@ def redact_all(base: str) -> None:
     address = f"{base}/api/v1/admin/firewall/rules/all"
     with urllib.request.urlopen(urllib.request.Request(address, b'{"mode": "redact"}', heads, method="PUT")) as answer:
         answer.read()
-
-
-def client_of(ready: pathlib.Path, gateway: subprocess.Popen[bytes]) -> tuple[str, str]:
-    """The gateway's address once it serves, and a key."""
-    until = time.monotonic() + 60
-    while not ready.exists():
-        if gateway.poll() is not None or time.monotonic() > until:
-            raise SystemExit("the gateway did not start")
-        time.sleep(0.05)
-    base = f"http://{json.loads(ready.read_text())['address']}"
-    heads = {"authorization": f"Bearer {ADMIN_KEY}", "content-type": "application/json"}
-    request = urllib.request.Request(f"{base}/api/v1/admin/keys", b'{"name": "agents"}', heads)
-    with urllib.request.urlopen(request) as answer:
-        return base, json.load(answer)["key"]
 
 
 if __name__ == "__main__":

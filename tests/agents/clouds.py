@@ -8,19 +8,18 @@ import base64
 import functools
 import hashlib
 import hmac
-import http.server
 import json
 import os
 import pathlib
 import re
 import struct
 import sys
-import threading
 import urllib.parse
 import zlib
 from email.message import Message
 
 from agents import run, serving
+from harness import providers
 from standins import Json, Refused, claude, gemini, qwen, refuse, responses
 
 MODELS = """
@@ -113,36 +112,27 @@ def framed(event: str) -> bytes:
 REFUSALS: list[str] = []
 
 
-class Clouds(http.server.BaseHTTPRequestHandler):
-    def log_message(self, format: str, *args: object) -> None:
-        pass
-
-    def say(self, status: int, kind: str, body: bytes) -> None:
-        self.send_response(status)
-        self.send_header("content-type", kind)
-        self.end_headers()
-        self.wfile.write(body)
-
+class Clouds(providers.Handler):
     def do_GET(self) -> None:
         header, said = METADATA.get(self.path.split("?")[0], ("", ""))
         if header not in self.headers:
             REFUSALS.append(f"{self.command} {self.path}")
-            return self.say(404, "text/plain", b"")
-        return self.say(200, "text/plain", (said if isinstance(said, str) else json.dumps(said)).encode())
+            return self.reply(b"", 404, "text/plain")
+        return self.reply((said if isinstance(said, str) else json.dumps(said)).encode(), 200, "text/plain")
 
     do_PUT = do_CONNECT = do_GET
 
     def do_POST(self) -> None:
         try:
-            told = answer(self.path, self.headers, self.rfile.read(int(self.headers["content-length"])))
+            told = answer(self.path, self.headers, self.read_body())
         except Refused as refusal:
             REFUSALS.append(str(refusal))
-            return self.say(400, "application/json", json.dumps({"message": str(refusal)}).encode())
+            return self.reply(json.dumps({"message": str(refusal)}).encode(), 400, "application/json")
         if not isinstance(told, list):
-            return self.say(200, "application/json", json.dumps(told).encode())
+            return self.reply(json.dumps(told).encode(), 200, "application/json")
         if self.path.startswith("/model/"):
-            return self.say(200, "application/vnd.amazon.eventstream", b"".join(map(framed, told)))
-        return self.say(200, "text/event-stream", "".join(told).encode())
+            return self.reply(b"".join(map(framed, told)), 200, "application/vnd.amazon.eventstream")
+        return self.reply("".join(told).encode(), 200, "text/event-stream")
 
 
 def main() -> int:
@@ -150,9 +140,7 @@ def main() -> int:
     parser.add_argument("--bin", type=pathlib.Path, required=True, help="folder of gatewayd")
     parser.add_argument("--agents", type=pathlib.Path, required=True, help="folder of the agents' programs")
     given = parser.parse_args()
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Clouds)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    address, failed = f"127.0.0.1:{server.server_port}", 0
+    address, failed = providers.Server(Clouds).address, 0
     models = re.findall(r"^(\w+-\w+) = ", MODELS, re.MULTILINE)
     pairs = [("claude", model) for model in (*models, "claude-sonnet-5-5", "claude-opus-5-5")]
     with serving(given.bin, MODELS.replace("URL", f"http://{address}") + KNOWN, at_loopback(address)) as (base, key):

@@ -9,23 +9,24 @@ from __future__ import annotations
 import argparse
 import collections
 import contextlib
+import functools
 import http.client
 import http.server
 import itertools
 import json
 import os
 import pathlib
-import socket
+import signal
 import subprocess
 import sys
 import tempfile
-import threading
-import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from agents import ADMIN_KEY, command
 from budget import admin
+from harness import client, processes, providers
+from harness.ports import free_ports
 from standins import Json, StandIn, claude_pieces, responses_events, steps
 
 MODELS = {"claude": "claude-sonnet-5-5", "codex": "gpt"}
@@ -65,22 +66,6 @@ PRICES = "".join(
     f'[prices."{model}"]\ninput_nano_usd_per_1k = 0\noutput_nano_usd_per_1k = {TOKEN_PRICE * 1_000}\n'
     for model in MODELS.values()
 )
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError):
-            if condition():
-                return
-        time.sleep(0.05)
-    raise SystemExit(f"Timed out while waiting for {what}.")
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [listener.getsockname()[1] for listener in listeners]
 
 
 class Model:
@@ -124,7 +109,7 @@ class Cluster:
 
     def __init__(self, programs: pathlib.Path, folder: pathlib.Path, provider: str) -> None:
         self.programs, self.folder = programs, folder
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.processes: dict[int, processes.Program] = {}
         ports = free_ports(6)
         self.ports = {node: ports[node - 1] for node in (1, 2, 3)}
         members = json.dumps([f"{node}=127.0.0.1:{ports[node + 2]}" for node in self.ports])
@@ -139,16 +124,13 @@ class Cluster:
 
     def start_stopped_nodes(self) -> None:
         for node in self.ports.keys() - self.processes.keys():
-            with (self.folder / f"node-{node}.log").open("a") as log:
-                start = [str(self.programs / "gatewayd"), "serve", "--config", str(self.folder / f"node-{node}.toml")]
-                self.processes[node] = subprocess.Popen(start, stdout=log, stderr=log)
-        ready = [f"http://127.0.0.1:{port}/health/ready" for port in self.ports.values()]
-        wait_until("the nodes", lambda: all(urllib.request.urlopen(url).read() for url in ready))
+            start = [self.programs / "gatewayd", "serve", "--config", self.folder / f"node-{node}.toml"]
+            self.processes[node] = processes.spawn(start, self.folder / f"node-{node}.log")
+        for node, program in self.processes.items():
+            program.wait_for(functools.partial(client.responds, f"127.0.0.1:{self.ports[node]}", "/health/ready"))
 
     def kill(self, node: int) -> None:
-        process = self.processes.pop(node)
-        process.kill()
-        process.wait()
+        self.processes.pop(node).stop(signal.SIGKILL)
 
     def kill_leader(self) -> None:
         self.kill(admin(self.url(), "GET", "/cluster")["leader_id"])
@@ -169,10 +151,7 @@ class Balancer:
         other_turns = itertools.cycle(cluster.ports)
         balancer = self
 
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def log_message(self, format: str, *args: object) -> None:
-                pass
-
+        class Handler(providers.Handler):
             def connect(self, turns: Iterator[int]) -> tuple[int, http.client.HTTPConnection]:
                 for node in itertools.islice(turns, 6):
                     connection = http.client.HTTPConnection("127.0.0.1", cluster.ports[node])
@@ -182,7 +161,7 @@ class Balancer:
                 raise ConnectionRefusedError("no node is running")
 
             def forward(self) -> None:
-                body = self.rfile.read(int(self.headers.get("content-length", 0)))
+                body = self.read_body()
                 is_tool_call = self.path == "/mcp" and b'"tools/call"' in body
                 if is_tool_call and balancer.tool_calls.total() == KILL_AFTER_TOOL_CALLS:
                     cluster.kill_leader()
@@ -203,22 +182,8 @@ class Balancer:
 
             do_GET = do_POST = do_DELETE = do_HEAD = forward
 
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
-        self.url = f"http://127.0.0.1:{self.server.server_port}"
-
-
-@contextlib.contextmanager
-def mcp_server(programs: pathlib.Path, folder: pathlib.Path, generation: str) -> Iterator[str]:
-    """Runs a scripted MCP server, and yields its base URL."""
-    address = folder / f"{generation}.address"
-    options = ["--mcp", generation, "--listen", "127.0.0.1:0", "--address-file", str(address)]
-    with subprocess.Popen([str(programs / "scripted-upstream"), *options], stdout=subprocess.DEVNULL) as process:
-        try:
-            wait_until("an MCP server", address.exists)
-            yield f"http://{address.read_text()}"
-        finally:
-            process.kill()
+        self.server = providers.Server(Handler)
+        self.url = self.server.url
 
 
 def received_texts(server: str) -> list[str]:
@@ -305,7 +270,10 @@ def main() -> int:
     failures = 0
     with contextlib.ExitStack() as stack:
         folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        servers = {name: stack.enter_context(mcp_server(options.bin, folder, kind)) for name, kind in SERVERS.items()}
+        servers = {
+            name: "http://" + stack.enter_context(providers.scripted_upstream(options.bin, "--mcp", generation))
+            for name, generation in SERVERS.items()
+        }
         cluster = Cluster(options.bin, folder, StandIn(model.respond).url)
         stack.callback(cluster.stop)
         cluster.start_stopped_nodes()

@@ -16,8 +16,10 @@ import threading
 import time
 from collections.abc import Iterator
 
-from agents import ADMIN_KEY, MODELS, PATIENCE_S, PROMPT, client_of, gateway_of, redact_all
+from agents import ADMIN_KEY, MODELS, PATIENCE_S, PROMPT, gateway_of, redact_all
 from budget import admin
+from harness.nodes import Node, launch
+from harness.ports import free_ports
 from standins import LAST_WORDS, Json, StandIn, qwen
 
 # Only the first two lines are about the gateway; the others keep Codex from asking its makers for anything.
@@ -96,23 +98,19 @@ def run(codex: pathlib.Path, model: str, base: str, key: str) -> tuple[str | Non
 
 
 @contextlib.contextmanager
-def three_nodes(programs: pathlib.Path, url: str) -> Iterator[tuple[list[subprocess.Popen[bytes]], list[str], str]]:
+def three_nodes(programs: pathlib.Path, url: str) -> Iterator[tuple[list[Node], list[str], str]]:
     """A cluster in front of a stand-in: its processes, their addresses, and a key."""
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
-        with contextlib.ExitStack() as free:
-            peers = [f"127.0.0.1:{free.enter_context(socket.create_server(('127.0.0.1', 0))).getsockname()[1]}" for _ in range(3)]
+        peers = [f"127.0.0.1:{port}" for port in free_ports(3)]
         members, nodes = json.dumps([f"{number}={peer}" for number, peer in enumerate(peers, 1)]), []
         for number, peer in enumerate(peers, 1):
             config = pathlib.Path(folder, f"{number}.toml")
             config.write_text(NODE.format(number=number, folder=folder, peer=peer, members=members, admin=ADMIN_KEY, url=url))
-            start = [str(programs / "gatewayd"), "serve", "--config", str(config)]
-            nodes.append(stack.enter_context(subprocess.Popen(start, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)))
-            stack.callback(nodes[-1].kill)
-        ready = [pathlib.Path(folder, str(number), "ready.json") for number in (1, 2, 3)]
-        first, key = client_of(ready[0], nodes[0])
-        while not ready[1].exists() and nodes[1].poll() is None:
-            time.sleep(0.05)
-        yield nodes, [first, f"http://{json.loads(ready[1].read_text())['address']}"], key
+            start = [programs / "gatewayd", "serve", "--config", config]
+            nodes.append(stack.enter_context(launch(start, pathlib.Path(folder, str(number)))))
+        for node in nodes:
+            node.wait_until_ready()
+        yield nodes, [node.url for node in nodes[:2]], nodes[0].create_key("agents")
 
 
 def drained(programs: pathlib.Path, codex: pathlib.Path) -> str | None:
@@ -122,7 +120,7 @@ def drained(programs: pathlib.Path, codex: pathlib.Path) -> str | None:
     def answer(path: str, asked: Json) -> Json | list[str]:
         calls.append(asked)
         if len(calls) == 1:
-            nodes[0].terminate()
+            nodes[0].process.terminate()
             time.sleep(1)
         return qwen(path, asked)
 

@@ -7,13 +7,13 @@ What they refuse follows `crates/core/dialects/src/models.toml`, which names its
 
 from __future__ import annotations
 
-import http.server
 import itertools
 import json
 import re
-import threading
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
+
+from harness import providers
 
 Json = dict[str, Any]
 Call = tuple[str, Json]
@@ -515,12 +515,9 @@ class StandIn:
         self.refusals: list[str] = []
         stand_in = self
 
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def log_message(self, format: str, *args: object) -> None:
-                pass
-
+        class Handler(providers.Handler):
             def do_POST(self) -> None:
-                body = json.loads(self.rfile.read(int(self.headers["content-length"])))
+                body = json.loads(self.read_body())
                 try:
                     status, told = 200, answer(self.path, body)
                 except Refused as refusal:
@@ -532,13 +529,9 @@ class StandIn:
                         "status": "INVALID_ARGUMENT",
                     }
                     status, told = 400, {"type": "error", "error": error}
-                is_stream = isinstance(told, list)
-                self.send_response(status)
-                self.send_header("content-type", "text/event-stream" if is_stream else "application/json")
-                self.end_headers()
-                self.wfile.write("".join(told).encode() if isinstance(told, list) else json.dumps(told).encode())
+                if isinstance(told, list):
+                    self.reply("".join(told).encode(), status, "text/event-stream")
+                else:
+                    self.reply(told, status)
 
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.server.daemon_threads = True
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
-        self.url = f"http://127.0.0.1:{self.server.server_port}/v1"
+        self.url = f"{providers.Server(Handler).url}/v1"

@@ -8,7 +8,6 @@ import contextlib
 import json
 import os
 import re
-import socket
 import sqlite3
 import subprocess
 import sys
@@ -19,7 +18,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import programs
-from programs import ANTHROPIC_MODEL, OPENAI_MODEL, Json, MeasurementError, Process, Provider
+from harness import client, nodes, processes
+from harness.ports import free_port, is_listening
+from programs import ANTHROPIC_MODEL, OPENAI_MODEL, Json, MeasurementError, Provider
 
 BARE = "bare-proxy"
 OURS = "tokligence"
@@ -50,7 +51,7 @@ class Setup:
 class Contestant:
     """A running gateway."""
 
-    process: Process
+    process: subprocess.Popen[bytes]
     address: str
     keys: list[str]
     folder: Path
@@ -92,7 +93,7 @@ class Tokligence(Contestant):
     """This project's gateway, which is the only one that stores usage records."""
 
     def has_backlog(self) -> bool:
-        metrics = programs.call(self.address, "GET", "/metrics").decode()
+        metrics = client.call(self.address, "GET", "/metrics").decode()
         sizes = re.findall(r"^tokligence_usage_waiting_bytes\S* (\S+)", metrics, re.MULTILINE)
         return any(float(size) for size in sizes)
 
@@ -110,36 +111,27 @@ class Tokligence(Contestant):
         return usage.ru_utime + usage.ru_stime
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
-def is_listening(port: int) -> bool:
-    with socket.socket() as connection:
-        return connection.connect_ex(("127.0.0.1", port)) == 0
-
-
 @contextlib.contextmanager
 def start_bare_proxy(setup: Setup) -> Iterator[Contestant]:
     address, log = setup.folder / "address", setup.folder / "bare-proxy.log"
     tls = ["--ca-file", setup.provider.ca_file] if setup.provider.ca_file else []
     command = [setup.binaries / "bare-proxy", setup.provider.address, "--address-file", address, *tls]
-    with programs.run(command, log) as process:
-        programs.wait_for(process, log, lambda: address.exists() and address.read_text())
-        yield Contestant(process, address.read_text(), setup.invent_keys(), setup.folder)
+    with processes.run(command, log) as program:
+        program.wait_for(address.read_text)
+        yield Contestant(program.process, address.read_text(), setup.invent_keys(), setup.folder)
 
 
 @contextlib.contextmanager
 def start_tokligence(setup: Setup) -> Iterator[Contestant]:
-    config, log = programs.write_gateway_config(setup.folder, setup.provider), setup.folder / "gatewayd.log"
+    config = programs.write_gateway_config(setup.folder, setup.provider)
     environment = {"SSL_CERT_FILE": str(setup.provider.ca_file)} if setup.provider.ca_file else {}
-    with programs.run([setup.binaries / "gatewayd", "serve", "--config", config], log, environment) as process:
-        programs.wait_for(process, log, lambda: programs.gateway_address(setup.folder))
-        address = programs.gateway_address(setup.folder)
+    command = [setup.binaries / "gatewayd", "serve", "--config", config]
+    with nodes.launch(command, setup.folder / "data", environment) as node:
+        node.wait_until_ready()
         with ThreadPoolExecutor(2) as threads:
-            keys = list(threads.map(lambda n: programs.create_key(address, f"bench {n}"), range(setup.key_count)))
-        yield Tokligence(process, address, keys, setup.folder)
+            names = [f"bench {number}" for number in range(setup.key_count)]
+            keys = list(threads.map(lambda name: node.create_key(name, **programs.KEY_LIMITS), names))
+        yield Tokligence(node.process, node.address, keys, setup.folder)
 
 
 def agentgateway_config(setup: Setup, port: int, counts_tokens: bool) -> Json:
@@ -172,9 +164,9 @@ def start_agentgateway(setup: Setup, counts_tokens: bool = False) -> Iterator[Co
     """It has no setting for its listen address, so it accepts connections on all interfaces."""
     port, config, log = free_port(), setup.folder / "config.json", setup.folder / "agentgateway.log"
     config.write_text(json.dumps(agentgateway_config(setup, port, counts_tokens)))
-    with programs.run([setup.rivals[AGENTGATEWAY], "--file", config], log) as process:
-        programs.wait_for(process, log, lambda: is_listening(port))
-        yield Contestant(process, f"127.0.0.1:{port}", setup.invent_keys(), setup.folder)
+    with processes.run([setup.rivals[AGENTGATEWAY], "--file", config], log) as program:
+        program.wait_for(lambda: is_listening(port))
+        yield Contestant(program.process, f"127.0.0.1:{port}", setup.invent_keys(), setup.folder)
 
 
 @contextlib.contextmanager
@@ -194,9 +186,9 @@ def start_litellm(setup: Setup) -> Iterator[Contestant]:
     environment = {f"LITELLM_LOCAL_{name}": "True" for name in files}
     environment |= {"LITELLM_MODE": "PRODUCTION", "LITELLM_LOG": "ERROR"}
     command = [setup.rivals[LITELLM], "--config", config, "--host", "127.0.0.1", "--port", port]
-    with programs.run(command, log, environment) as process:
-        programs.wait_for(process, log, lambda: programs.responds(address, "/health/liveliness"))
-        yield Contestant(process, address, keys, setup.folder)
+    with processes.run(command, log, environment) as program:
+        program.wait_for(lambda: client.responds(address, "/health/liveliness"))
+        yield Contestant(program.process, address, keys, setup.folder)
 
 
 @contextlib.contextmanager
@@ -205,9 +197,9 @@ def start_portkey(setup: Setup) -> Iterator[Contestant]:
     port, log = free_port(), setup.folder / "portkey.log"
     preload = Path(__file__).resolve().with_name("portkey.cjs")
     command = ["node", "--require", preload, setup.rivals[PORTKEY], "--headless", f"--port={port}"]
-    with programs.run(command, log, {"NODE_ENV": "production", "BENCH_UPSTREAM": setup.provider.base_url}) as process:
-        programs.wait_for(process, log, lambda: is_listening(port))
-        yield Contestant(process, f"127.0.0.1:{port}", ["upstream"], setup.folder)
+    with processes.run(command, log, {"NODE_ENV": "production", "BENCH_UPSTREAM": setup.provider.base_url}) as program:
+        program.wait_for(lambda: is_listening(port))
+        yield Contestant(program.process, f"127.0.0.1:{port}", ["upstream"], setup.folder)
 
 
 STARTERS: dict[str, Callable[[Setup], contextlib.AbstractContextManager[Contestant]]] = {

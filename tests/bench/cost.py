@@ -26,6 +26,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import programs
+from harness import nodes
 from programs import Json, MeasurementError
 
 HERE = Path(__file__).resolve().parent
@@ -124,7 +125,7 @@ class Client:
 @contextlib.contextmanager
 def gateway_under_callgrind(binaries: Path, folder: Path) -> Iterator[Client]:
     """Runs a gateway whose samples are written to the files `sample.*` in `folder`."""
-    probe, control_file, log = folder / "probe.so", folder / "control", folder / "gatewayd.log"
+    probe, control_file = folder / "probe.so", folder / "control"
     subprocess.run(["cc", "-O1", "-shared", "-fPIC", "-o", probe, HERE / "cost_probe.c"], check=True)
     control_file.write_bytes(bytes(24))
     with control_file.open("r+b") as file:
@@ -135,11 +136,11 @@ def gateway_under_callgrind(binaries: Path, folder: Path) -> Iterator[Client]:
     environment = {"LD_PRELOAD": str(probe), "COST_CONTROL": str(control_file)}
     with programs.provider(binaries, folder, {}) as upstream:
         config = programs.write_gateway_config(folder, upstream)
-        with programs.run([*callgrind, binaries / "gatewayd", "serve", "--config", config], log, environment) as node:
-            programs.wait_for(node, log, lambda: programs.gateway_address(folder), seconds=600)
-            address = programs.gateway_address(folder)
-            key = programs.create_key(address, "cost")
-            host, port = address.split(":")
+        command = [*callgrind, binaries / "gatewayd", "serve", "--config", config]
+        with nodes.launch(command, folder / "data", environment) as node:
+            node.wait_until_ready(600)
+            key = node.create_key("cost", **programs.KEY_LIMITS)
+            host, port = node.address.split(":")
             with socket.create_connection((host, int(port)), timeout=120) as connection:
                 clock.speed = CLOCK_SPEED
                 yield Client(connection, key, clock)

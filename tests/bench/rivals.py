@@ -28,6 +28,7 @@ import contestants
 import figures
 import programs
 from contestants import AGENTGATEWAY, BARE, COUNTING, LITELLM, OURS, PORTKEY, Contestant, Setup
+from harness import processes
 from programs import Json, MeasurementError, Provider
 from scenarios import SCENARIOS, TOKENS_PER_SECOND, Load, Scenario
 
@@ -94,11 +95,12 @@ class Measurement:
         counter = "http2_requests" if self.scenario.tls else "requests"
         forwarded, cpu, memory = provider.stats()[counter], gateway.cpu_seconds(), 0.0
         log = self.folder / "bench-load.log"
-        with programs.run(command, log) as generator:
-            while generator.poll() is None:
+        log.unlink(missing_ok=True)
+        with processes.run(command, log) as generator:
+            while generator.process.poll() is None:
                 memory = max(memory, gateway.memory_mb())
                 time.sleep(0.1)
-        if generator.returncode != 0:
+        if generator.process.returncode != 0:
             raise MeasurementError(f"Cannot send requests to {gateway.folder.name}: {log.read_text()}")
         gateway.settle()
         result = {**json.loads(log.read_text()), "cpu_seconds": gateway.cpu_seconds() - cpu, "memory_mb": memory}

@@ -16,8 +16,10 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any
 
+from harness import nodes
+from harness.nodes import ADMIN_KEY
+
 BIN = pathlib.Path(os.environ.get("BENCH_BIN", "target/release"))
-ADMIN_KEY = "an admin key of the benchmark"
 # As clients do it: the cap says nothing of how long the answer will be.
 CAP = 1_024
 # What a model takes for the first token, and for each further one, in the time of the trace.
@@ -105,21 +107,9 @@ class Gateway:
 
 @contextlib.asynccontextmanager
 async def gateway(model_port: int, wait_ms: int) -> AsyncIterator[Gateway]:
-    with tempfile.TemporaryDirectory() as folder:
-        data = pathlib.Path(folder)
-        (data / "gateway.toml").write_text(
-            f'[node]\ndata_dir = "{data}"\n[http]\nlisten = "127.0.0.1:0"\n[identity]\nadmin_key = "{ADMIN_KEY}"\n'
-            f'[scheduling]\nqueue_timeout_ms = {wait_ms}\n[prices.m]\ninput_nano_usd_per_1k = 1250000\noutput_nano_usd_per_1k = 10000000\n'
-            f'[provider.local.m]\nbase_url = "http://127.0.0.1:{model_port}/v1"\ntokenizer = "bytes"\n'
-        )
-        with open(data / "log", "w") as log:
-            node = subprocess.Popen([BIN / "gatewayd", "serve", "--config", data / "gateway.toml"], stdout=log, stderr=log, env={})
-        try:
-            while not (data / "ready.json").exists():
-                if node.poll() is not None:
-                    sys.exit((data / "log").read_text())
-                await asyncio.sleep(0.05)
-            yield Gateway(data, json.loads((data / "ready.json").read_text())["address"], node.pid)
-        finally:
-            node.kill()
-            node.wait()
+    tables = (
+        f'[scheduling]\nqueue_timeout_ms = {wait_ms}\n[prices.m]\ninput_nano_usd_per_1k = 1250000\noutput_nano_usd_per_1k = 10000000\n'
+        f'[provider.local.m]\nbase_url = "http://127.0.0.1:{model_port}/v1"\ntokenizer = "bytes"\n'
+    )
+    with tempfile.TemporaryDirectory() as folder, nodes.serve(BIN, pathlib.Path(folder), tables) as node:
+        yield Gateway(node.data_dir, node.address, node.process.pid)

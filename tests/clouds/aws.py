@@ -4,13 +4,11 @@ for each way; exits 1 when one fails. Started by run.sh."""
 from __future__ import annotations
 
 import argparse
-import http.server
 import json
 import logging
 import pathlib
 import sys
 import tempfile
-import threading
 import urllib.error
 import urllib.request
 
@@ -19,6 +17,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from clouds import at_loopback
+from harness import providers
 from moto.server import ThreadedMotoServer
 from moto.sts.models import sts_backends
 from standins import claude
@@ -36,12 +35,9 @@ def known() -> dict[str, tuple[str, Credentials]]:
     return keys | {"test-key": ("machine", Credentials("test-key", "test-secret-key", "test-session-token"))}
 
 
-class Bedrock(http.server.BaseHTTPRequestHandler):
-    def log_message(self, format: str, *args: object) -> None:
-        pass
-
+class Bedrock(providers.Handler):
     def do_POST(self) -> None:
-        body, said = self.rfile.read(int(self.headers["content-length"])), self.headers["authorization"]
+        body, said = self.read_body(), self.headers["authorization"]
         who, keys = known()[said.split("Credential=")[1].split("/")[0]]
         headers = {name: self.headers[name] for name in said.split("SignedHeaders=")[1].split(",")[0].split(";")}
         request = AWSRequest("POST", f"http://{self.headers['host']}{self.path}", headers, body)
@@ -50,9 +46,7 @@ class Bedrock(http.server.BaseHTTPRequestHandler):
         signature = signer.signature(signer.string_to_sign(request, signer.canonical_request(request)), request)
         is_right = said.endswith(signature) and headers["x-amz-security-token"] == keys.token
         SIGNERS.append(who if is_right else "a wrong signature")
-        self.send_response(200)
-        self.end_headers()
-        self.wfile.write(json.dumps(claude(self.path, {**json.loads(body), "model": "m"})).encode())
+        self.reply(claude(self.path, {**json.loads(body), "model": "m"}))
 
 
 def ask(base: str, key: str) -> str:
@@ -73,10 +67,8 @@ def main() -> int:
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
     moto = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
     moto.start()
-    bedrock = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Bedrock)
-    threading.Thread(target=bedrock.serve_forever, daemon=True).start()
     environment = at_loopback(f"127.0.0.1:{moto.get_host_and_port()[1]}")
-    environment["AWS_ENDPOINT_URL_BEDROCK_RUNTIME"] = f"http://127.0.0.1:{bedrock.server_port}"
+    environment["AWS_ENDPOINT_URL_BEDROCK_RUNTIME"] = providers.Server(Bedrock).url
     of_pod, other = (f"arn:aws:iam::{ACCOUNT}:role/{name}" for name in ("pod", "other"))
     failed = 0
     with tempfile.NamedTemporaryFile("w") as token:

@@ -7,7 +7,6 @@ import json
 import logging
 import pathlib
 import sys
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
@@ -16,6 +15,7 @@ from typing import Any
 import boto3
 from agents import serving
 from clouds import at_loopback
+from harness.waiting import WaitTimeout, wait_for
 from moto.server import ThreadedMotoServer
 
 TABLES = """
@@ -47,10 +47,10 @@ def call(gateway: tuple[str, str], method: str, path: str, body: bytes | None = 
 
 
 def comes(is_so: Callable[[], bool]) -> bool:
-    deadline = time.monotonic() + 20
-    while not is_so() and time.monotonic() < deadline:
-        time.sleep(0.1)
-    return is_so()
+    try:
+        return wait_for("the bucket", is_so, 20)
+    except WaitTimeout:
+        return False
 
 
 def facts(gateway: tuple[str, str], names: Callable[[], list[str]]) -> dict[str, bool]:

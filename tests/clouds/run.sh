@@ -16,5 +16,5 @@ if [ -z "${BIN:-}" ]; then
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 for script in aws bucket; do
-    PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/agents AWS_EC2_METADATA_DISABLED=true "$dir/venv/bin/python" tests/clouds/$script.py --bin "$BIN"
+    PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/python:tests/agents AWS_EC2_METADATA_DISABLED=true "$dir/venv/bin/python" tests/clouds/$script.py --bin "$BIN"
 done

@@ -27,6 +27,6 @@ fi
 status=0
 "$dir/bin/python" -B tests/conformance/validate.py --bin "$BIN" --openai "$OPENAI_SPEC" --anthropic "$ANTHROPIC_SPEC" \
     --open-responses "$OPEN_RESPONSES/public/openapi/openapi.json" || status=1
-PYTHONPATH=tests/agents "$dir/bin/python" -B tests/conformance/open_responses.py --bin "$BIN" \
+PYTHONPATH=tests/python:tests/agents "$dir/bin/python" -B tests/conformance/open_responses.py --bin "$BIN" \
     --suite "$OPEN_RESPONSES" || status=1
 exit $status

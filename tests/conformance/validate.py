@@ -9,14 +9,11 @@ from __future__ import annotations
 import argparse
 import collections
 import dataclasses
-import http.server
 import itertools
 import json
 import pathlib
 import re
 import sys
-import threading
-import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -26,6 +23,8 @@ import openai.types.chat
 import openai.types.conversations
 import openai.types.responses
 from google.genai import types as gemini_types
+from harness import providers
+from harness.waiting import wait_for
 from rig import MODELS, Gateway, Json, start_gateway
 from schemas import Document, sdk_problems
 from websockets.sync.client import connect
@@ -93,21 +92,15 @@ KINDS: dict[str, tuple[dict[str, str | None], Any]] = {
 }
 
 
-class Provider(http.server.BaseHTTPRequestHandler):
-    """Responds to every request with `reply`: a status, a content type and a body."""
+class Provider(providers.Handler):
+    """Responds to every request with `response`: a status, a content type and a body."""
 
-    reply = (200, JSON, "")
+    response = (200, JSON, "")
 
     def do_POST(self) -> None:
-        self.rfile.read(int(self.headers["content-length"]))
-        status, content_type, body = self.reply
-        self.send_response(status)
-        self.send_header("content-type", content_type)
-        self.end_headers()
-        self.wfile.write(body.encode())
-
-    def log_message(self, format: str, *args: object) -> None:
-        pass
+        self.read_body()
+        status, content_type, body = self.response
+        self.reply(body.encode(), status, content_type)
 
 
 def fixtures(path: str) -> Iterator[tuple[str, str]]:
@@ -192,10 +185,10 @@ class Validator:
     def translations(self) -> None:
         for model, client in itertools.permutations(MODELS, 2):
             for name, body in fixtures(f"answers/{model}.txt"):
-                Provider.reply = (200, JSON, body)
+                Provider.response = (200, JSON, body)
                 self.generate(client, model, False, name)
             for name, body in fixtures(f"streams/{model}.txt"):
-                Provider.reply = (200, SSE, body)
+                Provider.response = (200, SSE, body)
                 self.generate(client, model, True, name)
             # Errors between OpenAI's two formats are forwarded unchanged.
             if {model, client} == {"chat", "responses"}:
@@ -203,7 +196,7 @@ class Validator:
             for name, body in fixtures(f"errors/{'openai' if model in ('chat', 'responses') else model}.txt"):
                 # The gateway would wait for a provider's rate limit to reset.
                 if not name.startswith("429"):
-                    Provider.reply = (int(name[:3]), JSON, body)
+                    Provider.response = (int(name[:3]), JSON, body)
                     self.generate(client, model, False, name)
 
     def logprobs(self) -> None:
@@ -215,10 +208,10 @@ class Validator:
         candidate = {"content": {"parts": [{"text": "a"}]}, "logprobsResult": result, "finishReason": "STOP"}
         body = json.dumps({"candidates": [candidate]})
         for stream in (False, True):
-            Provider.reply = chat_reply("a", stream)
+            Provider.response = chat_reply("a", stream)
             for client, more in options.items():
                 self.generate(client, "chat", stream, "logprobs", more)
-            Provider.reply = (200, SSE, f"data: {body}\n\n") if stream else (200, JSON, body)
+            Provider.response = (200, SSE, f"data: {body}\n\n") if stream else (200, JSON, body)
             self.generate("chat", "gemini", stream, "logprobs", {"logprobs": True, "top_logprobs": 1})
 
     def rejections(self) -> None:
@@ -234,7 +227,7 @@ class Validator:
                 raise RuntimeError(f"A {client} request was not rejected: {statuses}")
 
     def resources(self) -> None:
-        Provider.reply = chat_reply("a", False)
+        Provider.response = chat_reply("a", False)
         image = {"type": "input_image", "image_url": "data:image/png;base64,AAAA"}
         items = [
             {"role": "user", "content": [image]},
@@ -259,11 +252,11 @@ class Validator:
         self.call("anthropic models", "GET", "/v1/models", **ANTHROPIC)
         self.call("model", "GET", "/v1/models/chat")
         self.call("anthropic model", "GET", "/v1/models/chat", **ANTHROPIC)
-        Provider.reply = (200, JSON, '{"embeddings":[{"values":[0.5]}],"embedding":{"values":[0.5]}}')
+        Provider.response = (200, JSON, '{"embeddings":[{"values":[0.5]}],"embedding":{"values":[0.5]}}')
         self.call("embeddings", "POST", "/v1/embeddings", {"model": "gemini", "input": "a"})
 
     def batches(self) -> None:
-        Provider.reply = chat_reply("a", False)
+        Provider.response = chat_reply("a", False)
         self.call("files", "GET", "/v1/files")
         path, body = request("chat", "chat", False)
         line = json.dumps({"custom_id": "a", "method": "POST", "url": path, "body": body})
@@ -274,11 +267,8 @@ class Validator:
         params = request("anthropic", "chat", False)[1]
         lines = [{"custom_id": "a", "params": params}, {"custom_id": "b", "params": {**params, "tools": 7}}]
         created = self.call("anthropic batch", "POST", "/v1/messages/batches", {"requests": lines})
-        deadline = time.monotonic() + 60
-        while not (url := self.call("anthropic batch", "GET", f"/v1/messages/batches/{created['id']}")["results_url"]):
-            if time.monotonic() > deadline:
-                raise RuntimeError("The message batch did not end within 60 s.")
-            time.sleep(0.2)
+        path = f"/v1/messages/batches/{created['id']}"
+        url = wait_for("the message batch", lambda: self.call("anthropic batch", "GET", path)["results_url"])
         for result in self.gateway.send("GET", url)[1].splitlines():
             self.check("anthropic result", json.loads(result), url)
         self.call("batches", "GET", "/v1/batches")
@@ -302,7 +292,7 @@ class Validator:
         candidate = {"content": {"parts": parts}, "finishReason": "STOP"}
         body = json.dumps({"candidates": [candidate], "usageMetadata": usage})
         for stream in (True, False):
-            Provider.reply = (200, SSE, f"data: {body}\n\n") if stream else (200, JSON, body)
+            Provider.response = (200, SSE, f"data: {body}\n\n") if stream else (200, JSON, body)
             for client in ("chat", "responses", "anthropic"):
                 self.generate(client, "gemini", stream, "image")
         prompt = {"model": "gemini", "prompt": "a"}
@@ -320,7 +310,7 @@ class Validator:
                 self.check(f"{client} error", json.loads(self.gateway.send("GET", path, None, **headers)[1]), path)
 
     def sockets(self) -> None:
-        Provider.reply = chat_reply("a", True)
+        Provider.response = chat_reply("a", True)
         url = f"{self.gateway.url.replace('http', 'ws', 1)}/v1/responses"
         with connect(url, additional_headers={"authorization": f"Bearer {self.gateway.key}"}, proxy=None) as socket:
             options: list[Json] = [{}, {"generate": False}, {"model": "unknown"}, {"input": 7}, {"type": "other"}]
@@ -336,10 +326,10 @@ class Validator:
         for mode in ("redact", "enforce"):
             self.gateway.admin("PUT", "/firewall/rules/email", {"mode": mode, "unreadable": "pass"})
             for stream in (False, True):
-                Provider.reply = chat_reply("Ask ann@example.com now", stream)
+                Provider.response = chat_reply("Ask ann@example.com now", stream)
                 for client in ("responses", "anthropic", "gemini"):
                     self.generate(client, "chat", stream, f"guardrail in {mode} mode")
-            Provider.reply = (
+            Provider.response = (
                 200,
                 SSE,
                 'data: {"candidates":[{"content":{"parts":[{"text":"ann@example.com "}]}}]}\n\n',
@@ -354,9 +344,7 @@ def main() -> int:
         parser.add_argument(f"--{option}", dest=name, type=pathlib.Path, required=True, help="OpenAPI document (JSON)")
     arguments = parser.parse_args()
     documents = [Document(vendor, getattr(arguments, vendor)) for vendor in ("openai", "anthropic", "open")]
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Provider)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    with start_gateway(arguments.bin, dict.fromkeys(MODELS, f"http://127.0.0.1:{server.server_port}/v1")) as gateway:
+    with start_gateway(arguments.bin, dict.fromkeys(MODELS, f"{providers.Server(Provider).url}/v1")) as gateway:
         validator = Validator(gateway, documents)
         try:
             validator.logprobs()

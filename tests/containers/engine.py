@@ -14,6 +14,8 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable
 
+from harness.waiting import wait_for
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 IMAGE = "tokligence-gateway:0.2.0"
 # What the packages of the distribution stand in for.
@@ -143,8 +145,5 @@ def call(port: int, path: str, key: str = "", body: dict | None = None, host: st
 
 def until(what: str, is_so: Callable[[], bool], within_s: float) -> float:
     began = time.monotonic()
-    while not is_so():
-        if time.monotonic() - began > within_s:
-            sys.exit(f"make containers: not within {within_s:.0f} s: {what}")
-        time.sleep(0.5)
+    wait_for(what, is_so, within_s)
     return time.monotonic() - began

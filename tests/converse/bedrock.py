@@ -7,7 +7,6 @@ crates/core/dialects/src/converse/turns.rs. A model calls each tool once, and th
 from __future__ import annotations
 
 import base64
-import http.server
 import json
 import re
 import struct
@@ -18,6 +17,7 @@ from typing import Any
 
 import botocore.session
 from botocore.eventstream import EventStreamBuffer
+from harness import providers
 from standins import LAST_WORDS, Json, Refused, halves, next_call, refuse, refuse_unanswered
 
 SERVICE = botocore.session.get_session().get_service_model("bedrock-runtime")
@@ -178,20 +178,14 @@ def respond(path: str, body: Json) -> tuple[str, bytes]:
     raise Refused(f"Unknown path {path}")
 
 
-class Bedrock(http.server.BaseHTTPRequestHandler):
-    def log_message(self, format: str, *args: object) -> None:
-        pass
-
+class Bedrock(providers.Handler):
     def do_POST(self) -> None:
         status = 200
         try:
-            content_type, body = respond(self.path, json.loads(self.rfile.read(int(self.headers["content-length"]))))
+            content_type, body = respond(self.path, json.loads(self.read_body()))
         except Refused as reason:
             # The gateway is expected to repeat such a request without streaming.
             if "streaming mode" not in str(reason):
                 REJECTED.append(str(reason))
             status, content_type, body = 400, "application/json", json.dumps({"message": str(reason)}).encode()
-        self.send_response(status)
-        self.send_header("content-type", content_type)
-        self.end_headers()
-        self.wfile.write(body)
+        self.reply(body, status, content_type)

@@ -4,12 +4,10 @@ clients. Prints one line per check, and exits with 1 if any check fails. Started
 from __future__ import annotations
 
 import argparse
-import http.server
 import json
 import pathlib
 import re
 import sys
-import threading
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -20,6 +18,7 @@ import anthropic
 import openai
 from agents import run, serving
 from bedrock import ACCEPTED, EVENTS, REJECTED, SERVICE, SIGNATURE, Bedrock, validate
+from harness import providers
 from standins import LAST_WORDS, Json, Refused
 
 FIXTURES = pathlib.Path("crates/core/dialects/src/tests/fixtures")
@@ -183,10 +182,8 @@ def main() -> int:
     parser.add_argument("--bin", type=pathlib.Path, required=True, help="directory that contains gatewayd")
     parser.add_argument("--claude", type=pathlib.Path, required=True, help="path of the Claude Code program")
     args = parser.parse_args()
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Bedrock)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
     settings = 'auth = "aws"\ndialect = "converse"\nregion = "us-east-1"\napi_key = "up-key"\n'
-    settings += f'base_url = "http://127.0.0.1:{server.server_port}"\n'
+    settings += f'base_url = "{providers.Server(Bedrock).url}"\n'
     tables = "".join(f'[provider.local.{name}]\n{settings}upstream_model = "{id}"\n' for name, id in MODELS.items())
     # Claude Code resolves names such as `sonnet` itself.
     tables += "[aliases]\n" + "".join(f'bedrock-{name} = "{name}"\n' for name in MODELS)

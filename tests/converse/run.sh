@@ -19,4 +19,4 @@ if [ -z "${BIN:-}" ]; then
     ${CARGO:-cargo} build --quiet -p tokligence-node --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
-PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/agents "$PYTHON" tests/converse/check.py --bin "$BIN" --claude "$CLAUDE"
+PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/python:tests/agents "$PYTHON" tests/converse/check.py --bin "$BIN" --claude "$CLAUDE"

@@ -74,7 +74,7 @@ def cost_of(make: Body, dialect: str, fresh: bool = False) -> Callable[[Programs
     """What a request costs that the upstream gets in a dialect; `fresh`: with other text each time."""
     def measure(programs: Programs, folder: pathlib.Path, sizes: Iterable[int]) -> Iterator[Point]:
         for size in sizes:
-            with upstream(programs, folder) as address, \
+            with upstream(programs) as address, \
                     node(programs, folder, pool("m", address, dialect)) as gateway:
                 key = gateway.make_key(f"growth-{size}")
                 bodies = [json.dumps({"model": "m", **make(size)}).encode() for _ in range(1 if not fresh else 4)]

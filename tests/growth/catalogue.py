@@ -22,7 +22,7 @@ def with_models(cost: Callable[[Node, int], float]) -> Callable[[Programs, pathl
     def measure(programs: Programs, folder: pathlib.Path, sizes: Iterable[int]) -> Iterator[Point]:
         for size in sizes:
             (place := folder / str(size)).mkdir()
-            with upstream(programs, place) as address:
+            with upstream(programs) as address:
                 pools = "".join(pool(name(at), address, "max_concurrent = 100") for at in range(size))
                 with node(programs, place, pools) as gateway:
                     yield Point(size, cost(gateway, size), gateway.memory_mb())

@@ -49,7 +49,7 @@ def main() -> int:
     options.add_argument("--small", action="store_true", help="leaves the largest sizes out")
     options.add_argument("only", nargs="*", help="axes that are measured, by a part of their names")
     given = options.parse_args()
-    programs, wrong, began = Programs(given.bin.resolve()), [], time.monotonic()
+    programs, wrong, began = given.bin.resolve(), [], time.monotonic()
     print("| axis | sizes | processor time, as ratios | most memory, MB |\n|---|---|---|---|")
     for axis in AXES:
         if given.only and not any(part in axis.name for part in given.only):

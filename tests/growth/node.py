@@ -1,37 +1,18 @@
 """The programs that are measured: a gateway, and a scripted upstream."""
 import contextlib
-import http.client
 import json
-import os
 import pathlib
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-ADMIN = "adm_a-key-that-only-this-measurement-knows"
+from harness import client, nodes, providers
+from harness.waiting import wait_for
 
-
-class Programs:
-    """Where the programs are."""
-
-    def __init__(self, folder: pathlib.Path) -> None:
-        self.folder = folder
-
-    def start(self, name: str, words: list[str], log: pathlib.Path) -> subprocess.Popen[bytes]:
-        """Starts a program that goes on."""
-        with log.open("ab") as out:
-            return subprocess.Popen([str(self.folder / name), *words], stdout=out, stderr=out,
-                                    env={"PATH": os.environ["PATH"], "HOME": str(log.parent), "GROWTH_ADMIN_KEY": ADMIN})
-
-
-def wait_for(what: str, is_so: Callable[[], Any], seconds: float = 120) -> None:
-    """Waits until something is so."""
-    end = time.monotonic() + seconds
-    while not is_so():
-        if time.monotonic() > end:
-            raise TimeoutError(f"{what}: not within {seconds:.0f} s")
-        time.sleep(0.02)
+ADMIN = nodes.ADMIN_KEY
+# The folder of the programs.
+Programs = pathlib.Path
 
 
 class Node:
@@ -51,21 +32,13 @@ class Node:
         lines = pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines()
         return int(next(line for line in lines if line.startswith(f"{field}:")).split()[1]) / 1024
 
-    def connect(self) -> http.client.HTTPConnection:
-        """A connection of one's own."""
-        return http.client.HTTPConnection(*self.address, timeout=600)
-
     def ask(self, method: str, path: str, body: bytes | None = None, key: str = ADMIN, status: int = 200,
             headers: dict[str, str] | None = None) -> bytes:
         """One request, which has to end with this status."""
-        with contextlib.closing(self.connect()) as connection:
-            said = {"Authorization": f"Bearer {key}", "Content-Type": "application/json", **(headers or {})}
-            connection.request(method, path, body, said)
-            answer = connection.getresponse()
-            text = answer.read()
-            if answer.status != status:
-                raise RuntimeError(f"{method} {path}: {answer.status} {text[:300]!r}")
-            return text
+        answer = client.send("{}:{}".format(*self.address), method, path, key, body, headers)
+        if answer.status != status:
+            raise RuntimeError(f"{method} {path}: {answer.status} {answer.body[:300]!r}")
+        return answer.body
 
     def make_key(self, name: str = "growth") -> str:
         """A new key."""
@@ -94,58 +67,19 @@ class Node:
         return min(tries)
 
 
-@contextlib.contextmanager
-def upstream(programs: Programs, folder: pathlib.Path, reply: dict[str, Any] | None = None) -> Iterator[str]:
+def upstream(programs: Programs, reply: dict[str, Any] | None = None) -> contextlib.AbstractContextManager[str]:
     """A scripted upstream: its address."""
-    address, script = folder / "upstream.address", folder / "script.json"
-    script.write_text(json.dumps({"otherwise": reply or {}}))
-    words = ["--listen", "127.0.0.1:0", "--lean", "--address-file", str(address), "--script", str(script)]
-    process = programs.start("scripted-upstream", words, folder / "upstream.log")
-    try:
-        wait_for("the upstream", address.exists)
-        yield address.read_text()
-    finally:
-        process.kill()
-        process.wait()
-        address.unlink(missing_ok=True)
+    return providers.scripted_upstream(programs, "--lean", script={"otherwise": reply or {}})
 
 
 @contextlib.contextmanager
-def node(programs: Programs, folder: pathlib.Path, text: str, http_keys: str = "") -> Iterator[Node]:
+def node(programs: Programs, folder: pathlib.Path, text: str) -> Iterator[Node]:
     """A gateway with this behind the head of its file. Its data stay for the next one in the folder."""
-    file, ready = folder / "gateway.toml", folder / "data" / "ready.json"
-    file.write_text(f"""
-[node]
-data_dir = "{folder / 'data'}"
-[http]
-listen = "127.0.0.1:0"
-drain_notice_ms = 0
-{http_keys}
-[identity]
-admin_key = "env:GROWTH_ADMIN_KEY"
-{text}
-""")
-    ready.unlink(missing_ok=True)
-    process = programs.start("gatewayd", ["serve", "--config", str(file)], folder / "gateway.log")
-    try:
-        wait_for("the gateway", lambda: ready.exists() or process.poll() is not None)
-        if process.poll() is not None:
-            raise RuntimeError((folder / "gateway.log").read_text()[-1000:])
-        running = Node(process, folder, json.loads(ready.read_text())["address"])
-        wait_for("readiness", lambda: is_ready(running))
+    with nodes.serve(programs, folder, text) as started:
+        running = Node(started.process, folder, started.address)
         running.wait_until_idle()
         yield running
-    finally:
-        process.terminate()
-        process.wait(60)
-
-
-def is_ready(running: Node) -> bool:
-    """Whether it takes requests."""
-    try:
-        return bool(running.ask("GET", "/health/ready"))
-    except (OSError, RuntimeError):
-        return False
+        started.stop()
 
 
 def pool(name: str, address: str, more: str = "") -> str:

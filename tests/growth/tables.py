@@ -54,7 +54,7 @@ def with_rows(fill: Callable[[pathlib.Path, int], None],
     def measure(programs: Programs, folder: pathlib.Path, sizes: Iterable[int]) -> Iterator[Point]:
         for size in sizes:
             (place := folder / str(size)).mkdir()
-            with upstream(programs, place) as address:
+            with upstream(programs) as address:
                 with node(programs, place, pool("m", address)) as gateway:
                     ask(gateway, gateway.make_key())
                 fill(place / "data", size)

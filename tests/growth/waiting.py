@@ -6,7 +6,8 @@ import socket
 from collections.abc import Callable, Iterable, Iterator
 
 from bodies import picture, said
-from node import Node, Programs, node, pool, upstream, wait_for
+from harness.waiting import wait_for
+from node import Node, Programs, node, pool, upstream
 from point import Axis, Point
 
 
@@ -23,7 +24,7 @@ def waiting(body: dict[str, object]) -> Callable[[Programs, pathlib.Path, Iterab
         for size in sizes:
             (place := folder / str(size)).mkdir()
             more = "[scheduling]\nqueue_depth = 20000\nqueue_timeout_ms = 300000\n"
-            with upstream(programs, place, {"act": "hang"}) as address, \
+            with upstream(programs, {"act": "hang"}) as address, \
                     node(programs, place, more + pool("m", address, "max_concurrent = 1")) as gateway, \
                     contextlib.ExitStack() as open_:
                 head = (f"POST /v1/chat/completions HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {gateway.make_key()}\r\n"

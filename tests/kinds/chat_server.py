@@ -3,18 +3,16 @@ run.sh with the folder of the gateway's programs, and Open WebUI's own program."
 
 from __future__ import annotations
 
-import os
 import pathlib
-import socket
-import subprocess
 import sys
 import tempfile
-import time
 
 import books
 import httpx
 import models
 from books import check
+from harness import processes
+from harness.ports import free_port, is_listening
 
 SAID = "Good morning, the weather is very nice today."
 
@@ -42,25 +40,13 @@ def use(page: httpx.Client) -> None:
 
 def main() -> None:
     with books.gateway(pathlib.Path(sys.argv[1])) as (base, key), tempfile.TemporaryDirectory() as folder:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
-        alone = {"OFFLINE_MODE": "true", "ENABLE_OLLAMA_API": "false", "DATA_DIR": folder, "HOME": folder, "PATH": os.environ["PATH"]}
-        start, log = [sys.argv[2], "serve", "--host", "127.0.0.1", "--port", str(port)], pathlib.Path(folder, "log")
-        with log.open("w") as out:
-            server = subprocess.Popen(start, cwd=folder, env=alone | settings(base, key), stdout=out, stderr=out)
-        try:
-            page, until = httpx.Client(base_url=f"http://127.0.0.1:{port}", timeout=120, trust_env=False), time.monotonic() + 300
-            while server.poll() is None and time.monotonic() < until:
-                with socket.socket() as probe:
-                    if probe.connect_ex(("127.0.0.1", port)) == 0:
-                        break
-                time.sleep(0.5)
-            check("Open WebUI serves", server.poll() is None, "" if server.poll() is None else log.read_text()[-2_000:])
-            use(page)
+        port = free_port()
+        alone = {"OFFLINE_MODE": "true", "ENABLE_OLLAMA_API": "false", "DATA_DIR": folder}
+        start = [sys.argv[2], "serve", "--host", "127.0.0.1", "--port", port]
+        with processes.run(start, pathlib.Path(folder, "open-webui.log"), alone | settings(base, key)) as server:
+            server.wait_for(lambda: is_listening(port), 300)
+            use(httpx.Client(base_url=f"http://127.0.0.1:{port}", timeout=120, trust_env=False))
             books.check_rows(base)
-        finally:
-            server.terminate()
-            server.wait()
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ if [ -z "${BIN:-}" ]; then
     ${CARGO:-cargo} build --quiet -p tokligence-node --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
-export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/agents PYTHONWARNINGS=ignore::DeprecationWarning
+export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/python:tests/agents PYTHONWARNINGS=ignore::DeprecationWarning
 "$dir/venv/bin/python" tests/kinds/sdks.py "$BIN"
 
 [ "${OPEN_WEBUI:-}" != none ] || exit 0

@@ -14,7 +14,8 @@ import urllib.error
 import urllib.request
 from typing import Any
 
-from control_plane import API_URL, NETWORK, background, control_plane, get, run, wait_for
+from control_plane import API_URL, NETWORK, background, control_plane, get, run
+from harness.waiting import wait_for
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent

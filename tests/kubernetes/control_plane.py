@@ -6,23 +6,14 @@ import os
 import pathlib
 import secrets
 import subprocess
-import time
-from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from collections.abc import Iterator
+from typing import Any
+
+from harness.waiting import wait_for
 
 # Kubernetes rejects loopback addresses in endpoints, so the namespace's loopback interface also has this network.
 NETWORK = "10.77.0"
 API_URL = f"https://{NETWORK}.1:6443"
-Result = TypeVar("Result")
-
-
-def wait_for(subject: str, probe: Callable[[], Result | None], timeout_s: float = 180) -> Result:
-    """Calls `probe` until it returns a true value, and returns that value."""
-    deadline = time.monotonic() + timeout_s
-    while not (result := probe()):
-        assert time.monotonic() < deadline, f"Timed out waiting for {subject}."
-        time.sleep(0.5)
-    return result
 
 
 def run(*command: str, stdin: str | None = None) -> str:

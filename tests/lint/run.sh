@@ -27,11 +27,11 @@ scripts py | xargs "$tools/bin/ruff" check --quiet --no-cache --line-length 120
 # installed here; the make target that runs a folder's scripts checks their use. An unlinted script provides types
 # to the scripts that import it, but is not checked itself.
 scripts py | xargs -n 1 dirname | sort -u | while read -r folder; do
-    # These folders also import the scripts of other folders.
+    # Every folder can import the package `harness`. Some also import the scripts of other folders.
     case $folder in
-        tests/qualify) export MYPYPATH=tests/soak:tests/agents ;;
-        tests/upgrade) export MYPYPATH=tests/soak ;;
-        *) unset MYPYPATH ;;
+        tests/qualify) export MYPYPATH=tests/python:tests/soak:tests/agents ;;
+        tests/upgrade) export MYPYPATH=tests/python:tests/soak ;;
+        *) export MYPYPATH=tests/python ;;
     esac
     scripts py | grep "^$folder/[^/]*$" |
         xargs "$tools/bin/mypy" --strict --ignore-missing-imports --follow-imports=silent --no-error-summary \

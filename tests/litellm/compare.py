@@ -8,22 +8,18 @@ import asyncio
 import contextlib
 import datetime
 import hashlib
-import http.server
 import json
 import os
 import pathlib
-import shutil
-import socket
 import subprocess
 import sys
 import tempfile
-import threading
-import time
 import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
-ADMIN_KEY = "adm_only-for-the-litellm-comparison"
+from harness import nodes, postgres, providers
+
 MESSAGES = [{"role": "user", "content": "hi"}]
 DURATIONS = ["1h", "hourly", "24h", "48h", "1d", "daily", "7d", "1w", "weekly", "30d", "1mo", "monthly", "1y"]
 LIMITS = {"rpm": "max_rpm", "tpm": "max_tokens_per_min", "max_parallel_requests": "max_concurrent"}
@@ -66,17 +62,14 @@ VARIABLES = {
 received: list[tuple[str, str, str]] = []
 
 
-class Provider(http.server.BaseHTTPRequestHandler):
+class Provider(providers.Handler):
     """Records the path, model and API key of each request. It rejects the request, so that no API format is needed."""
 
     def do_POST(self) -> None:
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        body = json.loads(self.read_body())
         key = next(filter(None, map(self.headers.get, ["x-api-key", "x-goog-api-key", "Authorization"])), "")
         received.append((self.path, body.get("model", ""), key.removeprefix("Bearer ")))
         self.send_error(400)
-
-    def log_message(self, *_: Any, **__: Any) -> None:
-        pass
 
 
 def allow_only_loopback(event: str, arguments: tuple[Any, ...]) -> None:
@@ -85,53 +78,16 @@ def allow_only_loopback(event: str, arguments: tuple[Any, ...]) -> None:
 
 
 @contextlib.contextmanager
-def database(folder: pathlib.Path) -> Iterator[str]:
+def database() -> Iterator[str]:
     """Starts PostgreSQL with one key for each budget duration, and yields its URL."""
-    binaries = max(pathlib.Path("/usr/lib/postgresql").glob("*/bin"))
-    data, user = folder / "postgres", "postgres" if os.getuid() == 0 else None
-    data.mkdir()
-    if user:
-        folder.chmod(0o755)
-        shutil.chown(data, user)
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
-
-    def run(name: str, *arguments: str) -> None:
-        subprocess.run([binaries / name, *arguments], user=user, cwd=data, stdout=subprocess.DEVNULL, check=True)
-
-    run("initdb", "-D", ".", "-A", "trust", "-U", "postgres", "--no-sync")
-    run("pg_ctl", "-D", ".", "-w", "-l", "log", "-o", f"-p {port} -h 127.0.0.1 -k ''", "start")
-    try:
-        url, table = f"postgres://postgres@127.0.0.1:{port}/postgres", '"LiteLLM_VerificationToken"'
-        hashes = {name: hashlib.sha256(f"sk-test-{name}".encode()).hexdigest() for name in DURATIONS}
-        rows = [f"('{token}', '{name}', 5, '{name}')" for name, token in hashes.items()]
-        columns = "token text, key_alias text, max_budget float, budget_duration text"
-        run("psql", url, "-c", f"CREATE TABLE {table} ({columns})")
-        run("psql", url, "-c", f"INSERT INTO {table} VALUES {', '.join(rows)}")
+    table = '"LiteLLM_VerificationToken"'
+    hashes = {name: hashlib.sha256(f"sk-test-{name}".encode()).hexdigest() for name in DURATIONS}
+    rows = [f"('{token}', '{name}', 5, '{name}')" for name, token in hashes.items()]
+    columns = "token text, key_alias text, max_budget float, budget_duration text"
+    statements = f"CREATE TABLE {table} ({columns}); INSERT INTO {table} VALUES {', '.join(rows)}"
+    with postgres.running() as url:
+        subprocess.run([postgres.program("psql"), "--quiet", url, "-c", statements], check=True)
         yield url
-    finally:
-        run("pg_ctl", "-D", ".", "-w", "-m", "fast", "stop")
-
-
-@contextlib.contextmanager
-def gateway(binaries: pathlib.Path, folder: pathlib.Path) -> Iterator[str]:
-    """Starts a gateway, and yields its URL."""
-    config, ready = folder / "gateway.toml", folder / "data" / "ready.json"
-    config.write_text(
-        f'[node]\ndata_dir = "{ready.parent}"\n[http]\nlisten = "127.0.0.1:0"\ndrain_notice_ms = 0\n'
-        f'[identity]\nadmin_key = "{ADMIN_KEY}"\n'
-    )
-    with (folder / "log").open("w") as log:
-        process = subprocess.Popen([binaries / "gatewayd", "serve", "--config", config], stdout=log, stderr=log, env={})
-    try:
-        while not ready.exists():
-            if process.poll() is not None:
-                raise RuntimeError((folder / "log").read_text())
-            time.sleep(0.05)
-        yield f"http://{json.loads(ready.read_text())['address']}"
-    finally:
-        process.terminate()
-        process.wait(60)
 
 
 def litellm_results(file: pathlib.Path) -> dict[str, object]:
@@ -155,10 +111,11 @@ def litellm_results(file: pathlib.Path) -> dict[str, object]:
 
 def gateway_results(binaries: pathlib.Path, file: pathlib.Path, mock: str) -> dict[str, object]:
     results: dict[str, object] = {}
-    with database(file.parent) as database_url, gateway(binaries, file.parent) as url:
+    with database() as database_url, nodes.serve(binaries, file.parent, "") as node:
+        url = node.url
 
         def command(*arguments: str) -> Any:
-            options = ["--endpoint", url, "--admin-key", ADMIN_KEY, "--output", "json"]
+            options = ["--endpoint", url, "--admin-key", nodes.ADMIN_KEY, "--output", "json"]
             return json.loads(subprocess.check_output([binaries / "gateway", *arguments, *options]))
 
         changes = command("import", "litellm", str(file), "--database", database_url)["models"]["changes"]
@@ -179,9 +136,7 @@ def gateway_results(binaries: pathlib.Path, file: pathlib.Path, mock: str) -> di
 
 def main() -> int:
     sys.addaudithook(allow_only_loopback)
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Provider)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    mock = f"http://127.0.0.1:{server.server_port}"
+    mock = providers.Server(Provider).url
     os.environ.update({name: value.replace("MOCK", mock) for name, value in VARIABLES.items()})
     with tempfile.TemporaryDirectory() as folder:
         file = pathlib.Path(folder) / "config.yaml"

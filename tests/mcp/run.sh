@@ -19,4 +19,4 @@ if [ -z "${BIN:-}" ]; then
     ${CARGO:-cargo} build --quiet -p tokligence-node --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
-PYTHONPATH=tests/conformance python3 -B tests/mcp/conformance.py --bin "$BIN" --project "$dir"
+PYTHONPATH=tests/python:tests/conformance python3 -B tests/mcp/conformance.py --bin "$BIN" --project "$dir"

@@ -2,22 +2,19 @@
 
 import http.client
 import json
-import os
 import resource
-import secrets
-import shutil
-import signal
-import socket
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-ADMIN_KEY = f"adm_{secrets.token_hex(24)}"
+from harness import postgres, providers
+from harness.nodes import ADMIN_KEY, launch
+from harness.ports import free_ports
+
 CHUNK_DELAY_MS = 20
 # With the default of 20,000, the Raft log grows for almost an hour before its first purge. A lower value lets the log
 # reach its steady state during the soak's warm-up, so that the measured periods include snapshots and purges.
@@ -72,25 +69,7 @@ def chat(model: str, max_tokens: int, stream: bool = False) -> dict[str, object]
     return {"model": model, "max_tokens": max_tokens, "stream": stream, "messages": messages}
 
 
-def wait_for(what: str, is_ready: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        try:
-            if is_ready():
-                return
-        except OSError:
-            pass
-        time.sleep(0.05)
-    raise TimeoutError(f"timed out waiting for {what}")
-
-
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [listener.getsockname()[1] for listener in sockets]
-
-
-def node_config(folder: Path, number: int, port: int, peers: list[int], provider: int, database: str) -> str:
+def node_config(folder: Path, number: int, port: int, peers: list[int], provider: str, database: str) -> str:
     text = f"""
 [node]
 id = {number}
@@ -110,7 +89,7 @@ admin_key = "{ADMIN_KEY}"
         text += f"""
 [provider.local.{model}]
 dialect = "openai"
-base_url = "http://127.0.0.1:{provider}/v1"
+base_url = "http://{provider}/v1"
 api_key = "provider"
 tokenizer = "o200k_base"
 max_tokens_per_sec = 1000000000
@@ -124,49 +103,15 @@ output_nano_usd_per_1k = 400
 
 
 @contextmanager
-def postgres(port: int) -> Iterator[str]:
-    """Runs PostgreSQL and yields its URL."""
-    initdb = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
-    if not initdb:
-        raise FileNotFoundError("A cluster needs PostgreSQL. Run `make services`.")
-    # PostgreSQL refuses to run as root.
-    user = "postgres" if os.geteuid() == 0 else None
-    with tempfile.TemporaryDirectory(prefix="overload-postgres-") as data:
-        if user:
-            shutil.chown(data, user)
-        setup = [str(initdb), "-D", data, "-U", "gateway", "-A", "trust", "--no-sync"]
-        subprocess.run(setup, cwd=data, user=user, check=True, stdout=subprocess.DEVNULL)
-        command = [str(Path(initdb).with_name("postgres")), "-D", data, "-h", "127.0.0.1", "-p", str(port), "-k", ""]
-        log = Path(data, "server.log")
-        with log.open("wb") as output, subprocess.Popen(command, cwd=data, user=user, stderr=output) as server:
-            try:
-                wait_for("PostgreSQL", lambda: "ready to accept connections" in log.read_text())
-                yield f"postgres://gateway@127.0.0.1:{port}/postgres"
-            finally:
-                server.send_signal(signal.SIGQUIT)
-
-
-@contextmanager
 def running(binaries: Path, count: int, node_cpu: int | None) -> Iterator[list[Node]]:
     """Runs one node on SQLite, or several on PostgreSQL. With `node_cpu`, all nodes are pinned to that CPU."""
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="overload-")))
-
-        def spawn(name: str, *command: object) -> int:
-            log = stack.enter_context((folder / f"{name}.log").open("wb"))
-            environment = {"PATH": os.environ["PATH"]}
-            process = subprocess.Popen([str(word) for word in command], stdout=log, stderr=log, env=environment)
-            stack.callback(process.wait)
-            stack.callback(process.kill)
-            return process.pid
-
-        provider, database_port, *ports = free_ports(2 + 2 * count)
-        database = f"sqlite:{folder}/identity.db" if count == 1 else stack.enter_context(postgres(database_port))
-        (folder / "script.json").write_text(json.dumps(SCRIPT))
-        options = ("--listen", f"127.0.0.1:{provider}", "--lean", "--script", folder / "script.json")
-        spawn("provider", binaries / "scripted-upstream", *options)
+        ports = free_ports(2 * count)
+        database = f"sqlite:{folder}/identity.db" if count == 1 else stack.enter_context(postgres.running())
+        provider = stack.enter_context(providers.scripted_upstream(binaries, "--lean", script=SCRIPT))
         pinned = () if node_cpu is None else ("taskset", "-c", node_cpu)
         nodes = []
         for number, port in enumerate(ports[:count], 1):
@@ -174,6 +119,8 @@ def running(binaries: Path, count: int, node_cpu: int | None) -> Iterator[list[N
             config.write_text(node_config(folder, number, port, ports[count:], provider, database))
             if number == 1:
                 subprocess.run([binaries / "gatewayd", "migrate", "--config", config], check=True, capture_output=True)
-            nodes.append(Node(port, spawn(config.stem, *pinned, binaries / "gatewayd", "serve", "--config", config)))
-        wait_for("the nodes", lambda: all(node.call("GET", "/health/ready")[0] == 200 for node in nodes))
-        yield nodes
+            command = [*pinned, binaries / "gatewayd", "serve", "--config", config]
+            nodes.append(stack.enter_context(launch(command, folder / f"node{number}")))
+        for node in nodes:
+            node.wait_until_ready()
+        yield [Node(port, node.process.pid) for port, node in zip(ports, nodes, strict=False)]

@@ -16,7 +16,8 @@ from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 
 import probes
-from nodes import ADMIN_KEY, CHUNK_DELAY_MS, Node, chat, running
+from harness.nodes import ADMIN_KEY
+from nodes import CHUNK_DELAY_MS, Node, chat, running
 
 LOADS = {"small": ("900", "plain"), "large": ("100000", "plain"), "stream": ("900", "stream")}
 # wrk opens all connections at once. Throughput and latencies are measured after this period.

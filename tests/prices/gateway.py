@@ -3,9 +3,7 @@
 import contextlib
 import io
 import json
-import os
 import pathlib
-import subprocess
 import time
 import wave
 from collections.abc import Iterator
@@ -13,10 +11,10 @@ from typing import Any
 
 import httpx
 from cases import Case, Json
+from harness import nodes
 from provider import Provider
 from websockets.sync.client import connect
 
-ADMIN_KEY = "adm_a-key-for-the-price-comparison-only"
 # Each provider's host, and the rest of its model configuration.
 PROVIDERS = {
     "openai": ("api.openai.com", "/v1", ""),
@@ -52,30 +50,9 @@ def running(binaries: pathlib.Path, folder: pathlib.Path, provider: Provider) ->
     models.append(
         '[provider.local."responses/*"]\nbase_url = "https://api.openai.com/v1"\nupstream_model = "*"\napi = "responses"'
     )
-    config, ready = folder / "gateway.toml", folder / "data" / "ready.json"
-    config.write_text(
-        "\n".join(
-            [
-                f'[node]\ndata_dir = "{folder / "data"}"\n[http]\nlisten = "127.0.0.1:0"\ndrain_notice_ms = 0',
-                f'[identity]\nadmin_key = "{ADMIN_KEY}"\n[upstream]\nproxy = "{provider.url}"',
-                *models,
-            ]
-        )
-    )
-    environment = {"PATH": os.environ["PATH"], "SSL_CERT_FILE": str(provider.certificate)}
-    with (folder / "gateway.log").open("w") as log:
-        process = subprocess.Popen(
-            [binaries / "gatewayd", "serve", "--config", config], stdout=log, stderr=log, env=environment
-        )
-    try:
-        while not ready.exists():
-            if process.poll() is not None:
-                raise RuntimeError((folder / "gateway.log").read_text())
-            time.sleep(0.05)
-        yield json.loads(ready.read_text())["address"]
-    finally:
-        process.terminate()
-        process.wait(60)
+    tables = "\n".join([f'[upstream]\nproxy = "{provider.url}"', *models])
+    with nodes.serve(binaries, folder, tables, {"SSL_CERT_FILE": str(provider.certificate)}) as node:
+        yield node.address
 
 
 def send(client: httpx.Client, address: str, key: str, case: Case, tag: str) -> None:
@@ -112,9 +89,7 @@ def send(client: httpx.Client, address: str, key: str, case: Case, tag: str) -> 
 def usage_records(address: str, provider: Provider, cases: list[Case]) -> list[dict[str, Any]]:
     """Sends the cases, and returns the usage record of each."""
     with httpx.Client(base_url=f"http://{address}", trust_env=False, timeout=60) as client:
-        admin = {"Authorization": f"Bearer {ADMIN_KEY}"}
-        while client.get("/health/ready").status_code != 200:
-            time.sleep(0.05)
+        admin = {"Authorization": f"Bearer {nodes.ADMIN_KEY}"}
         key = ""
         for number, case in enumerate(cases):
             if number % 50 == 0:  # A key can use only 100 tags a day.

@@ -2,26 +2,24 @@
 
 import base64
 import hashlib
-import http.server
 import json
 import pathlib
 import ssl
 import subprocess
-import threading
 
 from cases import Case, Json
+from harness import providers
 
 WEBSOCKET_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # RFC 6455, section 1.3
 
 
-class Provider(http.server.ThreadingHTTPServer):
+class Provider(providers.Server):
     """Responds to every request with the response of `case`."""
 
     case: Case
 
     def __init__(self, folder: pathlib.Path, hosts: list[str]) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server_address[1]}"
+        super().__init__(Handler)
         self.certificate, key = folder / "provider.pem", folder / "provider.key"
         names = ",".join(f"DNS:{host}" for host in hosts)
         subprocess.run(
@@ -50,16 +48,12 @@ class Provider(http.server.ThreadingHTTPServer):
         )
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(self.certificate, key)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(providers.Handler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
     server: Provider
-
-    def log_message(self, format: str, *args: object) -> None:
-        pass
 
     def do_CONNECT(self) -> None:
         self.send_response(200)
@@ -71,14 +65,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.close_connection = True
 
     def do_POST(self) -> None:
-        self.rfile.read(int(self.headers["Content-Length"]))
-        is_audio = self.server.case.endpoint == "speech"
-        body = b"\xff" * 100 if is_audio else json.dumps(self.server.case.response).encode()
-        self.send_response(200)
-        self.send_header("Content-Type", "audio/mpeg" if is_audio else "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
+        self.read_body()
+        if self.server.case.endpoint == "speech":
+            self.reply(b"\xff" * 100, media_type="audio/mpeg")
+        else:
+            self.reply(self.server.case.response)
 
     def do_GET(self) -> None:
         """Serves a realtime session."""

@@ -15,12 +15,12 @@ import ssl
 import sys
 import threading
 import time
-from typing import Any
 
 import mcp_cluster
 import plan
 import standins
 from evidence import Json, Receipt
+from harness import providers
 
 RESPONSE_SECONDS = 0.4
 CHUNKS = 4
@@ -71,12 +71,9 @@ def chat_response(prompt: str, body: Json, receipt: Receipt, chance: random.Rand
     return [f"data: {line}\n\n" for line in (*lines, "[DONE]")]
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(providers.Handler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
 
     def handle(self) -> None:
         with contextlib.suppress(OSError):

@@ -9,7 +9,8 @@ from pathlib import Path
 import plan
 from databases import Databases
 from deployment import HERE as SOAK
-from deployment import NODES, Deployment, wait_for
+from deployment import NODES, Deployment
+from harness.waiting import wait_for
 
 HERE = Path(__file__).resolve().parent
 ROUND_TRIPS_MS = {

@@ -13,8 +13,9 @@ import plan
 from billing_provider import request_id_of
 from client import admin, any_node, send
 from cluster import Cluster
-from deployment import NODES, wait_for
+from deployment import NODES
 from evidence import Json, Receipt, Sample, ToolCall
+from harness.waiting import WaitTimeout, wait_for
 from tenants import PRODUCT_TEAMS, Tenants
 
 GROUPINGS = ("team", "user", "key", "model")
@@ -66,7 +67,7 @@ def collect(tenants: Tenants) -> None:
     evidence = tenants.evidence
     reports = evidence.reports
     time.sleep(SETTLE_SECONDS)
-    with contextlib.suppress(TimeoutError):
+    with contextlib.suppress(WaitTimeout):
         wait_for("the quota counters", lambda: admin(cluster, "GET", "/usage/verify")["agree"], seconds=30)
     reports.verification = admin(cluster, "GET", "/usage/verify")
     reports.usage = admin(cluster, "GET", "/usage?format=json")

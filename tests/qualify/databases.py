@@ -1,16 +1,15 @@
 """PostgreSQL with an asynchronous streaming standby, and Redis."""
 
-import os
 import signal
 import subprocess
 import sys
 import time
 
 from deployment import HERE as SOAK
-from deployment import Deployment, postgres_program, wait_for
+from deployment import Deployment
+from harness import postgres
+from harness.waiting import wait_for
 
-# PostgreSQL does not run as root.
-USER = "postgres" if os.geteuid() == 0 else None
 REPLICATION_ROUND_TRIP_MS = 30
 LOST_COMMITS_SECONDS = 1
 
@@ -27,7 +26,7 @@ class Databases:
 
     def query(self, statement: str) -> list[list[str]]:
         """Runs a statement on the current primary, and returns its rows."""
-        command = [postgres_program("psql"), "-XAt", "-c", statement, self.url(self.primary)]
+        command = [postgres.program("psql"), "-XAt", "-c", statement, self.url(self.primary)]
         output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
         return [line.split("|") for line in output.splitlines()]
 
@@ -42,16 +41,16 @@ class Databases:
         link = f"{host.port('replication')}:{host.port('postgres')}:{REPLICATION_ROUND_TRIP_MS}"
         host.spawn("replication", sys.executable, "-B", SOAK / "links.py", link)
         source = f"postgres://gateway:{host.admin_key}@127.0.0.1:{host.port('replication')}/postgres?sslmode=require"
-        is_ready = [postgres_program("pg_isready"), "-q", "-d", source]
+        is_ready = [postgres.program("pg_isready"), "-q", "-d", source]
         wait_for("the replication link", lambda: subprocess.run(is_ready, check=False).returncode == 0)
         copy = ["-d", source, "-D", home / "standby", "--write-recovery-conf", "--checkpoint=fast", "--no-sync"]
         # The client library looks for certificates in the home folder, which must therefore be readable.
         in_home = ["env", f"HOME={home}"]
-        host.run(*in_home, postgres_program("pg_basebackup"), *copy, user=USER)
+        host.run(*in_home, postgres.program("pg_basebackup"), *copy, user=postgres.USER)
         settings = ["listen_addresses=127.0.0.1", "unix_socket_directories=", "ssl=on", f"port={host.port('standby')}"]
         settings += [f"ssl_cert_file={home}/server.crt", f"ssl_key_file={home}/server.key"]
         options = [f"--{setting}" for setting in settings]
-        host.spawn("standby", *in_home, postgres_program("postgres"), "-D", home / "standby", *options, user=USER)
+        host.spawn("standby", *in_home, postgres.program("postgres"), "-D", home / "standby", *options, user=postgres.USER)
         wait_for("the standby", lambda: self.query("SELECT state FROM pg_stat_replication") == [["streaming"]])
 
     def start_redis(self) -> None:
@@ -62,7 +61,7 @@ class Databases:
         self.host.kill("replication")
         time.sleep(LOST_COMMITS_SECONDS)
         self.host.kill("postgres", signal.SIGQUIT)
-        self.host.run(postgres_program("pg_ctl"), "promote", "-D", self.host.folder / "postgres/standby", user=USER)
+        self.host.run(postgres.program("pg_ctl"), "promote", "-D", self.host.folder / "postgres/standby", user=postgres.USER)
         self.primary = "standby"
 
     def stop_standby(self) -> None:

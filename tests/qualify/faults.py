@@ -10,8 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 import plan
 import workload
 from client import admin
-from deployment import NODES, wait_for
+from deployment import NODES
 from evidence import Fault, Setting
+from harness.waiting import wait_for
 from recorder import Recorder
 
 ROUND_SECONDS = 300

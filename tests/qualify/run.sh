@@ -20,5 +20,5 @@ if [ -z "${BIN:-}" ]; then
     ${CARGO:-cargo} build --release --workspace --bins
     BIN=${CARGO_TARGET_DIR:-target}/release
 fi
-export PYTHONPATH="$PWD/tests/soak:$PWD/tests/agents"
+export PYTHONPATH="$PWD/tests/python:$PWD/tests/soak:$PWD/tests/agents"
 exec python3 -B -u tests/qualify/qualify.py --bin "$BIN" --tools "$tools" "$@"

@@ -9,7 +9,6 @@ import json
 import pathlib
 import sys
 import tempfile
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -17,8 +16,10 @@ import anthropic
 import openai
 from anthropic.types.message_create_params import MessageCreateParamsNonStreaming
 from anthropic.types.messages.batch_create_params import Request
+from harness import nodes
+from harness.waiting import wait_for
 from openai.types import Batch
-from openai_sdk import PATIENCE_S, Checks, equal, process, read, when
+from openai_sdk import PATIENCE_S, Checks, equal
 
 MODEL = "loopback"
 BODIES: dict[Any, dict[str, Any]] = {
@@ -28,10 +29,7 @@ BODIES: dict[Any, dict[str, Any]] = {
 
 
 def until(is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not is_so():
-        assert time.monotonic() < deadline, "it never came to be so"
-        time.sleep(0.1)
+    wait_for("the batch", is_so, PATIENCE_S)
 
 
 def is_gone(error: type[Exception], ask: Callable[[], object]) -> None:
@@ -128,14 +126,12 @@ def anthropic_checks(checks: Checks, client: anthropic.Anthropic) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bin", type=pathlib.Path, default="target/debug", help="where gatewayd is")
-    gatewayd, checks = parser.parse_args().bin / "gatewayd", Checks()
+    binaries, checks = parser.parse_args().bin, Checks()
     print(f"openai {openai.__version__}, anthropic {anthropic.__version__}")
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
-        data, log = folder / "dev", folder / "log"
-        with process([str(gatewayd), "dev", "--data-dir", str(data), "--listen", "127.0.0.1:0"], log) as child:
-            base = "http://" + json.loads(when("dev", child, lambda: read(data / "ready.json"), log))["address"]
-            key = (data / "key").read_text().strip()
+        with nodes.dev(binaries, folder / "dev") as node:
+            base, key = node.url, (node.data_dir / "key").read_text().strip()
             # With this the SDKs hold each answer against their types.
             openai_checks(checks, openai.OpenAI(base_url=f"{base}/v1", api_key=key, _strict_response_validation=True), folder)
             anthropic_checks(checks, anthropic.Anthropic(base_url=base, api_key=key, _strict_response_validation=True))

@@ -7,18 +7,16 @@ import argparse
 import contextlib
 import json
 import pathlib
-import subprocess
 import sys
 import tempfile
-import time
-import urllib.request
 
 import anthropic
 import openai
 from google import genai
 from google.genai import errors, types
+from harness import client as http
+from harness import nodes, providers
 
-ADMIN_KEY = "adm_sdk-only-0123456789abcdef0123456789abcdef"
 UPSTREAMS = ["openai", "anthropic", "gemini", "responses"]
 TEXT = 'zażółć 漢字 🙂 "quoted"\nline'
 ARGUMENTS = {"city": "Łódź", "days": [1, 2]}
@@ -26,14 +24,6 @@ PIXEL = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgG
 SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}}
 
 CONFIG = """
-[node]
-data_dir = "{data}"
-[http]
-listen = "127.0.0.1:0"
-[peer]
-listen = "127.0.0.1:0"
-[identity]
-admin_key = "{admin}"
 [circuit]
 failures = 0
 [upstream]
@@ -340,32 +330,13 @@ def everything(client, model, upstream_calls):
         yield from client.more(model, upstream_calls)
 
 
-def read(path):
-    return path.read_text() if path.exists() else ""
-
-
 @contextlib.contextmanager
-def process(command, log, ready):
-    with open(log, "w") as out, subprocess.Popen([str(part) for part in command], stdout=out, stderr=out) as child:
-        try:
-            for _ in range(600):
-                if ready():
-                    break
-                if child.poll() is not None:
-                    raise SystemExit(f"{command[0]} ended:\n{read(pathlib.Path(log))}")
-                time.sleep(0.05)
-            yield
-        finally:
-            child.terminate()
-
-
-def call(method, url, body=None, key=None):
-    request = urllib.request.Request(url, method=method, data=json.dumps(body).encode() if body else None)
-    request.add_header("content-type", "application/json")
-    if key:
-        request.add_header("authorization", f"Bearer {key}")
-    with urllib.request.urlopen(request) as answer:
-        return json.loads(answer.read() or b"null")
+def gateway(binaries, folder, script=None):
+    """Yields a node with a model of each dialect, and a function that returns the requests that the upstream received."""
+    with providers.scripted_upstream(binaries, script=script) as upstream:
+        pools = "".join(pool(name, f"http://{upstream}/v1") for name in UPSTREAMS)
+        with nodes.serve(binaries, folder, CONFIG + pools) as node:
+            yield node, lambda: json.loads(http.call(upstream, "GET", "/_control/record"))
 
 
 def main():
@@ -374,30 +345,17 @@ def main():
     binaries = pathlib.Path(parser.parse_args().bin)
     print(f"openai {openai.__version__}, anthropic {anthropic.__version__}, google-genai {genai.__version__}")
     failed = total = 0
-    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
-        folder = pathlib.Path(folder)
-        (folder / "script.json").write_text(json.dumps(SCRIPT))
-        address = folder / "address"
-        upstream = [binaries / "scripted-upstream", "--listen", "127.0.0.1:0", "--script", folder / "script.json"]
-        stack.enter_context(process([*upstream, "--address-file", address], folder / "up.log", address.exists))
-        up = f"http://{address.read_text().strip()}"
-        data = folder / "data"
-        pools = "".join(pool(name, f"{up}/v1") for name in UPSTREAMS)
-        (folder / "gateway.toml").write_text(CONFIG.format(data=data, admin=ADMIN_KEY) + pools)
-        ready = data / "ready.json"
-        command = [binaries / "gatewayd", "serve", "--config", folder / "gateway.toml"]
-        stack.enter_context(process(command, folder / "serve.log", ready.exists))
-        base = f"http://{json.loads(ready.read_text())['address']}"
-        key = call("POST", f"{base}/api/v1/admin/keys", {"name": "sdk"}, ADMIN_KEY)["key"]
+    with tempfile.TemporaryDirectory() as folder, gateway(binaries, pathlib.Path(folder), SCRIPT) as (node, record):
+        base, key = node.url, node.create_key("sdk")
         for client in [Openai(base, key), Responses(base, key), Anthropic(base, key), Gemini(base, key)]:
             for model in UPSTREAMS:
-                for case, got, expected in everything(client, model, lambda: call("GET", f"{up}/_control/record")):
+                for case, got, expected in everything(client, model, record):
                     total += 1
                     if got != expected:
                         failed += 1
                         print(f"FAILS  {client.name} client, {model} upstream, {case}: {got!r}, not {expected!r}")
         if failed:
-            print(read(folder / "serve.log")[-3000:])
+            print(node.log_end())
     print(f"{total} cases of 3 SDKs (4 APIs) and 4 upstreams: " + ("all hold" if not failed else f"{failed} do not hold"))
     return 1 if failed else 0
 

@@ -5,7 +5,6 @@ Exits with an error at the first check that fails. Started by run.sh.
 
 import argparse
 import base64
-import contextlib
 import io
 import json
 import pathlib
@@ -15,7 +14,7 @@ from typing import Any
 
 import anthropic
 import openai
-from dialects import ADMIN_KEY, CONFIG, PIXEL, UPSTREAMS, call, pool, process
+from dialects import PIXEL, UPSTREAMS, gateway
 from google import genai
 from google.genai import errors, types
 
@@ -105,20 +104,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bin", default="target/debug", help="where gatewayd and scripted-upstream are")
     binaries = pathlib.Path(parser.parse_args().bin)
-    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
-        folder = pathlib.Path(directory)
-        address = folder / "address"
-        upstream = [binaries / "scripted-upstream", "--listen", "127.0.0.1:0", "--address-file", address]
-        stack.enter_context(process(upstream, folder / "up.log", address.exists))
-        up = f"http://{address.read_text().strip()}"
-        pools = "".join(pool(name, f"{up}/v1") for name in UPSTREAMS)  # type: ignore[no-untyped-call]
-        (folder / "gateway.toml").write_text(CONFIG.format(data=folder / "data", admin=ADMIN_KEY) + pools)
-        ready = folder / "data" / "ready.json"
-        command = [binaries / "gatewayd", "serve", "--config", folder / "gateway.toml"]
-        stack.enter_context(process(command, folder / "serve.log", ready.exists))
-        base = f"http://{json.loads(ready.read_text())['address']}"
-        key = call("POST", f"{base}/api/v1/admin/keys", {"name": "sdk"}, ADMIN_KEY)["key"]  # type: ignore[no-untyped-call]
-        check_all(base, key, folder, lambda: call("GET", f"{up}/_control/record"))  # type: ignore[no-untyped-call]
+    with tempfile.TemporaryDirectory() as folder, gateway(binaries, pathlib.Path(folder)) as (node, record):
+        check_all(node.url, node.create_key("sdk"), pathlib.Path(folder), record)
 
 
 if __name__ == "__main__":

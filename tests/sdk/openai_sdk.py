@@ -9,9 +9,7 @@ import argparse
 import asyncio
 import contextlib
 import json
-import os
 import pathlib
-import subprocess
 import sys
 import tempfile
 import threading
@@ -19,19 +17,15 @@ import time
 import urllib.request
 
 import openai
+from harness import nodes, providers
+from harness.nodes import ADMIN_KEY
+from harness.waiting import wait_for
 from openai import AsyncOpenAI, OpenAI
 
-ADMIN_KEY = "adm_sdk-test-only-0123456789abcdef0123456789"
 HELLO = [{"role": "user", "content": "hello there"}]
 PATIENCE_S = 20
 
 CONFIG = """
-[node]
-data_dir = "{data}"
-[http]
-listen = "127.0.0.1:0"
-[identity]
-admin_key = "{admin}"
 [scheduling]
 queue_timeout_ms = 5000
 [circuit]
@@ -99,44 +93,6 @@ class Checks:
             self.failed += 1
             verdict, detail = "FAIL", f"{type(error).__name__}: {error}"
         print(f"{verdict} {name} ({time.monotonic() - began:.2f} s) {detail}", flush=True)
-
-
-@contextlib.contextmanager
-def process(command, log):
-    with open(log, "wb") as out:
-        child = subprocess.Popen(command, stdout=out, stderr=out, env=clean_environment())
-    try:
-        yield child
-    finally:
-        child.terminate()
-        try:
-            child.wait(PATIENCE_S)
-        except subprocess.TimeoutExpired:
-            child.kill()
-            child.wait()
-
-
-def clean_environment():
-    return {name: value for name, value in os.environ.items() if not name.startswith(("TOKLIGENCE_", "OPENAI_"))}
-
-
-def when(what, child, ready, log):
-    until = time.monotonic() + PATIENCE_S
-    while time.monotonic() < until:
-        value = ready()
-        if value:
-            return value
-        if child.poll() is not None:
-            break
-        time.sleep(0.01)
-    sys.exit(f"{what} did not come up:\n{pathlib.Path(log).read_text()}")
-
-
-def read(path):
-    try:
-        return path.read_text()
-    except FileNotFoundError:
-        return ""
 
 
 def call(method, url, body=None, key=None):
@@ -279,11 +235,7 @@ class Pool:
         return [row for row in rows if row["pool"] == model]
 
     def until(self, what, is_so):
-        end = time.monotonic() + PATIENCE_S
-        while not is_so():
-            if time.monotonic() > end:
-                raise AssertionError(f"it never came to this: {what}")
-            time.sleep(0.02)
+        wait_for(what, is_so, PATIENCE_S)
 
     def idle(self):
         self.until("no call is open", lambda: self.metric("tokligence_requests_in_flight") == 0)
@@ -475,36 +427,14 @@ def main():
     print(f"openai {openai.__version__}, Python {sys.version.split()[0]}")
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
         folder = pathlib.Path(folder)
+        dev = stack.enter_context(nodes.dev(binaries, folder / "dev"))
+        dev_checks(checks, dev.url, (dev.data_dir / "key").read_text().strip())
 
-        def start(name, command, ready):
-            log = folder / f"{name}.log"
-            child = stack.enter_context(process([str(part) for part in command], log))
-            return when(name, child, ready, log)
-
-        def address(data):
-            text = read(data / "ready.json")
-            return f"http://{json.loads(text)['address']}" if text else ""
-
-        dev = folder / "dev"
-        base = start(
-            "dev", [binaries / "gatewayd", "dev", "--data-dir", dev, "--listen", "127.0.0.1:0"], lambda: address(dev)
-        )
-        dev_checks(checks, base, (dev / "key").read_text().strip())
-
-        (folder / "script.json").write_text(json.dumps(SCRIPT))
-        upstream = start(
-            "upstream",
-            [binaries / "scripted-upstream", "--listen", "127.0.0.1:0", "--script", folder / "script.json"]
-            + ["--address-file", folder / "address"],
-            lambda: read(folder / "address"),
-        )
-        upstream = f"http://{upstream.strip()}"
-        data = folder / "serve"
-        (folder / "gateway.toml").write_text(CONFIG.format(data=data, admin=ADMIN_KEY, upstream=upstream))
-        base = start("serve", [binaries / "gatewayd", "serve", "--config", folder / "gateway.toml"], lambda: address(data))
-        pool_checks(checks, Pool(base, upstream))
+        upstream = "http://" + stack.enter_context(providers.scripted_upstream(binaries, script=SCRIPT))
+        node = stack.enter_context(nodes.serve(binaries, folder, CONFIG.format(upstream=upstream)))
+        pool_checks(checks, Pool(node.url, upstream))
         if checks.failed:
-            print((folder / "serve.log").read_text()[-4000:])
+            print(node.log_end())
     print("all hold" if not checks.failed else f"{checks.failed} do not hold")
     return 1 if checks.failed else 0
 

@@ -2,19 +2,18 @@
 
 import json
 import os
-import random
 import secrets
 import shutil
 import signal
-import socket
 import subprocess
 import sys
-import time
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from harness import postgres, processes
+from harness.ports import free_port
+from harness.waiting import wait_for
 from records import LLAMA_SLOTS, NANO_USD_PER_TOKEN
 
 NODES = (1, 2, 3)
@@ -22,27 +21,6 @@ NODE_ROUND_TRIP_MS = 30
 DATABASE_ROUND_TRIP_MS = 30
 PROVIDER_ROUND_TRIP_MS = 150
 HERE = Path(__file__).resolve().parent
-
-
-def wait_for(what: str, is_ready: Callable[[], object], seconds: float = 90) -> None:
-    """Polls until `is_ready` returns a true value without a network error."""
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        try:
-            if is_ready():
-                return
-        except OSError:
-            pass
-        time.sleep(0.2)
-    raise TimeoutError(f"timed out after {seconds} s waiting for {what}")
-
-
-def postgres_program(name: str) -> str:
-    """Finds a PostgreSQL server program, which Debian keeps off the PATH."""
-    found = shutil.which(name) or max(Path("/usr/lib/postgresql").glob(f"*/bin/{name}"), default=None)
-    if not found:
-        raise FileNotFoundError("PostgreSQL is not installed. Run `make services`.")
-    return str(found)
 
 
 class Deployment:
@@ -79,25 +57,15 @@ class Deployment:
             self.kill(name, signal.SIGQUIT if name == "postgres" else signal.SIGKILL)
 
     def port(self, name: str) -> int:
-        """Returns the port of a listener. It is below the ephemeral range, so it stays free while a node restarts."""
-        while name not in self.ports:
-            port = random.randrange(10_000, 15_000)
-            with socket.socket() as probe:
-                try:
-                    probe.bind(("127.0.0.1", port))
-                except OSError:
-                    continue
-            if port not in self.ports.values():
-                self.ports[name] = port
+        """Returns the port of a listener, which stays the same when the listener restarts."""
+        if name not in self.ports:
+            self.ports[name] = free_port()
         return self.ports[name]
 
     def spawn(self, name: str, *command: object, user: str | None = None) -> None:
         environment = {key: value for key, value in os.environ.items() if not key.startswith("TOKLIGENCE_")}
         environment["SSL_CERT_FILE"] = str(self.folder / "ca.pem")
-        with open(self.folder / f"{name}.log", "ab") as log:
-            self.processes[name] = subprocess.Popen(
-                [str(word) for word in command], cwd=self.folder, env=environment, user=user, stdout=log, stderr=log
-            )
+        self.processes[name] = processes.spawn(command, self.folder / f"{name}.log", environment, user).process
 
     def run(self, *command: object, user: str | None = None) -> None:
         words = [str(word) for word in command]
@@ -148,8 +116,7 @@ class Deployment:
         self.run(*new, "-subj", "/CN=127.0.0.1", *signed, *extensions)
 
     def start_postgres(self) -> None:
-        # PostgreSQL refuses to run as root.
-        user = "postgres" if os.geteuid() == 0 else None
+        user = postgres.USER
         home = self.folder / "postgres"
         home.mkdir()
         (home / "password").write_text(self.admin_key)
@@ -160,12 +127,12 @@ class Deployment:
                 shutil.chown(path, user)
         data = home / "data"
         login = ["-U", "gateway", "-A", "scram-sha-256", "--pwfile", home / "password"]
-        self.run(postgres_program("initdb"), "-D", data, "--no-sync", *login, user=user)
+        self.run(postgres.program("initdb"), "-D", data, "--no-sync", *login, user=user)
         (data / "pg_hba.conf").write_text("hostssl all all 127.0.0.1/32 scram-sha-256\n")
         settings = ["listen_addresses=127.0.0.1", "unix_socket_directories=", "ssl=on"]
         settings += [f"ssl_cert_file={home}/server.crt", f"ssl_key_file={home}/server.key"]
         options = [f"--{setting}" for setting in settings]
-        self.spawn("postgres", postgres_program("postgres"), "-D", data, "-p", self.port("postgres"), *options, user=user)
+        self.spawn("postgres", postgres.program("postgres"), "-D", data, "-p", self.port("postgres"), *options, user=user)
         wait_for("PostgreSQL", lambda: "ready to accept connections" in (self.folder / "postgres.log").read_text())
 
     def start_providers(self, llama_server: Path, llama_model: Path) -> None:

@@ -23,7 +23,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import checks
-from deployment import NODES, Deployment, wait_for
+from deployment import NODES, Deployment
+from harness.waiting import WaitTimeout, wait_for
 from provider import SCRIPTED_INPUT_TOKENS
 from records import NANO_USD_PER_TOKEN, Key, Kill, Receipt, Request
 from traffic import OUTPUT_TOKENS, Client
@@ -107,7 +108,7 @@ def check_ledger(deployment: Deployment) -> Iterator[str]:
     """The gateway's own comparison of usage records with its budget counters finds no difference."""
     try:
         wait_for("usage records", lambda: deployment.admin("/usage/verify")["agree"], seconds=30)
-    except TimeoutError:
+    except WaitTimeout:
         yield json.dumps(deployment.admin("/usage/verify"))
 
 

@@ -6,27 +6,20 @@ message definitions, which reject unknown fields and wrong types, and is then fo
 
 import argparse
 import base64
-import contextlib
-import http.client
-import http.server
 import json
-import os
 import pathlib
-import socket
-import subprocess
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Callable, Iterator
 from typing import Any
 
 from google.protobuf import json_format  # type: ignore[import-untyped,unused-ignore]
+from harness import client, nodes, processes, providers
+from harness.ports import free_port
+from harness.waiting import wait_for
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-ADMIN_KEY = "adm_a-key-for-the-tracing-check"
 PHOENIX_KEY = "a-phoenix-key-of-at-least-32-characters-1"
-TIMEOUT_S = 180
 FIRST_TOKEN_DELAY_S = 0.2
 
 # Phoenix's gRPC server always listens on all interfaces, and has no setting that turns it off.
@@ -69,138 +62,73 @@ EXPECTED: dict[str, dict[str, object]] = {
 }
 
 
-def call(port: int, path: str, headers: dict[str, str], body: bytes | None = None) -> tuple[int, bytes]:
-    """Sends a request to a server on loopback. Returns status 0 if the server is not listening yet."""
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)) as connection:
-        try:
-            connection.request("GET" if body is None else "POST", path, body, headers)
-        except ConnectionRefusedError:
-            return 0, b""
-        response = connection.getresponse()
-        return response.status, response.read()
-
-
-class Provider(http.server.BaseHTTPRequestHandler):
+class Provider(providers.Handler):
     """Streams one response in Anthropic's format."""
 
     def do_POST(self) -> None:
-        self.rfile.read(int(self.headers["content-length"]))
+        self.read_body()
         time.sleep(FIRST_TOKEN_DELAY_S)
         body = "".join(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n" for event in EVENTS).encode()
-        self.send_response(200)
-        self.send_header("content-type", "text/event-stream")
-        self.send_header("content-length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
+        self.reply(body, media_type="text/event-stream")
 
 
-def json_converter(phoenix: int) -> type[http.server.BaseHTTPRequestHandler]:
+def json_converter(phoenix: str) -> type[providers.Handler]:
     """Returns a handler that converts OTLP/JSON to Protobuf and forwards it to Phoenix."""
 
-    class Converter(http.server.BaseHTTPRequestHandler):
+    class Converter(providers.Handler):
         def do_POST(self) -> None:
-            batch = json.loads(self.rfile.read(int(self.headers["content-length"])))
+            batch = json.loads(self.read_body())
             # OTLP encodes IDs in hexadecimal, where Protobuf's standard JSON mapping uses base64.
             for span in batch["resourceSpans"][0]["scopeSpans"][0]["spans"]:
                 for field in span.keys() & {"traceId", "spanId", "parentSpanId"}:
                     span[field] = base64.b64encode(bytes.fromhex(span[field])).decode()
             body = json_format.ParseDict(batch, ExportTraceServiceRequest()).SerializeToString()
             headers = {name: self.headers[name] for name in ("authorization", "x-project-name")}
-            self.send_response(call(phoenix, self.path, headers | {"content-type": "application/x-protobuf"}, body)[0])
-            self.end_headers()
+            headers["content-type"] = "application/x-protobuf"
+            self.reply(b"", client.send(phoenix, "POST", self.path, body=body, headers=headers).status)
 
     return Converter
 
 
-def serve(handler: type[http.server.BaseHTTPRequestHandler]) -> int:
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return server.server_port
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"Timed out waiting until {what}.")
-        time.sleep(0.2)
-
-
-@contextlib.contextmanager
-def running(command: list[str], variables: dict[str, str], log: pathlib.Path, probe: tuple[int, str]) -> Iterator[None]:
-    """Runs a server and waits until the port and path `probe` respond. Prints the end of its log if the check fails."""
-    with log.open("wb") as output:
-        environment = {"PATH": os.environ["PATH"], "HOME": str(log.parent)} | variables
-        process = subprocess.Popen(command, stdout=output, stderr=output, env=environment, cwd=log.parent)
-    try:
-        wait_until(f"{log.stem} is ready", lambda: process.poll() is not None or call(*probe, {})[0] == 200)
-        if process.poll() is not None:
-            raise SystemExit(f"{log.stem} exited with code {process.returncode}.")
-        yield
-    except BaseException:
-        print(log.read_text()[-3000:], file=sys.stderr)
-        raise
-    finally:
-        process.terminate()
-        process.wait()
-
-
-def send_traced_request(programs: pathlib.Path, folder: pathlib.Path, collector: int, protocol: str) -> None:
-    """Starts a gateway, sends one request, and stops the gateway, which exports its remaining spans."""
-    port = free_port()
-    config = folder / f"{protocol}.toml"
-    config.write_text(f"""
-node.data_dir = "{folder / protocol}"
-http.listen = "127.0.0.1:{port}"
-peer.listen = "127.0.0.1:{free_port()}"
-identity.admin_key = "{ADMIN_KEY}"
+def send_traced_request(programs: pathlib.Path, folder: pathlib.Path, collector: str, protocol: str) -> None:
+    """Starts a gateway in the new `folder`, sends one request, and stops the gateway, which exports its spans."""
+    folder.mkdir()
+    tables = f"""
 [provider.local.claude]
 dialect = "anthropic"
-base_url = "http://127.0.0.1:{serve(Provider)}"
+base_url = "{providers.Server(Provider).url}"
 [prices.claude]
 input_nano_usd_per_1k = 1000000000
 cache_write_nano_usd_per_1k = 1000000000
 output_nano_usd_per_1k = 1000000000
 [traces]
-endpoint = "http://127.0.0.1:{collector}"
+endpoint = "http://{collector}"
 protocol = "http/{protocol}"
 content = true
 user = "name"
 [traces.headers]
 authorization = "env:PHOENIX_AUTHORIZATION"
 x-project-name = "{protocol}"
-""")
-    command = [str(programs / "gatewayd"), "serve", "--config", str(config)]
-    variables = {"PHOENIX_AUTHORIZATION": f"Bearer {PHOENIX_KEY}"}
-    with running(command, variables, folder / "gatewayd.log", (port, "/health/ready")):
-
-        def post(path: str, key: str, body: dict[str, object]) -> bytes:
-            headers = {"authorization": f"Bearer {key}", "content-type": "application/json"}
-            status, reply = call(port, path, headers | {"x-tokligence-session": "run-7"}, json.dumps(body).encode())
-            if status not in (200, 201):
-                raise SystemExit(f"{path} returned {status}: {reply!r}")
-            return reply
-
-        post("/api/v1/admin/teams", ADMIN_KEY, {"name": "search"})
-        post("/api/v1/admin/users", ADMIN_KEY, {"name": "ann", "team": "search"})
-        key = json.loads(post("/api/v1/admin/keys", ADMIN_KEY, {"name": "app", "user": "ann"}))["key"]
-        messages = [{"role": "user", "content": "Hello"}]
-        post("/v1/chat/completions", key, {"model": "claude", "stream": True, "messages": messages})
+"""
+    with nodes.serve(programs, folder, tables, {"PHOENIX_AUTHORIZATION": f"Bearer {PHOENIX_KEY}"}) as node:
+        node.admin("POST", "/teams", {"name": "search"})
+        node.admin("POST", "/users", {"name": "ann", "team": "search"})
+        body = {"model": "claude", "stream": True, "messages": [{"role": "user", "content": "Hello"}]}
+        key, session = node.create_key("app", user="ann"), {"x-tokligence-session": "run-7"}
+        response = client.send(node.address, "POST", "/v1/chat/completions", key, body, session)
+        if response.status != 200:
+            raise SystemExit(f"The gateway returned {response.status}: {response.body!r}")
+        node.stop()
 
 
-def find_problems(phoenix: int, project: str) -> list[str]:
+def find_problems(phoenix: str, project: str) -> list[str]:
     """Compares the spans that Phoenix stored in a project with the expected spans."""
 
     def read_spans() -> dict[str, Any]:
-        status, body = call(phoenix, f"/v1/projects/{project}/spans", {"authorization": f"Bearer {PHOENIX_KEY}"})
+        status, _, body = client.send(phoenix, "GET", f"/v1/projects/{project}/spans", PHOENIX_KEY)
         return {span["name"]: span for span in json.loads(body)["data"]} if status == 200 else {}
 
-    wait_until(f"Phoenix has stored the spans of {project}", lambda: read_spans().keys() == EXPECTED.keys())
+    wait_for(f"the spans of {project} in Phoenix", lambda: read_spans().keys() == EXPECTED.keys())
     spans = read_spans()
     problems = []
     for name, expected in EXPECTED.items():
@@ -220,13 +148,14 @@ def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", type=pathlib.Path, required=True, help="the folder that contains gatewayd")
     programs = parser.parse_args().bin.resolve()
-    phoenix = free_port()
+    port = free_port()
+    phoenix = f"127.0.0.1:{port}"
     problems = []
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
         variables = {
             "PHOENIX_HOST": "127.0.0.1",
-            "PHOENIX_PORT": str(phoenix),
+            "PHOENIX_PORT": str(port),
             "PHOENIX_WORKING_DIR": str(folder / "phoenix"),
             "PHOENIX_ALLOW_EXTERNAL_RESOURCES": "false",
             "PHOENIX_TELEMETRY_ENABLED": "false",
@@ -235,9 +164,10 @@ def main() -> int:
             "PHOENIX_SECRET": "a-signing-secret-of-at-least-32-characters-2",
             "PHOENIX_ADMIN_SECRET": PHOENIX_KEY,
         }
-        with running([sys.executable, "-c", PHOENIX, "serve"], variables, folder / "phoenix.log", (phoenix, "/healthz")):
-            for protocol, collector in (("protobuf", phoenix), ("json", serve(json_converter(phoenix)))):
-                send_traced_request(programs, folder, collector, protocol)
+        with processes.run([sys.executable, "-c", PHOENIX, "serve"], folder / "phoenix.log", variables) as program:
+            program.wait_for(lambda: client.responds(phoenix, "/healthz"))
+            for protocol, collector in (("protobuf", phoenix), ("json", providers.Server(json_converter(phoenix)).address)):
+                send_traced_request(programs, folder / protocol, collector, protocol)
                 problems += find_problems(phoenix, protocol)
     print("\n".join(problems) or "Phoenix stored the expected spans for both encodings.")
     return 1 if problems else 0

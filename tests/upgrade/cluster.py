@@ -4,13 +4,14 @@ import json
 import os
 import secrets
 import shlex
-import shutil
 import signal
 import subprocess
 from pathlib import Path
 from typing import Any, Literal
 
-from deployment import NODES, Deployment, postgres_program, wait_for
+from deployment import NODES, Deployment
+from harness import postgres
+from harness.waiting import wait_for
 from http_client import Response, chat_body, send
 from mock_services import MockServices
 from node_config import node_config
@@ -45,21 +46,13 @@ class Cluster(Deployment):
 
     def start_postgres(self) -> None:
         """Starts PostgreSQL without a password. An unoptimized build needs too long to hash one for each connection."""
-        user = "postgres" if os.geteuid() == 0 else None
-        data = self.folder / "postgres"
-        data.mkdir()
-        if user:
-            shutil.chown(data, user)
-        self.run(postgres_program("initdb"), "-D", data, "--no-sync", "-U", "gateway", "-A", "trust", user=user)
-        options = ["-p", self.port("postgres"), "--listen_addresses=127.0.0.1", "--unix_socket_directories="]
-        self.spawn("postgres", postgres_program("postgres"), "-D", data, *options, user=user)
-        wait_for("PostgreSQL", lambda: "ready to accept connections" in (self.folder / "postgres.log").read_text())
+        self.processes["postgres"] = postgres.start(self.folder / "postgres", self.port("postgres")).process
 
     def database_url(self, name: str) -> str:
         return f"postgres://gateway@127.0.0.1:{self.port('postgres')}/{name}"
 
     def psql(self, database: str, *arguments: object) -> None:
-        self.run(postgres_program("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", self.database_url(database), *arguments)
+        self.run(postgres.program("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", self.database_url(database), *arguments)
 
     def create_database(self, name: str) -> str:
         self.psql("postgres", "-c", f"CREATE DATABASE {name}")

@@ -10,7 +10,8 @@ from functools import partial
 from typing import Any
 
 from cluster import Cluster
-from deployment import NODES, wait_for
+from deployment import NODES
+from harness.waiting import wait_for
 from http_client import chat_body, send, upload
 from mock_services import INPUT_TOKENS, OUTPUT_TOKENS
 from records import NANO_USD_PER_TOKEN, Key, Request

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from functools import partial
 
 from cluster import Build, Cluster
-from deployment import NODES, wait_for
+from deployment import NODES
+from harness.waiting import wait_for
 from node_config import DISTANT_WEEKDAY
 
 READS = """

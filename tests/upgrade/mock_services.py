@@ -2,14 +2,13 @@
 
 import json
 import re
-import threading
 import time
 import uuid
 from collections import Counter
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
+from harness import providers
 from issuer import Issuer
 from records import Receipt
 
@@ -49,45 +48,29 @@ FIXED: dict[str, object] = {
 }
 
 
-class MockServices(ThreadingHTTPServer):
+class MockServices(providers.Server):
     """Records what it receives, independently of the gateway."""
 
-    request_queue_size = 128
-
     def __init__(self, folder: Path) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+        super().__init__(Handler)
         self.issuer = Issuer(f"{self.url}/issuer", folder / "issuer.key")
         self.receipts: list[Receipt] = []
         self.batch_lines: list[int] = []
         self.prompts: list[str] = []
         self.paths: Counter[str] = Counter()
-        threading.Thread(target=self.serve_forever, daemon=True).start()
 
 
-class Handler(BaseHTTPRequestHandler):
+class Handler(providers.Handler):
     """Serves one request per connection."""
 
     server: MockServices
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
-
-    def reply(self, body: object, status: int = 200, headers: dict[str, str] | None = None) -> None:
-        data = body if isinstance(body, bytes) else json.dumps(body).encode()
-        self.send_response(status)
-        defaults = {"Content-Type": "application/json", "Content-Length": str(len(data)), "Connection": "close"}
-        for name, value in (defaults | (headers or {})).items():
-            self.send_header(name, value)
-        self.end_headers()
-        self.wfile.write(data)
 
     def do_GET(self) -> None:
         self.do_POST()
 
     def do_POST(self) -> None:
         path = self.path.partition("?")[0]
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode(errors="replace")
+        body = self.read_body().decode(errors="replace")
         self.server.paths[path] += 1
         fixed = [response for end, response in FIXED.items() if path.endswith(end)]
         if path.startswith("/issuer/"):

@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 
 from cluster import Cluster
-from deployment import NODES, wait_for
+from deployment import NODES
+from harness.waiting import wait_for
 from http_client import Response, chat_body, upload
 
 COMMANDS = [

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from subprocess import PIPE, STDOUT
 
 from cluster import Cluster
-from deployment import wait_for
+from harness.waiting import wait_for
 from http_client import chat_body, upload
 from mock_services import PROVIDER_KEY
 from node_config import DISTANT_WEEKDAY

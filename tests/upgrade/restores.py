@@ -11,7 +11,9 @@ from pathlib import Path
 import noon_clock
 import stored_state
 from cluster import Cluster
-from deployment import NODES, postgres_program, wait_for
+from deployment import NODES
+from harness import postgres
+from harness.waiting import wait_for
 
 FIXTURES = Path(__file__).resolve().parents[1] / "golden/stored"
 # The restored node. Its port is not one of the old cluster's.
@@ -47,7 +49,7 @@ class Backup:
 def create_backup(cluster: Cluster, name: str) -> Backup:
     state = stored_state.read(cluster, 1, stored_state.SETTINGS + stored_state.HISTORY)
     cluster.cli(f"cluster backup {name}.backup --passphrase-file passphrase")
-    cluster.run(postgres_program("pg_dump"), "--file", f"{name}.sql", cluster.database_url("gateway"))
+    cluster.run(postgres.program("pg_dump"), "--file", f"{name}.sql", cluster.database_url("gateway"))
     return Backup(name, state)
 
 

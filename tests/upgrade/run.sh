@@ -29,4 +29,4 @@ if [ -z "${BIN:-}" ]; then
     ${CARGO:-cargo} build --profile try
     BIN=$target/try
 fi
-PYTHONPATH=tests/soak exec python3 -B -u tests/upgrade/upgrade.py --previous-bin "$PREVIOUS_BIN" --bin "$BIN" "$@"
+PYTHONPATH=tests/python:tests/soak exec python3 -B -u tests/upgrade/upgrade.py --previous-bin "$PREVIOUS_BIN" --bin "$BIN" "$@"

@@ -24,7 +24,8 @@ import new_features
 import restores
 import stored_state
 from cluster import Build, Cluster
-from deployment import NODES, wait_for
+from deployment import NODES
+from harness.waiting import wait_for
 from load import Load
 from released_features import ReleasedFeatures
 
