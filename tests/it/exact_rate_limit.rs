@@ -1,6 +1,6 @@
 //! Tests that a limit of 60 RPM admits exactly the burst of 60 requests plus one request per second.
 
-use crate::rig::{GATEWAYD, report, sized_body};
+use crate::rig::{GATEWAYD, has_speed_aims, report, sized_body};
 use serde_json::json;
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayClient, clock};
@@ -55,12 +55,12 @@ async fn measure_shortfall() -> u64 {
 /// The limit must never be exceeded, but a shortfall is tolerated.
 ///
 /// A shortfall occurs when a process stalls for longer than its lease, which burns the capacity that it held. This
-/// happens occasionally on a machine that runs all other tests at the same time. With `EXACT_AIMS=1`, which
-/// `make bench-cluster` sets, one of three runs must have no shortfall. Otherwise, a shortfall of 16 out of 64 requests
-/// is allowed, which no slow machine has reached in all three runs.
+/// happens occasionally on a machine that runs all other tests at the same time. In `make bench-timing`, one of
+/// three runs must have no shortfall. Otherwise, a shortfall of 16 out of 64 requests is allowed, which no slow machine
+/// has reached in all three runs.
 #[tokio::test]
 async fn a_60_rpm_key_and_pool_on_three_nodes_admit_exactly_60_plus_one_per_second() {
-    let few = if std::env::var_os("EXACT_AIMS").is_some() { 0 } else { 16 };
+    let few = if has_speed_aims() { 0 } else { 16 };
     let mut short = Vec::new();
     while short.last().is_none_or(|missed| *missed > few) {
         assert!(short.len() < 3, "{short:?} too few");

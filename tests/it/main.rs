@@ -118,7 +118,6 @@ mod replicas;
 mod reports;
 mod request_entries;
 mod request_logs;
-mod reruns;
 mod reserved_quota;
 mod response_cache;
 mod response_memory;

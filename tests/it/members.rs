@@ -2,7 +2,7 @@
 //! running.
 
 use crate::command::{GATEWAY, cli_json, gateway, output_text};
-use crate::rig::{GATEWAYD, TEST_TIMEOUT, sized_body, wait_until};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, sized_body, speed_aim, wait_until};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::cell::Cell;
 use std::time::Duration;
@@ -125,13 +125,13 @@ async fn a_node_excluded_from_the_cluster_is_not_ready_before_a_client_notices()
     let started_us = clock::boot_us();
     wait_until(async || !is_ready(&cluster.clients[removed]).await).await;
     let took = clock::elapsed_since(started_us);
-    assert!(took < Duration::from_secs(3), "{took:?}");
+    speed_aim(took < Duration::from_secs(3), took);
     assert!(is_ready(&cluster.clients[other]).await);
     cluster.nodes[other].kill9().await.unwrap();
     let started_us = clock::boot_us();
     wait_until(async || !is_ready(&cluster.clients[leader - 1]).await).await;
     let took = clock::elapsed_since(started_us);
-    assert!(took < Duration::from_secs(3), "{took:?}");
+    speed_aim(took < Duration::from_secs(3), took);
 }
 
 #[tokio::test]

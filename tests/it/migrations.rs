@@ -2,7 +2,7 @@
 //! month.
 
 use crate::command::{cli_json, command, gateway, output_text, run};
-use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, sized_body, usage_rows, wait_until};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, sized_body, speed_aim, usage_rows, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -371,7 +371,7 @@ async fn a_profile_and_a_suspension_apply_on_all_nodes_within_a_second() {
         let since = support::clock::boot_us();
         all(expected).await;
         let took = support::clock::elapsed_since(since);
-        assert!(took < Duration::from_secs(2), "{args:?} took {took:?}");
+        speed_aim(took < Duration::from_secs(2), (args, took));
     }
     let rejected = run(&["key", "create", "--name", "x", "--expires", "tomorrow"]).await;
     assert!(output_text(&rejected).contains("a date such as 2027-01-31"));

@@ -1,7 +1,7 @@
 //! Tests that a provider's own rate limits apply across all nodes. Requests that the provider would reject, or has
 //! rejected, wait in the gateway.
 
-use crate::rig::{GATEWAYD, report, sized_body, wait_until};
+use crate::rig::{GATEWAYD, has_speed_aims, report, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::time::Duration;
@@ -23,9 +23,9 @@ async fn start_cluster(script: Script, pool: fn(Pool) -> Pool) -> Cluster {
 /// provider may reject.
 ///
 /// The default bounds are loose, because a machine that is busy with other tests stalls for longer than the allowed gap
-/// between requests. `make bench-cluster` checks the real targets.
+/// between requests. `make bench-timing` checks the real targets.
 fn bounds() -> (f64, f64) {
-    if std::env::var_os("PROVIDER_AIMS").is_some() { (0.95, 0.01) } else { (0.8, 0.1) }
+    if has_speed_aims() { (0.95, 0.01) } else { (0.8, 0.1) }
 }
 
 fn assert_within_bounds(calls: &[Call], per_sec: f64) {

@@ -1,8 +1,8 @@
 //! Tests the queue: its size limit, its timeout, and that a client that disconnects frees its place.
 
 use crate::rig::{
-    Pending, app, assert_rate_limited, join_replies, sized_body, spawn_chat, spawn_chat_at_priority, wait_for_queued,
-    wait_until_idle,
+    Pending, app, assert_rate_limited, join_replies, sized_body, spawn_chat, spawn_chat_at_priority, speed_aim,
+    wait_for_queued, wait_until_idle,
 };
 use std::time::Duration;
 use support::{Reply, TestApp, TestAppBuilder};
@@ -25,7 +25,7 @@ async fn a_full_queue_rejects_immediately_and_each_priority_has_its_own_queue() 
     wait_for_queued(&app.client, 2).await;
     let rejected = spawn_chat_at_priority(&app.client, 5, sized_body("m", "third", 100)).await.unwrap();
     assert_rate_limited(&rejected);
-    assert!(rejected.elapsed() < Duration::from_secs(1), "{:?}", rejected.elapsed());
+    speed_aim(rejected.elapsed() < Duration::from_secs(1), rejected.elapsed());
     assert_eq!(rejected.queue_wait_ms(), 0.0);
     pending.push(spawn_chat_at_priority(&app.client, 6, sized_body("m", "another priority", 100)));
     wait_for_queued(&app.client, 3).await;

@@ -196,6 +196,18 @@ impl Drop for TimerLagMonitor {
     }
 }
 
+/// Returns whether the tests run as benchmarks, as they do in `make bench-timing`: one at a time, on an idle machine.
+pub(crate) fn has_speed_aims() -> bool {
+    std::env::var_os("SPEED_AIMS").is_some()
+}
+
+/// Checks a bound that a busy machine can miss, but only if the test runs as a benchmark. Never use this function for a
+/// safety property, such as a limit, a balance or an order.
+#[track_caller]
+pub(crate) fn speed_aim(is_met: bool, measured: impl std::fmt::Debug) {
+    assert!(is_met || !has_speed_aims(), "a speed aim was missed: {measured:?}");
+}
+
 /// Prints a measured value in the test's output.
 pub(crate) fn report(text: &str) {
     // Ignore the error, because stderr may have no reader.

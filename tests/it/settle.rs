@@ -1,8 +1,8 @@
 //! Tests settlement: however a request ends, its permit is released, its usage is charged, and nothing stays reserved.
 
 use crate::rig::{
-    TEST_TIMEOUT, app, client_with, prompt_tokens, report, sized_body, spawn_chat, usage_row_for, wait_for_queued,
-    wait_until_idle,
+    TEST_TIMEOUT, app, client_with, prompt_tokens, report, sized_body, spawn_chat, speed_aim, usage_row_for,
+    wait_for_queued, wait_until_idle,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -40,7 +40,7 @@ async fn a_mid_stream_disconnect_closes_the_upstream_and_releases_the_permit() {
     drop(stream);
     app.upstream.wait_until("an early close", |stats| stats.closed_early == 1).await;
     let closed_us = app.upstream.calls()[0].closed_early_at.unwrap();
-    assert!(closed_us - left_us < 1_000_000, "closed after {} us", closed_us - left_us);
+    speed_aim(closed_us - left_us < 1_000_000, closed_us - left_us);
 
     app.upstream.wait_arrived(2).await;
     app.upstream.set(Reply::tokens(1));

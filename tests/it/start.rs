@@ -207,6 +207,7 @@ async fn outbound_features_run_on_a_machine_without_ca_certificates() {
 fn release_builds_contain_no_fault_injection() {
     let mark = concat!("GATEWAYD_", "SABOTAGE");
     let program = std::fs::read(crate::rig::GATEWAYD).unwrap();
-    assert!(program.windows(9).any(|bytes| bytes == b"gatewayd:"), "the program does not hold what it prints");
-    assert!(!program.windows(mark.len()).any(|bytes| bytes == mark.as_bytes()), "this is a test build");
+    let contains = |text| regex::bytes::Regex::new(text).unwrap().is_match(&program);
+    assert!(contains("gatewayd:"), "the program does not hold what it prints");
+    assert!(!contains(mark), "this is a test build");
 }

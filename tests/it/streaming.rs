@@ -3,7 +3,7 @@
 //! Each event is forwarded immediately, in constant memory, and no faster than the client reads. A client that
 //! disconnects closes its upstream request.
 
-use crate::rig::{TEST_TIMEOUT, app, report};
+use crate::rig::{TEST_TIMEOUT, app, has_speed_aims, report, speed_aim};
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -81,7 +81,8 @@ async fn an_event_is_forwarded_before_the_next_one_arrives() {
 }
 
 #[tokio::test]
-async fn events_are_forwarded_without_nagle_delays() {
+#[ignore = "benchmark"]
+async fn benchmark_events_are_forwarded_without_nagle_delays() {
     let app = start(Reply::tokens(30).chunk_delay(Duration::from_millis(10))).await;
     for (client, upstream) in PAIRS {
         // With Nagle's algorithm, 30 delays of 40 ms would take four times as long as the upstream does.
@@ -100,7 +101,7 @@ async fn events_are_forwarded_without_nagle_delays() {
 }
 
 #[tokio::test]
-async fn a_client_disconnect_closes_the_upstream_immediately() {
+async fn a_client_disconnect_closes_the_upstream() {
     let app = start(Reply::tokens(10_000).chunk_delay(Duration::from_millis(5))).await;
     for (client, upstream) in PAIRS {
         let mut fastest_us = u64::MAX;
@@ -113,11 +114,11 @@ async fn a_client_disconnect_closes_the_upstream_immediately() {
             app.upstream.wait_ended(1).await;
             let closed = app.upstream.calls()[0].closed_early_at.expect("the upstream was closed early");
             fastest_us = fastest_us.min(closed.saturating_sub(gone));
-            if fastest_us < CLOSE_MAX_US {
+            if fastest_us < CLOSE_MAX_US || !has_speed_aims() {
                 break;
             }
         }
-        assert!(fastest_us < CLOSE_MAX_US, "{client} {upstream}: {fastest_us} us");
+        speed_aim(fastest_us < CLOSE_MAX_US, (client, upstream, fastest_us));
     }
 }
 

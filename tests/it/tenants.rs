@@ -1,12 +1,12 @@
 //! Tests per-key limits: tokens per day, requests per second and concurrency. Requests never queue for these limits.
 
 use crate::rig::{
-    app, client_with, join_replies, prompt_tokens, sized_body, spawn_chat, usage_row_for, usage_rows, wait_until,
-    wait_until_idle,
+    app, client_with, join_replies, prompt_tokens, sized_body, spawn_chat, speed_aim, usage_row_for, usage_rows,
+    wait_until, wait_until_idle,
 };
 use serde_json::json;
 use std::time::Duration;
-use support::{ChatReply, Reply, clock};
+use support::{ChatReply, Reply};
 
 fn assert_out_of_quota(reply: &ChatReply) {
     let error = &reply.json()["error"];
@@ -73,7 +73,7 @@ async fn p1_prot_002_a_10_rps_key_gets_its_burst_and_rate_and_the_excess_is_reje
     for reply in rejected {
         assert_eq!((reply.status, reply.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", reply.json());
         assert_eq!((reply.queue_wait_ms(), reply.header("x-tokligence-queue-position")), (0.0, ""));
-        assert!(reply.elapsed() < Duration::from_millis(500), "{:?}", reply.elapsed());
+        speed_aim(reply.elapsed() < Duration::from_millis(500), reply.elapsed());
         // At ten requests per second, the next slot is never more than 100 ms away.
         assert!((1..=100).contains(&reply.header("retry-after-ms").parse::<u64>().unwrap()));
     }
@@ -93,10 +93,9 @@ async fn a_keys_concurrency_limit_rejects_immediately_and_its_permits_are_releas
     let client = client_with(&app, json!({"name": "two", "concurrency": 2})).await;
     let two: Vec<_> = (0..2).map(|i| spawn_chat(&client, sized_body("m", &format!("{i}"), 100), &[])).collect();
     app.upstream.wait_in_flight(2).await;
-    let started_us = clock::boot_us();
     let rejected = client.chat(&sized_body("m", "third", 100)).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", rejected.json());
-    assert!(clock::elapsed_since(started_us) < Duration::from_secs(1));
+    assert_eq!(rejected.queue_wait_ms(), 0.0);
     assert!(!rejected.header("retry-after").is_empty());
     let other = spawn_chat(&app.client, sized_body("m", "other key", 100), &[]);
     app.upstream.wait_in_flight(3).await;

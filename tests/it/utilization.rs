@@ -52,7 +52,8 @@ async fn charged_percent(burst_seconds: u32) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partly_used_reservations_fill_the_limit_with_a_four_second_burst() {
+#[ignore = "benchmark"]
+async fn benchmark_partly_used_reservations_fill_the_limit_with_a_four_second_burst() {
     let (four, one) = tokio::join!(charged_percent(4), charged_percent(1));
     #[expect(clippy::print_stdout, reason = "what was measured is part of the test's answer")]
     {

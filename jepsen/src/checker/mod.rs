@@ -38,7 +38,7 @@ pub(crate) enum Verdict {
     /// The guarantee was met.
     Valid,
     /// A latency or throughput bound was missed, which a busy test machine can cause. A run has this verdict only if no
-    /// check is `Unknown` or `Invalid`. It is the only failure after which CI reruns the test.
+    /// check is `Unknown` or `Invalid`.
     TimingMiss,
     /// The result could not be determined.
     Unknown,
@@ -47,8 +47,7 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
-    /// Returns the process exit code for a run with this verdict. `jepsen/ci.sh` reruns a test only after exit code 3,
-    /// which is `TimingMiss`.
+    /// Returns the process exit code for a run with this verdict.
     pub(crate) fn exit_code(self) -> u8 {
         match self {
             Self::Valid => 0,
@@ -226,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn only_inversion_and_useful_can_fail_with_the_exit_code_that_ci_reruns() {
+    fn only_inversion_and_useful_can_fail_with_the_exit_code_of_a_timing_miss() {
         let exit_code = |name| {
             let check = |_: &RunHistory| vec![Finding::from_problems("c", &["a problem".to_owned()], "")];
             verdict(&Checker { name, claim: "", check }.run(&RunHistory::default())).exit_code()

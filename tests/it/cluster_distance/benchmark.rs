@@ -1,4 +1,4 @@
-//! Measures what distance between nodes costs. `make bench-distance` sets `DISTANCE_AIMS` to run all distances and check the targets in
+//! Measures what distance between nodes costs. `make bench-distance` sets `SPEED_AIMS` to run all distances and check the targets in
 //! `docs/internals/benchmarks.md`. Without it, one short run checks only that every request is served within the limit.
 
 use super::{clients_that_need_the_leader, cluster_builder, fail_over, wait_for_round_trip};
@@ -41,7 +41,7 @@ async fn usable_concurrency(cluster: &Cluster, rounds: u32) -> f64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn distant_nodes_serve_a_saturated_model_within_its_limit() {
-    let has_aims = std::env::var_os("DISTANCE_AIMS").is_some();
+    let has_aims = crate::rig::has_speed_aims();
     let round_trips_ms: &[u64] = if has_aims { &[0, 30, 80, 150] } else { &[30] };
     let rounds = if has_aims { 8 } else { 1 };
     let mut missed = Vec::new();

@@ -245,11 +245,28 @@ fn no_crate_has_default_features() {
     assert_none(&by_default.map(|(folder, _)| format!("{folder} has default features")).collect::<Vec<_>>());
 }
 
+/// `make test-long` runs the tests that are marked as long. `make bench-timing` selects the benchmarks by their names.
 #[test]
-fn no_test_is_ignored() {
-    let mark = concat!("#[", "ignore");
-    let ignoring = files(&[".rs"]).into_iter().filter(|(_, text)| text.contains(mark));
-    assert_none(&ignoring.map(|(path, _)| format!("{path} ignores a test")).collect::<Vec<_>>());
+fn a_test_is_ignored_only_if_another_command_runs_it() {
+    // The safety tests of the ledger and of access control always run in `make test`.
+    let always_run = ["crates/core/ledger/src/", "tests/sim/", "tests/it/access", "tests/it/cluster.rs"];
+    let mut problems = Vec::new();
+    for (path, text) in files(&[".rs"]) {
+        let lines: Vec<&str> = text.lines().map(str::trim).collect();
+        for (number, pair) in lines.windows(2).enumerate() {
+            let is_benchmark = pair[1].trim_start_matches("async ").starts_with("fn benchmark_");
+            let is_valid = match pair[0].strip_prefix("#[ignore") {
+                None => !is_benchmark,
+                Some(r#" = "benchmark"]"#) => is_benchmark,
+                Some(r#" = "long"]"#) => !is_benchmark && !always_run.iter().any(|start| path.starts_with(start)),
+                Some(_) => false,
+            };
+            if !is_valid {
+                problems.push(format!("{path}:{}: see \"Long suites\" in CONTRIBUTING.md", number + 1));
+            }
+        }
+    }
+    assert_none(&problems);
 }
 
 #[test]

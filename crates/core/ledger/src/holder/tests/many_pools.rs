@@ -126,7 +126,8 @@ fn cost(pools: u32, turns: u32) -> u64 {
 }
 
 #[test]
-fn modes_for_ten_times_as_many_pools_cost_ten_times_as_much() {
+#[ignore = "benchmark"]
+fn benchmark_modes_for_ten_times_as_many_pools_cost_ten_times_as_much() {
     let cost = |pools: u32| {
         let mut node = Node::new(pools);
         let mode = DegradedMode::FairShare;
@@ -146,12 +147,13 @@ fn modes_for_ten_times_as_many_pools_cost_ten_times_as_much() {
     let fastest = |pools: u32| (0..5).map(|_| cost(pools)).min().unwrap();
     let few = 10 * fastest(1_000);
     let many = fastest(10_000);
-    assert!(many < 5 * few, "timing bound missed: {few} ns for ten times 1,000 pools, {many} ns for 10,000");
+    assert!(many < 5 * few, "{few} ns for ten times 1,000 pools, {many} ns for 10,000");
 }
 
 #[test]
-fn a_request_costs_the_same_whether_50_pools_are_used_in_turn_or_10_000() {
+#[ignore = "benchmark"]
+fn benchmark_a_request_costs_the_same_whether_50_pools_are_used_in_turn_or_10_000() {
     let few = cost(50, 200);
     let many = cost(10_000, 1);
-    assert!(many < 5 * few, "timing bound missed: {few} ns each with 50 pools, {many} ns with 10,000");
+    assert!(many < 5 * few, "{few} ns each with 50 pools, {many} ns with 10,000");
 }

@@ -204,7 +204,8 @@ fn sixty_four_writers_lose_and_mix_up_no_records_across_many_segments() {
 }
 
 #[test]
-fn writing_two_records_is_cheap() {
+#[ignore = "benchmark"]
+fn benchmark_writing_two_records_is_cheap() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let start = base::clock::boot_us();

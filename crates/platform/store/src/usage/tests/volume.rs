@@ -112,7 +112,7 @@ async fn month(name: &str, url: &str) {
         let took = began.elapsed();
         say(&format!("by {}: {} lines", by.as_str(), sums.len()), took);
         assert_eq!(sums.iter().map(|sum| sum.calls).sum::<u64>(), calls, "{name} {by:?}");
-        assert!(took < REPORT_MAX, "{name} {by:?} took {took:?}");
+        assert!(given.is_none() || took < REPORT_MAX, "{name} {by:?} took {took:?}");
     }
     database.close().await;
 }
