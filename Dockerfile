@@ -10,7 +10,7 @@ COPY . .
 # The commit for `--version`. By default, it is read from `.git`, which works for a clone but not for a Git worktree.
 ARG GATEWAY_COMMIT=""
 RUN rustup component add llvm-tools \
-    && RUSTFLAGS="$(deploy/package/profile.sh)" cargo build --profile dist --target "$(rustc --print host-tuple)" --locked --package tokligence-node \
+    && RUSTFLAGS="$(deploy/package/profile.sh)" cargo build --profile dist --target "$(rustc --print host-tuple)" --locked --package tokligence-node --package tokligence-cli \
     && mkdir -p /programs/bin && cp target/*/dist/gatewayd target/*/dist/gateway /programs/bin
 
 FROM debian:bookworm-slim AS package

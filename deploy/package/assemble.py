@@ -166,7 +166,7 @@ class Assembly:
         output("dpkg-deb", "--root-owner-group", "-Zxz", "--build", root, self.packages / name)
 
     def build_gateway(self) -> None:
-        materials = Materials("tokligence-node", self.system.triple)
+        materials = Materials(["tokligence-node", "tokligence-cli"], self.system.triple)
         tree = self.stage("tokligence-gateway", materials, PROGRAMS)
         self.add_documentation(tree)
         self.build_wheel(tree, materials.version)
@@ -179,7 +179,7 @@ class Assembly:
         if not (self.programs / MARKETPLACE).exists():
             progress(f"Skipping the marketplace tarball, because {self.programs} does not contain {MARKETPLACE}")
             return
-        tree = self.stage(MARKETPLACE, Materials(MARKETPLACE, self.system.triple), (MARKETPLACE,))
+        tree = self.stage(MARKETPLACE, Materials([MARKETPLACE], self.system.triple), (MARKETPLACE,))
         shutil.copyfile(ROOT / "docs/routing/marketplace.md", tree / "marketplace.md")
         self.build_tarball(tree)
 

@@ -104,7 +104,8 @@ class Check:
         # In a linked worktree, the commits are in the main repository.
         repository = (ROOT / run(["git", "rev-parse", "--git-common-dir"], ROOT).strip()).resolve()
         command = [os.environ.get("CARGO", "cargo"), "install", "--locked", "--git", repository.as_uri()]
-        command += ["--rev", self.options.commit, "--profile", self.options.profile, "--root", root, "tokligence-node"]
+        command += ["--rev", self.options.commit, "--profile", self.options.profile, "--root", root]
+        command += ["tokligence-node", "tokligence-cli"]
         if self.options.target_dir:
             command += ["--target-dir", str(self.options.target_dir.resolve())]
         progress(" ".join(command))

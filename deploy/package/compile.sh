@@ -13,16 +13,17 @@ export SOURCE_DATE_EPOCH
 
 # build PACKAGE [NAME=VALUE]...
 build() {
-    package=$1
+    packages=$1
     shift
-    echo "$(date +%T)  Compiling $package with the $profile profile" >&2
-    env "$@" "${CARGO:-cargo}" build --locked --profile "$profile" --target "$triple" -p "$package" >&2
+    echo "$(date +%T)  Compiling $packages with the $profile profile" >&2
+    # shellcheck disable=SC2046,SC2086 # one option for each package
+    env "$@" "${CARGO:-cargo}" build --locked --profile "$profile" --target "$triple" $(printf -- '-p %s ' $packages) >&2
 }
 
 case $triple in
 *-apple-darwin)
     # macOS is for development, so it does not get profile-guided optimization or the marketplace.
-    build tokligence-node MACOSX_DEPLOYMENT_TARGET=11.0
+    build "tokligence-node tokligence-cli" MACOSX_DEPLOYMENT_TARGET=11.0
     ;;
 *-linux-gnu)
     target/packaging/bin/pip install --quiet --disable-pip-version-check ziglang==0.13.0 cargo-zigbuild==0.24.1 >&2
@@ -32,7 +33,7 @@ case $triple in
     fi
     cc=$PWD/deploy/package/cc.sh
     set -- "CARGO_TARGET_$(echo "$triple" | tr a-z- A-Z_)_LINKER=$cc" "CC_$(echo "$triple" | tr - _)=$cc"
-    build tokligence-node "$@"
+    build "tokligence-node tokligence-cli" "$@"
     case ${RUSTFLAGS:-} in *-Cprofile-use=*) deploy/package/profile.sh --used-by "$programs/gatewayd" >&2 ;; esac
     # The marketplace does not need the profile, but other flags would rebuild the dependencies that it shares.
     build tokligence-marketplace "$@"

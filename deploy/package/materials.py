@@ -35,18 +35,19 @@ def component(crate: Json) -> Json:
 
 
 class Materials:
-    """The crates that are linked into the programs of one Cargo package."""
+    """The crates that are linked into the programs of some Cargo packages."""
 
-    def __init__(self, package: str, triple: str) -> None:
+    def __init__(self, packages: list[str], triple: str) -> None:
         # `cargo metadata` merges the features of the whole workspace, so only `cargo tree` lists exactly these crates.
-        tree = cargo("tree", "-p", package, "--target", triple, "--edges", "normal,no-proc-macro", "--prefix", "none")
+        selection = [f"--package={package}" for package in packages]
+        tree = cargo("tree", *selection, "--target", triple, "--edges", "normal,no-proc-macro", "--prefix", "none")
         linked = set(re.findall(r"^(\S+) v(\S+)", tree, re.MULTILINE))
         known = json.loads(cargo("metadata", "--format-version", "1", "--filter-platform", triple))["packages"]
         crates = {(crate["name"], crate["version"]): crate for crate in known}
         self.triple = triple
         self.crates: list[Json] = [crates[key] for key in sorted(linked)]
         self.third_party = [crate for crate in self.crates if crate["source"]]
-        self.version: str = next(crate["version"] for crate in self.crates if crate["name"] == package)
+        self.version: str = next(crate["version"] for crate in self.crates if crate["name"] == packages[0])
 
     def sbom(self, name: str) -> str:
         application = {

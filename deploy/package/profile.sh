@@ -53,7 +53,7 @@ if [ ! -s "$OUT/gatewayd.profdata" ] || [ -n "$newer" ]; then
     # Symbol names depend on the Cargo profile, so both builds use `dist`. Turning off LTO halves the build time.
     RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-generate=$OUT/counts -Clto=off -Clinker-plugin-lto=no" \
         "${CARGO:-cargo}" build --quiet --locked \
-        --profile dist --target "$TRIPLE" -p tokligence-node -p tokligence-test-support --bins >&2
+        --profile dist --target "$TRIPLE" -p tokligence-node -p tokligence-cli -p tokligence-test-support --bins >&2
     cp "$TARGET/$TRIPLE"/dist/{gateway,scripted-upstream} "$OUT/bin"
     cp "$TARGET/$TRIPLE/dist/gatewayd" "$OUT/bin/counting"
     # Record a profile only for the gateway, not for the CLI or the mock provider.

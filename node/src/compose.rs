@@ -316,7 +316,7 @@ impl RunningNode {
 /// directory with the current key.
 fn install_encryption(api: &gateway_config::Config, data: &DataDir) -> anyhow::Result<()> {
     gateway_config::encryption::install(&api.seal).map_err(anyhow::Error::msg)?;
-    for name in admin::SETTING_FILES {
+    for name in store::backup_files::SETTING_FILES {
         let path = data.path().join(name);
         store::private_file::reencrypt(&path).with_context(|| path.display().to_string())?;
     }

@@ -131,7 +131,7 @@ impl Applier {
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let applier = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&applier)).await;
+        let done = jobs::blocking::try_run(move || work(&applier)).await;
         done.unwrap_or_else(|error| Err(self.fatal_error("a snapshot task", error)))
     }
 }

@@ -86,7 +86,7 @@ pub struct Group<M> {
 /// the consensus code, in every crate that awaits it.
 #[derive(Clone, Debug)]
 pub struct Participant {
-    inner: Arc<Inner>,
+    inner: base::OpaqueArc<Inner>,
 }
 
 #[derive(Debug)]
@@ -240,7 +240,7 @@ impl Participant {
                 ledgers_differ: AtomicBool::new(false),
                 jobs: jobs.clone(),
             };
-            let group = Self { inner: Arc::new(inner) };
+            let group = Self { inner: base::OpaqueArc::new(inner) };
             if let Err(error) = group.enter_cluster(&settings, start_state).await {
                 group.shutdown().await;
                 return Err(error);
@@ -530,7 +530,7 @@ impl Participant {
                 return Err(stopped("this node has not joined a cluster yet".to_owned()));
             };
             let applier = self.inner.applier.clone();
-            let taken = tokio::task::spawn_blocking(move || applier.snapshot_in_memory()).await;
+            let taken = jobs::blocking::try_run(move || applier.snapshot_in_memory()).await;
             let snapshot =
                 taken.map_err(|error| stopped(error.to_string()))?.map_err(|error| stopped(error.to_string()))?;
             Ok(Backup { cluster_id, snapshot, files: BTreeMap::new() })
@@ -546,7 +546,7 @@ impl Participant {
         let closed = || std::io::Error::other("this node has left the Raft group");
         let store = self.inner.store_close_notice.store().ok_or_else(closed)?;
         let snapshots = self.inner.applier.snapshots().clone();
-        tokio::task::spawn_blocking(move || read(&store, &snapshots)).await.map_err(std::io::Error::other)?
+        jobs::blocking::try_run(move || read(&store, &snapshots)).await.map_err(std::io::Error::other)?
     }
 
     /// Records a fatal error, which makes this node stop participating in the cluster. `reason` is shown to the

@@ -8,7 +8,7 @@ trap 'rm -rf "$folder"' EXIT
 python3 -m venv "$folder"
 "$folder/bin/pip" install --quiet --disable-pip-version-check openapi-python-client
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-test-support --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli -p tokligence-test-support --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 "$folder/bin/python" -B tests/admin-api/generated_client.py --bin "$BIN"

@@ -23,9 +23,10 @@ import tempfile
 import urllib.request
 from collections.abc import Iterator
 
-from agents import ADMIN_KEY, command
+from agents import command
 from budget import admin
 from harness import client, processes, providers
+from harness.nodes import ADMIN_KEY
 from harness.ports import free_ports
 from standins import Json, StandIn, claude_pieces, responses_events, steps
 

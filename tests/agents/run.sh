@@ -14,7 +14,7 @@ agents=${AGENTS:-@anthropic-ai/claude-code@2.1.353 @openai/codex@0.177.3 @google
 npm install --prefix "$dir" --no-audit --no-fund --silent $agents >"$dir/npm.log" 2>&1 \
     || skip "npm cannot install $agents: $(tail -n 1 "$dir/npm.log")"
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-test-support --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli -p tokligence-test-support --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 export PYTHONDONTWRITEBYTECODE=1

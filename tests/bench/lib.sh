@@ -15,12 +15,12 @@ find_programs() {
         # As packages are built.
         triple=$(rustc --print host-tuple)
         flags=$("$ROOT/deploy/package/profile.sh")
-        RUSTFLAGS=$flags cargo build --quiet --profile dist --target "$triple" -p tokligence-node -p tokligence-test-support --bins
+        RUSTFLAGS=$flags cargo build --quiet --profile dist --target "$triple" -p tokligence-node -p tokligence-cli -p tokligence-test-support --bins
         BIN=${CARGO_TARGET_DIR:-$ROOT/target}/$triple/dist
         return
     fi
     if [ "$profile" = debug ]; then flag=dev; else flag=$profile; fi
-    cargo build --quiet --profile "$flag" -p tokligence-node -p tokligence-test-support --bins
+    cargo build --quiet --profile "$flag" -p tokligence-node -p tokligence-cli -p tokligence-test-support --bins
     BIN=${CARGO_TARGET_DIR:-$ROOT/target}/$profile
 }
 

@@ -12,7 +12,7 @@ python3 -m venv "$dir/venv" >"$dir/venv.log" 2>&1 || skip "python3 has no venv m
 "$dir/venv/bin/pip" install --quiet --disable-pip-version-check 'moto[server]' >"$dir/pip.log" 2>&1 \
     || skip "pip cannot install moto: $(tail -n 1 "$dir/pip.log")"
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 for script in aws bucket; do

@@ -21,7 +21,7 @@ python3 -m venv "$dir"
 "$dir/bin/pip" install --quiet --disable-pip-version-check --no-compile \
     openai anthropic google-genai jsonschema websockets
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 status=0

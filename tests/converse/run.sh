@@ -16,7 +16,7 @@ if [ -z "${CLAUDE:-}" ]; then
     CLAUDE=$dir/node_modules/.bin/claude
 fi
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/python:tests/agents "$PYTHON" tests/converse/check.py --bin "$BIN" --claude "$CLAUDE"

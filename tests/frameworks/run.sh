@@ -21,7 +21,7 @@ cp tests/frameworks/package.json "$dir"
 npm install --prefix "$dir" --no-audit --no-fund --silent >"$dir/npm.log" 2>&1 \
     || skip "npm cannot install the packages of package.json: $(tail -n 1 "$dir/npm.log")"
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 export UV_CACHE_DIR="$dir/cache" UV_PYTHON_DOWNLOADS=never PYTHONDONTWRITEBYTECODE=1

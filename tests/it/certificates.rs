@@ -65,7 +65,7 @@ fn create_issuer_dir(cluster: &Cluster) -> PathBuf {
 
 /// Runs `config/cluster/certificates.sh renew`.
 fn renew(dir: &Path, nodes: &[&str]) {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../config/cluster/certificates.sh");
+    let script = repository::root().join("config/cluster/certificates.sh");
     let output = Command::new("sh").arg(script).arg("renew").arg(dir).args(nodes).output().unwrap();
     assert!(output.status.success(), "{}", output_text(&output));
 }

@@ -3,14 +3,13 @@
 //! Failures on all nodes count toward opening a breaker, and a single probe tests the target. Other requests are routed
 //! elsewhere or rejected immediately. The tests rely on the upstream's own request count.
 
+use crate::command::GATEWAY;
 use crate::rig::{GATEWAYD, Pending, TEST_TIMEOUT, app, join_replies, spawn_chat, wait_until_idle};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use support::client::chat_body;
 use support::{Cluster, ClusterBuilder, GatewayClient, Reply, Upstream};
 use toml::Value;
-
-const GATEWAY: &str = env!("CARGO_BIN_EXE_gateway");
 
 const CLOSED: f64 = 0.0;
 const OPEN: f64 = 1.0;

@@ -3,7 +3,7 @@
 use crate::command::{GATEWAY, output_text};
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, sized_body};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Output;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -29,7 +29,7 @@ impl Workstation {
         let cluster = builder.mutual_tls(TestCa::new().unwrap()).start().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
-        let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let repository = repository::root();
         std::os::unix::fs::symlink(repository.canonicalize().unwrap().join("config"), at("config")).unwrap();
         std::fs::create_dir(at("certs")).unwrap();
         std::fs::write(at("certs/ca.key"), cluster.ca().unwrap().key()).unwrap();
@@ -119,7 +119,7 @@ fn voters(output: &Output) -> usize {
 }
 
 fn read_guide(name: &str) -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations").join(name).with_extension("md");
+    let page = repository::root().join("docs/operations").join(name).with_extension("md");
     std::fs::read_to_string(page).unwrap()
 }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::process::{Output, Stdio};
 use support::GatewayProcess;
 
-pub(crate) const GATEWAY: &str = env!("CARGO_BIN_EXE_gateway");
+pub(crate) const GATEWAY: &str = concat!(env!("PROGRAMS"), "/gateway");
 
 /// Builds a `gateway` command with the given arguments and no standard input.
 pub(crate) fn command(args: &[&str]) -> tokio::process::Command {

@@ -4,14 +4,10 @@
 //! `gatewayd` accepts.
 
 use crate::rig::GATEWAYD;
+use repository::root;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use yaml_rust2::{Yaml, YamlLoader};
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
-}
 
 fn read(file: &str) -> Yaml {
     let text = std::fs::read_to_string(root().join(file)).unwrap();

@@ -5,17 +5,14 @@
 
 use crate::command::GATEWAY;
 use crate::rig::GATEWAYD;
+use repository::root;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 use yaml_rust2::{Yaml, YamlLoader};
 
 fn read(file: &str) -> String {
     std::fs::read_to_string(root().join(file)).unwrap()
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
 /// Returns the link anchor that GitHub generates for a heading: lowercase, with `-` for spaces and other punctuation

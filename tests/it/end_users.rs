@@ -16,7 +16,7 @@ async fn chat_as(client: &GatewayClient, person: &str) -> ChatReply {
 #[tokio::test]
 async fn each_end_user_has_a_quota_across_nodes_even_without_the_database() {
     let mut stores = Stores::start();
-    let cluster = ClusterBuilder::new(env!("CARGO_BIN_EXE_gatewayd"), 3).pool("m", |pool| pool);
+    let cluster = ClusterBuilder::new(crate::rig::GATEWAYD, 3).pool("m", |pool| pool);
     let cluster = cluster.set("identity.database_url", stores.postgres.url("gateway"));
     let cluster = cluster.set("identity.redis_url", stores.redis.url()).start().await.unwrap();
     let node = &cluster.nodes[0];

@@ -1,7 +1,7 @@
 //! Checks the manual's table of supported endpoints against a running gateway.
 
 use crate::rig::app;
-use admin::{Requirement, route_rules};
+use admin_shared::route_rules::{Requirement, route_rules};
 use regex::Regex;
 use reqwest::{Method, RequestBuilder};
 use support::{ChatReply, GatewayClient};

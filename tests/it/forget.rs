@@ -4,13 +4,13 @@ use crate::batches::{create, lines, wait_for_end};
 use crate::command::{cli_json, gateway, output_text, run};
 use crate::rig::{app, client_with, sized_body, usage_rows, wait_until};
 use crate::stores::Stores;
-use admin::personal_data::{DATA_STORES, Treatment};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use store::db::Database;
 use store::db::sql::{dynamic_sql, sql};
+use store::personal_data::{DATA_STORES, Treatment};
 use support::{ChatReply, GatewayClient, Reply, Script, TestApp};
 
 const EMAIL: &str = "zenobia@example.com";
@@ -105,7 +105,7 @@ async fn every_table_and_data_directory_entry_is_classified_once() {
     let entries: Vec<&str> = DATA_STORES.iter().flat_map(|store| store.entries).copied().collect();
     let actual = std::fs::read_dir(app.gateway.data_dir()).unwrap();
     let actual = actual.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let mut unlisted: Vec<String> = actual.chain(admin::SETTING_FILES.map(str::to_owned)).collect();
+    let mut unlisted: Vec<String> = actual.chain(store::backup_files::SETTING_FILES.map(str::to_owned)).collect();
     // A file that is being replaced has a temporary suffix.
     unlisted.retain(|name| !entries.iter().any(|entry| name == entry || name.starts_with(&format!("{entry}."))));
     assert_eq!(unlisted, [""; 0], "classify these entries in personal_data.rs");

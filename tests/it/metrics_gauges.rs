@@ -43,7 +43,7 @@ async fn p1_obs_002_the_benchmark_reads_percentiles_out_of_the_nodes_histogram()
             assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
         }
     }
-    let script = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/bench/percentiles.awk");
+    let script = repository::root().join("tests/bench/percentiles.awk");
     let output = std::process::Command::new("awk").arg("-f").arg(script).args(files).output().unwrap();
     let stdout = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success() && stdout.contains("having capacity, 5 requests"), "{stdout}");

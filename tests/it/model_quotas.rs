@@ -7,7 +7,7 @@ use support::{ClusterBuilder, Reply};
 
 #[tokio::test]
 async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models() {
-    let cluster = ClusterBuilder::new(env!("CARGO_BIN_EXE_gatewayd"), 3).set("aliases.best", "costly-1");
+    let cluster = ClusterBuilder::new(crate::rig::GATEWAYD, 3).set("aliases.best", "costly-1");
     let mut cluster = cluster.script(Reply::tokens(100 - prompt_tokens("x")).prompt_tokens(prompt_tokens("x")));
     for model in ["costly-1", "costly-2", "cheap"] {
         // A token costs one cent, so a request costs one dollar.

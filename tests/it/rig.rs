@@ -13,7 +13,7 @@ use support::clock;
 use support::{ChatReply, GatewayClient, TestApp, TestAppBuilder, Upstream};
 use tokio::task::JoinHandle;
 
-pub(crate) const GATEWAYD: &str = env!("CARGO_BIN_EXE_gatewayd");
+pub(crate) const GATEWAYD: &str = concat!(env!("PROGRAMS"), "/gatewayd");
 /// The time that a test waits for something before it fails.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 

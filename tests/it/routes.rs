@@ -1,13 +1,12 @@
 //! Tests which pool and target receive a model's requests: aliases that change at runtime, work modes, and the output
 //! of `gateway route explain`.
 
+use crate::command::GATEWAY;
 use crate::rig::{TEST_TIMEOUT, app};
 use serde_json::Value as Json;
 use support::client::chat_body;
 use support::{GatewayClient, Reply, TestApp};
 use toml::Value;
-
-const GATEWAY: &str = env!("CARGO_BIN_EXE_gateway");
 
 async fn explain_route(client: &GatewayClient, model: &str) -> (Json, String) {
     let line = |format: &'static str| {

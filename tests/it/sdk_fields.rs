@@ -2,12 +2,11 @@
 //! gateway handles it.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 const HANDLINGS: [&str; 5] = ["carried", "mapped", "dropped", "omitted", "rejected"];
 
 fn read_file(path: &str) -> String {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let root = &repository::root();
     std::fs::read_to_string(root.join(path)).unwrap()
 }
 

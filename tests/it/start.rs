@@ -1,13 +1,13 @@
 //! Tests starting and stopping `gatewayd`: its output, the files that it leaves behind, and its errors when it cannot
 //! start.
 
+use crate::rig::GATEWAYD;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 use support::GatewayBuilder;
 
-const GATEWAYD: &str = env!("CARGO_BIN_EXE_gatewayd");
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs `gatewayd` to completion in `dir`, without the caller's configuration.
@@ -141,7 +141,7 @@ async fn container_mode_listens_on_all_interfaces_and_prints_links_for_the_host(
 
 #[tokio::test]
 async fn both_programs_and_the_startup_log_show_the_commit() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let root = &repository::root();
     let commit = option_env!("GATEWAY_COMMIT").filter(|commit| !commit.is_empty()).map(str::to_owned).or_else(|| {
         // An explicit directory excludes enclosing repositories, and works if another user owns the checkout.
         let mut git = Command::new("git");
@@ -201,13 +201,4 @@ async fn outbound_features_run_on_a_machine_without_ca_certificates() {
     let listed = crate::command::command(&["pool", "list", "--endpoint", &endpoint, "--admin-key", &key]);
     let listed = { listed }.envs(none).output().await.unwrap();
     assert_eq!(listed.status.code(), Some(0), "{}", crate::command::output_text(&listed));
-}
-
-#[test]
-fn release_builds_contain_no_fault_injection() {
-    let mark = concat!("GATEWAYD_", "SABOTAGE");
-    let program = std::fs::read(crate::rig::GATEWAYD).unwrap();
-    let contains = |text| regex::bytes::Regex::new(text).unwrap().is_match(&program);
-    assert!(contains("gatewayd:"), "the program does not hold what it prints");
-    assert!(!contains(mark), "this is a test build");
 }

@@ -23,7 +23,7 @@ async fn start_busy_gateway() -> BusyGateway {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("gateway.toml");
     std::fs::write(&file, format!("[provider.local.held]\nbase_url = \"{}\"\n", upstream.base_url())).unwrap();
-    let builder = GatewayBuilder::dev(env!("CARGO_BIN_EXE_gatewayd")).arg("--config").arg(file);
+    let builder = GatewayBuilder::dev(crate::rig::GATEWAYD).arg("--config").arg(file);
     let gateway = builder.start().await.unwrap();
     let client = GatewayClient::new(&gateway.base_url(), &gateway.key().unwrap(), "");
     let request = tokio::spawn(async move { client.chat(&chat_body("held", "hello", 8)).await });
@@ -89,7 +89,7 @@ async fn send_until_failure(client: GatewayClient) -> bool {
 async fn a_node_stopping_under_load_responds_on_every_accepted_connection() {
     const CALLERS: usize = 32;
     // The default notice. Without one, a caller that pauses for 50 ms reuses a connection that the node is closing.
-    let gateway = GatewayBuilder::dev(env!("CARGO_BIN_EXE_gatewayd")).env("TOKLIGENCE_HTTP__DRAIN_NOTICE_MS", "1000");
+    let gateway = GatewayBuilder::dev(crate::rig::GATEWAYD).env("TOKLIGENCE_HTTP__DRAIN_NOTICE_MS", "1000");
     let mut gateway = gateway.start().await.unwrap();
     let key = gateway.key().unwrap();
     let client = || GatewayClient::new(&gateway.base_url(), &key, "");

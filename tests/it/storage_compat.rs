@@ -312,7 +312,7 @@ fn recorded_state(stored: &StorageFixture, name: &str) -> Value {
 #[tokio::test]
 async fn a_data_directory_from_an_earlier_build_opens_without_loss() {
     if let (Ok(binary), Ok(name)) = (std::env::var("RECORD"), std::env::var("NAME")) {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/stored").join(name);
+        let folder = repository::root().join("tests/golden/stored").join(name);
         record(&binary, &folder).await;
         record_stores(&binary, &folder).await;
     }

@@ -187,7 +187,7 @@ fn path(path: &Path) -> &str {
 
 /// Runs `gateway bench` and returns its summary.
 async fn bench(app: &TestApp, args: &[&str]) -> Value {
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_gateway"));
+    let mut command = tokio::process::Command::new(crate::command::GATEWAY);
     command.args(["--endpoint", &app.gateway.base_url(), "--output", "json", "bench", "--quiet", "--model", "m"]);
     command.args(["--api-key", app.client.key(), "--stream", "--priority-mix", "1:1,3:2"]).args(args);
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TOKLIGENCE_")) {

@@ -6,7 +6,7 @@ use std::process::Output;
 use support::TestApp;
 
 pub(crate) async fn gateway(app: &TestApp, line: &[&str]) -> Output {
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_gateway"));
+    let mut command = tokio::process::Command::new(crate::command::GATEWAY);
     command.args(["--yes", "--endpoint", &app.gateway.base_url()]);
     for (flag, value) in [("--admin-key", app.gateway.admin_key().unwrap()), ("--output", "json".to_owned())] {
         if !line.contains(&flag) {

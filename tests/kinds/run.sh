@@ -13,7 +13,7 @@ uv venv --quiet --python 3.11 "$dir/venv" || skip "there is no Python 3.11"
 uv pip install --quiet --python "$dir/venv" openai cohere httpx websockets aiohttp av pillow numpy onnxruntime piper-tts tokenizers safetensors \
     huggingface_hub || skip "the SDKs and runtimes cannot be installed"
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/python:tests/agents PYTHONWARNINGS=ignore::DeprecationWarning

@@ -9,7 +9,7 @@ if [ ! -x "$tools/bin/litellm" ]; then
     "$tools/bin/pip" install --quiet --disable-pip-version-check 'litellm[proxy]'
 fi
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build -p tokligence-node
+    ${CARGO:-cargo} build -p tokligence-node -p tokligence-cli
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 # An empty environment keeps your own provider keys and URLs out of the comparison. The two variables stop LiteLLM

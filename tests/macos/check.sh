@@ -15,4 +15,4 @@ if ! command -v cargo-zigbuild >/dev/null; then
     "$tools/bin/pip" install --quiet --disable-pip-version-check ziglang==0.17.1 cargo-zigbuild==0.24.1
     PATH=$tools/bin:$PATH
 fi
-cargo-zigbuild clippy --locked --profile try --target "$target" -p tokligence-node -- -D warnings
+cargo-zigbuild clippy --locked --profile try --target "$target" -p tokligence-node -p tokligence-cli -- -D warnings

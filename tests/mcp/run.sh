@@ -16,7 +16,7 @@ npm install --prefix "$dir" --no-audit --no-fund --ignore-scripts --loglevel err
     @modelcontextprotocol/server@2.6.0 >/dev/null
 cp tests/mcp/*.mjs "$dir"
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 PYTHONPATH=tests/python:tests/conformance python3 -B tests/mcp/conformance.py --bin "$BIN" --project "$dir"

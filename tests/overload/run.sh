@@ -16,7 +16,7 @@ fi
 "$tools/bin/mypy" --strict --no-error-summary --cache-dir "$tools/mypy" tests/overload
 
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --release -p tokligence-node -p tokligence-test-support --bins
+    ${CARGO:-cargo} build --release -p tokligence-node -p tokligence-cli -p tokligence-test-support --bins
     BIN=${CARGO_TARGET_DIR:-target}/release
 fi
 script=$1

@@ -14,7 +14,7 @@ python3 -m venv "$dir/venv" >"$dir/venv.log" 2>&1 || skip "python3 has no venv m
 "$dir/venv/bin/pip" install --quiet --disable-pip-version-check $sdks >"$dir/pip.log" 2>&1 \
     || skip "pip cannot install $sdks: $(tail -n 1 "$dir/pip.log")"
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-test-support --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli -p tokligence-test-support --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 "$dir/venv/bin/python" tests/sdk/openai_sdk.py --bin "$BIN"

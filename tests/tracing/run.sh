@@ -10,7 +10,7 @@ venv=${VENV:-target/tracing}
 "$venv/bin/pip" install --quiet --disable-pip-version-check arize-phoenix==20.26.1 \
     opentelemetry-sdk==1.45.0 opentelemetry-exporter-otlp==1.45.0
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --quiet -p tokligence-node --bins
+    ${CARGO:-cargo} build --quiet -p tokligence-node -p tokligence-cli --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
 "$venv/bin/python" -B tests/tracing/check.py --bin "$BIN"

@@ -78,7 +78,7 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
         reported.report(&tls.expiries());
         tokio::time::sleep(POLL_INTERVAL).await;
         let files = tls.files().clone();
-        if let Ok(read) = tokio::task::spawn_blocking(move || Pem::read(&files)).await {
+        if let Ok(read) = jobs::blocking::try_run(move || Pem::read(&files)).await {
             reporter.report(&read);
             changes.apply_if_stable(&tls, node, read);
         }

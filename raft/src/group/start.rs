@@ -170,7 +170,7 @@ pub(crate) async fn open(settings: &Settings, fault: &Fault, stats: &Arc<FsyncSt
     let dir = settings.data_dir.clone();
     let fault = fault.clone();
     let stats = stats.clone();
-    let opened = tokio::task::spawn_blocking(move || {
+    let opened = jobs::blocking::try_run(move || {
         let at = |error| StartError::io(&dir, error);
         fs::create_dir_all(&dir).map_err(at)?;
         disk::sync_dir(disk::parent(&dir)).map_err(at)?;

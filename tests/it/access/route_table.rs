@@ -1,7 +1,7 @@
 //! Every route enforces its rule in the route table, and the manual's table of roles is generated from the same table.
 
 use super::company::Company;
-use admin::{Requirement, RouteRule, route_rules};
+use admin_shared::route_rules::{Requirement, RouteRule, route_rules};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -74,7 +74,7 @@ fn generated_tables() -> String {
 
 #[test]
 fn the_manuals_table_of_roles_matches_the_route_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/access/rbac.md");
+    let path = &repository::root().join("docs/access/rbac.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (before, rest) = page.split_once(START).unwrap();
     let (tables, after) = rest.split_once(END).unwrap();

@@ -63,7 +63,8 @@ const BLOCKING_CALLS: [&str; 29] = [
 ];
 
 /// Calls whose argument runs without blocking an async thread.
-const OFFLOADS: [&str; 4] = ["blocking::run(", "blocking::in_place(", "spawn_blocking(", "run_blocking_io("];
+const OFFLOADS: [&str; 5] =
+    ["blocking::run(", "blocking::try_run(", "blocking::in_place(", "spawn_blocking(", "run_blocking_io("];
 
 /// Returns the path and code of each server file, without tests, comments and imports.
 fn server_code() -> Vec<(String, String)> {

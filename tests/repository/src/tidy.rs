@@ -9,7 +9,7 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// The workspace crates that each crate may depend on.
-const LAYERS: [(&str, &[&str]); 32] = [
+const LAYERS: [(&str, &[&str]); 34] = [
     ("build_commit", &[]),
     ("base", &[]),
     ("jobs", &["base"]),
@@ -50,6 +50,7 @@ const LAYERS: [(&str, &[&str]); 32] = [
         "admin",
         &[
             "admin_api",
+            "admin_shared",
             "gateway_config",
             "base",
             "dialects",
@@ -67,18 +68,31 @@ const LAYERS: [(&str, &[&str]); 32] = [
     ),
     ("mcp", &["api", "base", "dialects", "engine", "gateway_config", "mcp_client", "mcp_protocol", "raft", "store"]),
     ("admin_api", &[]),
+    ("admin_shared", &["admin_api", "base", "gateway_config", "store"]),
     (
         "demo",
         &["admin_api", "base", "dialects", "engine", "firewall", "gateway_config", "jobs", "ledger", "raft", "store"],
     ),
-    ("console", &["admin_api", "gateway_config", "base", "store"]),
+    ("console", &["admin_api", "admin_shared", "gateway_config", "base", "store"]),
     ("config_loader", &["base", "gateway_config", "raft", "store"]),
-    ("cli", &["admin", "admin_api", "base", "config_loader", "console", "gateway_config", "net", "raft", "store"]),
+    (
+        "cli",
+        &[
+            "admin_api",
+            "admin_shared",
+            "base",
+            "build_commit",
+            "config_loader",
+            "gateway_config",
+            "net",
+            "raft",
+            "store",
+        ],
+    ),
     (
         "node",
         &[
             "build_commit",
-            "cli",
             "config_loader",
             "gateway_config",
             "api",
@@ -96,6 +110,7 @@ const LAYERS: [(&str, &[&str]); 32] = [
         ],
     ),
     ("marketplace", &["gateway_config", "base", "jobs", "net", "store", "market_protocol"]),
+    ("it", &[]),
     ("support", &[]),
     ("repository", &[]),
     ("jepsen", &[]),
@@ -139,7 +154,12 @@ fn dependencies(manifest: &Table, section: &str) -> BTreeSet<String> {
 fn crate_manifest(name: &str) -> Table {
     let workspace = manifest("");
     let dependency = workspace["workspace"]["dependencies"].get(name);
-    let fallback = if name == "marketplace" { "services/marketplace" } else { name };
+    let fallback = match name {
+        "cli" => "crates/admin/cli",
+        "it" => "tests/it",
+        "marketplace" => "services/marketplace",
+        other => other,
+    };
     manifest(dependency.map_or(fallback, |dependency| dependency["path"].as_str().unwrap()))
 }
 

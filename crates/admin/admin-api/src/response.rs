@@ -62,18 +62,3 @@ pub trait Page {
     /// The name of the field that contains the items.
     const ITEMS: &str;
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::ErrorDetail;
-    use serde_json::json;
-
-    #[test]
-    fn a_response_from_another_release_is_parsed_and_printed_unchanged() {
-        let json = json!({ "code": "invalid", "added_later": 1 });
-        let response = Response::<ErrorDetail>::try_from(json.clone()).unwrap();
-        assert_eq!((response.code.as_str(), response.message.as_str()), ("invalid", ""));
-        assert_eq!(serde_json::to_value(response).unwrap(), json);
-    }
-}

@@ -12,20 +12,15 @@ mod limits;
 mod mcp;
 pub mod oidc;
 mod peers;
-pub mod personal_data;
+mod personal_data;
 mod reports;
 mod routes;
 mod settings;
 mod shared_settings;
 mod targets;
 
-pub use doctor::issues::merge_issues;
 pub use doctor::production::node_facts::{OpenFileShortage, StartupSettings};
 pub use format::span;
 pub use limits::capacity::Capacity;
-pub use reports::workbook;
-pub use routes::{
-    Admin, AdminKey, Requirement, RouteRule, paths_without_rule, price_input, route_roles, route_rules, router,
-};
+pub use routes::{Admin, AdminKey, paths_without_rule, router};
 pub use settings::model_documents::added_models;
-pub use shared_settings::{BACKUP_ROWS_FILE, SETTING_FILES};

@@ -8,25 +8,18 @@ use crate::doctor::production::node_facts::{self, NodeFacts, StartupSettings};
 use crate::limits::capacity::Capacity;
 use crate::limits::cluster_usage::ClusterUsage;
 use crate::mcp::registry::Registry;
-use crate::settings::documents::Kind;
-use crate::settings::model_documents::{ModelApplier, ModelDocuments};
-use crate::settings::rule_documents::{RuleApplier, RuleDocuments};
-use crate::targets::key_rotation::{self, TargetKeys};
+use crate::settings::model_documents::ModelDocuments;
+use crate::settings::rule_documents::RuleDocuments;
+use crate::targets::key_rotation::TargetKeys;
 use engine::App;
 use engine::marketplace::Marketplace;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
+use store::backup_files::SETTING_FILES;
 use store::price_book::PriceBook;
 use store::private_file;
-
-/// The files in each node's data directory that contain the settings shared by all nodes: the guardrail rules, the
-/// provider API keys and the added models.
-pub const SETTING_FILES: [&str; 3] = [RuleApplier::FILE, key_rotation::FILE, ModelApplier::FILE];
-
-/// The name of the backup entry that contains the database rows for users, keys and prices.
-pub const BACKUP_ROWS_FILE: &str = "rows.jsonl";
 
 /// A node's replicated settings. Clones share the same state.
 #[derive(Clone)]
@@ -116,7 +109,7 @@ impl SharedSettings {
         let mut files = BTreeMap::new();
         for name in SETTING_FILES {
             let path = self.data_dir.join(name);
-            let read = tokio::task::spawn_blocking(move || private_file::read_bytes(&path)).await;
+            let read = jobs::blocking::try_run(move || private_file::read_bytes(&path)).await;
             if let Some(content) = read.map_err(io::Error::other)?? {
                 files.insert(name.to_owned(), content);
             }

@@ -9,13 +9,13 @@ use super::Context;
 use super::client::Client;
 use super::failure::Failure;
 use super::output::{sanitize, table, text_cell, time_text};
-use admin::merge_issues;
 use admin_api::Response;
 use admin_api::access::audit::{self, AuditEntry, ListAuditQuery};
 use admin_api::diagnostics::doctor::{self, DoctorReport, Issue};
 use admin_api::diagnostics::rejections::{self, ListRejectionsQuery, Rejection};
 use admin_api::limits::pools;
 use admin_api::models::{definitions, target_keys};
+use admin_shared::issues::merge_issues;
 use clap::Args;
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -239,7 +239,7 @@ impl AuditArgs {
         context.output.show(&all, |all| {
             let rows = all.iter().map(|entry| {
                 let name = entry.name.as_ref().unwrap_or(&entry.target_name);
-                let detail = console::describe_change(&entry.detail);
+                let detail = admin_shared::audit_format::describe_change(&entry.detail);
                 [&entry.at, &entry.actor, &entry.action, name, &detail].map(|text| text_cell(text.as_str()))
             });
             table(&["TIME", "ACTOR", "ACTION", "OBJECT", "DETAILS"], rows)

@@ -1,7 +1,11 @@
 //! Adds the required role to each command's help. The roles come from the admin route that the command calls.
 
 use super::help::is_within;
+use admin_api::ADMIN_PREFIX;
+use admin_shared::route_rules::{Requirement, RouteRule, route_rules};
 use clap::Command;
+use std::sync::LazyLock;
+use store::identity::Role;
 
 const NO_ROLE_NOTE: &str = "No role is required to run this command.";
 const DISK_ACCESS_NOTE: &str = "Requires direct access to the node's data directory or database.";
@@ -135,15 +139,23 @@ const ROUTES: &[(&str, &str)] = &[
     ("man", NO_ROLE_NOTE),
 ];
 
-/// The roles that can use each route in `ROUTES`, as lines of the form `ROUTE: ROLES`. Calling `admin::route_roles`
-/// instead would link every admin handler into the CLI.
-const ROUTE_ROLES: &str = include_str!("route_roles.txt");
+/// The rules of all routes. They are parsed once, because the help of every command needs them.
+static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(route_rules);
+
+/// Lists the roles that can use an admin route, such as `get /keys`.
+fn allowed_roles(route: &str) -> Option<String> {
+    let (method, path) = route.split_once(' ')?;
+    let rule = RULES.iter().find(|rule| rule.method == method && rule.path.strip_prefix(ADMIN_PREFIX) == Some(path))?;
+    let Requirement::Roles(roles) = &rule.requirement else { return None };
+    let name = |role: &Role| if *role == Role::TeamLead { "team_lead (own team only)" } else { role.as_str() };
+    Some(roles.iter().map(name).collect::<Vec<_>>().join(", "))
+}
 
 /// Appends the required role to the help of the command at `path`.
 pub(super) fn with_required_role(command: Command, path: &str) -> Command {
     let rows = ROUTES.iter().filter(|(start, _)| is_within(path, start));
     let Some((_, route)) = rows.max_by_key(|(start, _)| start.len()) else { return command };
-    let line = match ROUTE_ROLES.lines().find_map(|line| line.strip_prefix(route)?.strip_prefix(": ")) {
+    let line = match allowed_roles(route) {
         Some(roles) => format!("Allowed roles: {roles}."),
         None => (*route).to_owned(),
     };
@@ -154,24 +166,6 @@ pub(super) fn with_required_role(command: Command, path: &str) -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use store::identity::Role;
-
-    #[test]
-    fn the_role_reference_matches_the_route_table() {
-        let name = |role: &Role| if *role == Role::TeamLead { "team_lead (own team only)" } else { role.as_str() };
-        let mut routes = admin::route_roles();
-        routes.retain(|(route, _)| ROUTES.iter().any(|(_, used)| used == route));
-        routes.sort_by(|left, right| left.0.cmp(&right.0));
-        let mut expected =
-            "# Generated from the admin route table. Run `make docs-reference` to rewrite this file.\n".to_owned();
-        for (route, roles) in routes {
-            expected += &format!("{route}: {}\n", roles.iter().map(name).collect::<Vec<_>>().join(", "));
-        }
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/src/route_roles.txt"), expected).unwrap();
-        }
-        assert_eq!(ROUTE_ROLES, expected, "route_roles.txt is out of date: run `make docs-reference` twice");
-    }
 
     #[test]
     fn every_command_shows_the_roles_of_an_existing_route() {

@@ -304,7 +304,8 @@ async fn save_export(
     match (workbook_path, &mut csv_file) {
         (Some(path), Some(csv_file)) => {
             csv_file.rewind().map_err(Failure::io)?;
-            let book = admin::workbook::from_csv(csv_file).map_err(|error| Failure::Rejected(error.to_string()))?;
+            let book =
+                admin_shared::workbook::from_csv(csv_file).map_err(|error| Failure::Rejected(error.to_string()))?;
             std::fs::write(&path, book)
                 .map_err(|error| Failure::Rejected(format!("Cannot write {}: {error}.", path.display())))
         }

@@ -1,17 +1,15 @@
 //! Formats numbers, money and times for display, and parses numbers that users type.
 
 use admin_api::limits::quotas::QuotaStatus;
+use admin_shared::value_format::DASH;
 use maud::{Markup, html};
-use serde_json::Value;
 use std::fmt::Display;
 use store::identity::parse_nano_usd;
 
+pub(crate) use admin_shared::value_format::{list_or_dash, quota_amount, quota_name, text};
 pub(crate) use base::format::{
     count, duration as took, money, plural, price_per_million, signed_money as cost, unit_price,
 };
-
-/// The placeholder that is displayed in place of a missing value.
-const DASH: &str = "–";
 
 /// The rate and concurrency limits that a key, user or team can have, as `(admin API field name, display unit)` pairs.
 const RATE_LIMITS: [(&str, &str); 6] = [
@@ -32,28 +30,11 @@ pub(crate) fn rate_limits(limit: impl Fn(&str) -> Option<u64>) -> Option<String>
     (!limits.is_empty()).then(|| limits.join(", "))
 }
 
-/// Formats a quota amount as money if the quota's name indicates a budget, and as a count otherwise.
-pub(crate) fn quota_amount(quota: &str, number: u64) -> String {
-    if quota.contains("nano_usd") { money(number) } else { count(number) }
-}
-
 /// Formats a price that the admin API returns as a decimal string in dollars, e.g. `$2.50` for `2.5`.
 pub(crate) fn decimal_price(dollars: Option<&str>) -> String {
     // `nano_usd` parses only positive amounts.
     let nano = dollars.and_then(|dollars| if dollars == "0" { Some(0) } else { parse_nano_usd(dollars) });
     nano.map_or_else(|| "unknown".to_owned(), unit_price)
-}
-
-/// Returns a quota's display name, e.g. `requests per day` for `requests_per_day`. Budget names omit their unit.
-pub(crate) fn quota_name(quota: &str) -> String {
-    let name = match quota {
-        "budget_nano_usd" => "budget per month".to_owned(),
-        other => other.replace("_nano_usd", ""),
-    };
-    let name = name.replace('_', " ");
-    ["hour", "day", "week", "total"].iter().fold(name, |name, window| {
-        name.replace(&format!("budget {window}"), &format!("budget per {window}")).replace("per total", "total")
-    })
 }
 
 /// Returns a quota's display name. If the quota applies only to certain models, they are appended, e.g. `budget per day
@@ -82,21 +63,6 @@ pub(crate) fn time_or_dash(at: Option<&String>) -> Markup {
 /// Formats a value, with a dash for a missing value.
 pub(crate) fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| DASH.to_owned(), |value| value.to_string())
-}
-
-/// Joins a list with commas, with a dash for an empty list.
-pub(crate) fn list_or_dash(items: &[String]) -> String {
-    if items.is_empty() { DASH.to_owned() } else { items.join(", ") }
-}
-
-/// Formats free-form JSON as text, with a dash for a missing value.
-pub(crate) fn text(value: &Value) -> String {
-    match value {
-        Value::Null => DASH.to_owned(),
-        Value::String(text) => text.clone(),
-        Value::Array(items) => list_or_dash(&items.iter().map(text).collect::<Vec<_>>()),
-        other => other.to_string(),
-    }
 }
 
 /// Renders `text` as HTML, turning each span enclosed in backticks into a `<code>` element.

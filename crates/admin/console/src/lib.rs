@@ -7,7 +7,6 @@ mod access;
 mod admin;
 mod alerts;
 mod assets;
-mod audit_format;
 mod audit_log;
 mod batches;
 mod chart;
@@ -66,7 +65,6 @@ use http::header::{
 use http::{Extensions, HeaderName, HeaderValue, Method};
 use std::sync::Arc;
 
-pub use audit_format::describe_change;
 pub use cookie_auth::{CookieAuth, link, link_for_root_admin};
 
 /// The content security policy, which forbids external resources, inline scripts and framing.

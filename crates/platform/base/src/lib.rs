@@ -7,8 +7,10 @@ pub mod clock;
 pub mod faults;
 pub mod format;
 pub mod header;
+mod opaque_arc;
 pub mod os;
 mod problem;
 pub mod query;
 
+pub use opaque_arc::OpaqueArc;
 pub use problem::Problem;

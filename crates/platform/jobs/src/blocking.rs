@@ -1,8 +1,10 @@
 //! Runs calls that wait for a disk or a child process without stalling the other tasks of an async thread.
 
+use std::any::Any;
 use std::io;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
+use tokio::task::{JoinError, JoinHandle};
 
 /// The time after which an idle thread of the blocking pool exits.
 ///
@@ -22,7 +24,7 @@ pub fn build_runtime(builder: &mut Builder) -> io::Result<Runtime> {
 /// Runs `work` on Tokio's blocking thread pool and returns its result. The work completes even if the future is
 /// dropped. If `work` panics, the panic is propagated to the caller.
 pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
+    match try_run(work).await {
         Ok(output) => output,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
@@ -30,6 +32,22 @@ pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
             Err(_) => std::future::pending().await,
         },
     }
+}
+
+/// Like [`run`], but returns a panic as an error. The work starts when this function is called.
+///
+/// # Errors
+/// Returns an error if `work` panics or the runtime is shutting down.
+pub fn try_run<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
+    work: F,
+) -> impl Future<Output = Result<T, JoinError>> + use<T, F> {
+    let task = spawn(Box::new(move || Box::new(work())));
+    async move { Ok(*task.await?.downcast().expect("the task returns the output of its work")) }
+}
+
+/// Takes boxed work and returns boxed output, so that Tokio's task code is compiled once instead of for each caller.
+fn spawn(work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> JoinHandle<Box<dyn Any + Send>> {
+    tokio::task::spawn_blocking(work)
 }
 
 /// Runs blocking `work` on the current thread, for callers that cannot await. On a multi-threaded Tokio runtime, the

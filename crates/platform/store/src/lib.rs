@@ -2,6 +2,7 @@
 
 pub mod alerts;
 pub mod audit_filter;
+pub mod backup_files;
 pub mod batches;
 pub mod cache_settings;
 pub mod capture;
@@ -15,6 +16,7 @@ pub mod identity;
 mod mcp_names;
 pub mod mcp_sessions;
 mod model_patterns;
+pub mod personal_data;
 pub mod price_book;
 pub mod priority_names;
 pub mod private_file;

@@ -94,5 +94,5 @@ pub(crate) fn database_error(cause: sqlx::Error) -> Error {
 
 /// Runs CPU-intensive work on the blocking pool, off the threads that serve requests.
 pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Error::Internal)
+    jobs::blocking::try_run(work).await.map_err(|_| Error::Internal)
 }

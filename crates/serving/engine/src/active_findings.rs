@@ -33,15 +33,6 @@ pub struct Finding {
     pub of: Option<Scope>,
 }
 
-impl Finding {
-    /// Returns the sort key for listing issues, as `(severity, is only a symptom, start time)`. Critical issues sort
-    /// first. Within a severity, `not_ready` and `no_majority` sort last because they are only symptoms of other
-    /// issues. Ties are ordered oldest first.
-    pub fn sort_key(&self) -> (&str, bool, &str) {
-        (&self.severity, ["not_ready", "no_majority"].contains(&&*self.kind), &self.since)
-    }
-}
-
 /// A node's active operational issues, each stored with its start time. Issues are keyed by kind and subject (e.g. the
 /// affected target), so that an ongoing issue is recognized and logged only once.
 #[derive(Debug, Default)]

@@ -75,7 +75,7 @@ async fn run_in_lane<T: Send + 'static>(
     let lane = &LANES[usize::from(bytes >= HUGE_BODY_BYTES_MIN)];
     let permit = lane.acquire().await.map_err(|_| Error::Internal)?;
     let body = body.clone();
-    let done = tokio::task::spawn_blocking(move || {
+    let done = jobs::blocking::try_run(move || {
         // The permit is held until the work finishes, even if the caller has stopped waiting.
         let _turn = permit;
         work(&body)

@@ -295,7 +295,7 @@ impl raft::ResponseSource for ResponseStore {
             }
             let path = self.path(name);
             let read = move || decrypt(std::fs::read(path).ok()?);
-            tokio::task::spawn_blocking(read).await.ok()?
+            jobs::blocking::try_run(read).await.ok()?
         })
     }
 }
@@ -417,7 +417,7 @@ impl ResponseClaim {
                     remove(&gone);
                     write(&path, &bytes)
                 };
-                tokio::task::spawn_blocking(write).await
+                jobs::blocking::try_run(write).await
             }
             Err(error) => Ok(Err(error)),
         };

@@ -60,7 +60,7 @@ pub type UpstreamResponse = Response<reqwest::Body>;
 /// The client for all upstreams. Clones share its connections.
 #[derive(Clone, Debug)]
 pub struct Client {
-    pool: Arc<ConnectionPool>,
+    pool: base::OpaqueArc<ConnectionPool>,
     http_clients: HttpClients,
     /// The client for MCP servers.
     pub mcp: mcp_client::Client,
@@ -90,7 +90,7 @@ impl Client {
         Ok(Self {
             http_clients: HttpClients::new(config, tls.clone(), &proxies)?,
             mcp: http_clients::mcp_client(config, tls.clone(), proxies.clone(), budget)?,
-            pool: Arc::new(ConnectionPool::new(config, tls, proxies, networks, jobs.clone())),
+            pool: base::OpaqueArc::new(ConnectionPool::new(config, tls, proxies, networks, jobs.clone())),
             jobs,
             simulator: Arc::default(),
             first_byte_max: millis(config.first_byte_timeout_ms),

@@ -5,9 +5,10 @@
 //! a majority is never reported as down.
 
 use crate::cluster::status::query_status;
-use crate::doctor::findings::{KeyedFinding, merge, new_finding};
+use crate::doctor::findings::{KeyedFinding, new_finding};
 use crate::peers::{self, ReachableNodesCall};
 use admin_api::cluster::members::{ClusterNode, ClusterStatus};
+use admin_shared::issues::{NODE_DOWN, PEERS_UNREACHABLE};
 use engine::active_findings::Finding;
 use raft::Leader;
 use raft::group::membership_check::ContactStatus;
@@ -19,8 +20,6 @@ use store::format::rfc3339;
 /// time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-const NODE_DOWN: &str = "node_down";
-const PEERS_UNREACHABLE: &str = "peers_unreachable";
 const RENEWAL_ADVICE: &str = "Renew the certificates with `certificates.sh renew`. Until then, the nodes will reject \
     connections from each other";
 
@@ -63,31 +62,6 @@ fn with_earlier_responses(mut status: ClusterStatus, earlier: &ClusterStatus) ->
 pub(crate) async fn reachable_nodes(leader: &Leader) -> Vec<u64> {
     let members = leader.group().query_members().await.into_iter();
     members.filter(|(_, status)| status.is_some()).map(|(member, _)| member.id).collect()
-}
-
-/// Merges the `doctor` findings from several nodes and sorts them, most severe first.
-///
-/// `running` contains the IDs of the nodes that reported, which therefore cannot be down. If another node reports one
-/// of them as down, that finding is changed to "running but unreachable".
-pub(super) fn merge_reports(findings: Vec<Finding>, running: &BTreeSet<u64>) -> Vec<Finding> {
-    let running_node = |finding: &Finding| finding.about.parse().ok().filter(|id| running.contains(id));
-    let cut_off: BTreeSet<u64> =
-        findings.iter().filter(|finding| finding.kind == NODE_DOWN).filter_map(running_node).collect();
-    let corrected = findings.into_iter().filter_map(|finding| {
-        let id = running_node(&finding).filter(|id| cut_off.contains(id));
-        match (finding.kind.as_str(), id) {
-            (NODE_DOWN, Some(id)) => {
-                let (about, corrected) = node_cut_off(id);
-                Some((about, Finding { since: finding.since, ..corrected }))
-            }
-            // This is the same fault, seen from the node that is cut off.
-            (PEERS_UNREACHABLE, Some(_)) => None,
-            _ => Some((finding.about.clone(), finding)),
-        }
-    });
-    let mut all = merge(corrected.collect(), Vec::new());
-    all.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
-    all
 }
 
 fn findings_from_status(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<KeyedFinding> {
@@ -144,16 +118,6 @@ fn node_down(node: &ClusterNode, has_expired_certificate: bool) -> KeyedFinding 
         )
     };
     new_finding(NODE_DOWN, &id.to_string(), false, [summary, impact, next])
-}
-
-fn node_cut_off(id: u64) -> KeyedFinding {
-    let summary = format!("node {id} is running, but the rest of the cluster cannot reach it");
-    let impact = format!("Requests sent to node {id} may fail. The other nodes still have a majority");
-    let next = format!(
-        "Check the firewall rules, `peer.listen`, `peer.via` and the certificates between node {id} and the other \
-         nodes. The node will rejoin automatically"
-    );
-    new_finding("node_cut_off", &id.to_string(), false, [summary, impact, next])
 }
 
 /// Builds the `doctor` finding that node `observer` cannot reach the nodes in `missed`. Those nodes are not reported as
@@ -237,6 +201,9 @@ fn format_node_ids(ids: &[u64]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::doctor::issues::from_finding;
+    use admin_api::diagnostics::doctor::Issue;
+    use admin_shared::issues::merge_issues;
 
     /// Returns five voters as seen by `observer`, which reaches the nodes in `alive`.
     fn status(observer: u64, alive: &[u64]) -> ClusterStatus {
@@ -244,16 +211,16 @@ mod tests {
         ClusterStatus { node_id: observer, nodes: (1..=5).map(node).collect(), ..ClusterStatus::default() }
     }
 
-    fn findings(status: &ClusterStatus, reached_by_peers: &[u64]) -> Vec<Finding> {
+    fn findings(status: &ClusterStatus, reached_by_peers: &[u64]) -> Vec<Issue> {
         let all = findings_from_status(status, &reached_by_peers.iter().copied().collect());
-        all.into_iter().map(|(_, finding)| finding).collect()
+        all.into_iter().map(|(_, finding)| from_finding(finding)).collect()
     }
 
-    fn subjects(findings: &[Finding]) -> Vec<(&str, &str)> {
+    fn subjects(findings: &[Issue]) -> Vec<(&str, &str)> {
         findings.iter().map(|finding| (finding.kind.as_str(), finding.about.as_str())).collect()
     }
 
-    fn advises_removal(findings: &[Finding], id: u64) -> bool {
+    fn advises_removal(findings: &[Issue], id: u64) -> bool {
         findings.iter().any(|finding| finding.next.contains(&format!("cluster remove {id}")))
     }
 
@@ -274,9 +241,9 @@ mod tests {
         assert_eq!(subjects(&minority), [("peers_unreachable", "5")]);
         assert!(minority[0].what.ends_with("it cannot reach nodes 1, 2, 3, 4"), "{minority:?}");
 
-        let both: Vec<Finding> = majority.iter().chain(&majority).chain(&minority).cloned().collect();
-        assert_eq!(subjects(&merge_reports(both, &BTreeSet::from([1, 2, 5]))), [("node_cut_off", "5")]);
-        assert_eq!(subjects(&merge_reports(majority, &BTreeSet::from([1]))), [("node_down", "5")]);
+        let both: Vec<Issue> = majority.iter().chain(&majority).chain(&minority).cloned().collect();
+        assert_eq!(subjects(&merge_issues(both, &BTreeSet::from([1, 2, 5]))), [("node_cut_off", "5")]);
+        assert_eq!(subjects(&merge_issues(majority, &BTreeSet::from([1]))), [("node_down", "5")]);
     }
 
     #[test]
@@ -304,7 +271,7 @@ mod tests {
                 }
                 reports.extend(report);
             }
-            let merged = merge_reports(reports, &(1..=5).collect());
+            let merged = merge_issues(reports, &(1..=5).collect());
             assert!((1..=5).all(|id| !advises_removal(&merged, id)), "links {links:b}: {merged:?}");
         }
     }
@@ -351,14 +318,14 @@ mod tests {
 
     #[test]
     fn a_fault_is_listed_once_with_its_cause_although_each_node_words_it_differently() {
-        let report = |summary: &str, is_hearsay| Finding {
+        let report = |summary: &str, is_hearsay| Issue {
             kind: "provider_down".into(),
             about: "5".into(),
             what: summary.into(),
             is_hearsay,
-            ..Finding::default()
+            ..Issue::default()
         };
-        let all = merge_reports(vec![report("no cause", true), report("status 500", false)], &BTreeSet::from([5]));
+        let all = merge_issues(vec![report("no cause", true), report("status 500", false)], &BTreeSet::from([5]));
         assert_eq!(all, [report("status 500", false)]);
     }
 }

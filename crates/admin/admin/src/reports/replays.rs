@@ -105,7 +105,7 @@ impl Replays {
         loop {
             let slots = records.next_batch().await?;
             let is_last = slots.is_none();
-            let read = tokio::task::spawn_blocking(move || (arrivals.next_batch(&slots.unwrap_or_default()), arrivals));
+            let read = jobs::blocking::try_run(move || (arrivals.next_batch(&slots.unwrap_or_default()), arrivals));
             let (batch, read) = read.await.map_err(replay_error)?;
             let batch = Arc::new(batch);
             let new = &read.streams()[known..];

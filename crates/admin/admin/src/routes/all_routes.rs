@@ -6,6 +6,7 @@ use super::route::{ADMIN_PREFIX, Access, Route, serve, user_route};
 use super::{Admin, device_login, explain_request, litellm, me, openapi, own_keys, route_table, sign_in};
 use crate::error::AdminError;
 use admin_api::access as api;
+use admin_shared::route_rules::{Requirement, RouteRule};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post};
@@ -105,28 +106,6 @@ pub fn router(admin: Admin) -> Router {
     user_routes().into_iter().fold(admin_api, add).with_state(admin.clone())
 }
 
-/// The credential that a route requires. Used by tests and to generate the route table in the documentation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Requirement {
-    /// No credential.
-    None,
-    /// The route requires the credential that the text describes, e.g. "An SSO session".
-    Credential(&'static str),
-    /// The caller must have one of the listed roles.
-    Roles(Vec<Role>),
-}
-
-/// The method and path of one HTTP route, with the credential that the route requires.
-#[derive(Clone, Debug)]
-pub struct RouteRule {
-    /// The HTTP method, in lowercase.
-    pub method: &'static str,
-    /// The absolute path, with parameters in braces.
-    pub path: String,
-    /// The credential that the route requires.
-    pub requirement: Requirement,
-}
-
 /// The URL prefixes under which the inference routes, such as `/chat/completions`, are served.
 const MODEL_BASES: [&str; 14] = [
     "",
@@ -213,7 +192,7 @@ const CONSOLE_ROUTES: [(&str, &str); 12] = [
 
 /// Returns every route that a node serves, with the credential that it requires. Model routes are served under several
 /// base paths, but are listed only once, under `/v1`.
-pub fn route_rules() -> Vec<RouteRule> {
+fn route_rules() -> Vec<RouteRule> {
     let operator = operator_routes().into_iter().map(|route| {
         let requirement = match route.access() {
             Access::Public => Requirement::None,
@@ -263,6 +242,19 @@ pub fn paths_without_rule(router: &Router) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_route_reference_matches_the_route_table() {
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            let mut text =
+                "# Generated from the route table. Run `make docs-reference` to rewrite this file.\n".to_owned();
+            text.extend(route_rules().iter().map(|rule| format!("{rule}\n")));
+            let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../admin-shared/src/route_rules.txt");
+            return std::fs::write(path, text).unwrap();
+        }
+        let is_current = admin_shared::route_rules::route_rules() == route_rules();
+        assert!(is_current, "route_rules.txt is out of date: run `make docs-reference` twice");
+    }
 
     #[test]
     fn a_route_missing_from_the_table_is_detected() {

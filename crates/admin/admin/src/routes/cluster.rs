@@ -7,7 +7,6 @@ use super::principal::AdminPrincipal;
 use crate::cluster::config_drift::FINDING;
 use crate::cluster::status::ClusterChange;
 use crate::error::AdminError;
-use crate::shared_settings::BACKUP_ROWS_FILE;
 use admin_api::NoBody;
 use admin_api::cluster::backups::BackupStatus;
 use admin_api::cluster::members::{
@@ -18,6 +17,7 @@ use axum::extract::State;
 use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
 use std::collections::BTreeMap;
+use store::backup_files::BACKUP_ROWS_FILE;
 
 /// Returns the cluster status. With `thorough=true`, each node first checks its entire copy of the replicated state for
 /// corruption.

@@ -51,10 +51,11 @@ pub(super) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<Do
             }
         }
     }
-    found.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+    let mut findings: Vec<_> = found.into_iter().map(issues::from_finding).collect();
+    admin_shared::issues::sort(&mut findings);
     Ok(Reply::ok(&DoctorReport {
         node_id: Some(leader.group().identity().node_id),
-        findings: found.into_iter().map(issues::from_finding).collect(),
+        findings,
         jobs: Some(job_findings::list(&admin.app)),
     }))
 }

@@ -8,11 +8,13 @@ use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::StatusCode;
 use http::request::Parts;
 use serde::Serialize;
 use std::convert::Infallible;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 /// The last argument of every admin handler, which gives access to the request's query `Q` and body `B`.
 ///
@@ -121,27 +123,54 @@ impl<R> IntoResponse for Reply<R> {
     }
 }
 
-/// A marker trait that checks at compile time that a handler matches its endpoint's query type `Q`, body type `B` and
-/// response type `R`. It is implemented for async functions that take axum `Extractors` followed by an `Input<Q, B>`,
-/// and return an `Outcome<R>`.
+/// A handler that matches its endpoint's query type `Q`, body type `B` and response type `R`: an async function that
+/// takes a tuple of axum `Extractors` followed by an `Input<Q, B>`, and returns an `Outcome<R>`.
+///
+/// Unlike axum's `Handler`, this trait does not require the future to be `Send`. The compiler would repeat that proof,
+/// which visits every nested future, each time it selects the implementation (decision 0028).
 #[diagnostic::on_unimplemented(
     message = "the handler does not match the endpoint's types",
     note = "its last argument must be `Input<{Q}, {B}>`, and it must return `Outcome<{R}>`"
 )]
-pub(super) trait Signature<Extractors, Q, B, R> {}
+pub(super) trait Signature<Extractors, Q, B, R> {
+    type Future: Future<Output = Outcome<R>>;
+
+    fn call(&self, extractors: Extractors, input: Input<Q, B>) -> Self::Future;
+}
 
 macro_rules! impl_signature {
-    ($($extractor:ident),*) => {
+    ($($extractor:ident: $index:tt),*) => {
         impl<F, T, $($extractor,)* Q, B, R> Signature<($($extractor,)*), Q, B, R> for F
         where
-            F: FnOnce($($extractor,)* Input<Q, B>) -> T,
+            F: Fn($($extractor,)* Input<Q, B>) -> T,
             T: Future<Output = Outcome<R>>,
         {
+            type Future = T;
+
+            fn call(&self, extractors: ($($extractor,)*), input: Input<Q, B>) -> T {
+                self($(extractors.$index,)* input)
+            }
         }
     };
 }
 
-impl_signature!(E1);
-impl_signature!(E1, E2);
-impl_signature!(E1, E2, E3);
-impl_signature!(E1, E2, E3, E4);
+impl_signature!(E1: 0);
+impl_signature!(E1: 0, E2: 1);
+impl_signature!(E1: 0, E2: 1, E3: 2);
+impl_signature!(E1: 0, E2: 1, E3: 2, E4: 3);
+
+/// A handler without its types, so that axum's code is compiled once for each set of extractors instead of for each route.
+pub(super) type BoxedHandler<Extractors> =
+    Arc<dyn Fn(Extractors, Request) -> BoxFuture<'static, Result<Response, AdminError>> + Send + Sync>;
+
+/// Erases the types of `handler`.
+pub(super) fn boxed<H, Extractors, Q, B, R>(handler: H) -> BoxedHandler<Extractors>
+where
+    H: Signature<Extractors, Q, B, R, Future: Send + 'static> + Send + Sync + 'static,
+{
+    Arc::new(move |extractors, request: Request| {
+        let (head, body) = request.into_parts();
+        let outcome = handler.call(extractors, Input { head, body, types: PhantomData });
+        Box::pin(async move { Ok(outcome.await?.response) })
+    })
+}

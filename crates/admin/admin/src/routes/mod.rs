@@ -80,8 +80,7 @@ mod usage_trend;
 mod usage_verification;
 mod validation;
 
-pub use all_routes::{Requirement, RouteRule, paths_without_rule, route_rules, router};
-pub use price_fields::price_input;
+pub use all_routes::{paths_without_rule, router};
 
 use crate::alerting::{Dispatcher, SecretCipher, SettingsCache};
 use crate::background::alerts::AlertSources;
@@ -102,17 +101,36 @@ use crate::{cluster::config_drift, cluster::database_check, doctor::finding_aler
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use base::OpaqueArc;
 use engine::{App, RejectedClients};
 use futures_util::future::BoxFuture;
 use gateway_config::{AllowedIps, Config, PriceCatalogue};
+use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 use store::identity::{Identity, KeyHash, ModelPatterns};
 use store::price_book::PriceBook;
 
-/// The shared state of the admin routes.
+/// A handle to the state of the admin routes. The router clones it for each route and each request.
 #[derive(Clone)]
 pub struct Admin {
+    state: OpaqueArc<AdminState>,
+    /// Whether models can only be changed in the configuration files.
+    pub(super) file_only_models: bool,
+    /// The identity providers that users sign in with.
+    issuers: Issuers,
+}
+
+impl Deref for Admin {
+    type Target = AdminState;
+
+    fn deref(&self) -> &AdminState {
+        &self.state
+    }
+}
+
+/// The state that all admin routes share.
+pub struct AdminState {
     /// The admin key, which grants access to the admin routes.
     key: AdminKey,
     /// The networks that can use the admin routes.
@@ -138,12 +156,8 @@ pub struct Admin {
     backups: Backups,
     /// The settings for the external price catalog from which model prices are updated automatically.
     price_catalogue: PriceCatalogue,
-    /// Whether models can only be changed in the configuration files.
-    pub(super) file_only_models: bool,
     /// Tracks the client addresses whose rejected admin requests have already been logged.
     rejected_clients: RejectedClients,
-    /// The identity providers that users sign in with.
-    issuers: Issuers,
 }
 
 impl Admin {
@@ -184,7 +198,7 @@ impl Admin {
         let telemetry = Telemetry::new(config.telemetry.clone(), identity.clone(), leader);
         telemetry.start();
         let backups = Backups::start(config, &app, capacity.clone(), settings.clone());
-        let admin = Self {
+        let state = OpaqueArc::new(AdminState {
             key,
             allowed_ips: AllowedIps::parse(&config.http.admin_allowed_ips).expect("the configuration was validated"),
             identity,
@@ -203,10 +217,9 @@ impl Admin {
             telemetry,
             backups,
             price_catalogue: config.price_catalogue.clone(),
-            file_only_models: false,
             rejected_clients: RejectedClients::default(),
-            issuers: Issuers::default(),
-        };
+        });
+        let admin = Self { state, file_only_models: false, issuers: Issuers::default() };
         price_updates::start(&admin);
         corrections::start(&admin);
         dependents::start(&admin);
@@ -308,14 +321,6 @@ impl AdminKey {
     pub fn matches(&self, presented: &str) -> bool {
         self.hash == KeyHash::from_secret(presented)
     }
-}
-
-/// Returns every admin route, e.g. `get /keys`, with the roles that can use it.
-pub fn route_roles() -> Vec<(String, Vec<store::identity::Role>)> {
-    route_table::routes()
-        .iter()
-        .map(|route| (format!("{} {}", route.method, route.path), route.allowed_roles()))
-        .collect()
 }
 
 /// The first path segment of each admin route that reads the replicated cluster state (the ledger).

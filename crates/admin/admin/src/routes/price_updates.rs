@@ -80,7 +80,7 @@ async fn update(admin: &Admin, accept: bool, actor: &Actor) -> Result<Vec<PriceC
         serde_json::to_value(admin.prices.served_models()).and_then(serde_json::from_value::<Vec<ServedModel>>);
     let served = served.map_err(|_| AdminError::Internal)?;
     // The catalog is large and is parsed in full, so use a blocking thread.
-    let selected = tokio::task::spawn_blocking(move || Selection::for_served(&Catalogue::parse(&text)?, &served)).await;
+    let selected = jobs::blocking::try_run(move || Selection::for_served(&Catalogue::parse(&text)?, &served)).await;
     let selected = selected.map_err(|_| AdminError::Internal)?;
     let selected = selected.map_err(|error| AdminError::Unavailable(format!("a valid price catalog ({error})")))?;
     let options =

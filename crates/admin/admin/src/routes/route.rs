@@ -2,11 +2,11 @@
 
 use super::Admin;
 use super::audit::AuditAction;
-use super::handler::Signature;
+use super::handler::{BoxedHandler, Signature, boxed};
 use super::validation::{RequestType, request_schema};
 pub(super) use admin_api::ADMIN_PREFIX;
 use admin_api::{Endpoint, NoBody, Operation};
-use axum::handler::Handler;
+use axum::extract::{FromRequestParts, Request};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
@@ -93,13 +93,13 @@ fn route(method: &'static str, path: &'static str, summary: &'static str, handle
 }
 
 /// Returns the route that serves `endpoint` with `handler`. By default, it requires the role `gateway_admin`.
-pub(super) fn serve<Q, B, R, H, Arguments, Extractors>(endpoint: Endpoint<Q, B, R>, handler: H) -> Route
+pub(super) fn serve<Q, B, R, H, Extractors>(endpoint: Endpoint<Q, B, R>, handler: H) -> Route
 where
     Q: RequestType,
     B: RequestType,
     R: JsonSchema,
-    H: Handler<Arguments, Admin> + Signature<Extractors, Q, B, R>,
-    Arguments: 'static,
+    H: Signature<Extractors, Q, B, R, Future: Send + 'static> + Send + Sync + 'static,
+    Extractors: FromRequestParts<Admin> + Send + 'static,
 {
     let operation = endpoint.operation;
     let contract = EndpointSchemas {
@@ -110,8 +110,15 @@ where
         body_name: B::schema_name,
         response: SchemaGenerator::subschema_for::<R>,
     };
-    let handler = on(method_filter(operation.method), handler);
+    let handler = method_router(operation.method, boxed(handler));
     Route { contract: Some(contract), ..route(operation.method, operation.path, operation.summary, handler) }
+}
+
+fn method_router<Extractors>(method: &str, handler: BoxedHandler<Extractors>) -> MethodRouter<Admin>
+where
+    Extractors: FromRequestParts<Admin> + Send + 'static,
+{
+    on(method_filter(method), move |extractors: Extractors, request: Request| handler(extractors, request))
 }
 
 fn method_filter(method: &str) -> MethodFilter {

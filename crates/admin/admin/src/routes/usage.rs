@@ -68,7 +68,7 @@ pub(super) async fn list(State(admin): State<Admin>, input: Input<ListUsageQuery
             ));
         }
         query.limit = PAGE_MAX;
-        return export(admin.identity, query, format).await.map(Reply::raw);
+        return export(admin.identity.clone(), query, format).await.map(Reply::raw);
     }
     query.limit = match limit {
         Some(0) => return Err(page_size_error()),

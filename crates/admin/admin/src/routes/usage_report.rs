@@ -114,7 +114,7 @@ pub(super) fn as_csv(by: &[GroupBy], rows: &[ReportRow]) -> String {
 
 pub(super) async fn as_workbook(by: &[GroupBy], rows: &[ReportRow]) -> Result<Vec<u8>, AdminError> {
     let text = as_csv(by, rows);
-    let workbook = tokio::task::spawn_blocking(move || crate::reports::workbook::from_csv(text.as_bytes())).await;
+    let workbook = jobs::blocking::try_run(move || admin_shared::workbook::from_csv(text.as_bytes())).await;
     let workbook = workbook.map_err(|error| AdminError::invalid("format", error.to_string()))?;
     workbook.map_err(|problem| AdminError::invalid("format", problem.to_string()))
 }

@@ -209,7 +209,7 @@ impl<K: Kind> Documents<K> {
     ) -> Option<T> {
         let shared = self.0.clone();
         let work = move || work(&shared, &mut shared.store.lock());
-        tokio::task::spawn_blocking(work).await.ok()
+        jobs::blocking::try_run(work).await.ok()
     }
 
     async fn run_sync(&self, settled: &mut Option<oneshot::Sender<()>>, reporter: &jobs::Reporter) {

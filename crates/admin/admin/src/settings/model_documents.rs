@@ -121,7 +121,7 @@ impl ModelApplier {
 }
 
 impl Kind for ModelApplier {
-    const FILE: &'static str = "models.json";
+    const FILE: &'static str = store::backup_files::MODELS_FILE;
     const JOB: &'static str = "model-sync";
     const PREFIX: &'static str = "models/";
     const DESCRIPTION: &'static str = "model settings";
@@ -227,7 +227,7 @@ impl ModelDocuments {
     /// cluster's limit counters for new models, and applies the limits that changed in the file.
     pub(crate) async fn reload_config_file(&self, file: Config) {
         let documents = self.documents.clone();
-        let changed = tokio::task::spawn_blocking(move || {
+        let changed = jobs::blocking::try_run(move || {
             documents.kind().change(ChangeSource::File, |known, _| {
                 known.provider.local = file.provider.local;
                 known.aliases = file.aliases;

@@ -63,7 +63,7 @@ pub(crate) struct FirewallState {
 pub(crate) struct RuleApplier(Arc<App>);
 
 impl Kind for RuleApplier {
-    const FILE: &'static str = "firewall.json";
+    const FILE: &'static str = store::backup_files::RULES_FILE;
     const JOB: &'static str = "guardrail-sync";
     const PREFIX: &'static str = "firewall/";
     const DESCRIPTION: &'static str = "guardrail settings";

@@ -43,7 +43,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 const CIRCUIT_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name of the file in the data directory that stores the provider API keys that were set at runtime.
-pub(crate) const FILE: &str = "target-keys.json";
+pub(crate) const FILE: &str = store::backup_files::TARGET_KEYS_FILE;
 
 /// The provider API keys of all targets. Clones share the same state.
 #[derive(Clone)]
@@ -99,7 +99,7 @@ impl TargetKeys {
     ) -> Option<T> {
         let shared = self.0.clone();
         let work = move || work(&shared, &mut shared.store.lock());
-        tokio::task::spawn_blocking(work).await.ok()
+        jobs::blocking::try_run(work).await.ok()
     }
 
     /// Synchronizes the provider API keys once: removes previous keys whose fallback period has expired, and then

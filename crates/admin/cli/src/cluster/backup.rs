@@ -3,7 +3,6 @@
 use crate::Context;
 use crate::failure::Failure;
 use crate::output::pairs;
-use admin::{BACKUP_ROWS_FILE, SETTING_FILES};
 use admin_api::cluster::members::{self, ClusterBackupQuery};
 use base::atomic_file::{AtomicFile, Durability};
 use gateway_config::encryption;
@@ -12,6 +11,7 @@ use raft::{Backup, Machine, Replica};
 use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
+use store::backup_files::{BACKUP_ROWS_FILE, SETTING_FILES};
 
 /// The maximum time that a node can take to build a backup. A million keys take about half a minute.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);

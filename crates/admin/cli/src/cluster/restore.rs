@@ -5,7 +5,6 @@ use super::recover::ensure_old_members_down;
 use super::trial_restore;
 use crate::Context;
 use crate::failure::{Failure, ensure_period};
-use admin::{BACKUP_ROWS_FILE, SETTING_FILES};
 use base::format::plural;
 use clap::Args;
 use config_loader::FileArgs;
@@ -15,6 +14,7 @@ use raft::recovery::{self, NewCluster, NodeLocation};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use store::backup_files::{BACKUP_ROWS_FILE, SETTING_FILES};
 use store::db::{Database, RestoreError};
 use store::private_file;
 

@@ -6,7 +6,6 @@ use crate::Context;
 use crate::client::{Client, Endpoints};
 use crate::failure::Failure;
 use crate::output::pairs;
-use admin::SETTING_FILES;
 use admin_api::cluster::members;
 use admin_api::guardrails::rules::{self, Guardrail};
 use admin_api::limits::pools;
@@ -20,6 +19,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
+use store::backup_files::SETTING_FILES;
 use tokio::process::{Child, Command};
 
 /// The maximum time that the temporary node can take to start and become the leader. A backup with a million API keys

@@ -67,7 +67,7 @@ pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOpt
     let catalog = selection
         .prices
         .iter()
-        .map(|(model, price)| CatalogPrice { model: model.clone(), price: admin::price_input(price) });
+        .map(|(model, price)| CatalogPrice { model: model.clone(), price: admin_shared::prices::price_input(price) });
     let body = ImportPricesRequest { prices: catalog.collect(), replace: options.replace, dry_run: options.dry_run };
     let result = context.client.call(IMPORT.with_body(&body)).await?;
     let Selection { prices: _, not_found, zero_priced: at_nothing, unsupported_fields: not_taken } = &selection;

@@ -1,9 +1,9 @@
 //! Compares the values before and after a change, field by field.
 
-use crate::audit_format::format_number;
 use crate::formatting::{quota_name, text};
 use admin_api::Limits;
 use admin_api::access::audit::AuditEntry;
+use admin_shared::audit_format::format_number;
 use maud::{Markup, html};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

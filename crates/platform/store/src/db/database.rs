@@ -6,7 +6,7 @@ use super::migrate::{self, MigrationError};
 use super::schema::Schema;
 use super::sql::{Query, Row};
 use super::transaction::{DbTransaction, wrap_rows};
-use base::clock;
+use base::{OpaqueArc, clock};
 use futures_util::future::BoxFuture;
 use sqlx::Connection;
 use sqlx::migrate::MigrateError;
@@ -117,7 +117,7 @@ impl Lane {
 /// compiled into every caller's future.
 #[derive(Clone, Debug)]
 pub struct Database {
-    pools: Pools,
+    pools: OpaqueArc<Pools>,
     schema: Schema,
     lane: Lane,
     name: String,
@@ -134,7 +134,7 @@ type MigrationTask = JoinHandle<Result<(), DatabaseError>>;
 
 /// The database's connection pools, one for each class of work (`Lane`), in the order of [`Lane::ALL`]. SQLite also
 /// has a connection for write transactions, and PostgreSQL a connection for health checks.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 enum Pools {
     Sqlite([SqlitePool; 3], SqliteWriter),
     Postgres([PgPool; 3], ProbeConnection),
@@ -286,7 +286,7 @@ impl Database {
 
     fn from_pools(pools: Pools, schema: Schema, name: String) -> Self {
         Self {
-            pools,
+            pools: OpaqueArc::new(pools),
             schema,
             lane: Lane::Work,
             name,
@@ -302,7 +302,7 @@ impl Database {
     }
 
     fn pool(&self) -> Pool<'_> {
-        match &self.pools {
+        match &*self.pools {
             Pools::Sqlite(pools, _) => Pool::Sqlite(&pools[self.lane as usize]),
             Pools::Postgres(pools, _) => Pool::Postgres(&pools[self.lane as usize]),
         }
@@ -310,14 +310,14 @@ impl Database {
 
     /// Opens the dedicated PostgreSQL connection for health checks, unless it is already open. Does nothing for SQLite.
     pub(crate) async fn open_probe_connection(&self) -> Result<(), DatabaseError> {
-        let Pools::Postgres([pool, ..], probes) = &self.pools else { return Ok(()) };
+        let Pools::Postgres([pool, ..], probes) = &*self.pools else { return Ok(()) };
         probes.open(pool).await.map_err(|source| self.open_error(source))
     }
 
     /// Checks that the database responds, with a single round trip. For PostgreSQL, this uses the health check
     /// connection and fails if that connection is not open.
     pub(crate) async fn ping(&self) -> Result<(), DatabaseError> {
-        let pinged = match &self.pools {
+        let pinged = match &*self.pools {
             Pools::Sqlite(..) => self.with_lane(Lane::Keys).run(super::sql::sql("SELECT 1")).await.map(drop),
             Pools::Postgres(_, probes) => probes.ping().await,
         };
@@ -358,7 +358,7 @@ impl Database {
     /// Returns `true` for PostgreSQL and `false` for SQLite. A PostgreSQL server can be shared by several clusters,
     /// whereas a SQLite file is shared only within one machine.
     pub fn is_postgres(&self) -> bool {
-        matches!(self.pools, Pools::Postgres(..))
+        matches!(*self.pools, Pools::Postgres(..))
     }
 
     /// Returns whether the schema is known to be up to date.
@@ -380,7 +380,7 @@ impl Database {
 
     async fn migrate(&self) -> Result<(), DatabaseError> {
         let failed = |source| DatabaseError::Migrate { name: self.name.clone(), source };
-        match &self.pools {
+        match &*self.pools {
             Pools::Sqlite(_, SqliteWriter { pool, path }) => {
                 // SQLite has no advisory locks. A lock on an adjacent file serves the same purpose for processes on one
                 // machine.
@@ -465,7 +465,7 @@ impl Database {
     /// Returns an error if the database rejects the operation or is unavailable.
     pub fn begin(&self) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
         Box::pin(async move {
-            match &self.pools {
+            match &*self.pools {
                 Pools::Sqlite(_, writer) => writer.pool.begin_with("BEGIN IMMEDIATE").await.map(DbTransaction::Sqlite),
                 Pools::Postgres(pools, _) => begin(&pools[self.lane as usize], "BEGIN").await,
             }
@@ -496,7 +496,7 @@ impl Database {
     /// Closes all connections once their current operations finish.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            match &self.pools {
+            match &*self.pools {
                 Pools::Sqlite(_, writer) => writer.pool.close().await,
                 Pools::Postgres(_, probes) => probes.close().await,
             }
@@ -540,7 +540,7 @@ fn is_access_denied(error: &DatabaseError) -> bool {
 async fn acquire_lock_file(path: &Path) -> std::io::Result<File> {
     let mut name = path.as_os_str().to_owned();
     name.push("-migrating");
-    let locked = tokio::task::spawn_blocking(move || {
+    let locked = jobs::blocking::try_run(move || {
         let file = File::create(name)?;
         file.lock()?;
         Ok(file)

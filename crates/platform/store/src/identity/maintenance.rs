@@ -137,7 +137,7 @@ async fn refresh(layers: &Layers, watermarks: &mut SnapshotWatermarks) -> Result
             builder.add(&hash, &record);
         }
     }
-    let snapshot = tokio::task::spawn_blocking(move || builder.write(&path, taken_wall_us));
+    let snapshot = jobs::blocking::try_run(move || builder.write(&path, taken_wall_us));
     let snapshot = snapshot.await.map_err(std::io::Error::other)??;
     layers.counts.snapshot_refreshes.fetch_add(1, Ordering::Relaxed);
     tracing::debug!(keys = snapshot.len(), "refreshed the API key snapshot");

@@ -173,7 +173,7 @@ pub struct Options {
 /// all state.
 #[derive(Clone)]
 pub struct Identity {
-    inner: Arc<Inner>,
+    inner: base::OpaqueArc<Inner>,
 }
 
 struct Inner {
@@ -259,7 +259,7 @@ impl Identity {
                 maintenance::start_snapshots(&options.jobs, layers.clone(), options.snapshot_refresh);
             }
             Ok(Self {
-                inner: Arc::new(Inner {
+                inner: base::OpaqueArc::new(Inner {
                     cache: Cache::new(options.keys_in_memory),
                     layers,
                     mode: options.mode,

@@ -76,5 +76,5 @@ fn parse_entry_names<T, C: FromIterator<T> + Default>(
 }
 
 async fn run_blocking_io<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+    jobs::blocking::try_run(work).await.map_err(io::Error::other)?
 }

@@ -135,7 +135,7 @@ impl Shares {
         let next = self.stored.with_pools(pools_version, pools);
         let dir = self.dir.clone();
         let written = next.clone();
-        let saved = tokio::task::spawn_blocking(move || written.save(&dir)).await;
+        let saved = jobs::blocking::try_run(move || written.save(&dir)).await;
         if let Err(error) = saved.unwrap_or_else(|error| Err(io::Error::other(error))) {
             tracing::error!(%error, "failed to save this node's share of the model limits; the previous values stay in effect");
             return false;

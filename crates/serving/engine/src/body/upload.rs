@@ -348,7 +348,7 @@ impl Spool {
 }
 
 async fn run_blocking_io<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Error::Internal)?.map_err(|cause| {
+    jobs::blocking::try_run(work).await.map_err(|_| Error::Internal)?.map_err(|cause| {
         tracing::error!(%cause, "failed to write an upload to the data directory");
         Error::UploadWriteFailed
     })

@@ -51,8 +51,14 @@ const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static(HEADERS[1]);
 const SIGNATURE_HEADER: HeaderName = HeaderName::from_static(HEADERS[2]);
 
 /// This node's handle to the marketplace. Clones share the same state.
-#[derive(Clone, Debug, Default)]
-pub struct Marketplace(Arc<MarketplaceState>);
+#[derive(Clone, Debug)]
+pub struct Marketplace(base::OpaqueArc<MarketplaceState>);
+
+impl Default for Marketplace {
+    fn default() -> Self {
+        Self(base::OpaqueArc::new(MarketplaceState::default()))
+    }
+}
 
 #[derive(Debug, Default)]
 struct MarketplaceState {
@@ -132,7 +138,7 @@ impl Marketplace {
             configured_key: key.clone(),
         };
         let shared = MarketplaceState { parts: Some(parts), ..MarketplaceState::default() };
-        let marketplace = Self(Arc::new(shared));
+        let marketplace = Self(base::OpaqueArc::new(shared));
         let key = key.trim();
         if !key.is_empty() {
             marketplace.activate_account(key, key).map_err(SetupError)?;

@@ -115,7 +115,7 @@ impl Reports {
             return Ok(0);
         }
         let folder = self.0.folder.clone();
-        let read = tokio::task::spawn_blocking(move || read_report_files(&folder)).await;
+        let read = jobs::blocking::try_run(move || read_report_files(&folder)).await;
         let rows = read.map_err(|error| error.to_string())?.map_err(|error| error.to_string());
         let sent = match rows {
             Ok(rows) if rows.is_empty() => Ok(0),

@@ -104,7 +104,7 @@ impl ResponseStore {
         let paths: Vec<_> =
             self.disk_space.remove_owner(cache_owner_id(scope)).into_iter().map(|name| self.path(name)).collect();
         // A file that cannot be deleted is never read again, and is removed with its hour's directory.
-        let _ = tokio::task::spawn_blocking(move || remove(&paths)).await;
+        let _ = jobs::blocking::try_run(move || remove(&paths)).await;
     }
 }
 

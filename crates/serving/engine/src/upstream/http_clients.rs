@@ -14,7 +14,7 @@ use std::time::Duration;
 /// The HTTP client for requests that bypass the upstream connection pool: opening WebSockets and fetching cloud tokens.
 /// It follows the proxy rules, and uses HTTP/1.1 because a WebSocket cannot be opened over HTTP/2.
 #[derive(Clone, Debug)]
-pub(super) struct HttpClients(reqwest::Client);
+pub(super) struct HttpClients(base::OpaqueArc<reqwest::Client>);
 
 impl HttpClients {
     pub(super) fn new(
@@ -22,7 +22,7 @@ impl HttpClients {
         tls: ClientConfig,
         proxies: &ProxyRules,
     ) -> Result<Self, String> {
-        builder(config, tls, proxies).build().map(Self).map_err(|cause| cause.to_string())
+        builder(config, tls, proxies).build().map(base::OpaqueArc::new).map(Self).map_err(|cause| cause.to_string())
     }
 
     /// Returns the client that opens WebSockets.
@@ -33,7 +33,7 @@ impl HttpClients {
     /// Returns the client for the cloud providers' token services. It uses a proxy only for HTTPS requests, so the
     /// plain HTTP metadata services are reached directly.
     pub(super) fn for_tokens(&self) -> TokenClient {
-        TokenClient { plain: self.0.clone(), tls: self.0.clone() }
+        TokenClient { plain: (*self.0).clone(), tls: (*self.0).clone() }
     }
 }
 

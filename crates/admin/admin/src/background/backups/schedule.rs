@@ -7,7 +7,7 @@ use crate::doctor::findings::BACKUP_MISSED;
 use crate::doctor::production::backup_source::BackupSource;
 use crate::error::AdminError;
 use crate::limits::capacity::Capacity;
-use crate::shared_settings::{BACKUP_ROWS_FILE, SharedSettings};
+use crate::shared_settings::SharedSettings;
 use base::clock::cluster_wall_us;
 use base::format::time;
 use engine::App;
@@ -16,6 +16,7 @@ use gateway_config::{Config, SecretError, encryption};
 use jobs::{Outcome, blocking};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use store::backup_files::BACKUP_ROWS_FILE;
 use store::db::sql::sql;
 use store::identity::StoreError;
 

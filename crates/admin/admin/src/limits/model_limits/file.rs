@@ -96,7 +96,7 @@ impl FileLimits {
         let next = AppliedLimits { pools, removed };
         *record = Some(next.clone());
         let path = self.path.clone();
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write(&path, &next)).await {
+        if let Ok(Err(error)) = jobs::blocking::try_run(move || write(&path, &next)).await {
             tracing::error!(%error, "cannot write {FILE}, so the next start may apply the file's edited limits again");
         }
         Ok(())

@@ -73,7 +73,7 @@ impl Timeline {
 
 /// Returns the request fields that set `price`, without those that have no effect.
 fn input(price: &Price) -> PriceInput {
-    let mut input = price_fields::price_input(price);
+    let mut input = admin_shared::prices::price_input(price);
     input.cached_input_nano_usd_per_1k.take_if(|amount| *amount == 0);
     input.input_nano_usd_per_1k.take_if(|_| price.free);
     input.output_nano_usd_per_1k.take_if(|_| price.free);

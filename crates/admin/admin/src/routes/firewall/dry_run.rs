@@ -53,7 +53,7 @@ pub(in super::super) async fn test_text(
             );
         }
     }
-    let found = tokio::task::spawn_blocking(move || {
+    let found = jobs::blocking::try_run(move || {
         let mut rules = rules;
         for (name, given) in trial_rules {
             given.apply_to(&name, &mut rules)?;

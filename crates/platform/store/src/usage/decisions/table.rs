@@ -110,7 +110,7 @@ async fn load<T: Send + 'static>(
     let query = sql("SELECT slot, node, page FROM decision_pages WHERE slot >= $1 AND slot < $2");
     let rows = database.fetch_all(query.bind(numbers.start).bind(numbers.end)).await?;
     // Decoding many pages would delay the requests on this thread.
-    let read = tokio::task::spawn_blocking(move || read(&rows, decode)).await;
+    let read = jobs::blocking::try_run(move || read(&rows, decode)).await;
     read.map_err(|broken| std::io::Error::other(broken.to_string()))?
 }
 

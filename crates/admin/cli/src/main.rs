@@ -1,4 +1,4 @@
-//! The CLI's entry point. The implementation is in `crates/admin/cli`.
+//! The CLI's entry point.
 
 use std::process::ExitCode;
 

@@ -1,6 +1,7 @@
 //! Formats the changes in the audit log as readable text, for the console and the CLI.
 
-use crate::formatting::{price_per_million, quota_amount, quota_name, text, unit_price};
+use crate::value_format::{quota_amount, quota_name, text};
+use base::format::{price_per_million, unit_price};
 use gateway_config::prices::{OPTIONAL_PRICES, PriceUnit};
 use serde_json::Value;
 use store::format::rfc3339;
@@ -43,7 +44,7 @@ fn describe_fields(detail: &Value, before: &Value) -> String {
 
 /// Formats the numeric field `name` of an audit event as `(label, formatted value)`. `signed` is the field's value,
 /// which is shown as a time, price, dollar amount or count, depending on the field's name.
-pub(crate) fn format_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
+pub fn format_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
     let sign = if signed < 0 { "-" } else { "" };
     let number = signed.unsigned_abs();
     if ["until", "_at", "from"].iter().any(|end| name.ends_with(end)) {
