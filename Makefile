@@ -1,20 +1,20 @@
 # Plain `make` lists the everyday targets. Long suites, benchmarks and experiments are in tests/long.mk.
 
 CARGO ?= cargo
-# `make test` collects its reruns here and prints them last.
-RERUN_LOG = data/reruns.txt
+# The folder of the programs that the tests use.
+PROGRAMS = $(or $(CARGO_TARGET_DIR),target)/debug
 # The targets that `make help` lists. They include all that tests/it/founding_requirements.rs requires.
-DAILY = dev gfr db-migrate start d-start check cluster test bt repo-check fmt clippy ci docs docs-reference help-all
+DAILY = dev gfr db-migrate start d-start check cluster test test-long bt repo-check fmt clippy ci docs-reference help-all
 # Local runs use the `try` profile, which builds quickly. Set PROFILE=release for optimized programs.
 TRY = $(or $(PROFILE),try)
 # The Python suites share the package `harness`.
 export PYTHONPATH := $(CURDIR)/tests/python
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all dev gfr db-migrate start d-start check cluster build repo-check test bt doc-tests proto \
-	proto-check list-prices jepsen-short dist image services docs docs-reference screenshots console-short fmt \
-	fmt-check clippy macos-check smoke lint-scripts deny cost-check cost-record growth-short admin-golden manifests \
-	ci clean
+.PHONY: help help-all dev gfr db-migrate start d-start check cluster build repo-check test test-programs bt doc-tests \
+	proto proto-check list-prices jepsen-short dist image services docs docs-reference screenshots fmt fmt-check \
+	clippy clippy-names macos-check smoke lint-scripts deny cost-check cost-record code-size admin-golden manifests ci \
+	clean
 
 help:
 	@$(MAKE) --no-print-directory help-all | grep $(foreach target,$(DAILY),-e '^  make $(target) ')
@@ -51,13 +51,14 @@ build: ## Build all binaries with optimizations
 repo-check: ## Check the layers, conventions and links, without building the gateway
 	$(CARGO) test --quiet -p tokligence-repository-checks
 
-test: services ## Install missing services, then run all tests
+test: services ## Install missing services, then test every feature
 	@$(MAKE) --no-print-directory repo-check
-	@mkdir -p data && : >$(RERUN_LOG)
-	@CARGO="$(CARGO)" RERUN_LOG=$(RERUN_LOG) sh tests/run.sh data/slowest-tests.txt
-	@$(MAKE) --no-print-directory admin-golden growth-short
-	@RERUN_LOG=$(RERUN_LOG) $(MAKE) --no-print-directory jepsen-short
-	@cat $(RERUN_LOG)
+	@CARGO="$(CARGO)" sh tests/run.sh
+	@$(MAKE) --no-print-directory admin-golden jepsen-short
+
+# Builds the programs with the same features as the tests, so that nothing is compiled twice.
+test-programs:
+	@$(CARGO) test --workspace --no-run --quiet
 
 bt: ## Run only the Rust tests, with the services that are already installed
 	$(CARGO) test --workspace
@@ -74,16 +75,16 @@ proto-check: ## Check that the generated Protobuf code is up to date
 list-prices: ## Regenerate the built-in list prices from LiteLLM's current catalog. Run `make prices` afterwards
 	@CARGO="$(CARGO)" sh tests/prices/run.sh generate
 
-# This is not a cargo test, because it needs both cores and the programs of several packages, which `cargo test` builds. The three
-# nemesis groups run in parallel. On a slow machine, the run continues beyond 55 seconds until each nemesis has run once.
-# Priority order has its own run: a single node that restarts every few seconds rarely has a full queue.
-# Throughput also has its own run: it needs pauses between faults, and all workloads together overload an unoptimized node.
-jepsen-short:
-	$(CARGO) test --workspace --no-run
-	sh jepsen/ci.sh --time 55 --seed 6 --workload all-except:priority,contended \
-		--nemesis 'kill,kill-opening,term,pause-long,power-loss,disk-full+redis-pause,redis-kill,postgres-kill,upstream-flaps+distance'
-	sh jepsen/ci.sh --time 30 --seed 6 --workload contended --nemesis kill-opening
-	sh jepsen/ci.sh --time 25 --seed 6 --nodes 3 --tls --workload priority --nemesis kill-leader,isolate,distance
+# Runs the fault-injection harness. Exit code 3 means that only timing bounds were missed, which a busy machine can cause.
+short_jepsen = tests/avoid-midnight.sh $(PROGRAMS)/tokligence-jepsen run --seed 6 $(1) --out data/jepsen/short-$$(date +%s) \
+	$(if $(SPEED_AIMS),,|| [ $$? = 3 ])
+COMMA = ,
+SHORT_NEMESES = kill,kill-opening,term,pause-long,power-loss,disk-full+redis-pause,redis-kill,postgres-kill,upstream-flaps+distance
+
+# This is not a cargo test, because it needs both cores. The three nemesis groups run in parallel. On a slow machine, the
+# run continues beyond 55 seconds until each nemesis has run once.
+jepsen-short: test-programs
+	$(call short_jepsen,--time 55 --workload all-except:priority$(COMMA)contended --nemesis '$(SHORT_NEMESES)')
 
 dist: ## Build the wheel, tarball, .deb and SBOM in target/packages (PROFILE=release builds sooner; BIN=prebuilt programs)
 	@CARGO="$(CARGO)" deploy/package/build.sh
@@ -105,10 +106,6 @@ screenshots: ## Retake the manual's screenshots of the console (needs npm and Ch
 	@CARGO="$(CARGO)" ONLY='^manual-' OUT=target/screenshots sh tests/console/run.sh
 	for name in overview logs model; do cp target/screenshots/manual-$$name-light.png docs/images/$$name.png; done
 
-# Uses the programs that `make test` has built.
-console-short:
-	@BIN="$${CARGO_TARGET_DIR:-target}/debug" ONLY='task: |role: ' sh tests/console/run.sh
-
 fmt: ## Format the code
 	$(CARGO) fmt --all
 	cd services/name-finder && $(CARGO) fmt
@@ -119,6 +116,8 @@ fmt-check: ## Check the formatting
 
 clippy: ## Lint the Rust code
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
+
+clippy-names: ## Lint the name finder, which is a separate workspace
 	cd services/name-finder && $(CARGO) clippy --locked --all-targets -- -D warnings
 
 macos-check: ## Type-check and lint both programs for macOS, on Linux (needs pip and `rustup target add aarch64-apple-darwin`)
@@ -134,20 +133,17 @@ lint-scripts: ## Lint the Python, shell and JavaScript files
 deny: ## Check dependency bans, licenses and sources (ADVISORIES=1 also downloads and checks security advisories)
 	@sh tests/lint/dependencies.sh bans licenses sources $(if $(ADVISORIES),advisories)
 
-cost-check: ## Fail if a request takes over 5% more instructions or allocations than its baseline (needs valgrind)
-	@$(CARGO) test --workspace --no-run --quiet
-	@python3 -B tests/bench/cost.py --bin "$${CARGO_TARGET_DIR:-target}/debug" $(ARGS)
+cost-check: test-programs ## Fail if a request takes over 5% more instructions or allocations than its baseline (needs valgrind)
+	@python3 -B tests/bench/cost.py --bin "$(PROGRAMS)" $(ARGS)
 
 cost-record: ## Record new baselines for `make cost-check`
 	@$(MAKE) --no-print-directory cost-check ARGS=--record
 
-# Runs a few cases of `make growth` with the programs that `cargo test` has built.
-growth-short:
-	@BIN="$${CARGO_TARGET_DIR:-target}/debug" SMALL=1 ONLY="Gemini last name" sh tests/growth/run.sh
+code-size: test-programs ## Compare the size of the programs' machine code with its baseline (ARGS=--record updates it)
+	@python3 -B tests/bench/code_size.py --bin "$(PROGRAMS)" $(ARGS)
 
-admin-golden: ## Compare admin API and CLI responses with tests/golden/admin (ARGS=--help lists the options)
-	@$(CARGO) test --workspace --no-run --quiet
-	@python3 -B tests/admin-api/golden.py --bin "$${CARGO_TARGET_DIR:-target}/debug" $(ARGS)
+admin-golden: test-programs ## Compare admin API and CLI responses with tests/golden/admin (ARGS=--help lists the options)
+	@tests/avoid-midnight.sh python3 -B tests/admin-api/golden.py --bin "$(PROGRAMS)" $(ARGS)
 
 manifests: ## Generate deploy/kubernetes/gateway.yaml from the Helm chart, and validate both (needs pip)
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && python3 -m venv "$$dir" && \

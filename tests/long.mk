@@ -7,21 +7,51 @@ WORKLOAD ?= all
 NEMESIS ?= all
 PREVIOUS ?= HEAD~1
 
-.PHONY: books distance access prices litellm budgets batches market week move month fuzz jepsen jepsen-self-test \
+.PHONY: test-long slow-tests jepsen-load bench-timing console-short growth-short \
+	books distance access prices litellm budgets batches market week move month fuzz jepsen jepsen-self-test \
 	jepsen-previous agents clouds converse conformance mcp-conformance frameworks kinds names models-check replicas \
 	qualify upgrade-check soak soak-load bench-overload sim-replicas sim-groups sdk dist-check containers \
 	console-check clippy-sabotage sim bench bench-compare bench-disk bench-mcp bench-rivals bench-company \
 	bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth \
 	admin-client monitoring backup-alerts tracing kubernetes
 
+# The suites of `make test-long`. CONTRIBUTING.md lists their areas, and the suites that need more than these tools.
+LONG = slow-tests doc-tests sim access budgets books distance month jepsen-load growth-short console-check sdk agents \
+	frameworks clouds converse mcp-conformance admin-client prices litellm tracing
+
+test-long: services ## Run the long suites, which takes hours (needs pip, npm and Node.js 22)
+	@$(MAKE) --no-print-directory --keep-going --jobs 1 $(LONG)
+
+slow-tests: services ## Run the Rust tests that are marked as long (ONLY=text selects those with this text in their name)
+	@CARGO="$(CARGO)" sh tests/run.sh --run-ignored only --filterset 'not test(::benchmark_)' $(ONLY)
+
+# Priority order has its own run: a single node that restarts every few seconds rarely has a full queue.
+# Throughput also has its own run: it needs pauses between faults, and all workloads together overload an unoptimized node.
+jepsen-load: test-programs ## Inject faults while limits are contended, and while requests of several priorities wait
+	$(call short_jepsen,--time 30 --workload contended --nemesis kill-opening)
+	$(call short_jepsen,--time 25 --nodes 3 --tls --workload priority --nemesis 'kill-leader$(COMMA)isolate$(COMMA)distance')
+
+console-short: test-programs ## Do each role's tasks in the console, in a browser (needs npm and Chromium)
+	@BIN="$(PROGRAMS)" ONLY='task: |role: ' sh tests/console/run.sh
+
+growth-short: test-programs ## Run a few small cases of `make growth`
+	@BIN="$(PROGRAMS)" SMALL=1 ONLY="Gemini last name" sh tests/growth/run.sh
+
+# The benchmarks are the tests named `benchmark_*`, and the integration tests of the modules that have a speed aim.
+bench-timing: export SPEED_AIMS = 1
+bench-timing: AIMED = $(shell cd tests/it && grep -l speed_aim *.rs | sed 's/\.rs$$//' | paste -sd '|')
+bench-timing: services jepsen-load ## Check the timing bounds that the tests do not enforce. Run it on an idle machine
+	@CARGO="$(CARGO)" sh tests/run.sh --run-ignored all --test-threads 1 \
+		--filterset 'test(::benchmark_) | (binary(it) & test(/^($(AIMED))::/))'
+
 books: services ## Check the usage records of REQUESTS (10000) requests while nodes are killed and the database restarts
-	BOOKS_REQUESTS=$(or $(REQUESTS),10000) $(CARGO) test --workspace --test it -- usage_durability::each_acked_response --nocapture
+	BOOKS_REQUESTS=$(or $(REQUESTS),10000) $(CARGO) test --workspace --test it -- --include-ignored usage_durability::each_acked_response --nocapture
 
 distance: services ## Send traffic to providers 150 and 400 ms away, over HTTP/1.1 and HTTP/2, directly and through a proxy
-	ALL_DISTANCES=1 $(CARGO) test --workspace --test it -- distant_providers::distant_providers --nocapture
+	ALL_DISTANCES=1 $(CARGO) test --workspace --test it -- --include-ignored distant_providers::distant_providers --nocapture
 
 access: services ## Try random actions by all roles on three nodes, with PostgreSQL and Redis outages, for RUNS (30) seeds
-	ACCESS_SEEDS=$(or $(RUNS),30) $(CARGO) test --workspace --test it -- access::sequences --nocapture
+	ACCESS_SEEDS=$(or $(RUNS),30) $(CARGO) test --workspace --test it -- --include-ignored access::sequences --nocapture
 
 prices: ## Price over 300 combinations of model and usage, and compare the charges with LiteLLM and genai-prices
 	@CARGO="$(CARGO)" sh tests/prices/run.sh
@@ -30,22 +60,22 @@ litellm: ## Compare the importer's upstream URLs, limits and reset times with th
 	@CARGO="$(CARGO)" sh tests/litellm/run.sh
 
 budgets: ## Send random mixes of tools and media under budgets, for RUNS (200) seeds
-	BUDGET_SEEDS=$(or $(RUNS),200) $(CARGO) test --workspace --test it -- billing::overshoot --nocapture
+	BUDGET_SEEDS=$(or $(RUNS),200) $(CARGO) test --workspace --test it -- --include-ignored billing::overshoot --nocapture
 
 batches: services ## Run a batch of REQUESTS (20000) lines under varying interactive traffic, killing each of three nodes
-	BATCH_LINES=$(or $(REQUESTS),20000) $(CARGO) test --workspace --test it -- batches::nodes::each_line --nocapture
+	BATCH_LINES=$(or $(REQUESTS),20000) $(CARGO) test --workspace --test it -- --include-ignored batches::nodes::each_line --nocapture
 
 market: ## Buy ANSWERS (1000) responses through a marketplace while each process is killed, and print the accounts
-	MARKET_ANSWERS=$(or $(ANSWERS),1000) $(CARGO) test --workspace --test it --test program -- market::every_response_is_recorded --nocapture
+	MARKET_ANSWERS=$(or $(ANSWERS),1000) $(CARGO) test --workspace --test it --test program -- --include-ignored market::every_response_is_recorded --nocapture
 
 week: services ## Inject each fault into a busy cluster and print what `doctor` reports (e.g. ONLY="PostgreSQL,leader")
-	WEEK=1 $(CARGO) test --workspace --test it -- week:: --nocapture
+	WEEK=1 $(CARGO) test --workspace --test it -- --include-ignored week:: --nocapture
 
 move: services ## Move ROWS (1000000) usage records and PEOPLE (10000) users to another database under traffic
-	MOVE_ROWS=$(or $(ROWS),1000000) MOVE_PEOPLE=$(or $(PEOPLE),10000) $(CARGO) test --workspace --test it -- three_nodes_switch_databases --nocapture
+	MOVE_ROWS=$(or $(ROWS),1000000) MOVE_PEOPLE=$(or $(PEOPLE),10000) $(CARGO) test --workspace --test it -- --include-ignored three_nodes_switch_databases --nocapture
 
 month: services ## Simulate DAYS (30) busy days on three nodes. Fails if memory, disk, open files or latency grow
-	DAYS=$(or $(DAYS),30) $(CARGO) test --workspace --test it -- soak:: --nocapture
+	DAYS=$(or $(DAYS),30) $(CARGO) test --workspace --test it -- --include-ignored soak:: --nocapture
 
 fuzz: ## Fuzz the API format parsers for TIME seconds in total (e.g. ONLY=requests/chat)
 	@CARGO="$(CARGO)" TIME=$(TIME) ONLY="$(ONLY)" sh tests/fuzz/run.sh
@@ -54,7 +84,7 @@ jepsen: ## Inject faults and check the histories. For the options, see jepsen/RE
 	@# Only the test build supports clock faults.
 	$(if $(CLOCKS),$(CARGO) build --release -p tokligence-node --features sabotage && \
 		cp target/release/gatewayd target/release/gatewayd-sabotage)
-	$(CARGO) build --release -p tokligence-node -p tokligence-test-support -p tokligence-jepsen
+	$(CARGO) build --release -p tokligence-node -p tokligence-cli -p tokligence-test-support -p tokligence-jepsen
 	target/release/tokligence-jepsen run --nodes $(NODES) --time $(TIME) $(if $(SEED),--seed $(SEED)) \
 		--workload '$(WORKLOAD)' --nemesis '$(NEMESIS)' $(if $(DISTANCE),--distance '$(DISTANCE)') $(if $(TLS),--tls) \
 		$(if $(OUT),--out $(OUT)) $(if $(CLOCKS),--test-build)
@@ -62,7 +92,7 @@ jepsen: ## Inject faults and check the histories. For the options, see jepsen/RE
 jepsen-self-test: ## Check that the fault-injection suite detects deliberately broken gateways (ONLY=name)
 	$(CARGO) build -p tokligence-node --features sabotage
 	cp "$${CARGO_TARGET_DIR:-target}/debug/gatewayd" "$${CARGO_TARGET_DIR:-target}/debug/gatewayd-sabotage"
-	$(CARGO) build -p tokligence-node -p tokligence-test-support -p tokligence-jepsen
+	$(CARGO) build -p tokligence-node -p tokligence-cli -p tokligence-test-support -p tokligence-jepsen
 	"$${CARGO_TARGET_DIR:-target}/debug/tokligence-jepsen" self-test $(if $(ONLY),--only $(ONLY))
 
 jepsen-previous: ## Build the commit PREVIOUS for NEMESIS=upgrade
@@ -122,10 +152,10 @@ bench-overload: ## Flood one node, then three, with 64 to 10,000 connections (ne
 	@CARGO="$(CARGO)" sh tests/overload/run.sh table $(ARGS)
 
 sim-replicas: ## Compare replica placement with four other routers on TRACES (5) simulated traces
-	TRACES=$(or $(TRACES),5) $(CARGO) test --workspace --test replicas -- --test-threads 1
+	TRACES=$(or $(TRACES),5) $(CARGO) test --workspace --test replicas -- --include-ignored --test-threads 1
 
 sim-groups: ## Simulate the capacity of one leader, and the gain and cost of several Raft groups
-	$(CARGO) test -p tokligence-ledger --test groups -- --test-threads 1 --nocapture
+	$(CARGO) test -p tokligence-ledger --test groups -- --include-ignored --test-threads 1 --nocapture
 
 sdk: ## Test the official OpenAI, Anthropic and Google Python SDKs (needs pip)
 	@CARGO="$(CARGO)" sh tests/sdk/run.sh
@@ -183,27 +213,26 @@ bench-preview: ## Compare previews with real runs, and store 100 million decisio
 
 bench-cluster: ## Measure key limits on three nodes, then compare with one node unless BENCH_SHORT=1 (BENCH_TRACE=file adds a replay)
 	bash tests/bench/limits.sh
-	PROVIDER_AIMS=1 EXACT_AIMS=1 $(CARGO) test --workspace --test it -- provider_limits exact_rate_limit:: --test-threads 1 --nocapture
 	@[ -n "$(BENCH_SHORT)" ] || $(CARGO) bench -p tokligence-api --bench pairs
 	@[ -n "$(BENCH_SHORT)" ] || bash tests/bench/cluster.sh
 
 bench-distance: ## Measure decision time, usable concurrency and failover with nodes up to 150 ms apart
-	DISTANCE_AIMS=1 $(CARGO) test --workspace --test it -- cluster_distance::benchmark --nocapture
+	SPEED_AIMS=1 $(CARGO) test --workspace --test it -- --include-ignored cluster_distance::benchmark --nocapture
 
 bench-logs: services ## Measure searches of REQUESTS (10000000) logged requests in SQLite and PostgreSQL (needs 5 GB in TMPDIR)
-	LOG_REQUESTS=$(or $(REQUESTS),10000000) ONLY="$(ONLY)" $(CARGO) test --profile queries -p tokligence-store --lib -- \
+	LOG_REQUESTS=$(or $(REQUESTS),10000000) ONLY="$(ONLY)" $(CARGO) test --profile queries -p tokligence-store --lib -- --include-ignored \
 		log_search::tests::benchmark --nocapture
 
 bench-reports: services ## Measure monthly reports over ROWS (10000000) records in SQLite and PostgreSQL (needs 15 GB in TMPDIR)
-	REPORT_ROWS=$(or $(ROWS),10000000) $(CARGO) test --config 'profile.dev.package.libsqlite3-sys.opt-level=3' -p tokligence-store --lib -- \
+	REPORT_ROWS=$(or $(ROWS),10000000) $(CARGO) test --config 'profile.dev.package.libsqlite3-sys.opt-level=3' -p tokligence-store --lib -- --include-ignored \
 		usage::tests::volume --nocapture
 
 bench-stats: services ## Measure statistics queries over REQUESTS (10000000) of KEYS (1000) in DAYS (30), in SQLite and PostgreSQL
 	STATS_REQUESTS=$(or $(REQUESTS),10000000) STATS_KEYS=$(or $(KEYS),1000) STATS_DAYS=$(or $(DAYS),30) ONLY="$(ONLY)" \
-		$(CARGO) test --profile queries -p tokligence-store --lib -- usage::stats::tests::volume --nocapture
+		$(CARGO) test --profile queries -p tokligence-store --lib -- --include-ignored usage::stats::tests::volume --nocapture
 
 stats-load: ## Compare `gateway stats` with a load generator while a provider fails 25% and is slow for MINUTES (10)
-	STATS_SLOW_SECONDS=$$((60 * $(or $(MINUTES),10))) $(CARGO) test --workspace --test it -- stats::load --nocapture
+	STATS_SLOW_SECONDS=$$((60 * $(or $(MINUTES),10))) $(CARGO) test --workspace --test it -- --include-ignored stats::load --nocapture
 
 growth: ## Measure how costs scale at 10 and 100 times the input size (ONLY="name ...", SMALL=1)
 	@CARGO="$(CARGO)" ONLY="$(ONLY)" SMALL="$(SMALL)" sh tests/growth/run.sh
@@ -214,11 +243,11 @@ admin-client: ## Generate a Python client from the OpenAPI document, and manage 
 monitoring: ## Run the dashboard and alert queries against three busy nodes (needs prometheus and promtool)
 	@command -v prometheus >/dev/null && command -v promtool >/dev/null || { \
 		echo "make monitoring needs prometheus and promtool in PATH (Debian: the package prometheus)"; exit 1; }
-	$(CARGO) build -p tokligence-node
+	$(CARGO) build -p tokligence-node -p tokligence-cli
 	python3 deploy/monitoring/check.py --bin "$${CARGO_TARGET_DIR:-target}/debug"
 
 backup-alerts: ## Miss a scheduled backup, and wait for its alert and the resolution (about two minutes)
-	BACKUP_ALERTS=1 $(CARGO) test --workspace --test it -- a_missed_backup_is_reported
+	BACKUP_ALERTS=1 $(CARGO) test --workspace --test it -- --include-ignored a_missed_backup_is_reported
 
 tracing: ## Send traces to Arize Phoenix in both OTLP encodings, and check what it stored (needs pip)
 	@CARGO="$(CARGO)" sh tests/tracing/run.sh

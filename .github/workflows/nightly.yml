@@ -17,7 +17,7 @@ jobs:
       matrix:
         suite:
           [sdk, agents, frameworks, clouds, converse, mcp-conformance, admin-client, clippy-sabotage, doc-tests, console-check,
-           backup-alerts]
+           backup-alerts, sim, growth-short]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -35,6 +35,16 @@ jobs:
           make "$SUITE" 2>&1 | tee suite.log
           if grep "^make $SUITE: skipped" suite.log; then exit 1; fi
 
+  long:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - run: apt-get update -q && make --keep-going slow-tests jepsen-load
+
   # Other jobs use a fixed seed, so only this job tries new inputs.
   new-seed:
     runs-on: ubuntu-24.04
@@ -48,4 +58,4 @@ jobs:
       - uses: actions/checkout@v4
       - run: apt-get update -q && make services
       - run: echo "To reproduce a failure, set PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
-      - run: cargo test --workspace --lib
+      - run: cargo test --workspace --lib -- --include-ignored --skip ::benchmark_

@@ -121,6 +121,7 @@ async fn alerts_are_delivered_during_a_database_outage_and_a_teams_alert_follows
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_model_alert_is_sent_once_per_cluster_and_resolved_by_the_next_leader() {
     let slow = Reply::default().head_delay(Duration::from_millis(1_200));
     let script = Script::default().on_body("fail", Reply::status(500)).on_body("linger", slow);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use support::{Reply, WebhookReceiver};
 
 #[tokio::test]
+#[ignore = "long"]
 async fn webhooks_receive_alerts_resolutions_and_heartbeats() {
     // The webhook rejects the first alert, so the gateway retries the delivery.
     let hook = WebhookReceiver::start(&[503]).await.unwrap();

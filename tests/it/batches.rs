@@ -303,6 +303,7 @@ async fn lines_leave_headroom_in_their_callers_limits() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cancelled_or_expired_batch_keeps_and_pays_for_only_the_lines_that_ran() {
     for (window, status, code) in [("24h", "cancelled", "batch_cancelled"), ("3s", "expired", "batch_expired")] {
         let app = app().pool("m", |pool| pool.concurrent(2)).script(Reply::tokens(1).held()).start().await.unwrap();

@@ -45,6 +45,7 @@ async fn change_members(at: &GatewayProcess, args: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_day_ends_after_every_node_is_replaced() {
     let (clock, noon) = clock_at_noon();
     let (mut cluster, key) = start_cluster(3, &clock).await;

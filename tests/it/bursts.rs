@@ -12,6 +12,7 @@ use support::{ChatReply, GatewayClient, PostgresServer, Reply};
 const CLIENTS: usize = 400;
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_burst_of_new_keys_is_served() {
     let postgres = PostgresServer::start().unwrap();
     let url = postgres.create_database("gateway").unwrap();

@@ -14,6 +14,7 @@ fn name(number: usize) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn thousands_of_models_with_long_names_start_and_are_served_and_listed() {
     let app = (0..MODELS).fold(app(), |app, number| app.pool(&name(number), |pool| pool.concurrent(100)));
     let mut app = app.script(Reply::tokens(1)).start().await.unwrap();

@@ -129,6 +129,7 @@ impl Load {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn certificates_are_renewed_one_node_at_a_time_while_all_requests_are_served() {
     let cluster = start_cluster().await;
     assert_eq!(warnings(&cluster.clients[0]).await, serde_json::json!([]));

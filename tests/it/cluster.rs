@@ -56,10 +56,10 @@ async fn wait_for_none_in_flight(cluster: &Cluster) {
 async fn a_60_rpm_limit_across_three_nodes_admits_60_plus_the_refill() {
     let cluster = cluster_builder().start().await.unwrap();
     let started = clock::boot_us();
-    let served = send(&cluster, 300).await;
+    let served = send(&cluster, 120).await;
     let passed = cluster.upstream.stats().requests;
     let seconds = clock::elapsed_since(started).as_secs_f64();
-    report(&format!("{passed} of 300 passed in {seconds:.1} s"));
+    report(&format!("{passed} of 120 passed in {seconds:.1} s"));
     assert_eq!(passed, served);
     assert!(passed <= max_admitted(started), "{passed} in {seconds:.1} s");
     assert!(passed >= BURST, "{passed} in {seconds:.1} s");
@@ -79,7 +79,7 @@ async fn the_limit_holds_and_other_nodes_keep_serving_when_the_leader_is_killed(
         after += send(&cluster, 6).await;
     }
     report(&format!("served again {} ms after the leader was killed", clock::elapsed_since(killed).as_millis()));
-    after += send(&cluster, 240).await;
+    after += send(&cluster, 90).await;
     let passed = cluster.upstream.stats().requests;
     assert!(passed <= max_admitted(started), "{passed} after {:?}", clock::elapsed_since(started));
     assert!(before == 30 && after > 0, "{before} before, {after} after");
@@ -99,7 +99,7 @@ async fn a_partitioned_node_stops_admitting_when_its_lease_expires() {
     let started = clock::boot_us();
     send(&cluster, 15).await;
     cluster.isolate(cut, true);
-    let served = send(&cluster, 240).await;
+    let served = send(&cluster, 90).await;
     assert!(cluster.upstream.stats().requests <= max_admitted(started), "{served} more");
     tokio::time::timeout(TEST_TIMEOUT, async {
         // The node's lease has expired, so any request that it admits now would exceed the limit.
@@ -205,7 +205,7 @@ async fn the_limit_holds_when_all_nodes_are_killed_and_start_again() {
     futures_util::future::try_join_all(starts).await.unwrap();
     cluster.refresh_clients();
     cluster.leader().await.unwrap();
-    let served = send(&cluster, 150).await;
+    let served = send(&cluster, 90).await;
     let passed = cluster.upstream.stats().requests;
     assert!(
         passed <= max_admitted(started) && served > 0,

@@ -49,6 +49,7 @@ async fn fail_over(cluster: &mut Cluster, clients: &[GatewayClient]) -> Duration
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn three_regions_form_a_cluster_keep_their_leader_and_replace_it() {
     let mut cluster = cluster_builder().distance(REGIONS).pool("m", |pool| pool).start().await.unwrap();
     let clients = clients_that_need_the_leader(&cluster).await;
@@ -64,6 +65,7 @@ async fn three_regions_form_a_cluster_keep_their_leader_and_replace_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_far_node_votes_when_the_leader_dies() {
     let mut cluster = cluster_builder().node_distance(3, REGIONS).pool("m", |pool| pool).start().await.unwrap();
     let clients = clients_that_need_the_leader(&cluster).await;
@@ -71,6 +73,7 @@ async fn a_far_node_votes_when_the_leader_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn doctor_names_the_setting_for_a_node_that_is_too_far_away() {
     let cluster = cluster_builder().pool("m", |pool| pool).start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
@@ -123,6 +126,7 @@ async fn a_concurrency_limit_rejects_excess_but_never_a_sequential_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_request_gets_the_capacity_of_its_model_and_its_target_from_a_distant_leader() {
     let upstream = support::Upstream::start().await;
     upstream.set(Reply::tokens(1).head_delay(Duration::from_millis(50)));
@@ -158,6 +162,7 @@ async fn cluster_with_target(upstream: &support::Upstream, mut target: Value) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_request_that_waits_for_a_target_with_a_burst_of_one_is_served() {
     let upstream = support::Upstream::start().await;
     upstream.set(Reply::tokens(1));
@@ -193,6 +198,7 @@ async fn waiting_for_a_target_does_not_use_up_the_callers_rate_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn requests_spill_over_from_a_full_target_without_queuing_for_it() {
     let upstream = support::Upstream::start().await;
     upstream.set(Reply::tokens(1));
@@ -226,6 +232,7 @@ async fn requests_spill_over_from_a_full_target_without_queuing_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn doctor_does_not_mistake_a_distant_leader_for_a_full_model() {
     let cluster = cluster_builder().distance(REGIONS).pool("m", |pool| pool).start().await.unwrap();
     let follower = cluster.leader().await.unwrap() % 3;
@@ -250,6 +257,7 @@ async fn doctor_does_not_mistake_a_distant_leader_for_a_full_model() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_session_that_starts_during_an_election_waits_for_the_new_leader() {
     let cluster = cluster_builder().distance(Distance::ms(30)).pool("m", |pool| pool).set("prices.m.free", true);
     let mut cluster = cluster.start().await.unwrap();

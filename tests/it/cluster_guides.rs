@@ -177,6 +177,7 @@ impl Load {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_is_added_and_another_removed_by_following_the_guide() {
     let (cluster, workstation) = Workstation::start_cluster().await;
     let load = Load::start(&workstation);
@@ -191,6 +192,7 @@ async fn a_node_is_added_and_another_removed_by_following_the_guide() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_dead_machine_is_replaced_by_following_the_guide() {
     let (mut cluster, workstation) = Workstation::start_cluster().await;
     let load = Load::start(&workstation);
@@ -216,6 +218,7 @@ async fn certificates_are_renewed_by_following_the_guide() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cluster_is_restored_elsewhere_by_following_the_guide() {
     let (mut cluster, workstation) = Workstation::start_cluster().await;
     let load = Load::start(&workstation);

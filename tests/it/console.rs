@@ -173,6 +173,7 @@ async fn pages_render_without_the_database() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn each_page_does_its_task_in_a_browser() {
     let browser = Browser::start(false).await;
     let mut app = app().pool("m", |pool| pool).start().await.unwrap();
@@ -261,6 +262,7 @@ async fn each_page_does_its_task_in_a_browser() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     let browser = Browser::start(false).await;
     let app = app().pool("m", |pool| pool).start().await.unwrap();
@@ -431,6 +433,7 @@ async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn one_sign_in_works_on_every_node_and_a_node_can_be_drained_and_resumed() {
     let builder = ClusterBuilder::new(GATEWAYD, 3).distance(Distance::ms(150));
     let cluster = builder.pool("m", |pool| pool).start().await.unwrap();

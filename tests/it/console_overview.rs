@@ -58,6 +58,7 @@ async fn requests_queued_on_any_node_are_visible_on_every_other_node() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_opens_its_month() {
     let app = app().pool("search-model", |pool| pool).start().await.unwrap();
     let (browser, console) = signed_in(&app.gateway).await;

@@ -77,6 +77,7 @@ async fn the_sidebar_shows_who_is_signed_in_and_the_pages_of_their_role() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_dialog_is_prefilled_shows_errors_at_their_field_and_saves_only_changes() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     client_with(&app, json!({ "name": "taken" })).await;

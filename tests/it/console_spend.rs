@@ -84,6 +84,7 @@ async fn spend_is_shown_by_team_with_budgets_and_only_to_those_who_may_see_it() 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_chart_of_many_keys_names_the_largest_and_adds_up_to_the_total() {
     let app = with_spend().await;
     for index in 0..100 {

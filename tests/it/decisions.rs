@@ -379,6 +379,7 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
     let app = start_with_prices(hundred_token_reply()).await;
     let node = &app.gateway;

@@ -46,6 +46,7 @@ fn sum(rows: &[Value], field: &str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn logs_statistics_reports_and_budgets_agree_about_the_sample_traffic() {
     let node = demo(2, 400).start().await.unwrap();
     // The day before today is complete, and gets no new requests.
@@ -79,6 +80,7 @@ async fn logs_statistics_reports_and_budgets_agree_about_the_sample_traffic() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_restart_fills_in_the_time_since_the_last_run() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().join("demo");

@@ -19,6 +19,7 @@ async fn start_without_account(market: &MarketplaceProcess) -> Cluster {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn enabling_creates_the_account_and_the_first_request_is_served_on_every_node() {
     let market = start_market().await;
     let _seller = Seller::start(&market, "seller", 8.0, 8).await;
@@ -55,6 +56,7 @@ async fn enabling_creates_the_account_and_the_first_request_is_served_on_every_n
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_suppliers_of_the_buyers_region_serve_unless_it_allows_more() {
     let market = start_market().await;
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
@@ -95,6 +97,7 @@ async fn only_suppliers_of_the_buyers_region_serve_unless_it_allows_more() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn fail_closed_buys_nothing_while_the_marketplace_is_unavailable() {
     let mut market = start_market().await;
     let _seller = Seller::start(&market, "seller", 8.0, 8).await;
@@ -141,6 +144,7 @@ async fn a_seller_that_stops_selling_never_causes_invalid_key_errors_for_buyers(
 /// A response that a supplier interrupts for its own users is free. It is charged neither by the marketplace nor to any
 /// of the buyer's budgets.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_preempted_response_counts_against_no_budget() {
     let market = start_market().await;
     let seller = Seller::start(&market, "seller", 8.0, 1).await;

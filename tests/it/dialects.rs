@@ -331,6 +331,7 @@ async fn azure_requests_have_a_deployment_path_an_api_version_and_their_own_head
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_failure_is_reported_in_the_client_format() {
     let app = start(Script::default()).await;
     for (reply, status, kinds) in [
@@ -372,6 +373,7 @@ async fn every_failure_is_reported_in_the_client_format() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_interrupted_stream_ends_in_the_client_format_and_is_charged_once() {
     let app = start(Script::default()).await;
     let slow = |reply: Reply| reply.chunk_delay(Duration::from_millis(5));
@@ -402,6 +404,7 @@ async fn an_interrupted_stream_ends_in_the_client_format_and_is_charged_once() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn usage_that_an_upstream_omits_is_counted_locally() {
     let app = start(Reply::tokens(4).usage(Usage::Missing)).await;
     for client in CLIENTS {
@@ -463,6 +466,7 @@ async fn early_rejections_use_the_api_format_of_the_route() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_client_gets_keepalives_on_an_idle_stream_and_chunks_without_delay() {
     let reply = Reply::tokens(2).prompt_tokens(123).chunk_delay(Duration::from_millis(400));
     let mut builder = app().script(reply).set("upstream.ping_interval_ms", 100).set("upstream.idle_timeout_ms", 5_000);

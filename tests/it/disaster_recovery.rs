@@ -179,6 +179,7 @@ async fn join(cluster: &Cluster, at: &GatewayProcess, id: u64) {
 
 /// The node's empty ledger is at the lowest feature level, but the cluster needs no upgrade.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_has_not_joined_yet_does_not_ask_for_an_upgrade() {
     let issuer = Issuer::start().await;
     let builder = ClusterBuilder::new(GATEWAYD, 1).pool("m", |pool| pool).set("prices.m.free", true);
@@ -210,6 +211,7 @@ async fn a_node_that_has_not_joined_yet_does_not_ask_for_an_upgrade() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_whose_disk_died_is_replaced_by_one_with_a_new_id() {
     let mut cluster = start_cluster().await;
     cluster.nodes[2].kill9().await.unwrap();

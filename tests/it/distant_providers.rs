@@ -49,6 +49,7 @@ async fn check_load(version: HttpVersion, distance: Distance, has_proxy: bool, c
 
 /// `make distance` sets `ALL_DISTANCES` to run every combination.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn distant_providers_serve_steady_traffic_and_bursts() {
     if std::env::var_os("ALL_DISTANCES").is_none() {
         let steady = Duration::from_millis(100);
@@ -139,6 +140,7 @@ async fn a_request_larger_than_the_burst_pays_for_its_tokens_once() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn queued_requests_of_many_keys_hold_no_connections() {
     let provider = FarProvider::start(Http1, OVERSEAS, "").await;
     let app = provider.gateway(|pool| pool.concurrent(4)).start().await.unwrap();

@@ -45,6 +45,7 @@ async fn list_keys_status(app: &TestApp) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "long"]
 async fn a_distant_postgres_is_up_until_it_really_fails() {
     let postgres = ManagedPostgres::start().await;
     // Migrating an empty database at this distance would take half a minute.

@@ -138,6 +138,7 @@ async fn a_full_redis_is_reported_even_though_it_responds() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_team_at_its_limit_and_a_looping_client_are_reported() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     crate::user_management::run_line_json(&app, &["team", "create", "--name", "core", "--rpm", "1"]).await;
@@ -171,6 +172,7 @@ async fn a_team_at_its_limit_and_a_looping_client_are_reported() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn missing_nodes_are_reported_and_then_the_loss_of_the_majority() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     crate::diagnostics::assert_an_isolated_node_is_named_from_both_sides(&cluster, 3).await;
@@ -295,6 +297,7 @@ async fn a_second_cluster_on_one_database_is_rejected_before_it_serves() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_running_copy_of_a_cluster_is_reported() {
     let stores = Stores::start();
     let mut original = stores.app().start().await.unwrap();
@@ -310,6 +313,7 @@ async fn a_running_copy_of_a_cluster_is_reported() {
 
 /// The old leader still reaches the database. The advice for a copy, to clear its data directory, would be harmful.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_partitioned_leader_is_not_reported_as_a_copy() {
     let stores = Stores::start();
     let builder = ClusterBuilder::new(GATEWAYD, 3).distance(Distance::ms(150)).pool("m", |pool| pool);

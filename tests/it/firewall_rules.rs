@@ -43,6 +43,7 @@ async fn wait_for_rules_on_all(cluster: &Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
     let mut cluster = start_cluster().await;
     let set = gateway(&cluster.nodes[0], &["firewall", "set", "email"]).await;
@@ -136,6 +137,7 @@ async fn assert_rule_terms_not_leaked(cluster: &Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn neither_of_two_concurrent_changes_is_lost() {
     let cluster = start_cluster().await;
     for round in 0..5 {
@@ -170,6 +172,7 @@ async fn neither_of_two_concurrent_changes_is_lost() {
 
 /// Simulates the state after a restore, because a backup contains none of the rules.
 #[tokio::test]
+#[ignore = "long"]
 async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
     let mut cluster = start_cluster().await;
     cli_json(&cluster.nodes[0], &["firewall", "set", "email", "redact"]).await;

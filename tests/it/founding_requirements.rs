@@ -39,6 +39,7 @@ fn make_defines_and_lists_every_documented_target() {
 
 /// Tests the script that `make gfr` runs after the build.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_forced_restart_stops_the_previous_gateway_and_starts_a_new_one() {
     let dir = tempfile::tempdir().unwrap();
     let restart = async || {
@@ -64,6 +65,7 @@ fn is_running(pid: u64) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_database_is_migrated_before_the_first_node_starts() {
     let server = PostgresServer::start().unwrap();
     let url = server.create_database("early").unwrap();

@@ -119,6 +119,7 @@ async fn retries_wait_for_the_running_request_even_after_its_client_disconnects(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_free_failure_releases_the_key_and_a_charged_failure_is_replayed() {
     let cluster = start_cluster().await;
     for failure in [Reply::status(500), Reply::rate_limited(1), Reply::status(400)] {
@@ -142,6 +143,7 @@ async fn a_free_failure_releases_the_key_and_a_charged_failure_is_replayed() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_response_survives_a_node_restart_and_is_unknown_while_the_node_is_down() {
     let mut cluster = start_cluster().await;
     let whole = send_chat(&cluster.clients[0], "whole", &hello()).await;

@@ -37,6 +37,7 @@ async fn an_idle_connection_is_closed_after_the_keep_alive_timeout() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn idle_connections_are_evicted_for_new_clients_and_busy_ones_are_not() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(2).held_at("end")).set("http.max_connections", 4);
     let app = app.start().await.unwrap();

@@ -174,6 +174,7 @@ async fn start_with_tight_limits() -> TestApp {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn bad_input_is_rejected_properly_and_leaks_nothing() {
     let app = start_with_tight_limits().await;
     let factory = RequestFactory { key: app.client.key().to_owned() };

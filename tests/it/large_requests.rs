@@ -19,6 +19,7 @@ fn body_with_image(model: &str, bytes: usize) -> Json {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_20_mb_image_reaches_a_model_of_another_dialect() {
     let app = app().pool("claude", |pool| pool.set("dialect", "anthropic")).start().await.unwrap();
     let body = body_with_image("claude", 20 * MB);
@@ -100,6 +101,7 @@ async fn a_client_that_writes_before_reading_receives_the_rejection_reason() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_slow_upload_is_allowed_while_it_makes_progress() {
     let app = app().pool("m", |pool| pool).set("http.body_read_timeout_ms", 500).start().await.unwrap();
     let body = chat_body("m", &"a".repeat(60_000), 5).to_string();

@@ -157,6 +157,7 @@ async fn a_monthly_budget_resets_as_soon_as_the_wall_clock_reaches_the_next_mont
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_budget_truncates_no_response_until_it_is_nearly_exhausted() {
     // $0.10 pays for 100,000 output tokens.
     let left = [70_000_000, 40_000_000, 10_000_000, 2_224_000, 382_000];
@@ -165,6 +166,7 @@ async fn a_budget_truncates_no_response_until_it_is_nearly_exhausted() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_token_quota_truncates_no_response_until_it_is_nearly_exhausted() {
     // Each request also uses one input token.
     let left = [69_999, 39_998, 9_997, 2_220, 377];

@@ -40,6 +40,7 @@ async fn a_leader_without_a_majority_responds_to_every_request() {
 
 /// A distant leader keeps several log entries in flight, so its loop waits in a different place.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_distant_leader_without_a_majority_responds_to_every_request() {
     check_leader_without_a_majority(ClusterBuilder::new(GATEWAYD, 3).distance(Distance::ms(150))).await;
 }

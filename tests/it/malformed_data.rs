@@ -112,6 +112,7 @@ fn raw(content_type: &str, body: &[u8]) -> Reply {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn malformed_upstream_data_causes_an_error_and_is_charged_once() {
     let app = start().await;
     let mut ids = BTreeSet::new();

@@ -247,6 +247,7 @@ async fn nothing_is_sent_without_consent_and_withdrawing_consent_stops_it() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_seller_that_joins_later_is_discovered_within_seconds() {
     let market = start_market().await;
     let [_, key] = market.create_account("buyer", 1_000.0).await.unwrap();
@@ -260,6 +261,7 @@ async fn a_seller_that_joins_later_is_discovered_within_seconds() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_sellers_own_users_preempt_the_most_recent_buyer() {
     let market = start_market().await;
     let [_, key] = market.create_account("buyer", 1_000.0).await.unwrap();
@@ -337,6 +339,7 @@ const RESPONSES: usize = 300;
 /// Kills every process in turn while responses are bought. Each response that a client received must be in the
 /// marketplace's records with the same token counts, or be flagged there.
 #[tokio::test]
+#[ignore = "long"]
 async fn every_response_is_recorded_even_when_each_process_is_killed() {
     let all = std::env::var("MARKET_ANSWERS").map_or(RESPONSES, |count| count.parse().unwrap());
     let mut market = start_market().await;
@@ -569,6 +572,7 @@ async fn start_selling_cluster(market: &MarketplaceProcess, reply: Reply) -> (Cl
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_buyers_request_during_the_sellers_election_waits_for_the_new_leader() {
     let market = start_market().await;
     let (mut cluster, buyer, pass) = start_selling_cluster(&market, Reply::tokens(5)).await;
@@ -593,6 +597,7 @@ async fn a_buyers_request_during_the_sellers_election_waits_for_the_new_leader()
 
 /// In a selling cluster, a slot that a buyer occupies on one node is available to the seller's request on another node.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
     let market = start_market().await;
     let (cluster, buyer, pass) = start_selling_cluster(&market, Reply::tokens(5).held()).await;

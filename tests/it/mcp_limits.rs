@@ -102,6 +102,7 @@ async fn limits_and_session_budgets_of_tool_calls_are_exact_on_three_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_first_call_to_a_server_with_limits_waits_for_an_election() {
     let (_database, mut cluster) = start_cluster().await;
     let agent = Agent::create(&cluster, json!({ "name": "app" })).await;
@@ -115,6 +116,7 @@ async fn the_first_call_to_a_server_with_limits_waits_for_an_election() {
 
 /// The ledger receives a changed limit with the next admitted call, so it still has the old limit in these cases.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_rejection_states_the_current_limit_after_a_change() {
     let (_database, cluster) = start_cluster().await;
     let agent = Agent::create(&cluster, json!({ "name": "app" })).await;

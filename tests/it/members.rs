@@ -61,6 +61,7 @@ async fn until_idle(client: &GatewayClient) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_voter_change_reports_the_node_that_died_during_it() {
     let mut cluster = start_cluster().await;
     let leader = cluster.leader().await.unwrap();
@@ -95,6 +96,7 @@ async fn a_voter_change_reports_the_node_that_died_during_it() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_drained_leader_asks_one_successor_at_a_time() {
     let cluster = start_cluster().await;
     let leader = cluster.leader().await.unwrap();
@@ -116,6 +118,7 @@ async fn a_drained_leader_asks_one_successor_at_a_time() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_excluded_from_the_cluster_is_not_ready_before_a_client_notices() {
     let mut cluster = start_cluster().await;
     let leader = cluster.leader().await.unwrap();
@@ -135,6 +138,7 @@ async fn a_node_excluded_from_the_cluster_is_not_ready_before_a_client_notices()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_moved_node_is_reachable_again_once_its_new_address_is_set() {
     let builder = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000));
     let mut cluster = builder.set("peer.via", toml::Value::Array(Vec::new())).start().await.unwrap();

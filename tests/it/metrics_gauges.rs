@@ -53,6 +53,7 @@ async fn p1_obs_002_the_benchmark_reads_percentiles_out_of_the_nodes_histogram()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn p1_obs_003_650_of_1000_in_use_read_as_650_and_0_65() {
     let app = app().pool("m", |pool| pool.concurrent(1_000)).script(Reply::tokens(1).held()).start().await.unwrap();
     let mut pending = Vec::new();

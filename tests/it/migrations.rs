@@ -55,6 +55,7 @@ async fn import(cluster: &Cluster, database: &str, more: &[&str]) -> Output {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn imported_litellm_keys_work_unchanged_on_every_node() {
     let server = PostgresServer::start().unwrap();
     let database = proxy_database(&server);

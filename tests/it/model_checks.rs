@@ -52,6 +52,7 @@ fn names(result: &Value, status: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn each_fault_of_a_provider_is_reported_by_its_own_check() {
     let texts = "chat chat_stream responses responses_stream anthropic anthropic_stream gemini gemini_stream";
     let all_but_first = format!("output_limit {AFTER_LIMIT} usage price rate_limit_headers");

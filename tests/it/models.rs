@@ -105,6 +105,7 @@ async fn a_provider_api_key_is_sent_only_to_that_provider() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_change_is_undone_in_one_step_and_a_file_is_applied_atomically() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for model in ["a", "b"] {
@@ -217,6 +218,7 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_error_in_one_nodes_file_is_reported_and_the_file_is_loaded_once_fixed() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     let file = cluster.nodes[1].data_dir().with_extension("toml");
@@ -254,6 +256,7 @@ type States = BTreeMap<usize, Vec<State>>;
 
 /// Adds, changes and removes models while the nodes are killed one after another.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn every_response_matches_a_state_within_a_second_of_the_change() {
     const MODELS: usize = 32;
     /// The number of administrators who change models concurrently.

@@ -87,6 +87,7 @@ async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_monthly_report_is_sent_automatically_and_closes_the_month() {
     let stores = Stores::start();
     let hook = WebhookReceiver::start(&[500, 200]).await.unwrap();

@@ -259,6 +259,7 @@ async fn a_file_is_uploaded_and_used_through_any_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_conversation_with_a_file_continues_through_an_alias_on_distant_nodes_and_after_a_restart() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).distance(Distance::ms(150)).pool("m", |pool| pool);
     let mut cluster = cluster.start().await.unwrap();

@@ -61,6 +61,7 @@ fn used_and_rejected_shares(calls: &[Call], per_sec: f64) -> (f64, f64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn three_nodes_use_a_providers_limit_and_rarely_exceed_it() {
     let allowance = ProviderLimits { requests_per_min: 2_400, begins_with_s: 2, ..ProviderLimits::default() };
     let cluster = start_cluster(Script::from(Reply::tokens(2)).with_limits(allowance), |pool| pool).await;
@@ -70,6 +71,7 @@ async fn three_nodes_use_a_providers_limit_and_rarely_exceed_it() {
 
 /// Nine tenths of an agent's input tokens are cache reads, which do not count toward Anthropic's rate limits.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn agent_turns_use_the_limit_of_a_provider_that_excludes_cache_reads() {
     let each = 500;
     let allowance = ProviderLimits {

@@ -194,6 +194,7 @@ fn stream_reply(model: &str, events: &[Value]) -> Reply {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn each_providers_recorded_cost_matches_a_hand_computed_bill() {
     let app = start().await;
     let mut problems = Vec::new();
@@ -242,6 +243,7 @@ fn day_at(hours: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_daily_report_uses_the_budget_day() {
     // At any time, the date in at least one of these zones differs from the UTC date.
     for (zone, hours) in [("Pacific/Kiritimati", "-14"), ("Pacific/Pago_Pago", "11")] {

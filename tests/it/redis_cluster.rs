@@ -37,6 +37,7 @@ async fn start_with_keys(url: String) -> (TestApp, Vec<String>) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn keys_are_cached_on_all_cluster_servers_across_failovers_and_crashes() {
     let mut cluster = RedisCluster::start().unwrap();
     let (app, keys) = start_with_keys(cluster.url()).await;

@@ -228,6 +228,7 @@ async fn a_revoked_key_loses_its_marketplace_access() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_settings_of_an_interrupted_deletion_are_removed_in_the_background() {
     let app = start().await;
     configure_team(&app, "evals", 60).await;

@@ -246,6 +246,7 @@ async fn call_keda(app: &TestApp, call: &str, model: &str) -> Result<Vec<u8>, St
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_request_triggers_scale_from_zero_and_waits_with_pings() {
     let dir = tempfile::tempdir().unwrap();
     let engine = Engine::start().await;

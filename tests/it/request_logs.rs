@@ -34,6 +34,7 @@ async fn wait_for_entry(client: &GatewayClient, id: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn filters_select_requests_and_an_entry_shows_the_providers_error() {
     let slow = Reply::tokens(7).prompt_tokens(900).head_delay(Duration::from_millis(400));
     let script = Script::from(Reply::tokens(2)).on_body("broken", Reply::status(400)).on_body("slow", slow);
@@ -102,6 +103,7 @@ async fn filters_select_requests_and_an_entry_shows_the_providers_error() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_remaining_filters_select_the_requests_that_match() {
     let usage = json!({"prompt_tokens": 40, "completion_tokens": 2, "prompt_tokens_details": {"cached_tokens": 32}});
     let slow = Reply::tokens(2).usage(Usage::Raw(usage)).head_delay(Duration::from_millis(300));
@@ -274,6 +276,7 @@ async fn an_application_key_and_an_end_user_see_only_their_own_logs_and_statisti
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn following_rejections_and_statistics_cover_three_nodes_across_a_restart() {
     let database = PostgresServer::start().unwrap();
     let script = Script::from(Reply::tokens(2)).on_body("held", Reply::tokens(2).held());

@@ -38,6 +38,7 @@ fn body_text(reply: &ChatReply) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_tool_result_ends_a_node_or_opens_a_circuit_breaker() {
     let app = app().set("http.max_bodies_mb", BUDGET_MB).start().await.unwrap();
     let server = add_server(&app.client, "db", Generation::Both, json!({})).await;
@@ -63,6 +64,7 @@ fn completion(count: usize) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_model_response_ends_a_node_or_opens_a_circuit_breaker() {
     let whole = |count| Reply::raw_body("application/json", &completion(count));
     let stream =

@@ -126,6 +126,7 @@ async fn conversation_history_is_counted_and_reserved() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_conversation_continues_on_another_node() {
     let postgres = PostgresServer::start().unwrap();
     postgres.create_database("gateway").unwrap();

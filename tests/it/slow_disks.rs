@@ -33,6 +33,7 @@ async fn serving_targets(nodes: usize, model: Value, count: usize) -> Vec<String
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn requests_take_turns_at_a_target_with_its_own_limit() {
     for nodes in [1, 3] {
         let upstream = Upstream::start().await;

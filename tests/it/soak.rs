@@ -78,6 +78,7 @@ async fn run_client(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn node_resource_usage_stays_flat_over_a_busy_month() {
     let days: usize = std::env::var("DAYS").ok().and_then(|days| days.parse().ok()).unwrap_or(4);
     let duration = Duration::from_secs(if days < 10 { 3 } else { 20 });

@@ -85,6 +85,7 @@ async fn check_lists(app: &TestApp) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn lists_are_sorted_across_pages_in_postgres() {
     let server = PostgresServer::start().unwrap();
     let url = server.create_database("lists").unwrap();

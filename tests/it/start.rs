@@ -117,6 +117,7 @@ fn dev_mode_never_listens_beyond_loopback() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn container_mode_listens_on_all_interfaces_and_prints_links_for_the_host() {
     let dir = tempfile::tempdir().unwrap();
     let mut outside = Command::new(GATEWAYD);

@@ -86,6 +86,7 @@ async fn send_until_failure(client: GatewayClient) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_stopping_under_load_responds_on_every_accepted_connection() {
     const CALLERS: usize = 32;
     // The default notice. Without one, a caller that pauses for 50 ms reuses a connection that the node is closing.

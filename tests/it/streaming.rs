@@ -123,6 +123,7 @@ async fn a_client_disconnect_closes_the_upstream() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_client_that_does_not_read_applies_backpressure_to_the_upstream() {
     // The response is about 60 MB, far more than the socket buffers can hold.
     let app = start(Reply::tokens(400_000)).await;
@@ -140,6 +141,7 @@ async fn a_client_that_does_not_read_applies_backpressure_to_the_upstream() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_long_stream_needs_no_more_memory_than_a_short_one() {
     let app = start(Script::default()).await;
     for (client, upstream) in PAIRS {

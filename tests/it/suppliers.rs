@@ -9,6 +9,7 @@ use std::time::Duration;
 use support::{MarketplaceProcess, RecordingProxy, Reply};
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_supplier_is_tested_against_its_declared_reference() {
     let market = start_market().await;
     let standard = Seller::start_with_reference(&market, "standard", 4.0, 8, "").await;
@@ -88,6 +89,7 @@ async fn a_response_interrupted_by_the_client_is_paid_for_as_far_as_it_was_read(
 
 /// P3-RATE-001 rejects requests for models that only suppliers serve. A model's own targets keep serving.
 #[tokio::test]
+#[ignore = "long"]
 async fn other_targets_serve_a_model_once_the_daily_supplier_limit_is_reached() {
     let market = start_market().await;
     let [_, key] = market.create_account("buyer", 1_000.0).await.unwrap();

@@ -22,6 +22,7 @@ async fn p3_priv_001_no_telemetry_is_sent_by_default_or_without_consent() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_opted_in_cluster_sends_one_report_that_matches_the_preview() {
     let hook = WebhookReceiver::start(&[200]).await.unwrap();
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("telemetry.enabled", true);

@@ -113,6 +113,7 @@ async fn message_content_is_traced_when_enabled() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_unavailable_collector_delays_no_request() {
     let app = app().pool("m", |pool| pool).set("traces.endpoint", "http://127.0.0.1:9").start().await.unwrap();
     for _ in 0..20 {

@@ -34,6 +34,7 @@ async fn hang_requests_at(app: &TestApp, silent: &Upstream) -> Vec<Pending> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_unresponsive_target_is_reported_and_probed_serially_until_it_responds() {
     let (a, b) = start_two_upstreams(Reply::tokens(1), Reply::tokens(1)).await;
     let app = app_with_targets(vec![target("a", &a, 1), target("b", &b, 1)], 2_000).start().await.unwrap();

@@ -41,6 +41,7 @@ async fn a_low_stream_limit_gets_more_connections() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_dead_connection_is_detected_and_counts_once_while_a_silent_provider_is_waited_for() {
     let dead = async {
         let provider = FarProvider::start(Http2, Distance::ms(30), "").await;
@@ -68,6 +69,7 @@ async fn a_dead_connection_is_detected_and_counts_once_while_a_silent_provider_i
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn paused_clients_stall_neither_each_other_nor_other_requests() {
     // The scripted provider has no speech route.
     let rewrite = "rewrite ^/v1/audio/speech$ /v1/chat/completions;";

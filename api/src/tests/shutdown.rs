@@ -48,6 +48,7 @@ async fn finish_stream_during_shutdown(drain_notice_ms: u64) -> (Gateway, TcpStr
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_connection_serves_one_more_request_after_its_stream() {
     for version in ["HTTP/1.1", "HTTP/1.0"] {
         let (gateway, mut socket) = finish_stream_during_shutdown(1_000).await;

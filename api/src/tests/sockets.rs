@@ -41,6 +41,7 @@ async fn garbage_is_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_stalled_body_times_out() {
     let gateway = Gateway::start().await;
     let slow = head(&gateway, "content-length: 1000\r\n") + "{";

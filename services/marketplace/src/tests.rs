@@ -548,6 +548,7 @@ async fn an_open_company_marketplace_gives_any_client_an_account() {
 
 /// Starts the service before its database, as can happen when machines boot at the same time.
 #[tokio::test]
+#[ignore = "long"]
 async fn tables_are_created_when_the_database_starts_late() {
     let mut server = PostgresServer::start().unwrap();
     let url = server.create_database("late").unwrap();

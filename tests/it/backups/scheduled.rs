@@ -140,6 +140,7 @@ fn newest(status: &Value) -> (String, u64) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn one_node_creates_each_backup_across_leader_changes_and_all_nodes_report_it() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("backups");

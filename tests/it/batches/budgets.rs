@@ -63,6 +63,7 @@ async fn a_batch_estimated_over_budget_is_rejected_with_its_cost_and_one_that_fi
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_batch_estimated_over_budget_waits_for_a_reset_within_its_completion_window() {
     let wall = WallClock::new().unwrap();
     let until_reset = until_next_month_ends();

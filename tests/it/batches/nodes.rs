@@ -108,6 +108,7 @@ async fn recorded_calls(client: &GatewayClient, key: &str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills() {
     let whole: Option<usize> = std::env::var("BATCH_LINES").ok().map(|lines| lines.parse().unwrap());
     let count = whole.unwrap_or(800);
@@ -194,6 +195,7 @@ async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_permanently_dead_node_loses_no_file_and_its_requests_are_retried_once() {
     let cluster =
         ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("batches.max_concurrent_without_limits", 2);
@@ -277,6 +279,7 @@ async fn a_line_only_queued_on_a_dead_node_keeps_both_attempts() {
 
 /// Marking a line as sent takes three round trips, which is longer than its admission is valid.
 #[tokio::test]
+#[ignore = "long"]
 async fn with_a_distant_database_only_the_running_line_is_marked_as_sent() {
     let server = PostgresServer::start().unwrap();
     let link = Link::start(server.address()).await.unwrap();

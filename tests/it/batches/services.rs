@@ -49,6 +49,7 @@ pub(super) async fn batches_at(provider: &TestApp) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn lines_use_the_batch_service_at_half_price_in_both_dialects_unless_time_is_short() {
     for dialect in ["openai", "anthropic"] {
         let provider = start_provider(Script::from(provider_reply()).on_body("l110", Reply::status(400))).await;
@@ -88,6 +89,7 @@ async fn lines_use_the_batch_service_at_half_price_in_both_dialects_unless_time_
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_provider_result_that_does_not_fit_in_memory_is_still_charged() {
     // These results exceed half of the gateway's memory budget only together.
     let large = (100..112).fold(Script::from(provider_reply()), |script, line| {
@@ -104,6 +106,7 @@ async fn a_provider_result_that_does_not_fit_in_memory_is_still_charged() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn submitted_lines_reserve_budget_not_capacity_and_are_billed_once_despite_a_crash() {
     let provider = start_provider(Script::from(provider_reply().held()).on_body("person", provider_reply())).await;
     let mut app = start_in_front_of(&provider, "openai").await;
@@ -129,6 +132,7 @@ async fn submitted_lines_reserve_budget_not_capacity_and_are_billed_once_despite
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn provider_results_of_a_cancelled_batch_are_charged_and_returned() {
     let provider = start_provider(provider_reply().held()).await;
     let app = start_in_front_of(&provider, "openai").await;

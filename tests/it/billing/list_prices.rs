@@ -55,6 +55,7 @@ async fn findings(app: &TestApp) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted() {
     let choice = json!({"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": "ok"}});
     let body = json!({"choices": [choice], "usage": {"prompt_tokens": 8_000, "completion_tokens": 1_000}});

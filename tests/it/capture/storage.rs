@@ -71,6 +71,7 @@ async fn a_missing_or_stalled_bucket_delays_no_request_and_every_loss_is_counted
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_oldest_content_is_deleted_at_the_size_cap_and_the_rest_when_it_expires() {
     let clock = WallClock::new().unwrap();
     let app = capture_app().clock(&clock).set("capture.max_total_mb", 1).set("capture.retention_hours", 1);
@@ -132,6 +133,7 @@ async fn forgotten_and_expired_content_is_deleted_from_the_bucket_with_postgres(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn any_node_reads_any_content_and_an_erasure_reaches_a_node_that_was_down() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("seal.key", SEAL_KEY);
     let mut cluster = cluster.start().await.unwrap();
@@ -163,6 +165,7 @@ async fn any_node_reads_any_content_and_an_erasure_reaches_a_node_that_was_down(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_leader_deletes_the_objects_of_a_node_that_stays_down() {
     let clock = WallClock::new().unwrap();
     let bucket = Bucket::start(Health::Working).await;

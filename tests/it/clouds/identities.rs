@@ -42,6 +42,7 @@ fn stored_key(clouds: &Clouds) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn google_credentials_are_resolved_in_sdk_order() {
     let clouds = Clouds::start().await;
     let account = json!({
@@ -78,6 +79,7 @@ async fn google_credentials_are_resolved_in_sdk_order() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn azure_credentials_are_resolved_in_sdk_order() {
     let clouds = Clouds::start().await;
     let tenant = ("AZURE_TENANT_ID", "tenant");
@@ -99,6 +101,7 @@ async fn azure_credentials_are_resolved_in_sdk_order() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn aws_credentials_are_resolved_in_sdk_order() {
     let clouds = Clouds::start().await;
     let token = clouds.file("pod", "secret-of-pod");
@@ -145,6 +148,7 @@ async fn requests_and_models_share_one_token_and_one_renewal_when_it_is_rejected
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_failed_renewal_is_reported_while_the_old_token_works_and_then_recovers() {
     let clouds = Clouds::start().await;
     clouds.state().token_lifetime_s = 12;

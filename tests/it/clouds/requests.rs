@@ -120,6 +120,7 @@ async fn a_feature_a_cloud_lacks_is_routed_to_another_target_or_rejected_by_name
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn cloud_errors_reach_clients_in_the_vendor_format() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ALL, &REGION).await;
@@ -174,6 +175,7 @@ async fn a_binary_stream_that_fails_or_breaks_after_text_ends_with_an_error() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_console_adds_a_cloud_model_without_a_url_or_key() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ONE_OF_EACH, &[]).await;

@@ -40,6 +40,7 @@ async fn usable_concurrency(cluster: &Cluster, rounds: u32) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn distant_nodes_serve_a_saturated_model_within_its_limit() {
     let has_aims = crate::rig::has_speed_aims();
     let round_trips_ms: &[u64] = if has_aims { &[0, 30, 80, 150] } else { &[30] };

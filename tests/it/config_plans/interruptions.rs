@@ -59,6 +59,7 @@ async fn an_apply_completes_if_the_cli_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn another_node_undoes_the_apply_of_a_killed_node() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     let survivor = cluster.clients[1].clone();
@@ -80,6 +81,7 @@ async fn another_node_undoes_the_apply_of_a_killed_node() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_restarted_node_completes_the_deletions_that_it_had_started() {
     let postgres = PostgresServer::start().unwrap();
     let database = postgres.create_database("gateway").unwrap();

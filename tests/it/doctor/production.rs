@@ -94,6 +94,7 @@ async fn nodes_without_tls_fail_the_tls_check() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cluster_passes_only_if_every_node_reports_that_it_is_ready() {
     let postgres = PostgresServer::start().unwrap();
     let hook = WebhookReceiver::start(&[]).await.unwrap();
@@ -142,6 +143,7 @@ async fn a_cluster_passes_only_if_every_node_reports_that_it_is_ready() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_with_a_slow_passphrase_command_is_checked() {
     let backups = tempfile::tempdir().unwrap();
     let script = backups.path().join("passphrase.sh");

@@ -84,6 +84,7 @@ async fn run_guide(guide: &str, setup: &str, addresses: &[(String, String)]) -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_commands_in_the_guides_succeed() {
     let mut problems = Vec::new();
     for guide in GUIDES {
@@ -93,6 +94,7 @@ async fn the_commands_in_the_guides_succeed() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_commands_in_the_mcp_guides_succeed() {
     let server = McpServer::start(Generation::Both).await;
     let tools = ["search", "search_code", "deep_research", "get_issue", "list_issues"];

@@ -171,6 +171,7 @@ async fn a_conversation_is_encrypted_belongs_to_its_end_user_and_is_erased_with_
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn concurrent_changes_on_different_nodes_are_all_applied() {
     let postgres = PostgresServer::start().unwrap();
     postgres.create_database("gateway").unwrap();

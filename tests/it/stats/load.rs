@@ -100,6 +100,7 @@ fn compare(figures: &Value, samples: &[&Sample]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn one_command_matches_the_load_generator_while_a_provider_fails_and_is_slow() {
     let slow_s: u64 = std::env::var("STATS_SLOW_SECONDS").map_or(1, |seconds| seconds.parse().unwrap());
     let usual_s = slow_s.div_ceil(5);

@@ -27,6 +27,7 @@ struct FaultOutcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn each_fault_is_diagnosed_correctly_and_fixed_by_the_suggested_remedy() {
     let is_whole = std::env::var_os("WEEK").is_some();
     let only = std::env::var("ONLY").unwrap_or_default();

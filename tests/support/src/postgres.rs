@@ -29,10 +29,29 @@ impl PostgresServer {
     /// Returns an error if PostgreSQL is not installed or does not start.
     pub fn start() -> anyhow::Result<Self> {
         let mut server = Self::empty()?;
-        let data = server.data_dir();
-        server.run(server.command("initdb").args(["-A", "trust", "-U", OWNER, "--no-sync", "-D"]).arg(&data))?;
+        server.initialize()?;
         server.launch()?;
         Ok(server)
+    }
+
+    /// Creates the data directory. `initdb` takes ten times as long as a copy, so its result is kept as a template next
+    /// to the test program.
+    fn initialize(&self) -> anyhow::Result<()> {
+        let built_at = self.bin.join("initdb").metadata()?.mtime();
+        let name = format!("postgres-{built_at}-{}", rustix::process::geteuid().as_raw());
+        let template = std::env::current_exe()?.with_file_name(name);
+        let copy = |from: &Path, to: &Path| self.run(Command::new("cp").arg("-a").arg(from).arg(to)).map(drop);
+        if template.exists() {
+            return copy(&template, &self.data_dir());
+        }
+        let options = ["-A", "trust", "-U", OWNER, "--no-sync", "-D"];
+        self.run(self.command("initdb").args(options).arg(self.data_dir()))?;
+        let staging = tempfile::tempdir_in(template.parent().context("the test program has no folder")?)?;
+        let complete = staging.path().join("data");
+        copy(&self.data_dir(), &complete)?;
+        // The rename fails if another test has created the template in the meantime.
+        let _ = std::fs::rename(complete, template);
+        Ok(())
     }
 
     /// Starts a standby that replicates this server and is read-only until it is promoted.

@@ -313,6 +313,7 @@ fn barely_enough_permits_give_a_wait_range_even_without_estimated_responses() {
 }
 
 #[test]
+#[ignore = "long"]
 fn steps_add_no_delay_when_arrivals_exceed_one_entry() {
     // An hourly quota makes the ledger decide on each request.
     let quotas = Quotas::default().with(QuotaWindow::Hour.tokens(), Some(QuotaLimit::hard(1 << 40)));

@@ -164,6 +164,7 @@ fn first_requests(groups: usize, commit_us: u64, per_sec: u64) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_leader_decides_200_requests_per_commit_and_groups_add_throughput() {
     println!("commit ms  groups  asked a second  decided a second  median wait ms");
     for (commit_ms, groups, percent) in [(2, 1, 50), (2, 1, 120), (5, 1, 50), (5, 1, 120), (5, 2, 120), (5, 4, 120)] {

@@ -459,6 +459,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "long"]
     async fn responses_stay_within_capacity_and_no_key_takes_all_on_both_databases() {
         let dir = tempfile::tempdir().unwrap();
         let server = support::PostgresServer::start().unwrap();

@@ -80,6 +80,7 @@ fn most_tokens(all: &[Figures]) -> f64 {
 }
 
 #[test]
+#[ignore = "long"]
 fn replica_balance_and_cache_hits_are_within_a_tenth_of_ideal() {
     // With few users, it takes longer to run enough conversations for the load to even out.
     let few = setups(FEW_SLOTS, 16).map(|setup| Setup { lasts_us: 900 * SECOND_US, ..setup });
@@ -90,6 +91,7 @@ fn replica_balance_and_cache_hits_are_within_a_tenth_of_ideal() {
 }
 
 #[test]
+#[ignore = "long"]
 fn at_full_load_urgent_requests_are_next_and_no_tokens_are_lost() {
     for setup in setups(FEW_SLOTS, 320) {
         let (ours, others) = side_by_side("320 users, 32 slots", setup, &OTHERS);
@@ -113,6 +115,7 @@ fn unreported_engine_slots_are_learned_from_the_queue() {
 }
 
 #[test]
+#[ignore = "long"]
 fn low_memory_loses_no_tokens_and_still_finds_cached_prefixes() {
     for setup in [160, 190, 320].into_iter().flat_map(|users| setups(LITTLE_MEMORY, users)) {
         let (ours, others) = side_by_side(&format!("{} users, little memory", setup.users), setup, &OTHERS);
@@ -134,6 +137,7 @@ fn a_kill_at_90_percent_memory_preempts_at_most_one_request_in_a_thousand() {
 }
 
 #[test]
+#[ignore = "long"]
 fn long_reasoning_responses_are_rarely_preempted() {
     for setup in setups(Size { kv_tokens: 400_000, ..LITTLE_MEMORY }, 320) {
         // Responses are so few and so varied that it takes an hour for the random variation in throughput to fall below
@@ -160,6 +164,7 @@ fn no_engine_exceeds_its_slots_despite_lost_or_duplicated_messages() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_idle_teams_share_is_lent_and_reclaimed_when_it_becomes_active() {
     for setup in setups(FEW_SLOTS, 320) {
         let setup = Setup { lasts_us: 120 * SECOND_US, ..setup };

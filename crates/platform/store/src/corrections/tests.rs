@@ -107,6 +107,7 @@ async fn correct(identity: &Identity, calendar: &Calendar, model: &str, each: u6
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_backdated_price_corrects_records_and_totals_except_in_closed_months() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();

@@ -28,6 +28,7 @@ async fn hold(connection: &mut PgConnection) -> Transaction<'_, Postgres> {
 
 /// A migration must outlive the startup deadline. An abandoned run would leave its lock behind and block every node.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_slow_migration_outlives_the_startup_that_launched_it() {
     let server = PostgresServer::start().unwrap();
     let (url, mut connection) = held_up(&server).await;

@@ -46,6 +46,7 @@ async fn rejected(database: &Database) -> u64 {
 
 /// Moves from SQLite to PostgreSQL and back, with changes during each move.
 #[tokio::test]
+#[ignore = "long"]
 async fn all_rows_and_later_changes_move_between_both_database_types() {
     let server = PostgresServer::start().unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -155,6 +156,7 @@ async fn begin_tagging(database: &Database, team: [u8; 16]) -> DbTransaction {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_change_that_commits_after_later_changes_is_copied() {
     let server = PostgresServer::start().unwrap();
     let dir = tempfile::tempdir().unwrap();

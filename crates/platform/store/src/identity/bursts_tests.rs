@@ -39,6 +39,7 @@ async fn all_at_once(identity: &Identity) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn concurrent_key_lookups_are_batched() {
     let postgres = PostgresServer::start().unwrap();
     let redis = RedisServer::start().unwrap();

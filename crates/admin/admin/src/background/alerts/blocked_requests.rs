@@ -74,6 +74,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "long"]
     async fn each_rule_and_team_alerts_once_per_hour_on_both_databases() {
         let dir = tempfile::tempdir().unwrap();
         let server = support::PostgresServer::start().unwrap();

@@ -296,6 +296,7 @@ async fn decisions_survive_a_restart_and_an_idle_slot_is_one_page() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_latest_decisions_are_retained_within_age_and_size_limits() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();

@@ -243,6 +243,7 @@ async fn count(database: &Database, text: &'static str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_query_matches_the_requests_at_every_stage_of_compaction() {
     on_both_databases(async |database| {
         let mut random = Random(81);
@@ -278,6 +279,7 @@ async fn every_query_matches_the_requests_at_every_stage_of_compaction() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn old_statistics_become_coarser_and_stay_within_their_size_limit() {
     on_both_databases(async |database| {
         let all = requests(&mut Random(5));
@@ -309,6 +311,7 @@ async fn old_statistics_become_coarser_and_stay_within_their_size_limit() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_retried_shipment_and_a_recovered_attempt_count_once() {
     on_both_databases(async |database| {
         let dir = tempfile::tempdir().unwrap();
@@ -345,6 +348,7 @@ async fn a_retried_shipment_and_a_recovered_attempt_count_once() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_erased_tag_cannot_be_found() {
     on_both_databases(async |database| {
         let (intent, settled) = request(0, START * MINUTE_US, 1, &mut Random(1));
@@ -416,6 +420,7 @@ fn arbitrary_model_names_do_not_grow_a_page_without_limit() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_page_with_many_end_users_stays_readable() {
     let caller = |user| CallerIds { key: Some(id(1)), user: Some(id(user)), team: Some(id(2)) };
     let sources = (0..300_000).map(|user| page::Source { caller: caller(user), tag: 0 });

@@ -27,6 +27,7 @@ fn media_calls(first: u8) -> Vec<(Intent, SettledAttempt)> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn records_from_before_and_after_the_upgrade_have_their_outcomes_and_quantities() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();

@@ -183,6 +183,7 @@ pub(super) fn bound(calendar: &Calendar, random: &mut Random) -> Bound {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_report_of_any_period_is_the_sum_of_its_rows() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
@@ -234,6 +235,7 @@ async fn a_report_of_any_period_is_the_sum_of_its_rows() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_report_of_years_is_the_sum_of_its_rows() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
@@ -261,6 +263,7 @@ async fn a_report_of_years_is_the_sum_of_its_rows() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn days_and_months_follow_a_zone_with_daylight_saving_time() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
@@ -285,6 +288,7 @@ async fn days_and_months_follow_a_zone_with_daylight_saving_time() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn totals_include_rows_that_predate_them_and_rows_from_older_builds() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
@@ -316,6 +320,7 @@ async fn totals_include_rows_that_predate_them_and_rows_from_older_builds() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_untagged_request_uses_its_keys_tag() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
@@ -385,6 +390,7 @@ async fn rows_with_precomputed_totals_also_count_once() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn totals_outlive_their_rows_until_their_own_retention_ends() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
@@ -421,6 +427,7 @@ async fn totals_outlive_their_rows_until_their_own_retention_ends() {
 
 /// The nodes would deadlock if they locked the totals in the order of their attempts.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn nodes_writing_the_same_totals_concurrently_do_not_deadlock() {
     let server = PostgresServer::start().unwrap();
     let url = server.create_database("many").unwrap();

@@ -37,6 +37,7 @@ async fn expected(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_trend_matches_the_report_in_any_time_zone() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();

@@ -64,6 +64,7 @@ async fn a_month_of_rows_is_reported_from_its_totals_in_sqlite() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_month_of_rows_is_reported_from_its_totals_in_postgres() {
     let server = PostgresServer::start().unwrap();
     month("postgres", &server.create_database("month").unwrap()).await;

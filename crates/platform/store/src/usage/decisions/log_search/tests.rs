@@ -172,6 +172,7 @@ fn cases() -> Vec<(LogFilter, Check)> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_filter_returns_exactly_its_entries_across_pages() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
@@ -203,6 +204,7 @@ async fn every_filter_returns_exactly_its_entries_across_pages() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_absent_value_decodes_no_page_and_retention_removes_the_index() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
@@ -268,6 +270,7 @@ async fn an_absent_value_decodes_no_page_and_retention_removes_the_index() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn replacing_a_tag_removes_it_from_the_pages_and_changes_nothing_else() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
@@ -307,6 +310,7 @@ async fn replacing_a_tag_removes_it_from_the_pages_and_changes_nothing_else() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn following_returns_each_entry_once_despite_late_nodes_merges_and_backlogs() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();

@@ -161,6 +161,7 @@ async fn measure(database: &Database, total: u64, minutes: u64) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn typical_queries_over_many_requests_are_fast() {
     let total = setting("STATS_REQUESTS").unwrap_or(100);
     let minutes = setting("STATS_DAYS").unwrap_or(30) * DAY;
