@@ -15,7 +15,7 @@ use ledger::model::{
 };
 use raft::group::{Group, Peer, Settings};
 use raft::{Replica, incarnation};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -63,8 +63,7 @@ fn main() {
 
 /// Starts a three-node cluster and returns each node's `Admission`.
 async fn cluster(dir: &Path) -> Vec<Admission> {
-    let held: [TcpListener; NODES] = std::array::from_fn(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses = held.map(|listener| listener.local_addr().unwrap());
+    let addresses = support::free_addresses(NODES).unwrap().try_into().unwrap();
     let starting = (1..=NODES as u64).map(|id| tokio::spawn(node(dir.join(id.to_string()), id, addresses)));
     let mut nodes = Vec::new();
     for node in starting.collect::<Vec<_>>() {

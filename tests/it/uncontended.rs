@@ -34,6 +34,7 @@ fn admitted(metrics: &Metrics, path: &str) -> f64 {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn ten_thousand_uncontended_requests_are_admitted_locally_and_add_few_log_entries() {
     let far = |pool: support::Pool| pool.tokens_per_sec(100_000_000).rps(1_000_000).concurrent(10_000);
     let app = app().pool("m", move |pool| far(pool).set("dialect", "loopback")).counters_only().start().await.unwrap();

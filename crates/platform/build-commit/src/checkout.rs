@@ -16,7 +16,7 @@ impl Checkout {
     /// Reads the checkout of the package in `package_dir`. Only a repository at the workspace root counts, so sources
     /// that were unpacked or vendored inside another repository have no commit.
     pub(crate) fn containing(package_dir: &Path) -> Self {
-        let root = package_dir.parent().filter(|root| root.join("crates/platform/build-commit").is_dir());
+        let root = package_dir.ancestors().find(|root| root.join("crates/platform/build-commit").is_dir());
         let mut checkout = Self::default();
         checkout.commit = root.and_then(|root| checkout.resolve_head(root)).filter(|commit| is_commit(commit));
         checkout
@@ -80,7 +80,7 @@ mod tests {
     }
 
     fn checkout(root: &Path) -> Checkout {
-        Checkout::containing(&root.join("node"))
+        Checkout::containing(&root.join("crates/admin/cli"))
     }
 
     /// Runs a Git command, and asserts that the commit is correct afterwards and that a watched file has changed.

@@ -481,15 +481,12 @@ mod tests {
     use ledger::time::BootTime;
     use raft::group::{Peer, Settings};
     use raft::{Group, Replica};
-    use std::net::TcpListener;
 
     const SOON: Duration = Duration::from_secs(20);
 
     /// Starts three nodes with real logs and connections. Requests arrive at the first node.
     async fn three_nodes(dir: &std::path::Path) -> (Arc<SharedAdmission>, Vec<Leader>) {
-        let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let addresses: Vec<_> = listeners.iter().map(|listener| listener.local_addr().unwrap()).collect();
-        drop(listeners);
+        let addresses = support::free_addresses(3).unwrap();
         let order = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
         let shared = SharedAdmission::new(10, Duration::from_secs(60), order.clone(), Calendar::utc());
         let mut nodes = Vec::new();
