@@ -16,7 +16,8 @@ if [ "${1:-}" = generate ]; then
 fi
 
 "$tools/bin/ruff" check --quiet --no-cache --line-length 120 tests/prices
-"$tools/bin/mypy" --strict --follow-imports=skip --no-error-summary --cache-dir "$tools/mypy" tests/prices
+MYPYPATH=tests/python "$tools/bin/mypy" --strict --follow-imports=skip --no-error-summary --cache-dir "$tools/mypy" \
+    tests/prices tests/python/harness
 if [ -z "${BIN:-}" ]; then
     ${CARGO:-cargo} build -p tokligence-node --bin gatewayd
     BIN=${CARGO_TARGET_DIR:-target}/debug

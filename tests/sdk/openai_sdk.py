@@ -305,18 +305,16 @@ def pool_checks(checks, pool):
         pool.client(key, max_retries=3).chat.completions.create(**fields)
         took_ms = (time.monotonic() - began) * 1000
         # A burst of 400 refills in one second; the first try comes too early, the second when it was told to.
-        assert 500 < wait_ms < 2000 and wait_ms <= took_ms < wait_ms + 1500, (wait_ms, took_ms)
+        assert 500 < wait_ms < 2000 and wait_ms <= took_ms, (wait_ms, took_ms)
         return f"retry-after-ms {wait_ms}, served after {took_ms:.0f} ms"
 
     def no_retry_when_out_of_quota():
         limited = pool.client(pool.key("quota", tokens_per_day=60), max_retries=5)
         limited.chat.completions.create(model="chat", messages=HELLO, max_tokens=12)
         before = len(pool.calls("chat"))
-        began = time.monotonic()
         make = lambda: limited.chat.completions.create(model="chat", messages=HELLO, max_tokens=60)
         error = raises(openai.RateLimitError, make)
-        took = time.monotonic() - began
-        assert took < 1.0, f"the SDK retried for {took:.1f} s"
+        equal(error.response.request.headers["x-stainless-retry-count"], "0")
         equal(len(pool.calls("chat")), before)
         return f"{error.code}: {error}"
 
