@@ -8,9 +8,9 @@ use axum::extract::{Request, State};
 use bytes::Bytes;
 use dialects::{Family, Route};
 use engine::app::App;
-use engine::batch_line::BatchLine;
 use engine::error::Error;
-use engine::request_context::RequestContext;
+use engine::request::batch_line::BatchLine;
+use engine::request::context::RequestContext;
 use engine::routing::ResolvedModel;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response};
@@ -79,7 +79,7 @@ pub fn serve_line<'a>(
 /// Converts a request's outcome into the HTTP response. An error is also recorded as a rejected request.
 pub fn finish_response(app: &App, context: &RequestContext, outcome: Result<Response<Body>, Error>) -> Response<Body> {
     if let Err(error) = &outcome {
-        engine::unsent_requests::count(app, context, error);
+        engine::app::unsent_requests::count(app, context, error);
     }
     response_headers::finish(app, context, outcome)
 }

@@ -3,16 +3,17 @@
 //!
 //! The count is the one that the gateway uses to reserve capacity. Counting itself reserves no capacity.
 
+use crate::cost::prompt_tokens;
 use crate::prompt_files::{FileOwner, inline_files};
-use crate::{credential, pipeline, prompt_tokens, responses};
+use crate::{credential, pipeline, responses};
 use axum::body::Body;
 use dialects::Route;
 use dialects::json_limits::Input;
 use engine::app::App;
-use engine::blocking_work::scan_off_reactor;
-use engine::body;
 use engine::error::Error;
-use engine::request_context::RequestContext;
+use engine::request::body;
+use engine::request::context::RequestContext;
+use engine::resources::blocking_work::scan_off_reactor;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Request, Response};
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 use crate::azure;
 use engine::admission::Rejection;
 use engine::error::Error;
-use engine::payer_header::payer_name;
+use engine::request::payer_header::payer_name;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, Uri};
 use std::net::IpAddr;

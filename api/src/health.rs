@@ -3,9 +3,9 @@
 
 use crate::response_headers::json_response;
 use axum::body::Body;
+use engine::admission::limit_status::{Health, mode_name};
 use engine::app::App;
-use engine::limit_status::{Health, mode_name};
-use engine::metrics::{ScrapeAccess, findings, replicas, targets};
+use engine::observability::metrics::{ScrapeAccess, findings, replicas, targets};
 use gateway_config::KeyMode;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use http::{Response, StatusCode};

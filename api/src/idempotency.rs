@@ -13,12 +13,13 @@ use axum::body::Body;
 use bytes::Bytes;
 use dialects::Route;
 use engine::app::App;
-use engine::blocking_work::off_reactor;
-use engine::body;
-use engine::envelope;
-use engine::error::Error;
-use engine::request_context::RequestContext;
-use engine::response_store::{ClaimResult, KeyedRequest, ResponseClaim, ResponseStoreHandle, SavedResponse, TeeBody};
+use engine::error::{Error, envelope};
+use engine::request::body;
+use engine::request::context::RequestContext;
+use engine::resources::blocking_work::off_reactor;
+use engine::storage::response_store::{
+    ClaimResult, KeyedRequest, ResponseClaim, ResponseStoreHandle, SavedResponse, TeeBody,
+};
 use http::header::HeaderValue;
 use http::{Request, Response};
 use http_body_util::BodyExt;
@@ -75,7 +76,7 @@ pub(crate) async fn serve_idempotent(
     {
         KeyClaim::Replay(stored) => {
             let response = stored.into_response();
-            engine::request_end::record_replay(app, context, response.status().as_u16());
+            engine::app::request_end::record_replay(app, context, response.status().as_u16());
             return Ok(response);
         }
         KeyClaim::Acquired(claim) => claim,

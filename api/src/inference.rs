@@ -10,13 +10,12 @@ use axum::extract::Request;
 use dialects::responses::compaction::COMPACT_PATH;
 use dialects::{Family, Route, Wire};
 use engine::app::App;
-use engine::envelope;
-use engine::error::Error;
+use engine::error::{Error, envelope};
 use engine::marketplace;
-use engine::metrics::RequestOutcome;
-use engine::request_context::{Arrival, RequestContext};
-use engine::request_log::LogFields;
-use engine::traces::TracedFuture;
+use engine::observability::metrics::RequestOutcome;
+use engine::observability::request_log::LogFields;
+use engine::observability::traces::TracedFuture;
+use engine::request::context::{Arrival, RequestContext};
 use futures_util::future::BoxFuture;
 use http::{HeaderName, Response};
 use std::sync::Arc;
@@ -86,7 +85,7 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
         && !context.was_sent
     {
         app.metrics.record_outcome(RequestOutcome::Rejected);
-        engine::unsent_requests::count(app, context, error);
+        engine::app::unsent_requests::count(app, context, error);
     }
     response_headers::finish(app, context, outcome)
 }

@@ -2,13 +2,11 @@
 
 mod azure;
 pub mod batches;
-mod billing;
 mod boxed_future;
 mod buyer_requests;
 mod conversations;
 mod cors;
-mod cost_estimate;
-mod cost_markers;
+mod cost;
 mod count_tokens;
 mod credential;
 mod health;
@@ -20,11 +18,7 @@ mod models;
 mod origin;
 mod pipeline;
 mod prompt_files;
-mod prompt_tokens;
-mod quota_shortfall;
-mod rate_limit_tokens;
 mod realtime_route;
-mod referenced_files;
 mod relay;
 mod request_encoding;
 mod request_rules;
@@ -36,10 +30,8 @@ mod server;
 mod settlement;
 mod sockets;
 mod stream_keepalive;
-mod target_prices;
 #[cfg(test)]
 mod tests;
-mod tool_costs;
 mod unsupported_routes;
 
 pub use routes::router;

@@ -7,7 +7,7 @@ use axum::body::Body;
 use dialects::Family;
 use engine::app::App;
 use engine::error::Error;
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
 use engine::routing::Pool;
 use http::{HeaderMap, Response, StatusCode, Uri};
 use ledger::model::{BucketLimit, PoolLimits};

@@ -1,7 +1,7 @@
 //! The origin of a request, and the ways in which the pipeline treats each origin differently.
 
 use crate::realtime_route::RealtimeRoute;
-use engine::batch_line::BatchLine;
+use engine::request::batch_line::BatchLine;
 use engine::routing::Target;
 use std::sync::Arc;
 

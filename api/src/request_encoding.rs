@@ -4,7 +4,7 @@
 //! targets need. A small request is encoded after admission, so that only one form is in memory while it waits. If its
 //! permit expires during encoding, the small request is then encoded before admission too.
 
-use crate::cost_estimate::CostEstimate;
+use crate::cost::estimate::CostEstimate;
 use crate::responses::StoredConversation;
 use bytes::Bytes;
 use dialects::chat::RequestChanges;
@@ -16,11 +16,11 @@ use dialects::models::Profile;
 use dialects::provider_tools::ToolCap;
 use dialects::request_outline::RequestOutline;
 use dialects::{UpstreamBody, Wire, embed, responses::reply};
-use engine::attempts::Attempts;
-use engine::blocking_work::scan_off_reactor;
-use engine::body::ParsingCost;
 use engine::error::Error;
+use engine::request::body::ParsingCost;
+use engine::resources::blocking_work::scan_off_reactor;
 use engine::routing::Target;
+use engine::upstream::attempts::Attempts;
 use http::HeaderMap;
 use std::sync::Arc;
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use dialects::request_outline::RequestOutline;
 use engine::app::App;
 use engine::error::Error;
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
 use std::sync::Arc;
 
 /// Runs the checks on a request's content that precede admission: tag validation and tool call loop detection.

@@ -4,11 +4,10 @@ use crate::marketplace_body::ReportedBody;
 use axum::body::Body;
 use dialects::Family;
 use engine::app::App;
-use engine::envelope;
-use engine::error::Error;
+use engine::error::{Error, envelope};
 use engine::marketplace::Deal;
-use engine::request_context::RequestContext;
-use engine::traces::{AttributeValue, RequestTrace};
+use engine::observability::traces::{AttributeValue, RequestTrace};
+use engine::request::context::RequestContext;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Response, StatusCode};
 use serde::Serialize;
@@ -26,7 +25,7 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
         let subject = context.error_subject(&app.admission, &error);
         if !context.is_probe {
             app.rejected_requests.record(context, &error, &subject);
-            engine::request_end::record_error(app, context, &error);
+            engine::app::request_end::record_error(app, context, &error);
         }
         let spent =
             context.is_codex.then(|| envelope::codex_quota_response(&error, &subject, context.arrival.id)).flatten();

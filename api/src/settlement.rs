@@ -10,22 +10,23 @@ mod span;
 
 pub(crate) use attempt_log::AttemptLog;
 
-use crate::tool_costs::ToolCosts;
+use crate::cost::tool_costs::ToolCosts;
+use crate::cost::usage_learner::UsageLearner;
 use attempt_log::EndedCall;
 use dialects::chat::{ResponseSummary, Usage, UsageBasis};
 use dialects::endpoints::{EndpointKind, ReportedUsage, UsageEstimate};
 use engine::admission::AdmissionPermit;
+use engine::admission::running_calls::RunningCalls;
 use engine::app::App;
-use engine::batch_line::BatchLine;
-use engine::circuits::{Circuits, Probe};
 use engine::error::Error;
 use engine::marketplace::{Deal, PREEMPTED_MARKER};
-use engine::metrics::Metrics;
-use engine::routing::{CallEnd, PendingResponse, Pool, Target, TrialPermit};
-use engine::running_calls::RunningCalls;
+use engine::observability::metrics::Metrics;
+use engine::observability::traces::CallTrace;
+use engine::request::batch_line::BatchLine;
+use engine::routing::circuits::{Circuits, Probe};
+use engine::routing::{CallEnd, PendingResponse, Target, TrialPermit};
 use engine::screening::CallFindings;
-use engine::send_gate::{GateStatus, SendGate};
-use engine::traces::CallTrace;
+use engine::upstream::send_gate::{GateStatus, SendGate};
 use gateway_config::prices::{Price, Prices};
 use ledger::model::Spend;
 use memchr::memmem;
@@ -75,25 +76,6 @@ impl InterruptSource {
             Error::ResponseMemory(_) => Self::Memory,
             _ => Self::Gateway,
         }
-    }
-}
-
-/// Updates a pool's typical token usage with the actual usage of a completed call, which improves the estimates for
-/// later requests.
-#[derive(Debug)]
-pub(crate) struct UsageLearner {
-    pub(crate) pool: Arc<Pool>,
-    /// The number of choices (`n`) that the request asked for, used to compute the output per choice. `None` if the
-    /// request had a small output cap, whose short response must not lower the model's typical output.
-    pub(crate) choices: Option<u64>,
-}
-
-impl UsageLearner {
-    fn record(&self, usage: &Usage, used: Spend, prompt_counted: u64) {
-        if let Some(choices) = self.choices {
-            self.pool.typical_output.record(usage.completion / choices.max(1));
-        }
-        self.pool.charged_token_ratio.record(used.tokens - used.output_tokens, prompt_counted);
     }
 }
 

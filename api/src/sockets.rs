@@ -16,11 +16,10 @@ use dialects::Route;
 use dialects::chat::EventAction;
 use dialects::sse::{EventInspector, Scanner};
 use engine::app::App;
-use engine::envelope;
-use engine::error::Error;
+use engine::error::{Error, envelope};
 use engine::marketplace;
-use engine::memory::MeteredConnection;
-use engine::request_context::Arrival;
+use engine::request::context::Arrival;
+use engine::resources::memory::MeteredConnection;
 use futures_util::future::BoxFuture;
 use futures_util::{SinkExt, StreamExt};
 use http::header::{

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use dialects::responses::reply::error_event;
 use dialects::{Family, Wire};
 use engine::app::App;
-use engine::request_context::UpstreamCalledFlag;
+use engine::request::context::UpstreamCalledFlag;
 use futures_util::future::BoxFuture;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};

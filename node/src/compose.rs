@@ -14,10 +14,10 @@ use batches::Batches;
 use config_loader::{Config, database_address, redis_address};
 use console::CookieAuth;
 use engine::admission::{Admission, Options};
-use engine::duplicate_instances::DuplicateInstances;
 use engine::marketplace::Marketplace;
-use engine::metrics::Metrics;
-use engine::webhook::Webhook;
+use engine::observability::duplicate_instances::DuplicateInstances;
+use engine::observability::metrics::Metrics;
+use engine::observability::webhook::Webhook;
 use engine::{App, Arrival, Cores, Parts};
 use gateway_config::{Http, NodeId, Secret, Usage};
 use jobs::Jobs;
@@ -131,7 +131,7 @@ impl Node {
         };
         let app = App::new(&api, parts)?;
         app.start_token_renewals();
-        engine::replica_watch::start(&app, capacity.leader().clone());
+        engine::app::replica_watch::start(&app, capacity.leader().clone());
         tokio::join!(app.cache_settings.reload(), app.capture.start(&identity, journal.clone(), app.low_disk_percent));
         let batches = Batches::new(&api, app.clone(), (*group).clone(), data.path()).map_err(anyhow::Error::msg)?;
         let admin_key = reveal_secret("admin_key", &api.identity.admin_key)?;
@@ -384,7 +384,7 @@ fn create_metrics(
 ) -> anyhow::Result<(Metrics, raft::metrics::DiskHistograms)> {
     let metrics = Metrics::new(api.scheduling.priority_levels)?.with_config(&api.metrics);
     let disk = raft::metrics::DiskHistograms::new(metrics.registry())?;
-    engine::metrics::job_status::register(metrics.registry(), jobs.clone())?;
+    engine::observability::metrics::job_status::register(metrics.registry(), jobs.clone())?;
     Ok((metrics, disk))
 }
 

@@ -168,7 +168,7 @@ async fn a_price_starts_at_local_midnight_and_key_info_includes_corrections_of_c
              latency_us, queue_wait_us, billed, started_at) \
              VALUES ($1, 'ok', 1, $2, 'm', 'm', 'm', 5, 0, 1000000, 0, 1000000, 12500000000, 200, 0, 0, 0, '', $3)",
         );
-        let key_id = store::identity::parse_id(key["id"].as_str().unwrap()).unwrap();
+        let key_id = store::format::parse_id(key["id"].as_str().unwrap()).unwrap();
         database.run(insert.bind(id).bind(key_id).bind(started_at)).await.unwrap();
     }
     database.close().await;

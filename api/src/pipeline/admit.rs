@@ -3,11 +3,11 @@
 use super::decision_record::{PendingAdmission, reached_limit};
 use super::reserve::request_capacity;
 use super::{AdmissionDenial, ParsedRequest, ReadyRequest, RoutedRequest, market, recheck, replicas};
-use crate::quota_shortfall::{self, QuotaRequester};
+use crate::cost::quota_shortfall::{self, QuotaRequester};
 use engine::admission::{AdmissionPath, AdmissionPermit, Rejection};
 use engine::app::App;
 use engine::error::Error;
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
 use engine::routing::rules::Rule;
 use ledger::model::Dimension;
 use std::sync::Arc;

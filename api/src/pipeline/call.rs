@@ -22,17 +22,16 @@ use dialects::conversation::StateRejection;
 use dialects::endpoints;
 use dialects::{SegmentedBytes, UpstreamBody};
 use engine::admission::AdmissionPermit;
-use engine::app::App;
-use engine::attempts::{ChosenTarget, FinalFailure, ResendReason};
-use engine::circuits::Probe;
+use engine::app::{App, request_end};
 use engine::error::{Error, ResponseError};
 use engine::marketplace::Purchase;
-use engine::metrics::RequestOutcome;
-use engine::request_context::RequestContext;
-use engine::request_end;
+use engine::observability::metrics::RequestOutcome;
+use engine::observability::traces::TRACEPARENT;
+use engine::request::context::RequestContext;
 use engine::routing::Target;
-use engine::send_gate::GateStatus;
-use engine::traces::TRACEPARENT;
+use engine::routing::circuits::Probe;
+use engine::upstream::attempts::{ChosenTarget, FinalFailure, ResendReason};
+use engine::upstream::send_gate::GateStatus;
 use engine::upstream::{self, Checkout, Destination, Payload, UpstreamResponse};
 use gateway_config::prices::Price;
 use http::header::CONTENT_TYPE;
@@ -102,14 +101,15 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         }
         None => None,
     };
-    context.log.is_captured = app.capture.record_attempt(&mut context.recording, || engine::capture::Attempt {
-        request: context.arrival.id,
-        caller: &read.caller,
-        model: &read.estimate.model,
-        outline: &read.outline,
-        body: &read.body,
-        screening: read.screening.as_ref(),
-    });
+    context.log.is_captured =
+        app.capture.record_attempt(&mut context.recording, || engine::storage::capture::Attempt {
+            request: context.arrival.id,
+            caller: &read.caller,
+            model: &read.estimate.model,
+            outline: &read.outline,
+            body: &read.body,
+            screening: read.screening.as_ref(),
+        });
     let sent = send(app, &mut read, &chosen, (admitted, probe, checkout), (outgoing, batch_response), context).await?;
     // A call whose admission expired leaves no record, so the next call takes its number. A supplier's call is the
     // exception, because its number also identifies the purchase.

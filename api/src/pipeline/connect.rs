@@ -10,9 +10,9 @@ use super::{AdmissionDenial, ParsedRequest, ReadyRequest, RoutedRequest, decisio
 use dialects::endpoints::RequestEncoding;
 use engine::admission::{AdmissionPermit, ExpiredAdmission, Rejection};
 use engine::app::App;
-use engine::attempts::ChosenTarget;
-use engine::circuits::CircuitStatus;
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
+use engine::routing::circuits::CircuitStatus;
+use engine::upstream::attempts::ChosenTarget;
 use engine::upstream::{Checkout, Destination};
 use ledger::model::Dimension;
 use std::pin::pin;

@@ -2,12 +2,12 @@
 //! completes, the request is rejected, or the client disconnects.
 
 use super::{ParsedRequest, RoutedRequest};
-use crate::rate_limit_tokens;
+use crate::cost::rate_limit_tokens;
 use dialects::chat::{BillingTier, Usage};
 use engine::admission::{Admission, AdmissionPath, AdmissionPermit, Rejection};
 use engine::app::App;
-use engine::decisions::caller_ids;
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
+use engine::request::decisions::caller_ids;
 use engine::routing::typical_output;
 use gateway_config::prices::Price;
 use ledger::model::{QuotaWindow, Spend};

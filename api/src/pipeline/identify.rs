@@ -7,10 +7,10 @@ use axum::body::Body;
 use dialects::json_limits::Input;
 use dialects::{Route, model_fields};
 use engine::app::App;
-use engine::blocking_work::scan_off_reactor;
-use engine::body;
 use engine::error::Error;
-use engine::request_context::RequestContext;
+use engine::request::body;
+use engine::request::context::RequestContext;
+use engine::resources::blocking_work::scan_off_reactor;
 use http::Request;
 use store::identity::RouteGroup;
 

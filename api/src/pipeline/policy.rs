@@ -5,7 +5,7 @@
 mod routing_rules;
 
 use super::{ParsedRequest, attachments};
-use crate::cost_estimate::{CostEstimate, estimate_cost};
+use crate::cost::estimate::{CostEstimate, estimate_cost};
 use crate::model_policy::{self, ModelNames};
 use crate::origin::Origin;
 use crate::request_encoding::PreparedRequest;
@@ -19,9 +19,9 @@ use dialects::tokens::Tokenizer;
 use dialects::{Route, Wire};
 use engine::admission::Session;
 use engine::app::App;
-use engine::blocking_work::scan_off_reactor;
 use engine::error::Error;
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
+use engine::resources::blocking_work::scan_off_reactor;
 use engine::routing::{Pool, ResolvedModel};
 use engine::screening::{RequestScreen, ResponseRules};
 use std::collections::BTreeSet;

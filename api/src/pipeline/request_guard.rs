@@ -1,11 +1,10 @@
 //! Ensures that a request that enters the pipeline gets a log entry, however the pipeline ends.
 
 use axum::body::Body;
-use engine::app::App;
+use engine::app::{App, request_end};
 use engine::error::Error;
 use engine::marketplace::Deal;
-use engine::request_context::RequestContext;
-use engine::request_end;
+use engine::request::context::RequestContext;
 use http::Response;
 
 /// A request in the pipeline. If it is dropped before `finish`, it reports that the client disconnected.

@@ -1,11 +1,10 @@
 //! Reserves capacity for a request whose target has been chosen, and waits if none is available. This is part of
 //! pipeline step 4.
 
-use super::decision_record;
-use super::{RoutedRequest, output_estimate};
+use super::{RoutedRequest, decision_record, output_estimate};
 use engine::admission::{AdmissionPermit, AdmissionRequest, Rejection};
 use engine::app::App;
-use engine::attempts::{ResendReason, TargetRequirements, Targets};
+use engine::upstream::attempts::{ResendReason, TargetRequirements, Targets};
 use ledger::holder::Request;
 use ledger::model::{PoolId, Priority, Scope, ScopeKind, Spend};
 use std::time::Duration;

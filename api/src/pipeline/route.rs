@@ -3,11 +3,11 @@
 use super::{ParsedRequest, RoutedRequest, connect, market, replicas};
 use dialects::conversation::RequestReferences;
 use engine::app::App;
-use engine::attempts::{FinalFailure, TargetRequirements};
-use engine::blocking_work::scan_off_reactor;
 use engine::error::Error;
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
+use engine::resources::blocking_work::scan_off_reactor;
 use engine::routing::Supplier;
+use engine::upstream::attempts::{FinalFailure, TargetRequirements};
 use std::sync::Arc;
 use tokio::time::Instant;
 

@@ -1,8 +1,8 @@
 //! Decides the next step after an upstream call, based on its result. `call.rs` acts on the verdict.
 
-use engine::attempts::{ResendCounts, ResendReason};
 use engine::routing::UnprocessedReason;
-use engine::send_gate::GateStatus;
+use engine::upstream::attempts::{ResendCounts, ResendReason};
+use engine::upstream::send_gate::GateStatus;
 use http::StatusCode;
 
 /// The result of an upstream call, before anything has been sent to the client.

@@ -4,7 +4,7 @@
 //! contact, the cluster gives its reserved capacity to other nodes after a timeout, so its streams must have ended by
 //! then.
 
-use engine::limit_status::LimitStatus;
+use engine::admission::limit_status::LimitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -43,7 +43,7 @@ impl Deadline {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use engine::limit_status::NoLimits;
+    use engine::admission::limit_status::NoLimits;
 
     struct IsolatedNode;
 

@@ -10,8 +10,8 @@ use dialects::endpoints::{
     translate_image_response,
 };
 use dialects::json;
-use engine::blocking_work::off_reactor;
 use engine::error::Error;
+use engine::resources::blocking_work::off_reactor;
 use engine::screening::ResponseRules;
 use engine::upstream::Client;
 use http::header::CONTENT_TYPE;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dialects::Reader;
 use dialects::chat::{Block, Event, EventAction, Failure};
 use dialects::sse::EventInspector;
-use engine::memory::EventScanner;
+use engine::resources::memory::EventScanner;
 use engine::upstream::Client;
 use http_body_util::BodyExt;
 use tokio::time::Instant;

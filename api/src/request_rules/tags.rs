@@ -2,7 +2,7 @@
 //! most one tag, so the totals of all tags add up to the total cost.
 
 use engine::error::Error;
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
 use http::{HeaderMap, HeaderName};
 use std::sync::Arc;
 use store::identity::{InvalidTag, TAG_CHARS_MAX, read_tag};

@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use dialects::request_outline::RequestOutline;
 use engine::app::App;
-use engine::blocking_work::off_reactor;
 use engine::error::{Error, truncate_input};
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
+use engine::resources::blocking_work::off_reactor;
 use gateway_config::ToolLoops;
 use serde_json::Value;
 use std::sync::Arc;

@@ -8,10 +8,10 @@ use super::store_unavailable_error;
 use crate::credential::END_USER_IN_BODY;
 use bytes::Bytes;
 use engine::app::App;
-use engine::blocking_work::run_sized;
-use engine::encrypted_conversations::{END_USER_FIELD, EncryptedConversations};
 use engine::error::Error;
-use engine::memory::{BodyMemory, MemoryReservation};
+use engine::resources::blocking_work::run_sized;
+use engine::resources::memory::{BodyMemory, MemoryReservation};
+use engine::storage::encrypted_conversations::{END_USER_FIELD, EncryptedConversations};
 use store::conversations::{Selection, StoredResponse};
 use store::identity::Caller;
 

@@ -6,8 +6,8 @@ use dialects::Wire;
 use dialects::models::Profile;
 use dialects::responses::compaction::requested_model;
 use engine::app::App;
-use engine::blocking_work::scan_off_reactor;
 use engine::error::Error;
+use engine::resources::blocking_work::scan_off_reactor;
 use engine::routing::ResolvedModel;
 use store::identity::Caller;
 

@@ -4,8 +4,7 @@
 use crate::azure;
 use dialects::Family;
 use engine::app::App;
-use engine::envelope;
-use engine::error::Error;
+use engine::error::{Error, envelope};
 use gateway_config::Http;
 use std::str::from_utf8;
 use std::sync::Arc;

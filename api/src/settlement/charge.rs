@@ -2,16 +2,16 @@
 
 use super::attempt_log::EndedCall;
 use super::{Call, CallEnding, CallTerms, InterruptSource, settle_after_grace};
-use crate::billing::Biller;
-use crate::rate_limit_tokens;
+use crate::cost::billing::Biller;
+use crate::cost::rate_limit_tokens;
 use dialects::chat::{BillingTier, HostedCalls, Units, Usage, UsageBasis};
 use dialects::endpoints::ReportedUsage;
 use engine::admission::AdmissionPermit;
-use engine::batch_line::RecordedUsage;
 use engine::marketplace::Deal;
-use engine::metrics::RequestOutcome;
+use engine::observability::metrics::RequestOutcome;
+use engine::request::batch_line::RecordedUsage;
 use engine::routing::Target;
-use engine::send_gate::GateStatus;
+use engine::upstream::send_gate::GateStatus;
 use gateway_config::prices::{BillingTerms, Charge};
 use ledger::model::Spend;
 use store::usage::decisions::{AttemptDetails, AttemptEnd, CallDetails, Decision, LogUsage, Outcome};

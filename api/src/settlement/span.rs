@@ -5,9 +5,9 @@
 
 use super::{CallEnding, InterruptSource};
 use dialects::chat::Usage;
-use engine::request_log::AttemptSummary;
+use engine::observability::request_log::AttemptSummary;
+use engine::observability::traces::{Attribute, AttributeValue, CallTrace};
 use engine::routing::Target;
-use engine::traces::{Attribute, AttributeValue, CallTrace};
 use store::usage::Intent;
 
 /// Ends the call's trace span and records its attributes.

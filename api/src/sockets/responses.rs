@@ -14,10 +14,9 @@ use dialects::responses::items;
 use dialects::responses::socket::{self, CreateEvent, EventEffect};
 use dialects::{Family, Route, Wire};
 use engine::app::App;
-use engine::blocking_work::scan_off_reactor;
-use engine::body::reserve_for_parsing;
-use engine::envelope;
-use engine::error::Error;
+use engine::error::{Error, envelope};
+use engine::request::body::reserve_for_parsing;
+use engine::resources::blocking_work::scan_off_reactor;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::BodyExt;
 use std::collections::{HashSet, VecDeque};
@@ -246,7 +245,7 @@ impl ResponseTask {
                 create.body = String::from_utf8_lossy(body).into_owned();
                 create.prepend_history(&items, stored_id).map(|()| create)
             };
-            create = engine::blocking_work::off_reactor(&body, go_on).await??;
+            create = engine::resources::blocking_work::off_reactor(&body, go_on).await??;
             drop(body);
             let whole = std::mem::take(&mut create.body);
             if whole.len() > app.body_limits.bytes_max {
@@ -276,7 +275,7 @@ impl ResponseTask {
             Some(_) => None,
             None => socket::conversation_items(body, &output),
         };
-        let items = engine::blocking_work::off_reactor(&body, collect).await?;
+        let items = engine::resources::blocking_work::off_reactor(&body, collect).await?;
         // If the conversation does not fit, the client is told that the response is unknown and resends everything.
         let items = items.filter(|items| items.len() <= app.body_limits.bytes_max);
         let items = items.and_then(|items| app.body_limits.memory.track_body(self.key_id, items.into()).ok());

@@ -1,8 +1,9 @@
 //! Tests the charge and the usage record for each way in which a call can end.
 
 use super::fixture::Gateway;
-use crate::rate_limit_tokens;
-use crate::settlement::{Call, CallEnding, CallTerms, InterruptSource, UsageLearner};
+use crate::cost::rate_limit_tokens;
+use crate::cost::usage_learner::UsageLearner;
+use crate::settlement::{Call, CallEnding, CallTerms, InterruptSource};
 use dialects::chat::{BillingTier, HostedCalls, Usage, UsageBasis};
 use engine::admission::AdmissionRequest;
 use gateway_config::prices::Price;

@@ -7,15 +7,16 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use engine::admission::Admission;
-use engine::metrics::Metrics;
-use engine::{App, Cores, Parts, limit_status};
+use engine::admission::{Admission, limit_status};
+use engine::observability::metrics::Metrics;
+use engine::{App, Cores, Parts};
 use gateway_config::{Config, Dialect, Pool, Secret};
 use http::HeaderMap;
 use ledger::model::NodeId;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use store::identity::{Actor, Identity, NewKey};
+use store::audit::Actor;
+use store::identity::{Identity, NewKey};
 use store::usage::{Journal, JournalOptions, Period, Shipper, UsageQuery, UsageRow, usage_page};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
@@ -76,7 +77,7 @@ impl Gateway {
             capture_dir: dir.path().join("captures"),
             response_store: engine::ResponseStoreHandle::disabled(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
-            duplicates: engine::duplicate_instances::DuplicateInstances::default(),
+            duplicates: engine::observability::duplicate_instances::DuplicateInstances::default(),
             webhook: None,
         };
         let app = App::new(&config, parts).unwrap();

@@ -17,7 +17,9 @@ use std::io::{IsTerminal as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use store::identity::{Actor, Identity, KeyRef, LookupError, NewKey, StoreError};
+use store::audit::Actor;
+use store::error::StoreError;
+use store::identity::{Identity, KeyRef, LookupError, NewKey};
 
 /// The name of the API key that dev mode creates.
 const KEY_NAME: &str = "dev";

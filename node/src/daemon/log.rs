@@ -49,7 +49,7 @@ struct TracedLine {
 
 impl Write for TracedLine {
     fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
-        let trace = engine::traces::current();
+        let trace = engine::observability::traces::current();
         std::io::stderr().write_all(&with_trace(line, trace.as_deref(), self.is_json))?;
         Ok(line.len())
     }

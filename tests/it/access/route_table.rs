@@ -5,7 +5,7 @@ use admin_shared::route_rules::{Requirement, RouteRule, route_rules};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use store::identity::Role;
+use store::role::Role;
 
 const START: &str = "<!-- Generated from the route table. Run its test with UPDATE_DOCS=1 to rewrite it. -->\n";
 const END: &str = "<!-- End of the generated table. -->\n";

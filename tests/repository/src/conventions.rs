@@ -14,8 +14,8 @@ const FUNCTION_LINES_MAX: usize = 70;
 const LONG_FUNCTIONS: &[(&str, &[&str])] = &[(
     "A flat table or `match` with one entry for each case.",
     &[
-        "crates/serving/engine/src/envelope.rs: classify",
-        "crates/serving/engine/src/metrics.rs: new",
+        "crates/serving/engine/src/error/envelope.rs: classify",
+        "crates/serving/engine/src/observability/metrics.rs: new",
         "crates/admin/cli/src/lib.rs: run",
         "proto/src/op.rs: from",
         "proto/src/op.rs: try_from",

@@ -8,14 +8,11 @@ pub(crate) type Dependencies = BTreeMap<String, BTreeSet<String>>;
 
 /// Folders whose cycles predate this check. Do not add to this list.
 const FOLDERS_WITH_CYCLES: &[&str] = &[
-    "crates/admin/admin/src/routes",
     "crates/admin/cli/src/cluster",
     "crates/admin/cli/src/firewall",
     "crates/core/dialects/src/openai",
     "crates/core/ledger/src/state",
     "crates/platform/store/src/db",
-    "crates/platform/store/src/identity",
-    "crates/platform/store/src/identity/store",
     "crates/platform/store/src/usage",
     "crates/serving/engine/src/screening",
     "crates/serving/engine/src/upstream",

@@ -10,7 +10,7 @@ use dialects::chat::EventAction;
 use dialects::conversation::{Fingerprint, ResponseReferences};
 use dialects::sse::EventInspector;
 use engine::app::App;
-use engine::memory::EventScanner;
+use engine::resources::memory::EventScanner;
 use engine::upstream::UpstreamResponse;
 use futures_util::StreamExt;
 use http_body_util::BodyExt;

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use dialects::conversation::{RequestReferences, StateRejection};
 use dialects::{Family, Wire};
 use engine::app::App;
-use engine::attempts::{FinalFailure, StateRecovery};
-use engine::blocking_work::scan_off_reactor;
-use engine::envelope;
-use engine::metrics::RequestOutcome;
+use engine::error::envelope;
+use engine::observability::metrics::RequestOutcome;
+use engine::resources::blocking_work::scan_off_reactor;
 use engine::upstream::UpstreamResponse;
+use engine::upstream::attempts::{FinalFailure, StateRecovery};
 use http::Response;
 use store::usage::RequestId;
 

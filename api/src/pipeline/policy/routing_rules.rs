@@ -2,16 +2,16 @@
 //! thresholds to the request's limits (decision 0063).
 
 use super::{OriginalRequest, RequestParts, ScreenedRequest};
-use crate::cost_estimate::{CostEstimate, RuleRoute, estimate_cost};
-use crate::prompt_tokens;
+use crate::cost::estimate::{CostEstimate, RuleRoute, estimate_cost};
+use crate::cost::prompt_tokens;
 use dialects::conversation::RequestReferences;
 use dialects::endpoints::{REALTIME_TRANSCRIPTION, UsageEstimate};
 use engine::admission::Session;
 use engine::app::App;
-use engine::blocking_work::{analyze_off_reactor, scan_off_reactor};
 use engine::error::Error;
-use engine::price_lookup::comparison_cost;
-use engine::request_context::RequestContext;
+use engine::request::context::RequestContext;
+use engine::resources::blocking_work::{analyze_off_reactor, scan_off_reactor};
+use engine::routing::price_lookup::comparison_cost;
 use engine::routing::rules::{ModelRouting, Obstacle, Rule, RuleInput, Verdict};
 use engine::routing::{OrderInput, Pool, ResolvedModel, Target};
 use ledger::model::TenantLimits;

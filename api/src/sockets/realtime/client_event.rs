@@ -3,7 +3,7 @@
 
 use dialects::json_limits::{Input, Shape};
 use engine::error::Error;
-use engine::memory::{BodyMemory, MemoryReservation};
+use engine::resources::memory::{BodyMemory, MemoryReservation};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

@@ -3,7 +3,7 @@
 //! They read a generated copy of the route table, because the table itself would link every admin handler.
 
 use std::fmt;
-use store::identity::Role;
+use store::role::Role;
 
 const COPY: &str = include_str!("route_rules.txt");
 

@@ -4,7 +4,7 @@
 mod delivery;
 mod dispatcher;
 mod open_alerts;
-mod rule;
+pub(crate) mod rule;
 mod secrets;
 mod settings;
 

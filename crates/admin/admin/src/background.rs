@@ -1,6 +1,7 @@
-//! Background jobs that serve no client request: alerts, backups, cluster fencing and telemetry.
+//! Background jobs that serve no client request: alerts, cluster fencing, price updates and reports.
 
 pub mod alerts;
-pub(crate) mod backups;
 pub mod cluster_fencing;
-pub mod telemetry;
+pub(crate) mod monthly_report;
+pub(crate) mod price_corrections;
+pub(crate) mod price_updates;

@@ -1,7 +1,7 @@
 //! Downloads a public file over HTTP.
 
 use engine::error::ResponseError;
-use engine::memory::read_document;
+use engine::resources::memory::read_document;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 

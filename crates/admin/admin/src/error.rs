@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use ledger::state::State;
-use store::identity::StoreError;
+use store::error::StoreError;
 
 /// The maximum length of a name that an error message may repeat if the name starts like an API key, e.g. with `sk-`. A
 /// longer name could be a complete secret, so it is omitted.

@@ -1,26 +1,38 @@
 //! The operator interface: the admin API routes, and the logic behind them on this node, in the ledger and across the
 //! cluster.
 
+mod alert_settings;
 mod alerting;
+mod auth;
 pub mod background;
+mod backups;
+mod capture_settings;
 mod cluster;
+mod dependents;
 mod doctor;
 mod download;
 mod error;
 mod format;
+mod input;
 mod limits;
 mod mcp;
 pub mod oidc;
 mod peers;
 mod personal_data;
+mod plans;
 mod reports;
+mod router;
 mod routes;
 mod settings;
 mod shared_settings;
+mod startup;
+mod state;
 mod targets;
+pub mod telemetry;
 
+pub use crate::router::all_routes::{paths_without_rule, router};
+pub use crate::state::{Admin, AdminKey};
 pub use doctor::production::node_facts::{OpenFileShortage, StartupSettings};
 pub use format::span;
 pub use limits::capacity::Capacity;
-pub use routes::{Admin, AdminKey, paths_without_rule, router};
 pub use settings::model_documents::added_models;

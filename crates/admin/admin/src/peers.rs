@@ -5,16 +5,17 @@
 
 use admin_api::diagnostics::activity::Activity;
 use admin_api::diagnostics::rejections::Rejection;
-use engine::active_findings::Finding;
-use engine::capture::CaptureCounts;
+use engine::observability::active_findings::Finding;
 use engine::screening::examples::Example;
+use engine::storage::capture::CaptureCounts;
 use futures_util::future::join_all;
 use raft::{Leader, SettingsMessage};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use store::identity::{StoredMcpServer, parse_id};
+use store::format::parse_id;
+use store::mcp::StoredMcpServer;
 
 /// A request that one node sends to another. The request is transmitted as a single string, its name, which identifies
 /// the call and includes any arguments. The response is JSON.

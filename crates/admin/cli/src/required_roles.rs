@@ -5,7 +5,7 @@ use admin_api::ADMIN_PREFIX;
 use admin_shared::route_rules::{Requirement, RouteRule, route_rules};
 use clap::Command;
 use std::sync::LazyLock;
-use store::identity::Role;
+use store::role::Role;
 
 const NO_ROLE_NOTE: &str = "No role is required to run this command.";
 const DISK_ACCESS_NOTE: &str = "Requires direct access to the node's data directory or database.";

@@ -11,7 +11,7 @@ use clap::ArgMatches;
 use gateway_config::nearest;
 use std::collections::BTreeSet;
 use std::io::Write;
-use store::identity::ModelPatterns;
+use store::model_patterns::ModelPatterns;
 
 /// The commands that are not checked. They call the gateway with an API key, refer to models outside the gateway, or
 /// look up the model themselves. `model explain` is checked nevertheless.

@@ -6,7 +6,7 @@ use crate::records::request_id;
 use crate::traffic::SampleRequest;
 use dialects::{Route, Wire};
 use engine::App;
-use engine::capture::{Attempt, Recording};
+use engine::storage::capture::{Attempt, Recording};
 use http_body_util::BodyExt;
 use serde_json::json;
 use store::identity::Caller;

@@ -9,7 +9,7 @@ use crate::random::Random;
 use crate::records::PastRequest;
 use crate::state::Secrets;
 use crate::traffic::{HOUR_US, SampleRequest, Traffic};
-use engine::rejection::Rejection;
+use engine::error::rejection::Rejection;
 use engine::{App, Error};
 use firewall::rules::Mode;
 use gateway_config::calendar::Calendar;

@@ -100,7 +100,7 @@ impl Demo {
     pub async fn console_key(&self) -> Option<&str> {
         let secret = self.state.keys.get(company::ADMIN_KEY_NAME)?;
         let caller = self.node.app.identity.lookup(secret).await.ok()?;
-        (caller.role == Some(store::identity::Role::RootAdmin)).then_some(secret)
+        (caller.role == Some(store::role::Role::RootAdmin)).then_some(secret)
     }
 
     /// Starts the job that sends sample requests until `stop` is canceled.

@@ -294,7 +294,7 @@ impl Run {
 
     /// Handles a request whose worst-case usage exceeds the remaining quota. The request retries with a smaller
     /// reservation, waits for running requests to release quota, or is rejected. This mirrors the production logic in
-    /// `api/src/quota_shortfall.rs`.
+    /// `api/src/cost/quota_shortfall.rs`.
     fn handle_shortfall(&mut self, mut pending: PendingRequest, scope: Scope, kind: QuotaKind) {
         let size = pending.arrival.size;
         let now_us = self.cluster.now_us;

@@ -3,7 +3,7 @@
 use crate::db::Database;
 use crate::db::sql::{Row, sql};
 use crate::format;
-use crate::identity::ModelPatterns;
+use crate::model_patterns::ModelPatterns;
 use ledger::model::{Scope, ScopeKind};
 
 /// The response cache settings of one key or team.

@@ -14,7 +14,9 @@ pub use plan::{MonthChange, PriceHistory};
 pub use storage::{Correction, list, return_budget_changes, take_budget_changes};
 
 use crate::db::Lane;
-use crate::identity::{Identity, StoreError, StoredPrice};
+use crate::error::StoreError;
+use crate::identity::Identity;
+use crate::prices::StoredPrice;
 use crate::usage::{ClosedMonth, Month, UsageCursor, last_closed_month};
 use base::clock::wall_us;
 use gateway_config::calendar::Calendar;

@@ -35,6 +35,12 @@ pub fn kind(kind: ScopeKind) -> &'static str {
     }
 }
 
+/// Parses an ID of 32 hexadecimal digits.
+pub fn parse_id(text: &str) -> Option<[u8; 16]> {
+    let mut id = [0u8; 16];
+    hex::decode_to_slice(text, &mut id).ok().map(|()| id)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,8 @@
 //! A node's persistent data: keys and their limits, prices, usage, and the database that stores them.
 
 pub mod alerts;
-pub mod audit_filter;
+pub mod audit;
+pub mod audit_log;
 pub mod backup_files;
 pub mod batches;
 pub mod cache_settings;
@@ -11,15 +12,21 @@ pub mod corrections;
 pub mod db;
 pub mod deleted_tenants;
 pub mod disk_share;
+pub mod error;
 pub mod format;
 pub mod identity;
+pub mod mcp;
+mod mcp_cleanup;
 mod mcp_names;
 pub mod mcp_sessions;
-mod model_patterns;
+pub mod mcp_subject;
+pub mod model_patterns;
 pub mod personal_data;
 pub mod price_book;
+pub mod prices;
 pub mod priority_names;
 pub mod private_file;
+pub mod role;
 pub mod served_models;
 pub mod state_origins;
 pub mod time_rules;

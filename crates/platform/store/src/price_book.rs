@@ -3,7 +3,8 @@
 //! Each node polls the database and caches the prices in a file, so that a node that starts without the database does
 //! not undercharge.
 
-use crate::identity::{Identity, StoreError};
+use crate::error::StoreError;
+use crate::identity::Identity;
 use crate::served_models::ServedModel;
 use base::atomic_file::{AtomicFile, Durability};
 use futures_util::future::BoxFuture;
@@ -279,8 +280,8 @@ fn save(file: &Path, stored: &StoredPrices) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::audit::Actor;
     use crate::db::sql::sql;
-    use crate::identity::Actor;
     use gateway_config::{Dialect, Pool};
 
     fn price(input_nano_usd_per_1k: u64) -> Price {

@@ -2,7 +2,8 @@
 //!
 //! This module performs no lookups, so a configuration can be checked without a running node.
 
-use crate::identity::{LIMITS, LimitRow, Limits, LimitsChange, StoreError, Tier, parse_nano_usd};
+use crate::error::StoreError;
+use crate::identity::{LIMITS, LimitRow, Limits, LimitsChange, Tier, parse_nano_usd};
 use base::Problem;
 use gateway_config::calendar::hours::Hours;
 use gateway_config::{Config, TimedSetting, nearest};

@@ -1,6 +1,7 @@
 //! The limits and the price of an MCP server or one of its tools.
 
-use crate::identity::{LIMIT_MAX, Limits, StoreError};
+use crate::error::StoreError;
+use crate::identity::{LIMIT_MAX, Limits};
 pub use crate::mcp_names::{MCP_ENDPOINT, MCP_PREFIX, call_name, is_mcp_name, pool_name};
 use ledger::model::{QuotaWindow, Scope, TenantLimits};
 use serde::{Deserialize, Serialize};

@@ -21,7 +21,7 @@ use dialects::Family;
 use engine::error::Error;
 use http::Response;
 use store::batches::{File, Id};
-use store::identity::parse_id;
+use store::format::parse_id;
 
 /// The `purpose` value of a batch's input file in the Files API. Result files use `OUTPUT_PURPOSE`.
 pub(crate) const INPUT_PURPOSE: &str = "batch";

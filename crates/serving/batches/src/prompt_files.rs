@@ -6,7 +6,7 @@ use crate::context::{BatchContext, database_error, now};
 use crate::files::is_for_prompts;
 use bytes::Bytes;
 use engine::error::Error;
-use engine::prompt_files::PromptFiles;
+use engine::storage::prompt_files::PromptFiles;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use store::batches::{BatchStore, File, Id};

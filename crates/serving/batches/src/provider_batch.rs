@@ -56,7 +56,7 @@ pub(crate) fn eligible_target(
 ) -> Option<String> {
     let found = shared.app.pools.find(&batch.model)?;
     let target = found.pool.first_target();
-    let price = engine::price_lookup::first_target_price(&*shared.app.prices, &batch.model, &found)?;
+    let price = engine::routing::price_lookup::first_target_price(&*shared.app.prices, &batch.model, &found)?;
     let is_cheaper = price
         .rates
         .iter()

@@ -5,14 +5,19 @@
 
 mod batches;
 mod binding_limit;
+pub(crate) mod claims;
 mod lease_loop;
+pub mod limit_status;
 mod pool_and_target;
+pub mod priority;
 mod proposals;
 mod providers;
 mod remaining_quota;
 mod renewal;
 mod report_throttle;
 pub(crate) mod restart_refunds;
+pub mod running_calls;
+pub mod session_names;
 mod sessions;
 mod shares;
 pub mod start;
@@ -24,7 +29,7 @@ pub use renewal::ExpiredAdmission;
 pub use sessions::Session;
 pub use start::{NodeLedger, Options, PoolSeed, StartError};
 
-pub use crate::rejection::{LimitOwner, Oversize, Rejection, Shortfall};
+pub use crate::error::rejection::{LimitOwner, Oversize, Rejection, Shortfall};
 use base::clock;
 use ledger::entry::ReplicaId;
 use ledger::holder::{Decision, RemainingQuota, Request, Ticket, WaitOutcome};

@@ -1,16 +1,18 @@
 //! The errors that a request can fail with. Only `envelope.rs` converts them to HTTP responses.
 
 pub mod catalog;
+pub mod envelope;
 mod limits;
+pub mod rejection;
 mod responses;
 
 pub use limits::Subject;
 pub(crate) use limits::{describe_quota, describe_rate_limit, format_amount, retry_hint};
 pub use responses::ResponseError;
 
-use crate::rejection::Rejection;
 use ledger::model::Dimension;
 use limits::rejection_message;
+use rejection::Rejection;
 use std::borrow::Cow;
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 
 mod accounts;
 mod charged_tokens;
+pub mod circuits;
+pub mod cloud;
 mod cloud_settings;
 pub mod credential;
 mod failures;
@@ -12,21 +14,24 @@ mod limit_headers;
 mod outcome_counters;
 pub(crate) mod pacing;
 mod pools;
+pub mod price_lookup;
 mod prompt_prefixes;
+pub mod replicas;
 mod responsiveness;
 mod retry_budget;
 mod round_robin;
 pub mod rules;
+pub(crate) mod server_time;
 mod stall_detection;
 mod sticky_targets;
 mod supplier;
 mod target_sequence;
 pub mod typical_output;
 
-use crate::cloud::CloudIdentity;
 use crate::error::Error;
 pub use accounts::{Account, ConversationAccounts, SignatureOrigin};
 use charged_tokens::ChargedTokenRatio;
+use cloud::CloudIdentity;
 pub use cloud_settings::CloudSettings;
 pub(crate) use cloud_settings::{BETA_HEADER, VERSION_HEADER};
 use credential::{Credentials, KeyHeaderFormat};

@@ -1,6 +1,7 @@
 //! Sends requests to upstream providers. The caller supplies the encoded body and the headers.
 
 mod address;
+pub mod attempts;
 mod batch_service;
 mod bedrock;
 mod cloud_request;
@@ -18,6 +19,7 @@ mod pool;
 mod proxy;
 mod s3_bucket;
 mod secret_masking;
+pub mod send_gate;
 mod side_requests;
 mod socket;
 
@@ -36,10 +38,9 @@ pub use socket::{ProviderSocket, take_socket};
 
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::memory::BodyMemory;
+use crate::resources::memory::BodyMemory;
 use crate::routing::credential::Credential;
 use crate::routing::{Pool, Target, TargetLocation, pacing};
-use crate::send_gate::{GateStatus, SendGate};
 use address::join_url;
 use exchange::Exchange;
 use gateway_config::Dialect;
@@ -50,6 +51,7 @@ use ipnet::IpNet;
 use ledger::entry::ProviderReport;
 use pool::ConnectionPool;
 use proxy::ProxyRules;
+use send_gate::{GateStatus, SendGate};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;

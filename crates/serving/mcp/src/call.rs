@@ -13,11 +13,11 @@ use crate::reply::Reply;
 use crate::target::Target;
 use axum::body::Body;
 use engine::Error;
-use engine::mcp_servers::McpSnapshot;
-use engine::request_context::RequestContext;
+use engine::mcp::servers::McpSnapshot;
+use engine::mcp::tool_cancellations::CallKey;
+use engine::request::context::RequestContext;
 use engine::screening::ToolData;
 use engine::tool_calls::{Operation, SessionHints, ToolCall};
-use engine::tool_cancellations::CallKey;
 use http::{HeaderMap, Response, StatusCode};
 use mcp_protocol::{Rejection, Request, Revision, RpcError, method};
 

@@ -2,7 +2,7 @@
 //!
 //! A server that is down, or for which the caller has no personal token, therefore never shortens the list of tools.
 
-use engine::mcp_servers::{McpServer, McpSnapshot};
+use engine::mcp::servers::{McpServer, McpSnapshot};
 use mcp_protocol::{Object, Revision, ServerDescription, adapt_result, method};
 use store::identity::Caller;
 

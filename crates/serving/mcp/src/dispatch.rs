@@ -7,8 +7,8 @@ use crate::failure::Problem;
 use crate::reply::{self, Reply};
 use crate::{catalog, elicitation, target};
 use axum::body::Body;
-use engine::request_context::RequestContext;
-use engine::tool_cancellations::CallKey;
+use engine::mcp::tool_cancellations::CallKey;
+use engine::request::context::RequestContext;
 use http::{HeaderValue, Response, StatusCode};
 use mcp_protocol::{
     Id, Message, Notification, Object, Request, Revision, RpcError, header, method, relayable_capabilities,

@@ -4,8 +4,9 @@
 //! `isError`, whose text tells the model whether the tool ran and whether to call it again.
 
 use crate::reply::{Reply, gateway_error};
+use engine::Error;
+use engine::error::envelope;
 use engine::tool_calls::{ToolCall, ToolCallEnd, ToolRejection};
-use engine::{Error, envelope};
 use mcp_client::{Cause, Failure};
 use mcp_protocol::{Id, Rejection, Response, Revision};
 use std::sync::Arc;

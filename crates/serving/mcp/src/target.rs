@@ -4,7 +4,7 @@ use crate::client_request::ClientRequest;
 use crate::failure::{Problem, UpstreamFailure};
 use crate::guardrails::Guardrails;
 use engine::error::truncate_input;
-use engine::mcp_servers::{CredentialError, McpServer, McpSnapshot, McpTool};
+use engine::mcp::servers::{CredentialError, McpServer, McpSnapshot, McpTool};
 use mcp_client::{Context, Failure};
 use mcp_protocol::Revision;
 use std::sync::Arc;

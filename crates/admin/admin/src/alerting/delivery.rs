@@ -2,7 +2,7 @@
 
 use super::settings::{ActiveSettings, Destination, SettingsCache};
 use base::clock;
-use engine::webhook::DeliveryError;
+use engine::observability::webhook::DeliveryError;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jobs::{Job, Jobs, Reporter};

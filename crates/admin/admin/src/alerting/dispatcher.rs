@@ -10,7 +10,8 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use store::identity::{Identity, StoreError};
+use store::error::StoreError;
+use store::identity::Identity;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -170,7 +170,7 @@ fn add_summary(body: &mut Value) {
 mod tests {
     use super::*;
     use crate::alerting::{SecretCipher, SettingsCache};
-    use engine::webhook::DestinationSecrets;
+    use engine::observability::webhook::DestinationSecrets;
     use serde_json::json;
     use std::time::Duration;
     use store::alerts::StoredDestination;

@@ -3,7 +3,7 @@
 use crate::error::AdminError;
 use admin_api::diagnostics::alert_rules::AlertRuleSettings;
 use serde_json::Value;
-use store::identity::parse_id;
+use store::format::parse_id;
 
 /// The percentages of a quota that the ledger reports, and that a rule sends by default.
 pub(crate) const DEFAULT_PERCENTS: [u32; 3] = [80, 90, 100];
@@ -168,6 +168,9 @@ fn check_events(rule: &AlertRuleSettings) -> Result<(), AdminError> {
     }
     Ok(())
 }
+
+/// The name under which the open alerts are stored.
+pub(crate) const MODEL_HEALTH_SOURCE: &str = "models";
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 //!
 //! The key is `seal.key`. A cluster without one uses a key that is derived from the admin key.
 
-use engine::webhook::DestinationSecrets;
+use engine::observability::webhook::DestinationSecrets;
 use gateway_config::encryption::{self, Cipher};
 use std::sync::Arc;
 

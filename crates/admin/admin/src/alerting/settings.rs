@@ -5,7 +5,7 @@ use super::rule::{Event, Rule};
 use super::secrets::SecretCipher;
 use admin_api::diagnostics::alert_destinations::AlertDestinationType;
 use admin_api::diagnostics::alert_rules::AlertRuleSettings;
-use engine::webhook::{DestinationClient, PayloadFormat, Webhook};
+use engine::observability::webhook::{DestinationClient, PayloadFormat, Webhook};
 use gateway_config::encryption;
 use jobs::Outcome;
 use serde_json::Value;

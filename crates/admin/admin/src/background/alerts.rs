@@ -6,7 +6,7 @@ pub(crate) mod model_health;
 mod quota_thresholds;
 
 use crate::alerting::Dispatcher;
-use engine::mcp_servers::McpServers;
+use engine::mcp::servers::McpServers;
 use jobs::{Job, Schedule};
 use ledger::entry::Effect;
 use ledger::time::Stamp;

@@ -11,7 +11,7 @@
 //! another cluster is running on the database. If two clusters already exist, both report the conflict. With SQLite, a
 //! cluster writes heartbeats only after a new cluster has appeared, which avoids needless writes.
 
-use engine::duplicate_instances::DuplicateInstances;
+use engine::observability::duplicate_instances::DuplicateInstances;
 use futures_util::future::BoxFuture;
 use jobs::{Job, Reporter};
 use raft::ReplacementStatus;

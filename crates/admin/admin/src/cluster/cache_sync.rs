@@ -3,7 +3,7 @@
 
 use crate::peers::{self, CacheSizesCall, InvalidateCacheCall};
 use engine::App;
-use engine::cache_settings::SETTINGS_TTL;
+use engine::storage::cache_settings::SETTINGS_TTL;
 use ledger::model::{Scope, ScopeKind};
 use raft::Leader;
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use admin_api::capture::NodeCaptureStats;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use engine::App;
-use engine::capture::{CaptureCounts, REFRESH_INTERVAL};
+use engine::storage::capture::{CaptureCounts, REFRESH_INTERVAL};
 use raft::Leader;
 use std::time::Duration;
 use store::capture::CaptureRecord;

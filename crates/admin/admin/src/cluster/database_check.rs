@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use store::error::StoreError;
 use store::format;
-use store::identity::StoreError;
 
 /// The `kind` of the `doctor` issue that is reported when the nodes use different databases.
 pub(crate) const DATABASES_DIFFER: &str = "databases_differ";

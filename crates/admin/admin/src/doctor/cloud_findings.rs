@@ -4,8 +4,8 @@ use crate::doctor::findings::{KeyedFinding, new_finding};
 use crate::doctor::impact::{Availability, token_failure};
 use crate::format::elapsed;
 use engine::App;
-use engine::cloud::RenewalFailure;
 use engine::routing::Pool;
+use engine::routing::cloud::RenewalFailure;
 use gateway_config::Auth;
 use std::collections::{BTreeMap, BTreeSet};
 

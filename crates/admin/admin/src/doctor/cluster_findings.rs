@@ -9,7 +9,7 @@ use crate::doctor::findings::{KeyedFinding, new_finding};
 use crate::peers::{self, ReachableNodesCall};
 use admin_api::cluster::members::{ClusterNode, ClusterStatus};
 use admin_shared::issues::{NODE_DOWN, PEERS_UNREACHABLE};
-use engine::active_findings::Finding;
+use engine::observability::active_findings::Finding;
 use raft::Leader;
 use raft::group::membership_check::ContactStatus;
 use std::collections::BTreeSet;

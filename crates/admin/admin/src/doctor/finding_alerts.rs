@@ -11,7 +11,7 @@ use crate::limits::burn_rate;
 use crate::peers::{self, FindingsCall};
 use base::clock;
 use engine::App;
-use engine::active_findings::Finding;
+use engine::observability::active_findings::Finding;
 use jobs::{Job, Outcome, Schedule};
 use ledger::model::ScopeKind;
 use raft::Leader;

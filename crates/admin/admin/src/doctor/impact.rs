@@ -3,7 +3,7 @@
 //! requests are still served.
 
 use engine::App;
-use engine::cloud::RenewalFailure;
+use engine::routing::cloud::RenewalFailure;
 use engine::routing::{Pool, Target, TargetLocation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,7 +1,7 @@
 //! Converts a `Finding`, the internal form of a problem that `gateway doctor` reports, to an `Issue`, its admin API form.
 
 use admin_api::diagnostics::doctor::Issue;
-use engine::active_findings::Finding;
+use engine::observability::active_findings::Finding;
 
 /// Converts an internal `doctor` finding to an `Issue`, its admin API representation.
 pub(crate) fn from_finding(finding: Finding) -> Issue {

@@ -5,7 +5,7 @@ use crate::doctor::impact::{Availability, Impact};
 use crate::format::elapsed;
 use crate::targets::circuits;
 use engine::App;
-use engine::active_findings::Finding;
+use engine::observability::active_findings::Finding;
 use engine::routing::{Pool, Target};
 use std::collections::BTreeMap;
 use std::time::Duration;

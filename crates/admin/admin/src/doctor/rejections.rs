@@ -8,15 +8,15 @@ use crate::format;
 use crate::peers::{self, EraseRejectionsCall, RejectionsCall};
 use admin_api::diagnostics::rejections::{Rejection, RejectionList};
 use engine::App;
-use engine::rejected_requests::RejectedRequest;
+use engine::request::rejected_requests::RejectedRequest;
 use futures_util::future::BoxFuture;
 use ledger::model::{Scope, ScopeKind};
 use raft::Leader;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use store::format::rfc3339;
-use store::identity::{ReportSize, parse_id};
+use store::format::{parse_id, rfc3339};
+use store::identity::ReportSize;
 use store::usage::RequestId;
 use store::usage::decisions::{CallerIds, LogFilter, LogSearch, LoggedRequest, ReachedLimit};
 

@@ -7,7 +7,8 @@ use jobs::{Job, Schedule};
 use ledger::entry::Retry;
 use ledger::model::{QuotaWindow, Scope, ScopeKind};
 use std::time::Duration;
-use store::identity::{DailyUsage, Identity, StoreError};
+use store::error::StoreError;
+use store::identity::{DailyUsage, Identity};
 
 /// The interval at which the leader copies each API key's daily usage from the replicated state to the database.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);

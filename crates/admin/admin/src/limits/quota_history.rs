@@ -4,7 +4,7 @@ use gateway_config::calendar::Calendar;
 use ledger::model::{LocalClock, QuotaKind, QuotaUnit};
 use std::ops::Range;
 use store::db::Database;
-use store::identity::StoreError;
+use store::error::StoreError;
 use store::usage::{Bound, GroupBy, Period, ReportFilter, ReportRow, SummaryError, UsageSum, usage_report};
 
 pub(crate) const QUARTER_HOUR_US: u64 = 900_000_000;

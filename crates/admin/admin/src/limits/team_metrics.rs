@@ -3,12 +3,13 @@
 use crate::limits::quotas::QuotaLedger;
 use base::clock::boot_us;
 use engine::App;
-use engine::metrics::teams::{TeamBudget, TeamNames};
+use engine::observability::metrics::teams::{TeamBudget, TeamNames};
 use jobs::{Job, Schedule};
 use ledger::model::{QuotaWindow, ScopeKind, TenantLimits};
 use std::sync::Arc;
 use std::time::Duration;
-use store::identity::{ListPage, Owner, PAGE_SIZE, StoreError};
+use store::error::StoreError;
+use store::identity::{ListPage, Owner, PAGE_SIZE};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 

@@ -6,7 +6,8 @@ use ledger::model::{Scope, ScopeKind, TenantLimits};
 use replay::KeyPriority;
 use std::collections::HashMap;
 use std::sync::Arc;
-use store::identity::{Identity, KeyRef, Limits, ModelQuotas, OwnerRef, StoreError};
+use store::error::StoreError;
+use store::identity::{Identity, KeyRef, Limits, ModelQuotas, OwnerRef};
 
 /// A key, user or team, with its limits as read from the database.
 #[derive(Clone, Debug)]

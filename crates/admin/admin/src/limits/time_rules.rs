@@ -24,7 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use store::identity::{Identity, KeyRef, OwnerRef, StoreError};
+use store::error::StoreError;
+use store::identity::{Identity, KeyRef, OwnerRef};
 use store::time_rules::{RuleSubjects, Subject, check_name, parse_rule};
 
 /// The interval at which the wall clock is checked while any schedule exists. The job polls instead of sleeping until

@@ -12,7 +12,9 @@ use mcp_client::{Cause, Context, Failure, Server};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
-use store::identity::{Actor, ExternalChange, McpServerStatus, StoreError};
+use store::audit::{Actor, ExternalChange};
+use store::error::StoreError;
+use store::mcp::McpServerStatus;
 
 /// The timeout of each step of a check, unless the server has a shorter timeout.
 pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,12 +5,12 @@ use super::definition::Definition;
 use super::limits;
 use super::secrets::ServerCipher;
 use crate::alerting::SecretCipher;
-use engine::mcp_servers::{McpServer, McpTool, PersonalTokens};
+use engine::mcp::servers::{McpServer, McpTool, PersonalTokens};
 use mcp_client::Server;
 use mcp_protocol::{Tool, aggregate_name};
 use std::collections::HashMap;
 use std::sync::Arc;
-use store::identity::{StoredMcpServer, StoredMcpToken};
+use store::mcp::{StoredMcpServer, StoredMcpToken};
 
 /// An MCP server as this node has loaded it.
 pub(crate) struct ServerEntry {

@@ -6,7 +6,7 @@ use super::entry::ServerEntry;
 use crate::alerting::SecretCipher;
 use crate::peers::{self, McpServerCall, McpVersionsCall, ReloadMcpCall};
 use engine::App;
-use engine::mcp_servers::McpSnapshot;
+use engine::mcp::servers::McpSnapshot;
 use gateway_config::encryption;
 use jobs::{Job, Outcome, Schedule};
 use parking_lot::RwLock;
@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use store::identity::{StoreError, StoredMcpServer};
+use store::error::StoreError;
+use store::mcp::StoredMcpServer;
 use store::private_file;
 
 const FILE: &str = "mcp.json";

@@ -3,7 +3,9 @@
 use super::vendors;
 use gateway_config::{Issuer, KUBERNETES};
 use serde_json::Value;
-use store::identity::{FederatedIdentity, ModelPatterns, Role};
+use store::identity::FederatedIdentity;
+use store::model_patterns::ModelPatterns;
+use store::role::Role;
 
 /// The Kubernetes claim that contains a pod's namespace. Source: kubernetes.io, "Managing Service Accounts", 2026-12.
 const NAMESPACE: &str = "kubernetes.io.namespace";

@@ -5,7 +5,7 @@
 
 use super::token::TokenMetadata;
 use base::clock::boot_us;
-use engine::memory::read_document;
+use engine::resources::memory::read_document;
 use gateway_config::KUBERNETES;
 use parking_lot::Mutex;
 use reqwest::{Client, Response};

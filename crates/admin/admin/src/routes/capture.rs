@@ -1,4 +1,4 @@
 //! `/api/v1/admin/capture`: the settings of content capture, and the captured requests.
 
-pub(super) mod content;
-pub(super) mod settings;
+pub(crate) mod content;
+pub(crate) mod settings;

@@ -1,14 +1,14 @@
 //! `/api/v1/admin/mcp-servers` and `/api/v1/me/mcp-servers`: manages MCP servers, grants and personal tokens.
 
-pub(super) mod findings;
-pub(super) mod grants;
-pub(super) mod servers;
-pub(super) mod tokens;
+pub(crate) mod findings;
+pub(crate) mod grants;
+pub(crate) mod servers;
+pub(crate) mod tokens;
 mod view;
 
-use super::Admin;
 use crate::error::AdminError;
 use crate::mcp::entry::ServerEntry;
+use crate::state::Admin;
 use std::sync::Arc;
 
 const NOUN: &str = "MCP server";

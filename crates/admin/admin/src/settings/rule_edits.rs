@@ -7,7 +7,7 @@ use gateway_config::{AddedModel, RoutingRule};
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Map, Value};
 use std::sync::Arc;
-use store::identity::parse_id;
+use store::format::parse_id;
 
 /// Returns the rules in a model's settings, or `None` if the settings have no valid list of rules.
 pub(crate) fn parse_rules(settings: &Map<String, Value>) -> Option<Vec<RoutingRule>> {

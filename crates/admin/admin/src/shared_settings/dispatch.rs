@@ -42,11 +42,11 @@ impl MessageKind {
         let name = message.request_name().unwrap_or_default();
         if let Some(call) = IncomingCall::parse(name) {
             Self::Call(call)
-        } else if name.starts_with(engine::batch_line::PEER_REQUEST_PREFIX) {
+        } else if name.starts_with(engine::request::batch_line::PEER_REQUEST_PREFIX) {
             Self::BatchFile
-        } else if name == engine::tool_uses::PEER_CALL {
+        } else if name == engine::mcp::tool_uses::PEER_CALL {
             Self::ToolUses
-        } else if name == engine::tool_cancellations::PEER_CALL {
+        } else if name == engine::mcp::tool_cancellations::PEER_CALL {
             Self::ToolCancellation
         } else if name == AgreementCall::NAME {
             Self::MarketplaceAgreement

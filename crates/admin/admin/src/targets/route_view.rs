@@ -5,7 +5,7 @@ use super::rule_view::{RuleOutcome, SampleRequest};
 use crate::format::elapsed;
 use admin_api::models::routes::{RouteExplanation, RouteTarget};
 use engine::App;
-use engine::circuits::CircuitStatus;
+use engine::routing::circuits::CircuitStatus;
 use engine::routing::rules::Rule;
 use engine::routing::{ResolvedModel, Target};
 use std::sync::Arc;

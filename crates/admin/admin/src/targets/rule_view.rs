@@ -2,13 +2,14 @@
 
 use base::format::{duration, money};
 use engine::App;
-use engine::price_lookup::comparison_cost;
+use engine::routing::price_lookup::comparison_cost;
 use engine::routing::rules::{Rule, RuleInput, Verdict};
 use engine::routing::{OrderInput, Pool, ResolvedModel, Target};
 use gateway_config::TargetOrder;
 use ledger::model::TenantLimits;
 use std::sync::Arc;
-use store::identity::{Caller, ModelPatterns, Owner};
+use store::identity::{Caller, Owner};
+use store::model_patterns::ModelPatterns;
 
 /// The request that an explanation is about.
 pub(crate) struct SampleRequest {

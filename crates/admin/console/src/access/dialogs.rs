@@ -11,7 +11,7 @@ use admin_api::access::keys::ApiKey;
 use admin_api::access::teams::Team;
 use admin_api::access::users::User;
 use maud::{Markup, html};
-use store::identity::Role;
+use store::role::Role;
 
 const TIERS: [(&str, &str); 4] =
     [("internal", "Internal"), ("partner", "Partner"), ("standard", "Standard"), ("external", "External")];

@@ -10,7 +10,7 @@ use admin_api::access::keys::ApiKey;
 use admin_api::access::{me, teams};
 use axum::response::Html;
 use maud::html;
-use store::identity::ModelPatterns;
+use store::model_patterns::ModelPatterns;
 
 /// `is_own` is whether the user manages the key on My usage.
 pub(crate) async fn page(admin: &Admin, origin: &str, key: &ApiKey, secret: &str, is_own: bool) -> Html<String> {

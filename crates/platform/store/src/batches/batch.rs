@@ -291,7 +291,7 @@ impl Batch {
         let digits = [Dialect::Openai, Dialect::Anthropic]
             .into_iter()
             .find_map(|dialect| name.strip_prefix(dialect.id_prefix()));
-        crate::identity::parse_id(digits?)
+        crate::format::parse_id(digits?)
     }
 
     /// Returns the status of the batch, using OpenAI's status names.

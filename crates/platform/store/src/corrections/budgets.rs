@@ -1,7 +1,8 @@
 //! Determines the budgets and windows against which a request was counted.
 
 use super::plan::Call;
-use crate::identity::{Identity, KeyRef, ModelQuotas, OwnerRef, StoreError};
+use crate::error::StoreError;
+use crate::identity::{Identity, KeyRef, ModelQuotas, OwnerRef};
 use ledger::model::{CountedQuotas, QuotaKind, Scope, ScopeKind, TenantLimits, Windows};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

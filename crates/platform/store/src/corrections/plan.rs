@@ -1,6 +1,6 @@
 //! Computes the cost of a request under a different price. This module performs no I/O.
 
-use crate::identity::StoredPrice;
+use crate::prices::StoredPrice;
 use crate::usage::{BillingDetails, COST_MAX, UsageCursor};
 use gateway_config::prices::Price;
 use ledger::model::CountedQuotas;

@@ -1,8 +1,8 @@
 //! Tests corrections on both databases against totals computed by hand.
 
 use super::*;
+use crate::audit::Actor;
 use crate::db::Database;
-use crate::identity::Actor;
 use crate::usage::tests::{intent, settled, write_rows};
 use crate::usage::{
     BillingDetails, Bound, GroupBy, IncompleteReason, Intent, Period, ReportFilter, SettledAttempt, UsageQuery,

@@ -217,8 +217,9 @@ fn write_line(text: &mut Vec<u8>, line: &impl Serialize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::audit::Actor;
     use crate::db::sql::sql;
-    use crate::identity::{Actor, Identity, NewKey};
+    use crate::identity::{Identity, NewKey};
     use support::PostgresServer;
 
     const NAMES: [&str; 4] = ["plain", "O'Neil, (a) & b", "Łódź 日本", "0042"];

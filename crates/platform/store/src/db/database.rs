@@ -1,20 +1,20 @@
 //! Opens and migrates the SQLite or PostgreSQL database that stores keys and usage records.
 
 use super::connections::{self, ACQUIRE_TIMEOUT, ProbeConnection, run_detached};
+use super::error::{DatabaseError, is_access_denied, sqlx_cause};
 use super::hosts::Hosts;
 use super::migrate::{self, MigrationError};
 use super::schema::Schema;
 use super::sql::{Query, Row};
+use super::sqlite_file::{acquire_lock_file, scheme_only, sqlite_path};
 use super::transaction::{DbTransaction, wrap_rows};
 use base::{OpaqueArc, clock};
 use futures_util::future::BoxFuture;
 use sqlx::Connection;
-use sqlx::migrate::MigrateError;
 use sqlx::postgres::{PgConnectOptions, PgPool};
 use sqlx::sqlite::{
     SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteSynchronous,
 };
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,53 +35,6 @@ const SCHEMA_CHECK_ROUND_TRIPS: u32 = 40;
 /// The approximate number of database round trips needed to migrate an empty database, at about eight per migration. It
 /// is used to calculate the startup timeout.
 const MIGRATION_ROUND_TRIPS: u32 = 400;
-
-/// An error that prevents the use of a database. Messages never contain a password.
-#[derive(Debug, thiserror::Error)]
-pub enum DatabaseError {
-    /// The configured URL is not a supported database URL.
-    #[error("database_url must be `sqlite:PATH` or `postgres://HOST/NAME`, not `{0}`")]
-    Url(String),
-    /// The Redis URL cannot be parsed.
-    #[error(
-        "redis_url must have the format `redis://HOST:PORT`; use `rediss://` for TLS, or \
-         `redis://HOST:PORT,HOST:PORT` for a cluster"
-    )]
-    Redis,
-    /// The directory for the database file cannot be created.
-    #[error("failed to create the directory for {path}: {source}")]
-    Folder {
-        /// The path of the database file.
-        path: String,
-        /// The underlying error.
-        source: std::io::Error,
-    },
-    /// The database cannot be opened.
-    #[error("failed to open the database {name}: {source}")]
-    Open {
-        /// The path of the database file, or the host and database name.
-        name: String,
-        /// The underlying error.
-        source: sqlx::Error,
-    },
-    /// The schema cannot be migrated.
-    #[error("failed to migrate the database {name}: {source}")]
-    Migrate {
-        /// The path of the database file, or the host and database name.
-        name: String,
-        /// The underlying error.
-        source: MigrateError,
-    },
-    /// The database is behind an incompatible connection pooler.
-    #[error(
-        "{name} is a transaction-mode connection pooler that does not keep prepared statements; in PgBouncer, set \
-         `max_prepared_statements` (version 1.21 or later) or `pool_mode = session`"
-    )]
-    Pooler {
-        /// The host of the pooler and the database name.
-        name: String,
-    },
-}
 
 /// The maximum number of concurrent database queries for API key lookups.
 pub(crate) const KEY_QUERIES_MAX: usize = 3;
@@ -513,52 +466,6 @@ impl Database {
 async fn begin(pool: &PgPool, statement: &'static str) -> Result<DbTransaction, sqlx::Error> {
     let pool = pool.clone();
     run_detached(async move { pool.begin_with(statement).await }).await.map(DbTransaction::Postgres)
-}
-
-fn sqlx_cause(error: &DatabaseError) -> Option<&sqlx::Error> {
-    match error {
-        DatabaseError::Open { source, .. } => Some(source),
-        DatabaseError::Migrate {
-            source: MigrateError::Execute(source) | MigrateError::ExecuteMigration(source, _),
-            ..
-        } => Some(source),
-        _ => None,
-    }
-}
-
-/// Returns whether the database is reachable but denies access.
-///
-/// In PostgreSQL's error codes, class 28 is a wrong user or password, 25006 is a read-only server, and 42501 is a
-/// missing privilege.
-fn is_access_denied(error: &DatabaseError) -> bool {
-    let code = sqlx_cause(error).and_then(sqlx::Error::as_database_error).and_then(|error| error.code());
-    code.is_some_and(|code| code.starts_with("28") || code == "25006" || code == "42501")
-}
-
-/// Waits for an exclusive lock on the file `PATH-migrating` next to the SQLite database, so that only one process
-/// migrates at a time. Dropping the returned file releases the lock.
-async fn acquire_lock_file(path: &Path) -> std::io::Result<File> {
-    let mut name = path.as_os_str().to_owned();
-    name.push("-migrating");
-    let locked = jobs::blocking::try_run(move || {
-        let file = File::create(name)?;
-        file.lock()?;
-        Ok(file)
-    });
-    locked.await.map_err(std::io::Error::other)?
-}
-
-fn sqlite_path(url: &str) -> Result<&str, DatabaseError> {
-    let path = url.strip_prefix("sqlite:").map(|path| path.strip_prefix("//").unwrap_or(path));
-    match path {
-        Some(path) if !path.is_empty() && !path.contains('?') => Ok(path),
-        _ => Err(DatabaseError::Url(scheme_only(url))),
-    }
-}
-
-/// Returns a URL with everything after the scheme replaced by `..`, so that an error message cannot reveal a password.
-fn scheme_only(url: &str) -> String {
-    url.split_once(':').map_or_else(|| "..".to_owned(), |(scheme, _)| format!("{scheme}:.."))
 }
 
 #[cfg(test)]

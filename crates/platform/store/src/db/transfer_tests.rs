@@ -2,7 +2,8 @@
 //! databases.
 
 use super::*;
-use crate::identity::{Actor, Identity, KeyChange, KeyRef, Limits, LimitsChange, NewKey, NewOwner, OwnerRef};
+use crate::audit::Actor;
+use crate::identity::{Identity, KeyChange, KeyRef, Limits, LimitsChange, NewKey, NewOwner, OwnerRef};
 use crate::usage::{Rejections, UnsentReason, UnsentRequest};
 use ledger::model::{QuotaWindow, ScopeKind};
 use support::PostgresServer;

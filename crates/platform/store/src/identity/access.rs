@@ -1,6 +1,8 @@
 //! Reads the user, team and key data that authorization decisions need, and revokes sign-ins.
 
-use super::{Actor, Identity, Key, KeyHash, Owner, StoreError};
+use super::{Identity, Key, KeyHash, Owner};
+use crate::audit::Actor;
+use crate::error::StoreError;
 use ledger::model::ScopeKind;
 use std::collections::{BTreeSet, HashSet};
 

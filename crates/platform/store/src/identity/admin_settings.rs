@@ -1,8 +1,8 @@
 //! Records the restrictions that an admin set on a key or a user, so that a team lead cannot loosen them.
 
-use super::limit_table::{LIMITS, LimitRow};
 use super::limits::Limits;
-use super::store::StoreError;
+use super::limits::limit_table::{LIMITS, LimitRow};
+use crate::error::StoreError;
 use gateway_config::AllowedIps;
 use std::collections::BTreeMap;
 

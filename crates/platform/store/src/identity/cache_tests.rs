@@ -1,7 +1,8 @@
 //! Tests that cache invalidation is final, that concurrent lookups share one query, and that nothing leaks.
 
 use super::*;
-use crate::identity::{ModelPatterns, Tier};
+use crate::identity::Tier;
+use crate::model_patterns::ModelPatterns;
 use ledger::model::Priority;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

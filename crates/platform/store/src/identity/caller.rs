@@ -1,14 +1,16 @@
 //! Describes an authenticated API key to the request pipeline. These types contain neither secrets nor hashes.
 
-use super::mcp_subject::McpSubject;
-use super::record::Record;
-use super::scopes::{Role, Scopes};
+use super::record::{OwnerLimits, Record};
+use super::scopes::Scopes;
 use super::session_limits::SessionTerms;
-pub use crate::model_patterns::ModelPatterns;
+use super::tier::Tier;
+use crate::mcp_subject::McpSubject;
+use crate::model_patterns::ModelPatterns;
+use crate::role::Role;
 use gateway_config::AllowedIps;
 use ledger::model::{Priority, TenantLimits, Tenants};
+use ledger::model::{Scope, ScopeKind};
 use market_protocol::pass::Pass;
-use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -153,59 +155,89 @@ impl Caller {
     }
 }
 
-/// A named service class for API keys, which determines their default priority.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Tier {
-    /// The tier for the company's own interactive workloads.
-    Internal,
-    /// The tier for partners.
-    Partner,
-    /// The default tier.
-    Standard,
-    /// The tier for external clients.
-    External,
-}
-
-impl Tier {
-    /// All tiers, from highest to lowest priority.
-    pub const ALL: [Self; 4] = [Self::Internal, Self::Partner, Self::Standard, Self::External];
-
-    /// Returns the default priority of keys in this tier.
-    pub fn priority(self) -> Priority {
-        match self {
-            Self::Internal => Priority(1),
-            Self::Partner => Priority(3),
-            Self::Standard => Priority(5),
-            Self::External => Priority(7),
+impl Record {
+    /// Builds the authenticated `Caller` for this key record. `degraded` names the fallback mode that supplied the
+    /// record during a store outage, and is `None` in normal operation.
+    pub(super) fn to_caller(&self, degraded: Option<&'static str>) -> Caller {
+        Caller {
+            key_id: self.id,
+            key_name: self.name.as_str().into(),
+            key_prefix: self.prefix.as_str().into(),
+            user: self.user.as_ref().map(|user| user.id),
+            team: self.team.as_ref().map(|team| team.id),
+            tier: self.tier,
+            priority: Priority(self.priority),
+            ceiling: Priority(self.ceiling),
+            tenants: self.tenant_limits(),
+            session: self.session_terms(),
+            models: ModelPatterns::new(match &self.team {
+                Some(team) if self.models.is_empty() => &team.member_models,
+                _ => &self.models,
+            }),
+            details: CallerDetails {
+                user_name: self.user.as_ref().and_then(|user| user.name.clone()),
+                team_name: self.team.as_ref().and_then(|team| team.name.clone()),
+                model_quotas: self.model_quota_limits(),
+                mcp_profiles: self.mcp_profiles(),
+                is_secret_shared: self.is_secret_shared,
+                regions: self.team.as_ref().filter(|team| !team.regions.is_empty()).map(|team| team.regions[..].into()),
+                allowed_ips: [self.allowed_ips.as_slice(), self.team_allowed_ips()].concat(),
+                record: (self.user.is_some() || self.end_users.is_some()).then(|| Arc::new(self.clone())),
+            },
+            scopes: self.scopes,
+            role: self.role,
+            expires_at: self.expires_at,
+            versions: [
+                self.version,
+                self.user.as_ref().map_or(0, |user| user.version),
+                self.team.as_ref().map_or(0, |team| team.version),
+            ],
+            request_tokens_max: None,
+            degraded,
+            pass: None,
         }
     }
 
-    /// Returns the tier's name as used in JSON, SQL and headers.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Internal => "internal",
-            Self::Partner => "partner",
-            Self::Standard => "standard",
-            Self::External => "external",
-        }
+    fn mcp_profiles(&self) -> Vec<String> {
+        let user = self.user.as_ref().filter(|_| !self.is_secret_shared);
+        let owners = user.into_iter().chain(&self.team).map(|owner| &owner.mcp_profile);
+        owners.chain([&self.mcp_profile]).flatten().cloned().collect()
     }
 
-    /// Parses a tier name, or returns `None` if it is unknown.
-    pub fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|tier| tier.as_str() == name)
+    /// Returns the limits of the key, its user and its team. Scopes without any limits are omitted.
+    pub(super) fn tenant_limits(&self) -> Tenants {
+        let key = Some((ScopeKind::Key, self.id, self.version, self.limits));
+        let owner = |kind, owner: &Option<OwnerLimits>| {
+            owner.as_ref().map(|owner| (kind, owner.id, owner.version, owner.limits))
+        };
+        let all = [key, owner(ScopeKind::User, &self.user), owner(ScopeKind::Team, &self.team)];
+        let limited = all
+            .into_iter()
+            .flatten()
+            .map(|(kind, id, version, limits)| limits.to_tenant_limits(Scope { kind, id }, version));
+        let limited: Vec<_> = limited.filter(|tenant| !tenant.is_unlimited()).collect();
+        if limited.is_empty() { Arc::default() } else { limited.into() }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    fn model_quota_limits(&self) -> Vec<(ModelPatterns, TenantLimits)> {
+        let key = (Scope { kind: ScopeKind::Key, id: self.id }, self.version, &self.limits, &self.model_quotas);
+        let owners =
+            [(ScopeKind::User, &self.user), (ScopeKind::Team, &self.team)].into_iter().filter_map(|(kind, owner)| {
+                owner
+                    .as_ref()
+                    .map(|owner| (Scope { kind, id: owner.id }, owner.version, &owner.limits, &owner.model_quotas))
+            });
+        let groups = owners.chain([key]).flat_map(|(scope, version, limits, groups)| {
+            groups
+                .iter()
+                .map(move |group| (group.patterns(), group.to_tenant_limits(&limits.to_tenant_limits(scope, version))))
+        });
+        groups.collect()
+    }
 
-    #[test]
-    fn a_tier_names_a_priority() {
-        let pairs: Vec<_> = Tier::ALL.into_iter().map(|tier| (tier.as_str(), tier.priority().0)).collect();
-        assert_eq!(pairs, [("internal", 1), ("partner", 3), ("standard", 5), ("external", 7)]);
-        assert!(Tier::ALL.into_iter().all(|tier| Tier::parse(tier.as_str()) == Some(tier)));
-        assert_eq!(Tier::parse("gold"), None);
+    /// Returns the limits for the key's sessions, if any are set.
+    fn session_terms(&self) -> Option<SessionTerms> {
+        let owners = [&self.user, &self.team].into_iter().flatten().map(|owner| (&owner.limits, owner.version));
+        SessionTerms::from_limits([(&self.limits, self.version)].into_iter().chain(owners))
     }
 }

@@ -2,10 +2,10 @@
 //!
 //! A key stores where its rights came from. Its effective rights are computed from the current user and team whenever the key is loaded.
 
-use super::caller::ModelPatterns;
 use super::owners::MemberKeys;
 use super::record::Record;
-use super::scopes::Role;
+use crate::model_patterns::ModelPatterns;
+use crate::role::Role;
 use ledger::model::Priority;
 
 /// The caps on an API key's role, models and priority that result from who created it, so that a key never has more

@@ -5,27 +5,24 @@
 
 use super::breaker::StoreDown;
 use super::report_queue::ReportSize;
-use super::store::{DailyUsage, ExternalChange, ListPage, OutboxRow, Store};
+use super::store::{DailyUsage, ListPage, OutboxRow, Store};
 use super::{
-    Actor, AuditEvent, Database, IdempotentRequest, Identity, Key, KeyChange, KeyHash, KeyRef, NewKey, NewOwner, Owner,
-    OwnerChange, OwnerRef, Secret, StoreError, StoredPrice,
+    Database, IdempotentRequest, Identity, Key, KeyChange, KeyHash, KeyRef, NewKey, NewOwner, Owner, OwnerChange,
+    OwnerRef, Secret,
 };
-use crate::audit_filter::AuditFilter;
+use crate::audit::Actor;
 use crate::db::Lane;
+use crate::error::StoreError;
 use crate::identity::Caller;
 use futures_util::future::BoxFuture;
-use gateway_config::prices::Price;
 use jobs::{Job, Schedule};
 use ledger::model::{Scope, ScopeKind, TenantLimits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The retry interval for a revocation or an audit event that could not be written to the database.
+/// The retry interval for a revocation that could not be written to the database.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// The maximum time that an admin change waits for its audit event to be written. An allowance for the measured latency
-/// to the database is added.
-const AUDIT_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Identity {
     /// Creates a key and returns it with its secret. The secret cannot be retrieved later.
@@ -277,23 +274,6 @@ impl Identity {
         Ok(())
     }
 
-    /// Returns the stored price history of all models, with each model's oldest price first.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn prices(&self) -> Result<Vec<StoredPrice>, StoreError> {
-        self.read(self.store().prices()).await
-    }
-
-    /// Returns the stored setting that determines whether the built-in list prices apply to models without their own
-    /// price.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
-    pub async fn list_price_setting(&self) -> Result<super::ListPriceSetting, StoreError> {
-        self.read(self.store().list_price_setting()).await
-    }
-
     /// Returns up to `limit` active keys that have a budget and satisfy `is_wanted`. `owner` restricts them to one key,
     /// user or team.
     ///
@@ -306,125 +286,6 @@ impl Identity {
         limit: usize,
     ) -> Result<Vec<std::sync::Arc<super::Caller>>, StoreError> {
         self.read(self.store().keys_with_budgets(owner, is_wanted, limit)).await
-    }
-
-    /// Enables or disables the built-in list prices.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
-    pub async fn set_list_prices(&self, is_enabled: bool, actor: &Actor) -> Result<(), StoreError> {
-        self.write(self.store().set_list_prices(is_enabled, actor)).await
-    }
-
-    /// Returns the sequence number of the latest audit event, which changes whenever a price, key, user or any other
-    /// audited object changes.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn last_change_id(&self) -> Result<u64, StoreError> {
-        self.read(self.store().last_change_id()).await
-    }
-
-    /// Sets a model's price, effective from the time `from` in microseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn set_price(&self, model: &str, price: Price, from: u64, actor: &Actor) -> Result<(), StoreError> {
-        self.write(self.store().set_price(model, price, from, actor)).await
-    }
-
-    /// Sets a model's price to `new`, and records the previous price `before` for rollback. If `corrects` is set, the
-    /// requests since `new.valid_from` are also repriced, and the ID of that correction is returned. Otherwise the
-    /// result is `None`.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn replace_price(
-        &self,
-        new: &StoredPrice,
-        before: Option<&Price>,
-        corrects: bool,
-        actor: &Actor,
-    ) -> Result<Option<u64>, StoreError> {
-        self.write(self.store().replace_price(new, before, corrects, actor)).await
-    }
-
-    /// Deletes the price of a model that starts at the wall-clock time `from`, unless it has already taken effect.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn remove_future_price(&self, model: &str, from: u64, actor: &Actor) -> Result<(), StoreError> {
-        self.write(self.store().remove_future_price(model, from, actor)).await
-    }
-
-    /// Imports the prices of a catalog, effective from the time `from` in microseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn import_prices(
-        &self,
-        prices: &BTreeMap<String, Price>,
-        from: u64,
-        actor: &Actor,
-    ) -> Result<(), StoreError> {
-        self.write(self.store().import_prices(prices, from, actor)).await
-    }
-
-    /// Deletes all prices of a model.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn remove_price(&self, model: &str, actor: &Actor) -> Result<(), StoreError> {
-        self.write(self.store().remove_price(model, actor)).await
-    }
-
-    /// Writes an audit event and waits until it is committed, for an action that must not happen without its event.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn commit_audit(&self, event: &ExternalChange) -> Result<(), StoreError> {
-        self.write(self.store().record_audit(event)).await
-    }
-
-    /// Records an audit event for a change made outside the database.
-    ///
-    /// The event is logged immediately and written to the database as soon as the database responds. This function
-    /// waits only briefly for the write.
-    pub async fn record_audit(&self, event: ExternalChange) {
-        tracing::info!(actor = %event.actor, action = event.action, target_name = event.target_name, "changed");
-        let job = Job::new("pending-audit-events").needs_database();
-        let writing = self.jobs().schedule(
-            job,
-            Schedule::until_success(RETRY_INTERVAL),
-            (self.clone(), event),
-            |(identity, event)| {
-                Box::pin(async move {
-                    match identity.store().record_audit(event).await {
-                        // Do not retry a write with an unknown outcome. A duplicate row is worse than a missing row,
-                        // because the event is also in the log.
-                        Ok(()) | Err(StoreError::Indeterminate(_)) => Ok(()),
-                        Err(error) => Err(error.into()),
-                    }
-                })
-            },
-        );
-        // The job continues in the background after the timeout.
-        let _ = tokio::time::timeout(self.add_latency_allowance(AUDIT_TIMEOUT), writing).await;
-    }
-
-    /// Returns up to `limit` matching audit events with an ID below `before`, newest first, and the `before` value for
-    /// the next page. A search of a long log can return a short page that is not the last.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn audit_events(
-        &self,
-        filter: AuditFilter,
-        before: Option<u64>,
-        limit: u64,
-    ) -> Result<(Vec<AuditEvent>, Option<u64>), StoreError> {
-        let search = move |database| async move { Store::new(database).audit_events(&filter, before, limit).await };
-        self.run_report(ReportSize::Page, search).await
     }
 
     /// Returns the rows of the transactional outbox: changes to limits and revocations that are committed in the
@@ -448,12 +309,12 @@ impl Identity {
         self.read(self.store().tenant_limits(scope)).await
     }
 
-    pub(super) fn store(&self) -> &Store {
+    pub(crate) fn store(&self) -> &Store {
         &self.inner.layers.durable
     }
 
     /// Runs a read on the database. Fails without further waiting if the database is down or stops responding.
-    pub(super) async fn read<T: Send>(
+    pub(crate) async fn read<T: Send>(
         &self,
         work: impl Future<Output = Result<T, StoreError>> + Send,
     ) -> Result<T, StoreError> {
@@ -494,7 +355,7 @@ impl Identity {
     /// Runs a write on the database, and fails without further waiting if the database is down. If the database stops
     /// responding after the write has started, returns `StoreError::Indeterminate`, because the write might have been
     /// committed.
-    pub(super) async fn write<T: Send>(
+    pub(crate) async fn write<T: Send>(
         &self,
         work: impl Future<Output = Result<T, StoreError>> + Send,
     ) -> Result<T, StoreError> {

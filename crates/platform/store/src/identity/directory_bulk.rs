@@ -3,9 +3,10 @@
 use super::owners::OwnerRef;
 use super::store::Store;
 use super::{
-    Actor, Identity, ImportEntry, Key, KeyHash, LimitsChange, ModelQuotaOwner, Owner, Profile, QuotaIncrease,
-    ReportSize, StoreError,
+    Identity, ImportEntry, Key, KeyHash, LimitsChange, ModelQuotaOwner, Owner, Profile, QuotaIncrease, ReportSize,
 };
+use crate::audit::Actor;
+use crate::error::StoreError;
 use futures_util::future::BoxFuture;
 use gateway_config::AllowedIps;
 use ledger::model::{QuotaKind, Scope, ScopeKind};

@@ -5,8 +5,10 @@
 //! snapshot while the database is unavailable.
 
 use super::secret::KeyHash;
-use super::store::{Actor, StoreError};
-use super::{Identity, Lookup, LookupError, Owner, Role, Secret};
+use super::{Identity, Lookup, LookupError, Owner, Secret};
+use crate::audit::Actor;
+use crate::error::StoreError;
+use crate::role::Role;
 use base::clock::cluster_wall_us;
 use futures_util::future::BoxFuture;
 use ledger::model::Priority;
@@ -115,66 +117,6 @@ impl FederatedIdentity {
 
     pub(super) fn actor(&self) -> Actor {
         Actor::user("sign-in", &self.issuer)
-    }
-}
-
-/// The reason why a sign-in or token is rejected although the identity provider's claims are valid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SignInRejection {
-    /// The identity matches no gateway user, and the issuer's settings do not allow creating one automatically.
-    Unknown,
-    /// The gateway user that the identity belongs to has been removed.
-    Removed,
-    /// The identity is not linked to a gateway user yet, and has no usable email address by which to find or create
-    /// one.
-    NoEmail,
-    /// The email address belongs to a gateway user who is already linked to a different identity.
-    AlreadyLinked,
-    /// The email address belongs to an existing gateway user, but the issuer has not verified the address.
-    UnverifiedEmail,
-    /// The email address belongs to an existing user, but this issuer is not allowed to sign that user in, e.g. because
-    /// the address is outside the issuer's `domains`.
-    OutsideDomains,
-    /// None of the user's groups at the identity provider matches a team on the gateway.
-    NoTeam,
-    /// The user is suspended.
-    Suspended,
-    /// The user has reached the limit on sign-ins that have not expired.
-    TooMany,
-}
-
-impl SignInRejection {
-    /// Returns the message for the client.
-    pub fn message(self) -> &'static str {
-        match self {
-            Self::TooMany => {
-                "This user has too many sign-in sessions. Use an existing session, or try again after older sessions \
-                 have expired."
-            }
-            Self::Unknown => {
-                "This user does not exist on the gateway. Ask an admin to create the user, or to add your domain to \
-                 the issuer's `domains`."
-            }
-            Self::Removed => "This user was deleted. Ask an admin to create the user again.",
-            Self::NoEmail => {
-                "This user does not exist on the gateway, and the identity provider sent no verified email address. \
-                 Verify your address, or sign in with `gateway login` first."
-            }
-            Self::AlreadyLinked => {
-                "This email address belongs to a user who is linked to a different identity. If that user is you, ask a root admin to run `gateway user unlink`."
-            }
-            Self::UnverifiedEmail => {
-                "This email address belongs to an existing user, but the identity provider has not verified it. Ask an admin to enable the provider's verification claim, or to set the issuer's `trust_email`."
-            }
-            Self::OutsideDomains => {
-                "This identity provider cannot sign in the user with this email address. Use your company's provider, or ask an admin to add the domain to the issuer's `domains`."
-            }
-            Self::NoTeam => {
-                "This user has no team, because none of their identity provider groups matches a team on the gateway. \
-                 Ask an admin to add you to a team."
-            }
-            Self::Suspended => "This user is suspended. Contact your team lead or an admin.",
-        }
     }
 }
 
@@ -332,6 +274,7 @@ impl Identity {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::SignInRejection;
 
     fn ann(issuer: &str, may_be_new: bool) -> FederatedIdentity {
         FederatedIdentity {

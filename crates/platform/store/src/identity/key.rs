@@ -1,24 +1,22 @@
 //! Types for creating, updating and displaying API keys.
 
 use super::admin_settings::{ALLOWED_IPS, AdminSettings, END_USERS, EXPIRY, PROFILE, Restrictions, SUSPENDED};
-use super::caller::{Caller, ModelPatterns, Tier};
+use super::caller::Caller;
 use super::delegation::Delegation;
+use super::fields::{NAME_CHARS_MAX, PRIORITY_MAX, check_models, check_name, suspension_time};
 use super::limits::{Limits, LimitsChange};
 use super::model_quotas::ModelQuotas;
 use super::owners::MemberKeys;
 use super::scopes::Scopes;
-use super::secret::KeyHash;
-use super::store::StoreError;
-use super::tag::{TAG_CHARS_MAX, read_tag};
+use super::source::Source;
+use super::tag::check_tag;
+use super::tier::Tier;
+use crate::error::StoreError;
+use crate::format::parse_id;
+use crate::model_patterns::ModelPatterns;
 use gateway_config::AllowedIps;
 use ledger::model::Priority;
 use std::sync::Arc;
-
-/// The maximum length of a key name, in characters.
-pub const NAME_CHARS_MAX: usize = 64;
-const PATTERNS_MAX: usize = 100;
-const PATTERN_CHARS_MAX: usize = 200;
-pub(super) const PRIORITY_MAX: u8 = 9;
 
 /// The settings of a key to be created.
 #[derive(Clone, Debug)]
@@ -165,21 +163,6 @@ fn check_end_user_source(source: &str, has_user: bool) -> Result<(), StoreError>
     Err(StoreError::invalid("people_by", problem))
 }
 
-/// Converts a user's name from an external system to a valid name of at most `max_chars` characters.
-pub(super) fn sanitize_name(external_name: &str, max_chars: usize) -> String {
-    let name: String =
-        external_name.trim().chars().map(|c| if is_name_char(c) { c } else { '_' }).take(max_chars).collect();
-    match check_name(name.trim()) {
-        Ok(()) => name.trim().to_owned(),
-        Err(_) => format!("_{name}").chars().take(max_chars).collect::<String>().trim().to_owned(),
-    }
-}
-
-pub(super) fn check_tag(tag: &str) -> Result<(), StoreError> {
-    let problem = || format!("The tag must contain at most {TAG_CHARS_MAX} printable characters.");
-    read_tag(tag).map(|_| ()).map_err(|_| StoreError::invalid("tag", problem()))
-}
-
 /// A partial update of a key. Fields that are `None` are unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct KeyChange {
@@ -270,17 +253,6 @@ impl KeyChange {
             END_USERS => self.end_user_source.is_some() || self.end_user_profile.is_some(),
             limit => self.limits.sets(limit),
         }
-    }
-}
-
-/// Returns the new value of a `suspended_at` field after an update. `suspend` is the requested state, or `None` for no
-/// change. `now` is the field's existing value, and `wall_us` is the current time. A suspension that already exists
-/// keeps its original time.
-pub(super) fn suspension_time(suspend: Option<bool>, now: Option<u64>, wall_us: u64) -> Option<u64> {
-    match suspend {
-        None => now,
-        Some(true) => now.or(Some(wall_us)),
-        Some(false) => None,
     }
 }
 
@@ -377,26 +349,6 @@ impl Key {
     }
 }
 
-/// The source from which a key, user or team was imported.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Source {
-    /// The source gateway and the ID in that gateway, e.g. `litellm:ID`.
-    pub origin: String,
-    /// The data that was last imported from the source, as JSON.
-    pub imported_json: String,
-}
-
-/// Returns the hashed form of an external ID such as `litellm:ID`, which replaces the ID when a user is anonymized. An
-/// ID that is already hashed is returned unchanged.
-pub fn hashed_origin(origin: &str) -> String {
-    const PREFIX: &str = "forgotten:";
-    if origin.starts_with(PREFIX) {
-        origin.to_owned()
-    } else {
-        format!("{PREFIX}{}", hex::encode(KeyHash::from_secret(origin).0))
-    }
-}
-
 /// A user-supplied reference to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyRef {
@@ -428,83 +380,6 @@ impl KeyRef {
             )),
         }
     }
-}
-
-/// Parses an ID of 32 hexadecimal digits.
-pub fn parse_id(text: &str) -> Option<[u8; 16]> {
-    let mut id = [0u8; 16];
-    hex::decode_to_slice(text, &mut id).ok().map(|()| id)
-}
-
-/// Validates the name of a key, user or team.
-pub(super) fn check_name(name: &str) -> Result<(), StoreError> {
-    let chars = name.chars().count();
-    if chars == 0 || chars > NAME_CHARS_MAX {
-        return Err(StoreError::invalid("name", format!("The name must be 1 to {NAME_CHARS_MAX} characters long.")));
-    }
-    if name.trim() != name || !without_joiners(name).all(is_name_char) {
-        return Err(StoreError::invalid(
-            "name",
-            "The name cannot start or end with a space, and can contain only letters, digits, spaces and these \
-             characters: - _ . @ : ' , & ( ) + # !",
-        ));
-    }
-    if name.starts_with("tok_") || parse_id(name).is_some() || name.chars().all(|c| c == '.') {
-        return Err(StoreError::invalid(
-            "name",
-            "The name must not look like an API key, an ID or a path. Choose a different name.",
-        ));
-    }
-    Ok(())
-}
-
-/// Returns the characters of `name` as they are to be validated. A zero-width joiner or non-joiner (U+200C, U+200D)
-/// between two non-ASCII characters is replaced by a letter, so that these invisible characters pass validation only in
-/// that position.
-///
-/// Persian, Hindi and Sinhala names contain these characters, and they have a visible effect there. Source: RFC 5892,
-/// appendix A.1 and A.2.
-fn without_joiners(name: &str) -> impl Iterator<Item = char> {
-    let mut before = ' ';
-    let mut chars = name.chars().peekable();
-    std::iter::from_fn(move || {
-        let next = chars.next()?;
-        let is_within = !before.is_ascii() && chars.peek().is_some_and(|after| !after.is_ascii());
-        let is_joiner = matches!(next, '\u{200c}' | '\u{200d}') && is_within;
-        // Substitute a letter that is valid in any name.
-        before = if is_joiner { 'a' } else { next };
-        Some(before)
-    })
-}
-
-/// Returns whether a character is allowed in names. Letters and combining marks of any script are allowed. Invisible
-/// characters and text direction controls are not.
-pub(super) fn is_name_char(c: char) -> bool {
-    let is_hidden = matches!(c, '\u{ad}' | '\u{2000}'..='\u{200f}' | '\u{2028}'..='\u{202f}' | '\u{205f}'..='\u{206f}' | '\u{feff}' | '\u{fff0}'..='\u{ffff}' | '\u{e0000}'..);
-    let is_mark = !c.is_ascii() && !c.is_control() && !c.is_whitespace() && !is_hidden;
-    // U+3000 is the space character of Chinese and Japanese.
-    c.is_alphanumeric() || is_mark || "-_.@: ',&()+#!\u{3000}".contains(c)
-}
-
-pub(super) fn check_models(models: &[String]) -> Result<(), StoreError> {
-    if models.len() > PATTERNS_MAX {
-        return Err(StoreError::invalid(
-            "models",
-            format!("The model list can contain at most {PATTERNS_MAX} names or patterns."),
-        ));
-    }
-    for model in models {
-        if model.is_empty() || model.chars().count() > PATTERN_CHARS_MAX || model.chars().any(char::is_control) {
-            return Err(StoreError::invalid(
-                "models",
-                format!("Each model name or pattern must contain 1 to {PATTERN_CHARS_MAX} printable characters."),
-            ));
-        }
-        if model.matches('*').count() > 1 {
-            return Err(StoreError::invalid("models", "A model pattern can contain at most one `*`."));
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

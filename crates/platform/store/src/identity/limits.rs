@@ -1,14 +1,18 @@
 //! The configured limits of a key, user or team, and their conversion to the token buckets and quotas that the ledger
 //! enforces.
 
-use super::limit_table::{LIMITS, LimitRow, SOFT_INDEX, VALUE_COUNT, row_at};
-use super::soft_quotas::{SoftQuotas, quota_name};
-use super::store::StoreError;
-use super::time_zone::ZoneName;
+pub(crate) mod limit_table;
+pub(crate) mod soft_quotas;
+pub(crate) mod time_zone;
+
+use crate::error::StoreError;
 use ledger::model::{BucketLimit, QuotaKind, QuotaLimit, Quotas, Rate, Scope, TenantLimits, TimedKind};
+use limit_table::{LIMITS, LimitRow, SOFT_INDEX, VALUE_COUNT, row_at};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
+use soft_quotas::{SoftQuotas, quota_name};
 use std::collections::BTreeSet;
+use time_zone::ZoneName;
 
 /// The maximum value of any limit. It is far above any realistic limit and far below values that could overflow in
 /// arithmetic.

@@ -3,11 +3,11 @@
 //! The ledger counts the usage of each group separately, as if the group were another key, user or team. A request
 //! counts against the group's quotas in addition to the caller's general limits (decision 0037).
 
-use super::caller::ModelPatterns;
-use super::key::check_models;
+use super::fields::check_models;
+use super::limits::soft_quotas::{SoftQuotas, parse_quota, quota_name};
 use super::limits::{Limits, LimitsChange};
-use super::soft_quotas::{SoftQuotas, parse_quota, quota_name};
-use super::store::StoreError;
+use crate::error::StoreError;
+use crate::model_patterns::ModelPatterns;
 use ledger::model::{QuotaKind, Scope, TenantLimits};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};

@@ -2,11 +2,14 @@
 //! address or role.
 
 use super::admin_settings::{AdminSettings, PROFILE, Restrictions, SUSPENDED};
-use super::key::{PRIORITY_MAX, Source, check_models, check_name, check_tag, parse_id, suspension_time};
+use super::fields::{PRIORITY_MAX, check_models, check_name, suspension_time};
 use super::limits::{Limits, LimitsChange};
 use super::model_quotas::ModelQuotas;
-use super::scopes::Role;
-use super::store::StoreError;
+use super::source::Source;
+use super::tag::check_tag;
+use crate::error::StoreError;
+use crate::format::parse_id;
+use crate::role::Role;
 use gateway_config::{AllowedIps, is_host_label};
 use ledger::model::{Priority, Scope, ScopeKind};
 

@@ -3,16 +3,15 @@
 //! Shape: `version u8 | hash 32 | fields`. Integers use LEB128, and strings and lists are length-prefixed. A corrupt
 //! record or one with an unsupported version counts as a miss, and the next layer is queried.
 
-use super::caller::{Caller, CallerDetails, ModelPatterns, Tier};
-use super::limit_table::VALUE_COUNT;
 use super::limits::Limits;
+use super::limits::limit_table::VALUE_COUNT;
+use super::limits::time_zone::ZoneName;
 use super::model_quotas::{self, ModelQuotas};
-use super::scopes::{Role, Scopes};
+use super::scopes::Scopes;
 use super::secret::KeyHash;
-use super::session_limits::SessionTerms;
-use super::time_zone::ZoneName;
+use super::tier::Tier;
+use crate::role::Role;
 use gateway_config::AllowedIps;
-use ledger::model::{Priority, Scope, ScopeKind, TenantLimits, Tenants};
 use std::sync::Arc;
 
 /// The format version in which API key records are encoded, unless they need the additional fields of a later version.
@@ -93,54 +92,6 @@ pub(super) struct OwnerLimits {
 }
 
 impl Record {
-    /// Builds the authenticated `Caller` for this key record. `degraded` names the fallback mode that supplied the
-    /// record during a store outage, and is `None` in normal operation.
-    pub(super) fn to_caller(&self, degraded: Option<&'static str>) -> Caller {
-        Caller {
-            key_id: self.id,
-            key_name: self.name.as_str().into(),
-            key_prefix: self.prefix.as_str().into(),
-            user: self.user.as_ref().map(|user| user.id),
-            team: self.team.as_ref().map(|team| team.id),
-            tier: self.tier,
-            priority: Priority(self.priority),
-            ceiling: Priority(self.ceiling),
-            tenants: self.tenant_limits(),
-            session: self.session_terms(),
-            models: ModelPatterns::new(match &self.team {
-                Some(team) if self.models.is_empty() => &team.member_models,
-                _ => &self.models,
-            }),
-            details: CallerDetails {
-                user_name: self.user.as_ref().and_then(|user| user.name.clone()),
-                team_name: self.team.as_ref().and_then(|team| team.name.clone()),
-                model_quotas: self.model_quota_limits(),
-                mcp_profiles: self.mcp_profiles(),
-                is_secret_shared: self.is_secret_shared,
-                regions: self.team.as_ref().filter(|team| !team.regions.is_empty()).map(|team| team.regions[..].into()),
-                allowed_ips: [self.allowed_ips.as_slice(), self.team_allowed_ips()].concat(),
-                record: (self.user.is_some() || self.end_users.is_some()).then(|| Arc::new(self.clone())),
-            },
-            scopes: self.scopes,
-            role: self.role,
-            expires_at: self.expires_at,
-            versions: [
-                self.version,
-                self.user.as_ref().map_or(0, |user| user.version),
-                self.team.as_ref().map_or(0, |team| team.version),
-            ],
-            request_tokens_max: None,
-            degraded,
-            pass: None,
-        }
-    }
-
-    fn mcp_profiles(&self) -> Vec<String> {
-        let user = self.user.as_ref().filter(|_| !self.is_secret_shared);
-        let owners = user.into_iter().chain(&self.team).map(|owner| &owner.mcp_profile);
-        owners.chain([&self.mcp_profile]).flatten().cloned().collect()
-    }
-
     /// Encodes the fields that MCP grants depend on. Each field is a zero byte if it is absent.
     fn encode_mcp(&self) -> Vec<u8> {
         let mut out = vec![u8::from(self.is_secret_shared)];
@@ -160,45 +111,8 @@ impl Record {
         Some(())
     }
 
-    fn team_allowed_ips(&self) -> &[AllowedIps] {
+    pub(super) fn team_allowed_ips(&self) -> &[AllowedIps] {
         self.team.as_ref().map_or(&[], |team| &team.allowed_ips)
-    }
-
-    /// Returns the limits of the key, its user and its team. Scopes without any limits are omitted.
-    fn tenant_limits(&self) -> Tenants {
-        let key = Some((ScopeKind::Key, self.id, self.version, self.limits));
-        let owner = |kind, owner: &Option<OwnerLimits>| {
-            owner.as_ref().map(|owner| (kind, owner.id, owner.version, owner.limits))
-        };
-        let all = [key, owner(ScopeKind::User, &self.user), owner(ScopeKind::Team, &self.team)];
-        let limited = all
-            .into_iter()
-            .flatten()
-            .map(|(kind, id, version, limits)| limits.to_tenant_limits(Scope { kind, id }, version));
-        let limited: Vec<_> = limited.filter(|tenant| !tenant.is_unlimited()).collect();
-        if limited.is_empty() { Arc::default() } else { limited.into() }
-    }
-
-    fn model_quota_limits(&self) -> Vec<(ModelPatterns, TenantLimits)> {
-        let key = (Scope { kind: ScopeKind::Key, id: self.id }, self.version, &self.limits, &self.model_quotas);
-        let owners =
-            [(ScopeKind::User, &self.user), (ScopeKind::Team, &self.team)].into_iter().filter_map(|(kind, owner)| {
-                owner
-                    .as_ref()
-                    .map(|owner| (Scope { kind, id: owner.id }, owner.version, &owner.limits, &owner.model_quotas))
-            });
-        let groups = owners.chain([key]).flat_map(|(scope, version, limits, groups)| {
-            groups
-                .iter()
-                .map(move |group| (group.patterns(), group.to_tenant_limits(&limits.to_tenant_limits(scope, version))))
-        });
-        groups.collect()
-    }
-
-    /// Returns the limits for the key's sessions, if any are set.
-    fn session_terms(&self) -> Option<SessionTerms> {
-        let owners = [&self.user, &self.team].into_iter().flatten().map(|owner| (&owner.limits, owner.version));
-        SessionTerms::from_limits([(&self.limits, self.version)].into_iter().chain(owners))
     }
 
     /// Encodes the record and its key hash in the binary format that Redis and the snapshot file use.
@@ -433,6 +347,7 @@ mod tests {
     use crate::identity::SoftQuotas;
     use crate::identity::owner_names::OwnerNames;
     use ledger::model::QuotaWindow;
+    use ledger::model::{Scope, ScopeKind};
     use std::collections::BTreeSet;
 
     fn record() -> Record {

@@ -3,8 +3,8 @@
 //! However many reports are requested concurrently, they never delay key lookups, updates or usage records, and they do
 //! not cause an outage.
 
-use super::StoreError;
 use crate::db::Lane;
+use crate::error::StoreError;
 use base::clock::boot_us;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

@@ -152,9 +152,9 @@ impl Builder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::caller::Tier;
     use crate::identity::limits::Limits;
     use crate::identity::scopes::Scopes;
+    use crate::identity::tier::Tier;
     use std::collections::BTreeSet;
 
     fn record(name: &str) -> Record {

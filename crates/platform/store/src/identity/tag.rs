@@ -1,6 +1,7 @@
 //! Validates the reporting tags that users and clients set on keys and requests.
 
-use super::key::is_name_char;
+use super::fields::is_name_char;
+use crate::error::StoreError;
 use std::sync::Arc;
 
 /// The maximum length of a tag, in characters.
@@ -18,4 +19,9 @@ pub fn read_tag(text: &str) -> Result<Option<Arc<str>>, InvalidTag> {
         true => Ok(Some(text).filter(|text| !text.is_empty()).map(Arc::from)),
         false => Err(InvalidTag),
     }
+}
+
+pub(super) fn check_tag(tag: &str) -> Result<(), StoreError> {
+    let problem = || format!("The tag must contain at most {TAG_CHARS_MAX} printable characters.");
+    read_tag(tag).map(|_| ()).map_err(|_| StoreError::invalid("tag", problem()))
 }

@@ -1,6 +1,8 @@
 //! Tests key management and lookups against a real SQLite database.
 
 use super::*;
+use crate::audit::Actor;
+use crate::error::StoreError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use store::batches::Id;
-use store::identity::parse_id;
+use store::format::parse_id;
 
 #[derive(Debug)]
 pub(super) struct Disk(pub(super) PathBuf);

@@ -2,13 +2,13 @@
 //! is encoded as a setting that has the name of its request.
 
 use super::{ChunkStore, Listing};
-use engine::batch_line::PEER_REQUEST_PREFIX;
+use engine::request::batch_line::PEER_REQUEST_PREFIX;
 use futures_util::future::BoxFuture;
 use raft::{MergeError, SettingsMessage};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::batches::Id;
-use store::identity::parse_id;
+use store::format::parse_id;
 
 /// The timeout for calls to other nodes that transfer file data. Calls without data use `SIGNAL_TIMEOUT`.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);

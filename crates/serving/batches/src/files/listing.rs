@@ -81,7 +81,7 @@ async fn list_for_gemini(request: &BatchApiRequest) -> Result<Response<Body>, Er
         Some(Ok(size)) => size.min(100),
         Some(Err(_)) => return Err(Error::invalid("pageSize", "`pageSize` must be between 1 and 100.")),
     };
-    let page = Page { limit: size + 1, ..request.parse_page("pageToken", store::identity::parse_id, [1; 2])? };
+    let page = Page { limit: size + 1, ..request.parse_page("pageToken", store::format::parse_id, [1; 2])? };
     let mut found = load_page(request, &PROMPT_PURPOSES, page).await?;
     let has_more = found.len() as u64 > size;
     found.truncate(size as usize);

@@ -12,8 +12,8 @@ use crate::context::{BatchContext, DAY_US, database_error, now};
 use axum::body::Body;
 use dialects::Family;
 use dialects::files::detect_media_type;
-use engine::body::stream_large_body;
 use engine::error::Error;
+use engine::request::body::stream_large_body;
 use futures_util::TryStreamExt;
 use http::request::Parts;
 use http::{HeaderValue, Response};
@@ -22,7 +22,7 @@ use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use store::batches::{File, Id, Upload, UploadToken};
-use store::identity::parse_id;
+use store::format::parse_id;
 
 /// The query parameter of an upload URL. Its value is the file's ID and the token.
 pub(crate) const UPLOAD_ID: &str = "upload_id";

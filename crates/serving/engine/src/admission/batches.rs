@@ -5,7 +5,7 @@
 //! request.
 
 use super::{Admission, Rejection, Session, Shortfall};
-use crate::session_names::RequestedSession;
+use crate::admission::session_names::RequestedSession;
 use ledger::entry::{Op, ProviderReport};
 use ledger::model::{QuotaKind, QuotaUnit, QuotaWindow, Scope, TenantLimits};
 use ledger::state::State;

@@ -4,7 +4,7 @@
 
 use super::waiting::SharedAdmission;
 use super::{Admission, Rejection};
-use crate::session_names::{RequestedSession, display_name};
+use crate::admission::session_names::{RequestedSession, display_name};
 use base::clock;
 use ledger::entry::{Op, Outcome, SessionStart};
 use ledger::model::{Dimension, QuotaKind, QuotaLimit, QuotaWindow, Scope, ScopeKind, TenantLimits};

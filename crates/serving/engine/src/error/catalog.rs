@@ -356,7 +356,7 @@ To find out why a request was rejected, see [Debugging requests](../observabilit
     /// Returns each code in the source with the name of its `StatusCode` constant.
     fn codes_in_source() -> BTreeSet<(String, String)> {
         let mut found = BTreeSet::new();
-        let (_, shapes) = without_tests(include_str!("../envelope.rs")).split_once("fn classify(").unwrap();
+        let (_, shapes) = without_tests(include_str!("envelope.rs")).split_once("fn classify(").unwrap();
         for arm in shapes.split("(StatusCode::").skip(1) {
             let (status, rest) = arm.split_once(',').unwrap();
             if let Some(code) = rest.split(')').next().unwrap().split("Some(\"").nth(1) {

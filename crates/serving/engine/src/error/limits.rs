@@ -1,7 +1,7 @@
 //! The messages for requests that a rate limit, budget, quota or queue rejected.
 
 use super::{capitalize, truncate_input};
-use crate::rejection::{FREE_TIER, LimitOwner, Oversize, Rejection, Shortfall};
+use crate::error::rejection::{FREE_TIER, LimitOwner, Oversize, Rejection, Shortfall};
 use base::clock::wall_us;
 use base::format::{self, money, plural};
 use ledger::model::{BucketLimit, Dimension, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, TenantLimits};

@@ -1,7 +1,7 @@
 //! Authenticates buyers, who call this gateway with a marketplace pass instead of an API key.
 
 use super::{Deal, Marketplace, Member, REQUEST_ID_HEADER, RunningSale, SIGNATURE_HEADER, header_text};
-use crate::claims::{ClaimOutcome, propose_claim};
+use crate::admission::claims::{ClaimOutcome, propose_claim};
 use crate::error::Error;
 use base::clock;
 use gateway_config::Publication;
@@ -15,7 +15,8 @@ use market_protocol::pass::{HEADERS, Pass, PassError, Request};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
-use store::identity::{Caller, ModelPatterns, Scopes, Tier};
+use store::identity::{Caller, Scopes, Tier};
+use store::model_patterns::ModelPatterns;
 
 /// The header that carries a buyer's pass, which is an access token signed by the marketplace.
 pub const PASS_HEADER: HeaderName = HeaderName::from_static(HEADERS[0]);

@@ -1,6 +1,6 @@
 //! A client for the marketplace's JSON API.
 
-use crate::memory::read_document;
+use crate::resources::memory::read_document;
 use http::Method;
 use serde_json::Value;
 use std::time::Duration;

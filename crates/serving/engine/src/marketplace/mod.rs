@@ -23,7 +23,7 @@ pub use sales::RunningSale;
 pub use trade_tracker::{Deal, PREEMPTED_MARKER};
 
 use crate::error::Error;
-use crate::rejection::FREE_TIER;
+use crate::error::rejection::FREE_TIER;
 use crate::routing::Target;
 use base::clock;
 use client::{MarketplaceClient, MarketplaceError};

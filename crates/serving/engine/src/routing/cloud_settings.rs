@@ -1,7 +1,7 @@
 //! The additional settings of a target at Vertex AI, Azure or Bedrock.
 
 use super::credential::KeyHeaderFormat;
-use crate::cloud::CloudIdentity;
+use crate::routing::cloud::CloudIdentity;
 use dialects::Wire;
 use dialects::cloud::{ClaudeHeaders, Cloud, INVOKE_PATH};
 use dialects::endpoints::{EndpointKind, Unit};

@@ -15,7 +15,7 @@
 //! - Together, "Rate limits": bare names, per second.
 //! - `OpenRouter`, "Limits": bare names, with a timestamp in milliseconds.
 
-use crate::server_time::{duration_from_seconds, server_now, unix_micros};
+use crate::routing::server_time::{duration_from_seconds, server_now, unix_micros};
 use gateway_config::presets::LimitWindows;
 use http::header::HeaderMap;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! The reported limits are also sent to the ledger ([`provider_report`]), so that all nodes respect them.
 
 use super::limit_headers::{self, LIMIT_KINDS, ProviderLimit};
-use crate::server_time::retry_after;
+use crate::routing::server_time::retry_after;
 use gateway_config::presets::{LimitWindows, Preset};
 use http::header::HeaderMap;
 use ledger::entry::ProviderReport;

@@ -5,7 +5,7 @@
 //! changes. Unchanged pools keep their state.
 
 use super::{ConversationAccounts, Pool, ResolvedModel, Target, TargetLocation};
-use crate::cloud::CloudIdentities;
+use crate::routing::cloud::CloudIdentities;
 use gateway_config::{AddedModels, Config, HeaderPattern, Problem};
 use parking_lot::{Mutex, RwLock};
 use reqwest::Url;

@@ -6,7 +6,8 @@ use gateway_config::{RoutingRule, TargetOrder};
 use ledger::model::Scope;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use store::identity::{ModelPatterns, parse_id};
+use store::format::parse_id;
+use store::model_patterns::ModelPatterns;
 use store::state_origins::StateOrigin;
 
 /// The rules and the target order of a model that has a rule or does not use weights.

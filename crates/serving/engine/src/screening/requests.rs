@@ -5,8 +5,8 @@ use super::external_filters::{ExternalFilters, Outcome, Verdicts, collect_texts,
 use super::findings::Findings;
 use super::responses::ResponseRules;
 use super::{ActiveRules, Firewall};
-use crate::blocking_work::{analyze_off_reactor, off_reactor};
 use crate::error::Error;
+use crate::resources::blocking_work::{analyze_off_reactor, off_reactor};
 use bytes::Bytes;
 use dialects::Wire;
 use dialects::text_visitor::{self, ReasoningStatus, TextContext, TextVisitor};

@@ -1,9 +1,10 @@
 //! The messages for rejected tool calls. A model reads them, so each one states whether and when to retry.
 
 use super::{Target, ToolCall, ToolRejection};
-use crate::envelope;
-use crate::error::{Error, Subject, capitalize, describe_quota, describe_rate_limit, format_amount, retry_hint};
-use crate::rejection::{Rejection, Shortfall};
+use crate::error::rejection::{Rejection, Shortfall};
+use crate::error::{
+    Error, Subject, capitalize, describe_quota, describe_rate_limit, envelope, format_amount, retry_hint,
+};
 use base::clock::wall_us;
 use base::format::{self, money};
 use ledger::model::{Dimension, QuotaKind, Scope, TenantLimits};

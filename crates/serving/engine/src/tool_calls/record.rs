@@ -3,13 +3,12 @@
 
 use super::{RunningCall, Target, ToolCall, ToolCallEnd, ToolRejection};
 use crate::admission::{AdmissionPermit, Rejection};
-use crate::decisions::caller_ids;
-use crate::envelope;
-use crate::error::Error;
-use crate::rejected_requests::RejectedRequest;
-use crate::request_log::{FinishedRequest, error_outcome, log_error};
+use crate::error::{Error, envelope};
+use crate::observability::request_log::{FinishedRequest, error_outcome, log_error};
+use crate::observability::traces::{Attribute, AttributeValue, CallTrace};
+use crate::request::decisions::caller_ids;
+use crate::request::rejected_requests::RejectedRequest;
 use crate::routing::CallEnd;
-use crate::traces::{Attribute, AttributeValue, CallTrace};
 use base::clock::{boot_us, wall_us};
 use ledger::model::Spend;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::{Target, ToolCall, messages};
 use crate::admission::{AdmissionPath, AdmissionPermit, AdmissionRequest, Rejection, Shortfall};
-use crate::decisions::caller_ids;
+use crate::request::decisions::caller_ids;
 use base::clock::{boot_us, wall_us};
 use ledger::holder::Request;
 use ledger::model::{Dimension, PoolId, QuotaKind, Scope, ScopeKind, Spend, TenantLimits, Tenants};

@@ -4,10 +4,10 @@
 use super::cloud_request::CloudRequest;
 use super::exchange::Checkout;
 use super::{Client, UpstreamResponse, event_stream};
-use crate::blocking_work::off_reactor;
 use crate::error::Error;
-use crate::memory::ResponseMemory;
-use crate::send_gate::SendGate;
+use crate::resources::blocking_work::off_reactor;
+use crate::resources::memory::ResponseMemory;
+use crate::upstream::send_gate::SendGate;
 use bytes::Bytes;
 use dialects::converse::{EMBED_OPERATION, OPERATION, STREAM_OPERATION};
 use dialects::embed::ResponseCollector;

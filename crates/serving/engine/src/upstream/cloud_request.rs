@@ -4,12 +4,12 @@
 use super::exchange::{Checkout, Exchange};
 use super::payload::Payload;
 use super::{Client, UpstreamResponse, add_required_headers, event_stream, join_url, secret_masking};
-use crate::blocking_work::off_reactor;
-use crate::cloud::{SignableRequest, Token, body_hash};
 use crate::error::Error;
+use crate::resources::blocking_work::off_reactor;
+use crate::routing::cloud::{SignableRequest, Token, body_hash};
 use crate::routing::credential::Credential;
 use crate::routing::{BETA_HEADER, CloudSettings, Target, TargetLocation, VERSION_HEADER};
-use crate::send_gate::{GateStatus, SendGate};
+use crate::upstream::send_gate::{GateStatus, SendGate};
 use dialects::cloud::{Cloud, INVOKE_PATH};
 use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -80,8 +80,8 @@ impl Client {
         auth: gateway_config::Auth,
         within: &str,
         variables: &gateway_config::CloudVariables,
-    ) -> std::sync::Arc<crate::cloud::CloudIdentity> {
-        let identity = crate::cloud::machine_identity(auth, within, variables);
+    ) -> std::sync::Arc<crate::routing::cloud::CloudIdentity> {
+        let identity = crate::routing::cloud::machine_identity(auth, within, variables);
         identity.start_renewal(&self.jobs, || self.http_clients.for_tokens());
         identity
     }
@@ -92,8 +92,8 @@ impl Client {
         &self,
         region: &str,
         variables: &gateway_config::CloudVariables,
-    ) -> Arc<crate::cloud::CloudIdentity> {
-        let identity = crate::cloud::s3_identity(region, variables);
+    ) -> Arc<crate::routing::cloud::CloudIdentity> {
+        let identity = crate::routing::cloud::s3_identity(region, variables);
         identity.start_renewal(&self.jobs, || self.http_clients.for_tokens());
         identity
     }
@@ -193,8 +193,8 @@ impl CloudRequest<'_> {
             token.quota_project.clone().map(|project| (http::HeaderName::from_static("x-goog-user-project"), project)),
         );
         let body_hash = match token.secret {
-            crate::cloud::AuthSecret::Keys(_) => off_reactor(&self.body.to_bytes(), body_hash).await?,
-            crate::cloud::AuthSecret::Bearer(_) => String::new(),
+            crate::routing::cloud::AuthSecret::Keys(_) => off_reactor(&self.body.to_bytes(), body_hash).await?,
+            crate::routing::cloud::AuthSecret::Bearer(_) => String::new(),
         };
         let service = if self.cloud.api == Cloud::BedrockMantle { "bedrock-mantle" } else { "bedrock" };
         let signed =

@@ -4,7 +4,7 @@
 //! Smithy, "Amazon Event Stream Specification".
 
 use super::UpstreamResponse;
-use crate::memory::ResponseMemory;
+use crate::resources::memory::ResponseMemory;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes, BytesMut};

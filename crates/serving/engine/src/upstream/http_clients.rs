@@ -2,8 +2,8 @@
 //! calling MCP servers.
 
 use super::proxy::ProxyRules;
-use crate::cloud::TokenClient;
-use crate::memory::{BodyMemory, ResponseMemory};
+use crate::resources::memory::{BodyMemory, ResponseMemory};
+use crate::routing::cloud::TokenClient;
 use bytes::Bytes;
 use dialects::json_limits::Input;
 use futures_util::future::BoxFuture;

@@ -16,7 +16,7 @@ pub use verdicts::CheckStatus;
 
 use super::cloud_request::{CloudRequest, normalize_response};
 use super::{Client, UpstreamResponse, add_required_headers, join_url, loopback, secret_masking};
-use crate::memory::read_document;
+use crate::resources::memory::read_document;
 use crate::routing::credential::Credential;
 use crate::routing::{Target, TargetLocation};
 use bytes::Bytes;

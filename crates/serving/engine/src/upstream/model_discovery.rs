@@ -5,7 +5,7 @@
 
 use super::{Client, add_required_headers, join_url};
 use crate::error::ResponseError;
-use crate::memory::read_document;
+use crate::resources::memory::read_document;
 use crate::routing::Target;
 use bytes::Bytes;
 use http::Method;

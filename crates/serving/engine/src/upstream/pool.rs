@@ -17,7 +17,7 @@ mod origin;
 use super::UpstreamResponse;
 use super::proxy::ProxyRules;
 use crate::routing::CallFailure;
-use crate::send_gate::SendGate;
+use crate::upstream::send_gate::SendGate;
 use dialer::{Dialer, Endpoint};
 use http::header::ACCEPT;
 use http::{HeaderValue, Request};

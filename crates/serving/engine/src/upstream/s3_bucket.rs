@@ -4,7 +4,7 @@
 //! Authorization Header: Transferring Payload in a Single Chunk".
 
 use super::Client;
-use crate::cloud::{AuthSecret, CloudIdentity, SignableRequest, body_hash};
+use crate::routing::cloud::{AuthSecret, CloudIdentity, SignableRequest, body_hash};
 use bytes::Bytes;
 use gateway_config::{BucketSettings, CloudVariables};
 use http::header::CONTENT_LENGTH;

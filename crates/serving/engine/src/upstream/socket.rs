@@ -4,9 +4,9 @@
 use super::cloud_request::CloudRequest;
 use super::{Client, UpstreamResponse, error_normalization, join_url, record_rate_limits, secret_masking};
 use crate::error::Error;
-use crate::memory::{BufferReservation, MeteredConnection};
+use crate::resources::memory::{BufferReservation, MeteredConnection};
 use crate::routing::{CallFailure, Cause, Target, TargetLocation};
-use crate::send_gate::SendGate;
+use crate::upstream::send_gate::SendGate;
 use http::header::{CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use parking_lot::Mutex;

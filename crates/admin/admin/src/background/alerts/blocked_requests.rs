@@ -64,7 +64,7 @@ fn build_alert(blocked: &BlockedCount, now_us: u64) -> Alert {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use engine::webhook::Webhook;
+    use engine::observability::webhook::Webhook;
     use gateway_config::{Quotas, Secret};
 
     async fn refuse(database: &Database, team: &str, count: u64) {

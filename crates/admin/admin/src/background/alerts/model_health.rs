@@ -2,6 +2,7 @@
 //!
 //! The leader evaluates the statistics of all nodes, so the cluster sends each alert once.
 
+use crate::alerting::rule::MODEL_HEALTH_SOURCE;
 use crate::alerting::{Dispatcher, Event, OpenAlerts, Rule, alert_id};
 use base::clock;
 use base::format::{duration, plural};
@@ -12,12 +13,10 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::format::{rfc3339, shell_quote};
-use store::identity::ModelPatterns;
+use store::model_patterns::ModelPatterns;
 use store::usage::stats::{self, Group, Grouping, Measures, StatsQuery};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// The name under which the open alerts are stored.
-pub(crate) const SOURCE: &str = "models";
 const DEFAULT_WINDOW_MINUTES: u32 = 5;
 const DEFAULT_MIN_REQUESTS: u32 = 20;
 const DEFAULT_PERCENTILE: u32 = 95;
@@ -127,7 +126,7 @@ pub(super) struct Watcher {
 
 impl Watcher {
     pub(super) fn new(leader: Leader, dispatcher: Dispatcher) -> Self {
-        Self { leader, alerts: OpenAlerts::new(dispatcher.clone(), SOURCE), dispatcher }
+        Self { leader, alerts: OpenAlerts::new(dispatcher.clone(), MODEL_HEALTH_SOURCE), dispatcher }
     }
 
     /// Evaluates all rules, if this node is the leader.

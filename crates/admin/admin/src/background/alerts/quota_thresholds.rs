@@ -5,7 +5,7 @@
 //! new leader resends the alerts of the last two minutes, because the previous leader's progress is unknown.
 
 use crate::alerting::{ActiveSettings, Alert, DEFAULT_PERCENTS, Dispatcher, alert_id};
-use engine::mcp_servers::McpSnapshot;
+use engine::mcp::servers::McpSnapshot;
 use jobs::Reporter;
 use ledger::entry::Effect;
 use ledger::model::{QuotaKind, Scope};

@@ -1,24 +1,28 @@
 //! Lists, reads and exports captured requests. Content is returned only after its audit entry has been committed.
 
+use crate::auth::principal::{Action, AdminPrincipal};
+use crate::capture_settings;
 use crate::cluster::capture_sync;
 use crate::error::AdminError;
-use crate::routes::fields::PathName;
-use crate::routes::handler::{Input, Outcome, Reply};
-use crate::routes::principal::{Action, AdminPrincipal};
-use crate::routes::quotas::find_tenant;
-use crate::routes::{Admin, capture_settings, relative_time};
+use crate::input::fields::PathName;
+use crate::input::handler::{Input, Outcome, Reply};
+use crate::input::relative_time;
+use crate::routes::shared::tenants::find_tenant;
+use crate::state::Admin;
 use admin_api::capture::{CaptureContent, CaptureExport, CaptureList, CaptureQuery, CaptureSummary};
 use axum::extract::State;
 use dialects::json_limits::parse_tree;
-use engine::capture::Document;
+use engine::storage::capture::Document;
 use futures_util::{StreamExt, stream};
 use ledger::model::{Scope, ScopeKind};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::time::Duration;
+use store::audit::ExternalChange;
 use store::capture::{CaptureFilter, CaptureIndex, CaptureRecord, first_request_at, request_time_us};
-use store::format::{self, rfc3339};
-use store::identity::{ExternalChange, KeyRef, StoreError, parse_id};
+use store::error::StoreError;
+use store::format::{self, parse_id, rfc3339};
+use store::identity::KeyRef;
 use store::usage::RequestId;
 use tokio::time::Instant;
 
@@ -31,7 +35,7 @@ const PAGE_TIME: Duration = Duration::from_secs(5);
 /// The number of requests whose content an export fetches concurrently.
 const CONCURRENT_READS: usize = 4;
 
-pub(in crate::routes) async fn list(
+pub(crate) async fn list(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     input: Input<CaptureQuery>,
@@ -41,7 +45,7 @@ pub(in crate::routes) async fn list(
     Ok(Reply::ok(&CaptureList { requests: summarize(&admin, &records).await?, next }))
 }
 
-pub(in crate::routes) async fn show(
+pub(crate) async fn show(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     PathName(request): PathName,
@@ -71,7 +75,7 @@ pub(in crate::routes) async fn show(
     Ok(Reply::ok(&content))
 }
 
-pub(in crate::routes) async fn export(
+pub(crate) async fn export(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     input: Input<CaptureQuery>,

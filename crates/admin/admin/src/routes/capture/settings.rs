@@ -1,12 +1,14 @@
 //! Manages which keys and teams are recorded, and who can read the recordings.
 
+use crate::capture_settings::{active_policies, query, readers};
 use crate::cluster::capture_sync;
+use crate::dependents;
 use crate::error::AdminError;
-use crate::routes::capture_settings::{active_policies, query, readers};
-use crate::routes::fields::PathName;
-use crate::routes::handler::{BodyInput, Input, Outcome, Reply};
-use crate::routes::quotas::find_tenant;
-use crate::routes::{Admin, dependents, relative_time};
+use crate::input::fields::PathName;
+use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::relative_time;
+use crate::routes::shared::tenants::find_tenant;
+use crate::state::Admin;
 use admin_api::capture::{CapturePolicy, CaptureStatus, CaptureSubject, SetCapturePolicyRequest};
 use axum::extract::State;
 use base::clock::cluster_wall_us;
@@ -15,9 +17,10 @@ use ledger::model::{Scope, ScopeKind};
 use std::collections::BTreeSet;
 use store::capture::CapturePolicy as StoredPolicy;
 use store::format::{self, rfc3339};
-use store::identity::{Caller, KeyRef, ListPage, OwnerRef, PAGE_SIZE, Role, RouteGroup};
+use store::identity::{Caller, KeyRef, ListPage, OwnerRef, PAGE_SIZE, RouteGroup};
+use store::role::Role;
 
-pub(in crate::routes) async fn status(State(admin): State<Admin>, _: Input) -> Outcome<CaptureStatus> {
+pub(crate) async fn status(State(admin): State<Admin>, _: Input) -> Outcome<CaptureStatus> {
     let policies = active_policies(&admin).await?;
     let readers = readers(&admin).await?;
     let names = admin.identity.try_names(&readers).await?;
@@ -33,7 +36,7 @@ pub(in crate::routes) async fn status(State(admin): State<Admin>, _: Input) -> O
     }))
 }
 
-pub(in crate::routes) async fn set_policy(
+pub(crate) async fn set_policy(
     State(admin): State<Admin>,
     PathName(scope): PathName,
     mut input: BodyInput<SetCapturePolicyRequest>,
@@ -60,7 +63,7 @@ pub(in crate::routes) async fn set_policy(
     Ok(Reply::ok(&view))
 }
 
-pub(in crate::routes) async fn delete_policy(
+pub(crate) async fn delete_policy(
     State(admin): State<Admin>,
     PathName(scope): PathName,
     _: Input,
@@ -81,11 +84,7 @@ pub(in crate::routes) async fn delete_policy(
     Ok(Reply::ok(&CaptureSubject { notes, ..subject(scope, name) }))
 }
 
-pub(in crate::routes) async fn grant(
-    State(admin): State<Admin>,
-    PathName(scope): PathName,
-    _: Input,
-) -> Outcome<CaptureSubject> {
+pub(crate) async fn grant(State(admin): State<Admin>, PathName(scope): PathName, _: Input) -> Outcome<CaptureSubject> {
     require_upgrade(&admin)?;
     let (scope, name) = find(&admin, &scope, ScopeKind::User).await?;
     dependents::reject_deleted(&admin, "scope", scope).await?;
@@ -111,11 +110,7 @@ pub(in crate::routes) async fn grant(
     Ok(Reply::ok(&CaptureSubject { notes, ..subject(scope, name) }))
 }
 
-pub(in crate::routes) async fn revoke(
-    State(admin): State<Admin>,
-    PathName(scope): PathName,
-    _: Input,
-) -> Outcome<CaptureSubject> {
+pub(crate) async fn revoke(State(admin): State<Admin>, PathName(scope): PathName, _: Input) -> Outcome<CaptureSubject> {
     let (scope, name) = find(&admin, &scope, ScopeKind::User).await?;
     if !query(&admin, admin.identity.database().delete_capture_reader(scope)).await? {
         return Err(AdminError::NotFoundWithMessage(format!(
@@ -127,7 +122,7 @@ pub(in crate::routes) async fn revoke(
 
 /// Returns the policies that a caller must be notified of: the policies of its key and of all teams that it or its user
 /// can bill. If the caller can manage its user's keys, the policies of those keys and their teams are included.
-pub(in crate::routes) async fn notices(admin: &Admin, caller: &Caller) -> Result<Vec<CapturePolicy>, AdminError> {
+pub(crate) async fn notices(admin: &Admin, caller: &Caller) -> Result<Vec<CapturePolicy>, AdminError> {
     let policies = &admin.app.capture.policies;
     if !policies.has_any() {
         return Ok(Vec::new());

@@ -3,14 +3,14 @@
 use super::view;
 use crate::doctor::findings::new_finding;
 use crate::error::AdminError;
-use crate::routes::Admin;
+use crate::state::Admin;
 use admin_api::mcp::servers::McpServer;
 use base::format::plural;
-use engine::active_findings::Finding;
+use engine::observability::active_findings::Finding;
 use store::tool_limits::pool_name;
 
 /// Returns the findings about all enabled servers.
-pub(in crate::routes) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> {
+pub(crate) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> {
     if admin.settings.mcp.entries().is_empty() {
         return Ok(Vec::new());
     }

@@ -1,26 +1,29 @@
 //! Grants and revokes access to the tools of an MCP server.
 
 use super::{find, view};
+use crate::auth::principal::AdminPrincipal;
+use crate::dependents;
 use crate::error::AdminError;
+use crate::input::fields::PathName;
+use crate::input::handler::{BodyInput, Outcome, Reply};
 use crate::mcp::definition::check_tool_name;
 use crate::mcp::entry::ServerEntry;
-use crate::routes::fields::PathName;
-use crate::routes::handler::{BodyInput, Outcome, Reply};
-use crate::routes::principal::AdminPrincipal;
-use crate::routes::quotas::find_tenant;
-use crate::routes::{Admin, dependents};
+use crate::routes::shared::tenants::find_tenant;
+use crate::state::Admin;
 use admin_api::mcp::grants::{GrantMcpAccessRequest, RevokeMcpAccessRequest, WHOLE_SERVER};
 use admin_api::mcp::servers::McpServerDetails;
 use axum::extract::State;
 use ledger::model::ScopeKind;
 use std::collections::BTreeSet;
 use store::format;
-use store::identity::{GrantChange, KeyRef, McpSubject};
+use store::identity::KeyRef;
+use store::mcp::GrantChange;
+use store::mcp_subject::McpSubject;
 
 /// The kinds of subject, with which the name of a subject starts.
 const KINDS: [&str; 4] = ["key", "user", "team", "profile"];
 
-pub(in crate::routes) async fn grant(
+pub(crate) async fn grant(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     PathName(name): PathName,
@@ -43,7 +46,7 @@ pub(in crate::routes) async fn grant(
     Ok(Reply::ok(&view::details(&admin, &name, notes).await?))
 }
 
-pub(in crate::routes) async fn revoke(
+pub(crate) async fn revoke(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     PathName(name): PathName,
@@ -88,14 +91,14 @@ async fn apply(
 }
 
 /// Returns the normal form of a grant's tools. No tools means the whole server, which includes every tool.
-pub(in crate::routes) fn normalize_tools(tools: Vec<String>) -> Result<BTreeSet<String>, AdminError> {
+pub(crate) fn normalize_tools(tools: Vec<String>) -> Result<BTreeSet<String>, AdminError> {
     tools.iter().try_for_each(|tool| check_tool_name("tools", tool))?;
     let is_whole_server = tools.is_empty() || tools.iter().any(|tool| tool == WHOLE_SERVER);
     Ok(if is_whole_server { [WHOLE_SERVER.to_owned()].into() } else { tools.into_iter().collect() })
 }
 
 /// Validates the form of a subject.
-pub(in crate::routes) fn check_subject(subject: &str) -> Result<(), AdminError> {
+pub(crate) fn check_subject(subject: &str) -> Result<(), AdminError> {
     if subject.split_once(':').is_some_and(|(kind, name)| KINDS.contains(&kind) && !name.is_empty()) {
         return Ok(());
     }

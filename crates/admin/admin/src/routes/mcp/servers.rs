@@ -1,15 +1,15 @@
 //! Creates, updates, tests and deletes MCP servers, and accepts their tool definitions.
 
 use super::{find, view};
+use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
+use crate::input::fields::PathName;
+use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::mcp::catalog::{Catalog, ToolStatus};
 use crate::mcp::checks::{self, CHECK_TIMEOUT};
 use crate::mcp::definition::{Definition, check_name, invalid_connection};
 use crate::mcp::secrets::ServerCipher;
-use crate::routes::Admin;
-use crate::routes::fields::PathName;
-use crate::routes::handler::{BodyInput, Input, Outcome, Reply};
-use crate::routes::principal::AdminPrincipal;
+use crate::state::Admin;
 use admin_api::Patch;
 use admin_api::mcp::servers::{
     AcceptMcpChangesRequest, CreateMcpServerRequest, McpServerDeletion, McpServerDetails, McpServerList,
@@ -23,23 +23,19 @@ use mcp_client::{Context, Server};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use store::identity::McpDefinition;
+use store::mcp::McpDefinition;
 
 const SERVERS_MAX: usize = 1_000;
 
-pub(in crate::routes) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<McpServerList> {
+pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<McpServerList> {
     Ok(Reply::ok(&McpServerList { servers: view::summaries(&admin).await? }))
 }
 
-pub(in crate::routes) async fn show(
-    State(admin): State<Admin>,
-    PathName(name): PathName,
-    _: Input,
-) -> Outcome<McpServerDetails> {
+pub(crate) async fn show(State(admin): State<Admin>, PathName(name): PathName, _: Input) -> Outcome<McpServerDetails> {
     Ok(Reply::ok(&view::details(&admin, &name, Vec::new()).await?))
 }
 
-pub(in crate::routes) async fn create(
+pub(crate) async fn create(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     mut input: BodyInput<CreateMcpServerRequest>,
@@ -64,7 +60,7 @@ pub(in crate::routes) async fn create(
     Ok(Reply::with_status(StatusCode::CREATED, &view::details(&admin, &name, notes).await?))
 }
 
-pub(in crate::routes) async fn update(
+pub(crate) async fn update(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     PathName(name): PathName,
@@ -100,7 +96,7 @@ pub(in crate::routes) async fn update(
     Ok(Reply::ok(&view::details(&admin, &name, notes).await?))
 }
 
-pub(in crate::routes) async fn remove(
+pub(crate) async fn remove(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     PathName(name): PathName,
@@ -114,16 +110,12 @@ pub(in crate::routes) async fn remove(
     Ok(Reply::ok(&McpServerDeletion { name, removed: true, notes }))
 }
 
-pub(in crate::routes) async fn test(
-    State(admin): State<Admin>,
-    PathName(name): PathName,
-    _: Input,
-) -> Outcome<McpServerDetails> {
+pub(crate) async fn test(State(admin): State<Admin>, PathName(name): PathName, _: Input) -> Outcome<McpServerDetails> {
     let notes = checks::check(&admin.settings.mcp, &*find(&admin, &name).await?).await?;
     Ok(Reply::ok(&view::details(&admin, &name, notes).await?))
 }
 
-pub(in crate::routes) async fn accept(
+pub(crate) async fn accept(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     PathName(name): PathName,

@@ -1,34 +1,30 @@
 //! `/api/v1/me/mcp-servers`: users list their MCP servers, and store or delete their personal tokens.
 
 use super::find;
+use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
+use crate::input::fields::PathName;
+use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::mcp::checks::{self, CHECK_TIMEOUT};
 use crate::mcp::definition::secret;
 use crate::mcp::entry::ServerEntry;
-use crate::routes::Admin;
-use crate::routes::fields::PathName;
-use crate::routes::handler::{BodyInput, Input, Outcome, Reply};
-use crate::routes::principal::{Action, AdminPrincipal};
+use crate::state::Admin;
 use admin_api::mcp::tokens::{OwnMcpServer, OwnMcpServerList, SetMcpTokenRequest};
 use axum::extract::State;
-use engine::mcp_servers::CredentialError;
+use engine::mcp::servers::CredentialError;
 use mcp_client::Context;
 use std::sync::Arc;
 use store::format::rfc3339;
 use store::identity::Caller;
 
-pub(in crate::routes) async fn list(
-    State(admin): State<Admin>,
-    principal: AdminPrincipal,
-    _: Input,
-) -> Outcome<OwnMcpServerList> {
+pub(crate) async fn list(State(admin): State<Admin>, principal: AdminPrincipal, _: Input) -> Outcome<OwnMcpServerList> {
     let Some(caller) = &principal.caller else { return Ok(Reply::ok(&OwnMcpServerList::default())) };
     let entries = admin.settings.mcp.entries();
     let visible = entries.values().filter(|entry| is_visible(entry, caller));
     Ok(Reply::ok(&OwnMcpServerList { servers: visible.map(|entry| view(entry, caller, Vec::new())).collect() }))
 }
 
-pub(in crate::routes) async fn set(
+pub(crate) async fn set(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     PathName(name): PathName,
@@ -49,7 +45,7 @@ pub(in crate::routes) async fn set(
     Ok(Reply::ok(&view(&*find(&admin, &name).await?, &caller, notes)))
 }
 
-pub(in crate::routes) async fn remove(
+pub(crate) async fn remove(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     PathName(name): PathName,

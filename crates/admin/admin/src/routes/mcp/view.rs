@@ -4,12 +4,13 @@ use super::find;
 use crate::error::AdminError;
 use crate::mcp::catalog::{Comparison, ToolStatus, to_tree};
 use crate::mcp::entry::ServerEntry;
-use crate::routes::Admin;
+use crate::state::Admin;
 use admin_api::mcp::grants::{McpGrant, WHOLE_SERVER};
 use admin_api::mcp::servers::{McpServer, McpServerDetails, McpTool};
 use std::collections::BTreeSet;
 use store::format::{self, rfc3339};
-use store::identity::{McpServerStatus, McpSubject};
+use store::mcp::McpServerStatus;
+use store::mcp_subject::McpSubject;
 
 /// The maximum number of notes about unknown tool names or invalid definitions.
 const NOTES_MAX: usize = 10;

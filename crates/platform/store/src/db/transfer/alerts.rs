@@ -22,7 +22,8 @@ impl DatabaseTransfer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::{Actor, ExternalChange, Identity};
+    use crate::audit::{Actor, ExternalChange};
+    use crate::identity::Identity;
 
     #[tokio::test]
     async fn a_rule_that_changes_during_a_move_is_copied() {

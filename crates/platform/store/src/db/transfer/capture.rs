@@ -36,8 +36,9 @@ impl DatabaseTransfer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::audit::{Actor, ExternalChange};
     use crate::capture::{CaptureFilter, CaptureIndex, CapturePolicy, CaptureRecord, first_request_at};
-    use crate::identity::{Actor, ExternalChange, Identity};
+    use crate::identity::Identity;
     use crate::usage::RequestId;
     use base::clock::wall_us;
     use ledger::model::{Scope, ScopeKind};

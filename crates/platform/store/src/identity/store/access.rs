@@ -1,10 +1,12 @@
 //! Queries for authorization decisions and security findings.
 
 use super::keys::keys_where;
-use super::{Store, StoreError, rows};
+use super::{Store, rows};
 use crate::db::sql::{dynamic_sql, sql};
+use crate::error::StoreError;
 use crate::identity::access::UserMemberships;
-use crate::identity::key::{Key, hashed_origin};
+use crate::identity::key::Key;
+use crate::identity::source::hashed_origin;
 use ledger::model::{Priority, ScopeKind};
 use std::collections::HashSet;
 
@@ -87,7 +89,7 @@ impl Store {
         self.fetch_all(query).await?.iter().map(|row| Ok(hashed_origin(&row.text("origin")?))).collect()
     }
 
-    pub(in crate::identity) async fn is_upgraded_install(&self) -> Result<bool, StoreError> {
+    pub(crate) async fn is_upgraded_install(&self) -> Result<bool, StoreError> {
         let query = sql("SELECT created_at FROM users WHERE creator_role IS NULL ORDER BY created_at LIMIT 1");
         Ok(self.database.fetch_optional(query).await?.is_some())
     }

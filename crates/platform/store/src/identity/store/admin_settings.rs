@@ -1,19 +1,14 @@
 //! Records the restrictions that an admin sets, and prevents team leads from loosening them. Both happen in the same
 //! transaction as the change.
 
-use super::audit::Actor;
-use super::{StoreError, profiles};
+use super::profiles;
+use super::rows;
+use crate::audit::Actor;
 use crate::db::DbTransaction;
-use crate::db::sql::{Row, sql};
+use crate::db::sql::sql;
+use crate::error::StoreError;
 use crate::identity::admin_settings::{AdminSettings, Restrictions, SUSPENDED};
-use crate::identity::scopes::Role;
-
-/// Reads the admin-imposed restrictions of a key or user from the row's `admin_settings` column. `suspended_column` is
-/// the name of the column that holds the suspension time.
-pub(super) fn read(row: &Row, suspended_column: &str) -> Result<AdminSettings, StoreError> {
-    let is_suspended = row.optional_unsigned(suspended_column)?.is_some();
-    AdminSettings::decode(row.optional_text("admin_settings")?.as_deref(), is_suspended)
-}
+use crate::role::Role;
 
 /// Returns the `AdminSettings` for a new key or user. If `actor` is an admin, the restrictions in `new` are recorded as
 /// admin-imposed.
@@ -72,7 +67,7 @@ pub(super) async fn check_key_leaves_user(
         let problem = "This key is permanently disabled because its user was deleted. Create a new key.";
         return Err(StoreError::Conflict { field: "user", problem: problem.to_owned() });
     }
-    if actor.is_team_lead() && !read(&row, "suspended_at")?.is_empty() {
+    if actor.is_team_lead() && !rows::admin_settings(&row, "suspended_at")?.is_empty() {
         let message = "An admin set limits or a suspension on this key's user. Ask an admin to reassign the key.";
         return Err(StoreError::Forbidden(message.to_owned()));
     }

@@ -1,7 +1,8 @@
 //! Finds active keys that have a budget, for warnings about models without a price.
 
 use super::keys::keys_where;
-use super::{Store, StoreError, rows};
+use super::{Store, rows};
+use crate::error::StoreError;
 use crate::identity::Caller;
 use ledger::model::{Scope, ScopeKind};
 use std::sync::Arc;

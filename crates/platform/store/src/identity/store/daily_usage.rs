@@ -1,8 +1,9 @@
 //! Copies each key's daily token usage to the database for external readers. The ledger does the counting, and these
 //! values never affect a request.
 
-use super::{Store, StoreError, commit};
+use super::{Store, commit};
 use crate::db::sql::{sql, sql_with_list};
+use crate::error::StoreError;
 use std::collections::HashMap;
 
 /// A key's token usage for the day, as reported by the ledger.

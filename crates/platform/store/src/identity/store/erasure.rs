@@ -1,13 +1,14 @@
 //! Erases a user's names from the database. IDs and usage totals are preserved.
 
-use super::audit::{self, Actor, Target};
 use super::name_history::{HeldName, held_names};
-use super::{Store, StoreError, commit};
+use super::{Store, commit};
+use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{dynamic_sql, sql};
+use crate::error::StoreError;
 use crate::format;
-use crate::identity::key::hashed_origin;
 use crate::identity::owners::Owner;
+use crate::identity::source::hashed_origin;
 use crate::usage::decisions::TagReplacement;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json};
@@ -64,7 +65,7 @@ async fn anonymize_user(tx: &mut DbTransaction, owner: &Owner) -> Result<BTreeSe
     tx.run(sql(clear).bind(user).bind(replacement.as_str()).bind(origin.as_deref())).await?;
     tx.run(sql("DELETE FROM device_sign_ins WHERE user_id = $1").bind(user)).await?;
     crate::db::config_plans::erase_user(tx, user).await?;
-    super::mcp::remove_user_tokens(tx, user).await?;
+    crate::mcp_cleanup::remove_user_tokens(tx, user).await?;
     anonymize_keys(tx, user, &replacement).await?;
     rename_tags(tx, user, &held, &replacement).await?;
     Ok(names)

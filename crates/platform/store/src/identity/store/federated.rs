@@ -1,20 +1,23 @@
 //! SQL storage for the users and services that a token issuer authenticates: their user record, their teams, and the
 //! internal API key that represents their tokens.
 
-use super::audit::Actor;
 use super::keys::{insert_key, replace_hash, update_key};
 use super::linking::{KnownUser, bind_subject, find_or_link, linked_user, retire_key};
 use super::owners::{conflicting_field, insert, update};
-use super::{Store, StoreError, commit, new_id, outbox, rows};
+use super::{Store, commit, new_id, outbox, rows};
+use crate::audit::Actor;
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, sql};
-use crate::identity::caller::Tier;
+use crate::error::{SignInRejection, StoreError};
 use crate::identity::delegation::Delegation;
-use crate::identity::federated::{FederatedIdentity, SignInRejection};
-use crate::identity::key::{KeyChange, KeyRef, NAME_CHARS_MAX, NewKey, sanitize_name};
+use crate::identity::federated::FederatedIdentity;
+use crate::identity::fields::{NAME_CHARS_MAX, sanitize_name};
+use crate::identity::key::{KeyChange, KeyRef, NewKey};
 use crate::identity::owners::{MemberKeys, NewOwner, OwnerChange, OwnerRef};
-use crate::identity::scopes::{Role, RouteGroup, Scopes};
+use crate::identity::scopes::{RouteGroup, Scopes};
 use crate::identity::secret::KeyHash;
+use crate::identity::tier::Tier;
+use crate::role::Role;
 use ledger::model::{Priority, Scope, ScopeKind};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

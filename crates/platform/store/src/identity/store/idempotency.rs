@@ -3,9 +3,10 @@
 //!
 //! Stored results contain no secrets. A plaintext key appears only in the first response to its creator.
 
-use super::{Store, StoreError, commit};
+use super::{Store, commit};
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
+use crate::error::StoreError;
 use base::clock::wall_us;
 use sha2::{Digest, Sha256};
 

@@ -1,15 +1,17 @@
 //! Imports users, teams and keys from an external source, such as a spreadsheet or another gateway. All entries are
 //! created or updated in one transaction.
 
-use super::audit::Actor;
 use super::keys::{insert_key, update_key};
 use super::owners::{conflicting_field, insert, update};
-use super::{Store, StoreError, commit};
+use super::{Store, commit};
+use crate::audit::Actor;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
-use crate::identity::key::{KeyChange, KeyRef, NewKey, Source};
+use crate::error::StoreError;
+use crate::identity::key::{KeyChange, KeyRef, NewKey};
 use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
 use crate::identity::secret::KeyHash;
+use crate::identity::source::Source;
 use base::clock::{cluster_wall_us, wall_us};
 use ledger::model::{Scope, ScopeKind};
 

@@ -1,21 +1,22 @@
 //! SQL storage for API keys.
 
 use super::admin_settings::{self, Update};
-use super::audit::{self, Actor, Target};
 use super::rows::{self, KeyMatch, LIMIT_COLUMNS};
 use super::{
-    IdempotentRequest, ListPage, PAGE_SIZE, Store, StoreError, check_version, commit, idempotency, name_filter, new_id,
-    outbox, owner_filter, page_cursor, profiles,
+    IdempotentRequest, ListPage, PAGE_SIZE, Store, check_version, commit, idempotency, name_filter, new_id, outbox,
+    owner_filter, page_cursor, profiles,
 };
+use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, dynamic_sql, insert_sql, sql, sql_with_list};
+use crate::error::StoreError;
 use crate::identity::admin_settings::AdminSettings;
 use crate::identity::delegation::Delegation;
 use crate::identity::key::{Key, KeyChange, KeyRef, NewKey};
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::record::Record;
-use crate::identity::scopes::Role;
 use crate::identity::secret::{KeyHash, Secret};
+use crate::role::Role;
 use base::clock::cluster_wall_us;
 use ledger::model::{Scope, ScopeKind, TenantLimits};
 use serde_json::json;

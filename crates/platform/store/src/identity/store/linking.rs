@@ -1,16 +1,17 @@
 //! Links an identity provider's account to a gateway user. The link is created once, by matching the email address, and
 //! only a root admin can remove it.
 
-use super::audit::{self, Actor, Target};
 use super::keys::{keys_where, replace_hash};
 use super::owners::update;
-use super::{Store, StoreError, commit, outbox, rows};
+use super::{Store, commit, outbox, rows};
+use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
-use crate::identity::federated::{FederatedIdentity, SignInRejection};
+use crate::error::{SignInRejection, StoreError};
+use crate::identity::federated::FederatedIdentity;
 use crate::identity::owners::{Owner, OwnerChange, OwnerRef};
-use crate::identity::scopes::Role;
 use crate::identity::secret::{KeyHash, Secret};
+use crate::role::Role;
 use base::clock::cluster_wall_us;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::json;

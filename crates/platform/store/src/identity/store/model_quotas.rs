@@ -1,14 +1,14 @@
 //! SQL storage for per-model quotas. They are a column of their key, user or team, and share its version.
 
-use super::audit::{self, Actor, Target};
-use super::{Store, StoreError, admin_settings, commit, outbox, rows};
+use super::{Store, commit, outbox, rows};
+use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::dynamic_sql;
+use crate::error::StoreError;
 use crate::format;
-use crate::identity::limits::Limits;
-use crate::identity::limits::LimitsChange;
+use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::model_quotas;
-use crate::identity::scopes::Role;
+use crate::role::Role;
 use base::clock::wall_us;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::json;
@@ -100,7 +100,7 @@ async fn record_admin_quotas(
     let role = if owner.kind == ScopeKind::User { "role" } else { "CAST(NULL AS TEXT) AS role" };
     let query = dynamic_sql(format!("SELECT admin_settings, suspended_at, {role} FROM {table} WHERE id = $1"));
     let row = tx.fetch_optional(query.bind(owner.id)).await?.ok_or(StoreError::NotFound(format::kind(owner.kind)))?;
-    let mut settings = admin_settings::read(&row, "suspended_at")?;
+    let mut settings = rows::admin_settings(&row, "suspended_at")?;
     let prefix = format!("{}\n", model_quotas::normalize(models).join("\n"));
     if actor.is_team_lead() {
         let is_lead = rows::optional_role(&row, "role")? == Some(Role::TeamLead);

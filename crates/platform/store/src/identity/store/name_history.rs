@@ -1,10 +1,10 @@
 //! Finds out when a name or an email address referred to a given user or key. Both can pass from one holder to another.
 
-use super::StoreError;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
+use crate::error::StoreError;
 use crate::format;
-use crate::identity::key::parse_id;
+use crate::format::parse_id;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -1,9 +1,10 @@
 //! The transactional outbox for changes that must be delivered to the ledger (the replicated cluster state). An entry
 //! is written in the same transaction as each change, and the leader deletes it once the ledger has the change.
 
-use super::{Store, StoreError};
+use super::Store;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
+use crate::error::StoreError;
 use crate::format;
 use crate::identity::secret::KeyHash;
 use base::clock::cluster_wall_us;

@@ -1,19 +1,20 @@
 //! SQL storage for users and teams.
 
 use super::admin_settings::{self, Update};
-use super::audit::{self, Actor, Target};
 use super::keys::non_empty;
 use super::rows::{self, LIMIT_COLUMNS};
 use super::{
-    IdempotentRequest, ListPage, PAGE_SIZE, Store, StoreError, check_version, commit, idempotency, name_filter, new_id,
-    outbox, owner_filter, page_cursor, profiles,
+    IdempotentRequest, ListPage, PAGE_SIZE, Store, check_version, commit, idempotency, name_filter, new_id, outbox,
+    owner_filter, page_cursor, profiles,
 };
+use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, dynamic_sql, insert_sql, sql, sql_with_list};
+use crate::error::StoreError;
 use crate::format;
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::owners::{MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef};
-use crate::identity::scopes::Role;
+use crate::role::Role;
 use base::clock::{cluster_wall_us, wall_us};
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json};
@@ -183,7 +184,7 @@ impl Store {
         };
         let mut tx = self.begin().await?;
         if tx.run(sql(query).bind(scope.id).bind(wall_us())).await? > 0 {
-            super::mcp::remove_user_tokens(&mut tx, scope.id).await?;
+            crate::mcp_cleanup::remove_user_tokens(&mut tx, scope.id).await?;
             record_audit(&mut tx, actor, "remove", scope, name, &json!({})).await?;
         }
         commit(tx).await

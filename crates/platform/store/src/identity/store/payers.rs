@@ -1,10 +1,11 @@
 //! SQL storage for the end users and the billing teams that requests specify.
 
-use super::audit::Actor;
 use super::owners::{conflicting_field, insert};
-use super::{Store, StoreError, commit, rows};
+use super::{Store, commit, rows};
+use crate::audit::Actor;
 use crate::db::sql::sql;
-use crate::identity::key::{NAME_CHARS_MAX, sanitize_name};
+use crate::error::StoreError;
+use crate::identity::fields::{NAME_CHARS_MAX, sanitize_name};
 use crate::identity::owners::{NewOwner, Owner};
 use ledger::model::{Scope, ScopeKind};
 

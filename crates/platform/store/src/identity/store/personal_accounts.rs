@@ -1,8 +1,9 @@
 //! Finds the user records that belong to one person: a gateway user, deleted users, and end users of chat servers.
 
-use super::{Store, StoreError};
+use super::Store;
 use crate::db::sql::sql;
-use crate::identity::key::parse_id;
+use crate::error::StoreError;
+use crate::format::parse_id;
 use crate::identity::owners::{Owner, OwnerRef};
 use crate::identity::secret::KeyHash;
 use ledger::model::{Scope, ScopeKind};

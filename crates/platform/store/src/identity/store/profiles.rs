@@ -3,18 +3,18 @@
 //! Each key, user and team stores a copy of the values, so code that reads limits does not need to handle profiles.
 //! Updating a profile updates all copies in one transaction.
 
-use super::audit::{self, Actor, Target};
-use super::rows::{self, BASE_SOFT_BITS, EXTRA_SOFT_COLUMN};
-use super::{Store, StoreError, commit};
+use super::rows::{self, BASE_SOFT_BITS, EXTRA_SOFT_COLUMN, parse_limits};
+use super::{Store, commit};
+use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, Value, dynamic_sql, sql};
-use crate::identity::key::check_name;
-use crate::identity::limit_table::{LIMITS, LimitRow};
+use crate::error::StoreError;
+use crate::identity::fields::check_name;
+use crate::identity::limits::limit_table::{LIMITS, LimitRow};
+use crate::identity::limits::soft_quotas::SoftQuotas;
 use crate::identity::limits::{Limits, LimitsChange};
-use crate::identity::soft_quotas::SoftQuotas;
 use base::clock::cluster_wall_us;
 use gateway_config::AllowedIps;
-use serde_json::Map;
 
 /// Groups of limits that depend on each other, such as a rate and its burst. If a profile sets one limit in a group, it
 /// also determines the other limits in that group.
@@ -180,7 +180,7 @@ impl Store {
         if tx.run(sql("DELETE FROM limit_profiles WHERE name = $1").bind(name)).await? == 0 {
             return Err(StoreError::NotFound("profile"));
         }
-        super::mcp::remove_profile_grants(&mut tx, name).await?;
+        crate::mcp_cleanup::remove_profile_grants(&mut tx, name).await?;
         record_audit(&mut tx, actor, "profile.remove", name, &serde_json::json!({})).await?;
         commit(tx).await
     }
@@ -271,7 +271,7 @@ pub(super) async fn check_exists(tx: &mut DbTransaction, field: &'static str, na
 }
 
 /// Keeps the profile `name` from being deleted until `tx` commits. Fails if the profile does not exist.
-pub(super) async fn lock(tx: &mut DbTransaction, name: &str) -> Result<(), StoreError> {
+pub(crate) async fn lock(tx: &mut DbTransaction, name: &str) -> Result<(), StoreError> {
     if tx.run(sql("UPDATE limit_profiles SET version = version WHERE name = $1").bind(name)).await? == 0 {
         let problem = format!("Profile \"{name}\" does not exist. Run `gateway profile list` to see all profiles.");
         return Err(StoreError::invalid("subject", problem));
@@ -280,22 +280,9 @@ pub(super) async fn lock(tx: &mut DbTransaction, name: &str) -> Result<(), Store
 }
 
 /// Makes all nodes reload the keys, users and teams that use the profile `name`, without changing their limits.
-pub(super) async fn reload_holders(tx: &mut DbTransaction, name: &str, actor: &Actor) -> Result<(), StoreError> {
+pub(crate) async fn reload_holders(tx: &mut DbTransaction, name: &str, actor: &Actor) -> Result<(), StoreError> {
     propagate_limits(tx, name, &Limits::default(), &Limits::default()).await?;
     record_audit(tx, actor, "profile.enable_mcp", name, &serde_json::json!({})).await
-}
-
-/// Parses a profile's limits from the JSON in its database column. Returns `None` if the JSON is invalid or names an
-/// unknown soft quota.
-pub(super) fn parse_limits(text: &str) -> Option<Limits> {
-    let values_by_name: Map<String, serde_json::Value> = serde_json::from_str(text).ok()?;
-    let mut limits = Limits::default();
-    for row in &LIMITS {
-        row.set(&mut limits, values_by_name.get(row.name).and_then(serde_json::Value::as_u64).unwrap_or(0));
-    }
-    let soft = values_by_name.get("soft_quotas").and_then(serde_json::Value::as_array).cloned().unwrap_or_default();
-    limits.soft_quotas = SoftQuotas::parse(soft.iter().filter_map(serde_json::Value::as_str)).ok()?;
-    Some(limits)
 }
 
 /// Copies a profile's updated limits to all keys, users and teams that use the profile `name`. Every limit that the

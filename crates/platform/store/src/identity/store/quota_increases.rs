@@ -1,12 +1,13 @@
 //! Temporary quota increases, which are reverted automatically when they expire. If the quota is changed manually or
 //! through a profile in the meantime, the new value is kept.
 
-use super::audit::{self, Actor, Target};
 use super::keys::update_key;
 use super::owners::update;
-use super::{Store, StoreError, commit};
+use super::{Store, commit};
+use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
+use crate::error::StoreError;
 use crate::format;
 use crate::identity::key::{KeyChange, KeyRef};
 use crate::identity::limits::{Limits, LimitsChange};

@@ -1,21 +1,26 @@
 //! Decodes rows of the `callers_with_access` view and of the user and team tables.
 
-use super::{StoreError, admin_settings, profiles};
 use crate::db::sql::{Row, Value};
+use crate::error::StoreError;
 use crate::identity::admin_settings::AdminSettings;
-use crate::identity::caller::Tier;
 use crate::identity::delegation::{Delegation, OwnerState};
-use crate::identity::key::{Key, Source};
-use crate::identity::limit_table::{SOFT_INDEX, VALUE_COUNT, columns};
+use crate::identity::key::Key;
 use crate::identity::limits::Limits;
+use crate::identity::limits::limit_table::{LIMITS, SOFT_INDEX, VALUE_COUNT, columns};
+use crate::identity::limits::soft_quotas::SoftQuotas;
+use crate::identity::limits::time_zone::ZoneName;
 use crate::identity::model_quotas::{self, ModelQuotas};
 use crate::identity::owners::{MemberKeys, Owner};
 use crate::identity::record::{EndUserSettings, OwnerLimits, Record};
-use crate::identity::scopes::{Role, Scopes};
+use crate::identity::scopes::Scopes;
 use crate::identity::secret::KeyHash;
-use crate::identity::time_zone::ZoneName;
+use crate::identity::source::Source;
+use crate::identity::store::rows;
+use crate::identity::tier::Tier;
+use crate::role::Role;
 use gateway_config::AllowedIps;
 use ledger::model::{Priority, Scope, ScopeKind};
+use serde_json::Map;
 use std::sync::{Arc, LazyLock};
 use subtle::ConstantTimeEq;
 
@@ -71,7 +76,7 @@ pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
     Ok(Key {
         allowed_ips: allowed_ips(row, "allowed_ips")?,
         delegation: delegation(row)?,
-        admin_settings: admin_settings::read(row, "own_suspended_at")?,
+        admin_settings: admin_settings(row, "own_suspended_at")?,
         team_members: owner.members,
         owner_is_member: owner.is_member,
         limits: record.limits,
@@ -203,8 +208,7 @@ fn record(row: &Row) -> Result<Record, StoreError> {
 
 fn end_user_settings(row: &Row) -> Result<Option<EndUserSettings>, StoreError> {
     let Some(by) = row.optional_text("people_by")? else { return Ok(None) };
-    let limits =
-        row.optional_text("people_limits")?.map_or(Some(Limits::default()), |text| profiles::parse_limits(&text));
+    let limits = row.optional_text("people_limits")?.map_or(Some(Limits::default()), |text| rows::parse_limits(&text));
     Ok(Some(EndUserSettings {
         source: by,
         limits: limits.ok_or_else(|| StoreError::Corrupt("people_profile".to_owned()))?,
@@ -251,7 +255,7 @@ pub(super) fn read_owner(kind: ScopeKind, row: &Row) -> Result<Owner, StoreError
         profile_allowed_ips: if is_user { AllowedIps::default() } else { allowed_ips(row, "profile_allowed_ips")? },
         is_linked: of_user("sign_in")?.is_some(),
         email_set_by: if is_user { optional_role(row, "email_set_by")? } else { None },
-        admin_settings: if is_user { admin_settings::read(row, "suspended_at")? } else { AdminSettings::default() },
+        admin_settings: if is_user { admin_settings(row, "suspended_at")? } else { AdminSettings::default() },
     })
 }
 
@@ -316,4 +320,24 @@ fn priority_number(value: u64) -> Result<u8, StoreError> {
 
 fn strings(row: &Row, column: &str) -> Result<Vec<String>, StoreError> {
     serde_json::from_str(&row.text(column)?).map_err(|_| StoreError::Corrupt(column.to_owned()))
+}
+
+/// Reads the admin-imposed restrictions of a key or user from the row's `admin_settings` column. `suspended_column` is
+/// the name of the column that holds the suspension time.
+pub(super) fn admin_settings(row: &Row, suspended_column: &str) -> Result<AdminSettings, StoreError> {
+    let is_suspended = row.optional_unsigned(suspended_column)?.is_some();
+    AdminSettings::decode(row.optional_text("admin_settings")?.as_deref(), is_suspended)
+}
+
+/// Parses a profile's limits from the JSON in its database column. Returns `None` if the JSON is invalid or names an
+/// unknown soft quota.
+pub(super) fn parse_limits(text: &str) -> Option<Limits> {
+    let values_by_name: Map<String, serde_json::Value> = serde_json::from_str(text).ok()?;
+    let mut limits = Limits::default();
+    for row in &LIMITS {
+        row.set(&mut limits, values_by_name.get(row.name).and_then(serde_json::Value::as_u64).unwrap_or(0));
+    }
+    let soft = values_by_name.get("soft_quotas").and_then(serde_json::Value::as_array).cloned().unwrap_or_default();
+    limits.soft_quotas = SoftQuotas::parse(soft.iter().filter_map(serde_json::Value::as_str)).ok()?;
+    Some(limits)
 }

@@ -4,21 +4,23 @@
 //! Each sign-in adds a secret with its own expiration time to the existing key, so limits and reports do not reset with
 //! every new sign-in.
 
-use super::audit::{self, Actor, Target};
 use super::federated::{
     ClaimsOutcome, member_settings, resolve_teams, resolve_user, scopes_where, sign_in_delegation, unused_name,
 };
 use super::keys::{insert_key, keys_where, lock_row, metadata_insert_query, update_key};
-use super::{Store, StoreError, commit, new_id, outbox, rows};
+use super::{Store, commit, new_id, outbox, rows};
+use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
+use crate::error::{SignInRejection, StoreError};
 use crate::identity::access::SignInSecret;
 use crate::identity::delegation::Delegation;
-use crate::identity::federated::{FederatedIdentity, SignInRejection};
+use crate::identity::federated::FederatedIdentity;
 use crate::identity::key::{KeyChange, KeyRef, NewKey};
 use crate::identity::owners::{Owner, OwnerRef};
-use crate::identity::scopes::{Role, RouteGroup};
+use crate::identity::scopes::RouteGroup;
 use crate::identity::secret::{KeyHash, Secret};
+use crate::role::Role;
 use base::clock::cluster_wall_us;
 use ledger::model::{Priority, Scope, ScopeKind};
 use serde_json::json;

@@ -4,13 +4,14 @@ mod many;
 mod sign_ins;
 
 use super::*;
-use crate::db::Database;
-use crate::db::query_plans;
+use crate::audit::Actor;
 use crate::db::sql::sql;
+use crate::db::{Database, query_plans};
 use crate::identity::key::{KeyChange, KeyRef, NewKey};
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
-use crate::identity::scopes::{Role, Scopes};
+use crate::identity::scopes::Scopes;
+use crate::role::Role;
 use gateway_config::prices::{Price, Rate};
 use ledger::model::{QuotaWindow, ScopeKind};
 use std::collections::BTreeMap;
@@ -147,7 +148,7 @@ async fn a_key_lives(store: &Store) {
     assert!(store.find(&secret.hash()).await.unwrap().unwrap().revoked);
     assert!(store.active_keys(None, 100).await.unwrap().iter().all(|(hash, ..)| *hash != secret.hash()));
     let (events, _) = store.audit_events(&Default::default(), None, 10).await.unwrap();
-    let filter = crate::audit_filter::AuditFilter {
+    let filter = crate::audit_log::AuditFilter {
         actor: Some("ANN (".to_owned()),
         action: Some("key.update".to_owned()),
         target: Some("another name".to_owned()),

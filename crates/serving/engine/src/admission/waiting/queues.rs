@@ -3,7 +3,7 @@
 //! This code is not on the request path. Batch lines are excluded because they are expected to wait.
 
 use super::SharedAdmission;
-use crate::limit_status::Queue;
+use crate::admission::limit_status::Queue;
 use base::clock;
 use ledger::model::{PoolId, Priority, Scope};
 use std::cmp::Reverse;

@@ -17,7 +17,7 @@ mod verdict_cache;
 
 pub use name_finder::NamesModel;
 
-use crate::cloud::CloudIdentity;
+use crate::routing::cloud::CloudIdentity;
 use crate::upstream::Client;
 use base::clock::boot_us;
 use firewall::rules::{Detector, Service};
@@ -339,7 +339,7 @@ impl Services {
     fn identity(&self, filter: Filter<'_>) -> Option<Arc<CloudIdentity>> {
         let (auth, within) = match filter {
             Filter::PromptShields(service) if service.key.is_empty() => {
-                (Auth::Azure, crate::cloud::national_scope(&service.url).unwrap_or(prompt_shields::SCOPE))
+                (Auth::Azure, crate::routing::cloud::national_scope(&service.url).unwrap_or(prompt_shields::SCOPE))
             }
             Filter::Bedrock(service) if service.key.is_empty() => (Auth::Aws, service.region()),
             _ => return None,

@@ -1,8 +1,8 @@
 //! Sends authenticated HTTP requests to an external guardrail service.
 
 use super::{Failure, Filter, prompt_shields};
-use crate::cloud::{CloudIdentity, SignableRequest, body_hash};
-use crate::memory::read_document;
+use crate::resources::memory::read_document;
+use crate::routing::cloud::{CloudIdentity, SignableRequest, body_hash};
 use crate::upstream::Client;
 use bytes::Bytes;
 use firewall::rules::Service;

@@ -9,7 +9,8 @@ use axum::{Router, body::Bytes};
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use store::identity::{Actor, Identity, NewKey};
+use store::audit::Actor;
+use store::identity::{Identity, NewKey};
 
 const GUARDRAIL: &str = "/beta/litellm_basic_guardrail_api";
 
@@ -95,7 +96,7 @@ impl Gateway {
                 &gateway_config::Upstream::default(),
                 Vec::new(),
                 jobs::Jobs::default(),
-                crate::memory::BodyMemory::new(0),
+                crate::resources::memory::BodyMemory::new(0),
             )
             .unwrap(),
             CloudVariables::from_env(&variables),

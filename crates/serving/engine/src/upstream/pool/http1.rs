@@ -5,7 +5,7 @@
 use super::dialer::Socket;
 use super::origin::Transport;
 use super::{Connection, idle_close_window, poll_now};
-use crate::core_runtimes;
+use crate::resources::core_runtimes;
 use crate::routing::{CallFailure, FailureKind, UnprocessedReason};
 use crate::upstream::UpstreamResponse;
 use bytes::Bytes;

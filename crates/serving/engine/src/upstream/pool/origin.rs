@@ -4,7 +4,7 @@ use super::Connection;
 use super::dialer::{Dialer, Endpoint};
 use super::http1::Http1;
 use super::http2::Http2;
-use crate::core_runtimes;
+use crate::resources::core_runtimes;
 use crate::routing::CallFailure;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;

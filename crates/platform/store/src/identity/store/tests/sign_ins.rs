@@ -1,7 +1,7 @@
 //! Tests the limit on a user's sign-ins.
 
 use super::*;
-use crate::identity::federated::SignInRejection;
+use crate::error::SignInRejection;
 use base::clock::cluster_wall_us;
 
 pub(super) async fn unexpired_sign_ins_have_a_limit(store: &Store) {

@@ -2,10 +2,10 @@
 
 use super::Http2;
 use crate::routing::{CallFailure, FailureKind, UnprocessedReason};
-use crate::send_gate::SendGate;
 use crate::upstream::UpstreamResponse;
 use crate::upstream::pool::dialer::Endpoint;
 use crate::upstream::pool::{Connection, idle_close_window};
+use crate::upstream::send_gate::SendGate;
 use bytes::Bytes;
 use h2::{Reason, RecvStream, SendStream};
 use http::header::{CONNECTION, CONTENT_LENGTH, TE, TRANSFER_ENCODING, UPGRADE};

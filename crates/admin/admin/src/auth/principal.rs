@@ -1,0 +1,349 @@
+//! Decides what the caller of an operator route can do. [`AdminPrincipal::authorize`] is the only function that grants an action.
+
+use super::access_rule::Access;
+use crate::error::AdminError;
+use engine::mcp::servers::CredentialError;
+use ledger::model::{Priority, ScopeKind};
+use std::sync::Arc;
+use store::audit::Actor;
+use store::identity::{Caller, IdempotentRequest, Key, Owner, RouteGroup, UserMemberships};
+use store::model_patterns::ModelPatterns;
+use store::role::Role;
+
+const IDEMPOTENCY_CHARS_MAX: usize = 255;
+
+const NOT_A_READER: &str = "Reading captured content requires a separate permission, which no role includes. A \
+    root_admin can grant it with `gateway capture grant key:NAME` for an API key, or `gateway capture grant user:NAME` \
+    for SSO sessions. It cannot be granted to the admin key.";
+
+const MCP_PROFILE: &str = "grants access to MCP tools, so only an admin can assign it.";
+const MCP_KEY: &str = "An admin granted this key access to MCP tools. Ask an admin to rotate or reassign it.";
+
+/// An authenticated caller, with the role that it has on the current route.
+#[derive(Clone, Debug)]
+pub(crate) struct AdminPrincipal {
+    /// The caller's role, which is `GatewayUser` if the credential has no access to the admin routes.
+    pub(crate) role: Role,
+    pub(crate) actor: Actor,
+    /// The API key or token that the caller authenticated with. `None` if the caller used the admin key from the
+    /// configuration.
+    pub(crate) caller: Option<Arc<Caller>>,
+    /// The full database record of the caller's API key. It is loaded only on the routes where users manage their own
+    /// keys.
+    pub(crate) key: Option<Arc<Key>>,
+}
+
+/// An action that needs authorization.
+#[derive(Clone, Copy)]
+pub(crate) enum Action<'a> {
+    /// Call a route that is protected by the given access rule.
+    Call(&'a Access),
+    /// Perform an action that only a `root_admin` may perform. The string is the error message that any other caller
+    /// receives.
+    RootOnly(&'a str),
+    /// Read or use a key, user or team. The value is the ID of the team that the object belongs to, or `None` if it has
+    /// no team.
+    View(Option<[u8; 16]>),
+    /// Create a key for a user.
+    IssueKeyFor(&'a Owner),
+    /// Change the settings of a user or team. For a user, `UserMemberships` lists the user's teams, which determine
+    /// whether a team lead may make the change.
+    ChangeOwner(&'a Owner, &'a UserMemberships),
+    /// Change a user's email address, which decides who can sign in as that user.
+    ChangeEmail(&'a Owner, &'a UserMemberships),
+    /// Remove a user.
+    RemoveUser(&'a Owner),
+    /// Assign the given role to a user.
+    GrantRole(Role),
+    /// Grant an API key the scope for the given route group. The `Role` is the role of the key's user, if the key has a
+    /// user.
+    GrantScope(RouteGroup, Option<Role>),
+    /// Change or revoke a key.
+    ChangeKey(&'a Caller),
+    /// Change or revoke the internal key that represents a user's SSO sessions or tokens. `UserMemberships` describes
+    /// that user's teams.
+    ChangeSignInKey(&'a UserMemberships),
+    /// Revoke an API key. The caller must also be authorized for [`Action::ChangeKey`].
+    RevokeKey(&'a Key),
+    /// Rotate an API key or assign it to another user, both of which give someone new access to the key's rights.
+    ///
+    /// `Priority` is the gateway's default priority. It is the highest priority that the key may have if its team sets
+    /// no priority for members.
+    ReissueKey(&'a Key, Priority),
+    /// Set a limit with the `keep` option, which prevents schedules from changing the limit.
+    OverrideSchedule,
+    /// Revoke one of the caller's own keys.
+    RevokeOwnKey(&'a Key),
+    /// Rotate one of the caller's own API keys.
+    ///
+    /// `Priority` is the gateway's default priority. It is the highest priority that the key may have if its team sets
+    /// no priority for members.
+    RotateOwnKey(&'a Key, Priority),
+    /// Give a key or user the named profile, which has MCP grants and is not the default profile of the caller's team.
+    AssignMcpProfile(&'a str),
+    /// Rotate or reassign an API key that has MCP grants that its team lacks.
+    ReissueMcpKey,
+    /// Store or delete the personal MCP token of the caller's user.
+    ManageMcpToken,
+    /// Choose which of the user's teams is billed for the user's requests.
+    ChooseTeam,
+    /// Read captured prompts and responses. No role includes this action, so it must be granted to the credential.
+    ReadCapturedContent { is_granted: bool },
+}
+
+/// Returns `Ok` if `is_allowed` is true, or else a `Forbidden` error with `message`.
+fn require(is_allowed: bool, message: &str) -> Result<(), AdminError> {
+    if is_allowed { Ok(()) } else { Err(AdminError::Forbidden(message.to_owned())) }
+}
+
+impl AdminPrincipal {
+    /// Returns `Ok` if the caller is allowed to perform `action`, and otherwise an error that explains why not.
+    pub(crate) fn authorize(&self, action: Action<'_>) -> Result<(), AdminError> {
+        let is_lead = self.role == Role::TeamLead;
+        let is_admin = self.role.is_admin();
+        match action {
+            Action::Call(access) => self.check_route(access),
+            Action::RootOnly(message) => require(self.role == Role::RootAdmin, message),
+            Action::View(team) => require(
+                self.restricted_team()?.is_none_or(|own| Some(own) == team),
+                "As a team lead, you can only access your own team and its users and keys.",
+            ),
+            Action::IssueKeyFor(owner) => self.check_owner(owner),
+            Action::ChangeOwner(owner, ties) => self.check_owner(owner).and_then(|()| self.check_memberships(ties)),
+            Action::ChangeEmail(user, ties) => {
+                let is_leads_address = user.email.is_none() || user.email_set_by == Some(Role::TeamLead);
+                let is_unclaimed = !user.is_linked && user.role == Role::GatewayUser && !ties.has_admin_keys;
+                let message = "Only an admin can change the email address of a user who has signed in, has a role, or was set up by an admin.";
+                require(!is_lead || is_leads_address && is_unclaimed, message)
+            }
+            Action::RemoveUser(user) => require(
+                !is_lead || !user.admin_settings.has_suspension(),
+                "An admin suspended this user. Ask an admin to delete the user.",
+            ),
+            Action::GrantRole(role) => require(
+                self.role == Role::RootAdmin || self.role == Role::GatewayAdmin && !role.is_admin(),
+                "You cannot assign this role. Only a root_admin can assign admin roles, and team leads cannot assign \
+                 any roles.",
+            ),
+            Action::GrantScope(RouteGroup::Admin, owner) => {
+                let is_lesser_role = matches!(owner, Some(Role::TeamLead | Role::Auditor | Role::Finance));
+                let is_allowed = self.role == Role::RootAdmin || self.role == Role::GatewayAdmin && is_lesser_role;
+                require(is_allowed, "Only a root_admin can grant the scope `admin` to this key.")
+            }
+            Action::GrantScope(RouteGroup::SelfService, _) => require(
+                self.role.is_admin(),
+                "Only an admin can grant the scope `own`, because it lets a key manage its user's other keys.",
+            ),
+            Action::GrantScope(..) => Ok(()),
+            Action::ChangeKey(key) => self.check_key(key),
+            Action::ChangeSignInKey(ties) => self.check_memberships(ties),
+            // The user's next sign-in would create the key again, without the admin's restrictions.
+            Action::RevokeKey(key) => require(
+                !is_lead || !key.is_sign_in() || key.admin_settings.is_empty(),
+                "An admin set restrictions on this key, which belongs to an SSO session. Revoking the key would remove \
+                 them at the user's next sign-in. Suspend the key instead, or ask an admin to revoke it.",
+            ),
+            Action::ReissueKey(key, default_priority) => {
+                let acts_as_user = key.caller.scopes.allows(RouteGroup::SelfService);
+                let is_within_team = key.owner_is_member && !acts_as_user && !key.exceeds_team(default_priority);
+                let message = "This key has access that you are not allowed to grant (its models, priority, scopes or \
+                     user). Ask an admin to rotate or reassign it.";
+                require(!is_lead || is_within_team, message)
+            }
+            Action::OverrideSchedule => require(
+                self.role.is_admin(),
+                "Only an admin can override a schedule with `keep`, which stops schedules from changing a limit. \
+                 Repeat the request without `keep`, or ask an admin.",
+            ),
+            Action::RevokeOwnKey(key) => self.check_own_key(key),
+            Action::RotateOwnKey(key, default_priority) => self.check_own_rotation(key, default_priority),
+            Action::ReadCapturedContent { is_granted } => require(is_granted, NOT_A_READER),
+            Action::AssignMcpProfile(name) => require(is_admin, &format!("Profile \"{name}\" {MCP_PROFILE}")),
+            Action::ReissueMcpKey => require(is_admin, MCP_KEY),
+            Action::ManageMcpToken => self.check_mcp_user(),
+            Action::ChooseTeam => require(
+                !self.own_key()?.has_fixed_team(),
+                "The key you are using belongs to one team, so it cannot switch teams. Sign in to the console or run \
+                 `gateway login`, then choose the team again.",
+            ),
+        }
+    }
+
+    fn check_own_rotation(&self, key: &Key, default_priority: Priority) -> Result<(), AdminError> {
+        self.check_own_key(key)?;
+        let own = self.own_key()?;
+        let message =
+            "The key that you want to rotate has more permissions than the key you are using. Sign in to rotate it.";
+        require(is_sign_in_or_same(own, key) || is_within_rights(key, own, default_priority), message)
+    }
+
+    fn check_mcp_user(&self) -> Result<(), AdminError> {
+        match self.caller.as_deref().map_or(Err(CredentialError::NoUser), CredentialError::check_user) {
+            Ok(_) => Ok(()),
+            Err(CredentialError::NoUser) => {
+                require(false, "A personal token belongs to a user. Sign in, or use an API key that has a user.")
+            }
+            Err(error) => require(false, &error.to_string()),
+        }
+    }
+
+    fn check_route(&self, access: &Access) -> Result<(), AdminError> {
+        let has_own_scope =
+            || self.caller.as_ref().is_some_and(|key| key.user.is_some() && key.scopes.allows(RouteGroup::SelfService));
+        match access {
+            Access::Public | Access::AnyKey => Ok(()),
+            Access::OwnScope => require(
+                has_own_scope(),
+                "This API key cannot manage other keys. Sign in to the console or run `gateway login` first.",
+            ),
+            Access::SignIn => require(
+                has_own_scope() && self.own_key()?.is_interactive_sign_in(),
+                "This action requires an SSO session instead of an API key. Sign in with your identity provider first.",
+            ),
+            Access::Roles(roles) => {
+                require(
+                    self.role != Role::GatewayUser,
+                    "This API key does not have admin access. Use the admin key, or an API key that has the `admin` \
+                     scope. The API key's user must also have an administrative role.",
+                )?;
+                let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
+                let message = format!(
+                    "This action requires one of these roles: {}. Your role is {}.",
+                    names.join(", "),
+                    self.role.as_str()
+                );
+                require(roles.contains(&self.role), &message)
+            }
+        }
+    }
+
+    /// Checks that the caller can change a user or team. Only a root admin can change an admin, and a team lead can
+    /// change only members of their own team.
+    fn check_owner(&self, owner: &Owner) -> Result<(), AdminError> {
+        self.require_view_owner(owner)?;
+        let is_lead = self.role == Role::TeamLead;
+        require(
+            !is_lead || owner.scope.kind != ScopeKind::Team,
+            "Only an admin can change a team's settings and limits.",
+        )?;
+        let sees_everything = matches!(owner.role, Role::Auditor | Role::Finance);
+        require(!is_lead || !sees_everything, "Only an admin can change a user who has the auditor or finance role.")?;
+        require(!owner.role.is_admin() || self.role == Role::RootAdmin, "Only a root_admin can change an admin user.")
+    }
+
+    /// Checks that a team lead changes only users who belong to no other team, because a change to a user affects all
+    /// of the user's teams.
+    fn check_memberships(&self, ties: &UserMemberships) -> Result<(), AdminError> {
+        require(
+            self.restricted_team()?.is_none_or(|own_team| ties.teams.iter().all(|team| *team == own_team)),
+            "This user also belongs to another team. Change the user's keys in your team instead, or ask an admin.",
+        )
+    }
+
+    /// Checks that the caller can change a key. Only a root admin can change an admin's key. A team lead cannot change
+    /// a key that has access to the admin routes.
+    fn check_key(&self, key: &Caller) -> Result<(), AdminError> {
+        self.require_view(key.team)?;
+        let opens_admin_routes = key.scopes.allows(RouteGroup::Admin);
+        let needs_root = match key.role {
+            Some(Role::TeamLead | Role::Auditor | Role::Finance) => opens_admin_routes && self.role == Role::TeamLead,
+            role => opens_admin_routes || role.is_some_and(Role::is_admin),
+        };
+        require(!needs_root || self.role == Role::RootAdmin, "Only a root_admin can change an admin's API key.")
+    }
+
+    /// Checks that `key` belongs to the calling user and can be managed with the caller's current credential.
+    ///
+    /// An SSO session can manage all of its user's keys. An API key can manage only keys that belong to the same team
+    /// and have no access to the admin routes.
+    fn check_own_key(&self, key: &Key) -> Result<(), AdminError> {
+        let credential = self.own_key()?;
+        let opens_admin_routes = key.caller.scopes.allows(RouteGroup::Admin);
+        let is_reachable = if is_sign_in_or_same(credential, key) {
+            !opens_admin_routes || credential.caller.scopes.allows(RouteGroup::Admin)
+        } else {
+            !opens_admin_routes && key.caller.team == credential.caller.team
+        };
+        let is_own = key.caller.user == credential.caller.user && !key.is_sign_in() && is_reachable;
+        is_own.then_some(()).ok_or_else(AdminError::own_key_not_found)
+    }
+
+    /// Returns the database record of the API key that the caller authenticated with. Fails outside the routes where
+    /// users manage their own keys, because the record is not loaded there.
+    pub(crate) fn own_key(&self) -> Result<&Key, AdminError> {
+        self.key.as_deref().ok_or(AdminError::Unauthorized)
+    }
+
+    /// Returns the ID of the only team that the caller may see, or `None` if the caller's role may see all teams. Fails
+    /// if the role is restricted to one team but the caller has no team.
+    pub(crate) fn restricted_team(&self) -> Result<Option<[u8; 16]>, AdminError> {
+        if !matches!(self.role, Role::TeamLead | Role::GatewayUser) {
+            return Ok(None);
+        }
+        let team = self.caller.as_ref().and_then(|caller| caller.team);
+        team.map(Some).ok_or_else(|| {
+            AdminError::Forbidden(
+                "You do not belong to a team, so you have no team to manage. Ask an admin to add you to one."
+                    .to_owned(),
+            )
+        })
+    }
+
+    /// Returns a `Forbidden` error with `message` unless the caller is a `root_admin`.
+    pub(crate) fn require_root(&self, message: &str) -> Result<(), AdminError> {
+        self.authorize(Action::RootOnly(message))
+    }
+
+    /// Checks that the caller is allowed to view objects that belong to `team`. Team leads can view only their own
+    /// team.
+    pub(crate) fn require_view(&self, team: Option<[u8; 16]>) -> Result<(), AdminError> {
+        self.authorize(Action::View(team))
+    }
+
+    /// Checks that the caller is allowed to view the user or team `owner`. Team leads can view only their own team and
+    /// its users.
+    pub(crate) fn require_view_owner(&self, owner: &Owner) -> Result<(), AdminError> {
+        self.require_view(if owner.scope.kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team })
+    }
+
+    /// Returns the value by which a retry of this request is recognized, built from the caller, the `Idempotency-Key`
+    /// header, `route` and `body`. Returns `None` if the request has no such header.
+    pub(crate) fn idempotency_token(
+        &self,
+        headers: &http::HeaderMap,
+        route: &str,
+        body: &[u8],
+    ) -> Result<Option<IdempotentRequest>, AdminError> {
+        let Some(key) = headers.get("idempotency-key") else { return Ok(None) };
+        let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= IDEMPOTENCY_CHARS_MAX);
+        let key = key.ok_or_else(|| {
+            AdminError::invalid(
+                "Idempotency-Key",
+                "The `Idempotency-Key` header must have between 1 and 255 printable characters.",
+            )
+        })?;
+        let request = [route.as_bytes(), &[0], body].concat();
+        Ok(Some(IdempotentRequest::new(&self.actor.to_string(), key, &request)))
+    }
+}
+
+/// Returns whether `credential` is an interactive SSO session, which acts with its user's full rights, or is the same
+/// API key as `key`.
+pub(crate) fn is_sign_in_or_same(credential: &Key, key: &Key) -> bool {
+    credential.is_interactive_sign_in() || credential.caller.key_id == key.caller.key_id
+}
+
+/// Returns whether `key` has no more access than a new key that `credential` could create. This requires that
+/// `credential` covers the key's allowed IP addresses and models, and that the key stays within the models and priority
+/// that its team allows.
+fn is_within_rights(key: &Key, credential: &Key, default_priority: Priority) -> bool {
+    let has_same_networks = credential.allowed_ips.is_empty() || credential.allowed_ips == key.allowed_ips;
+    let models: Vec<&str> = key.caller.models.iter().collect();
+    has_same_networks && covers_models(&credential.caller.models, &models) && !key.exceeds_team(default_priority)
+}
+
+/// Returns whether the model list `allowed` permits every model or pattern in `models`. In both arguments, an empty
+/// list means all of the team's models.
+pub(crate) fn covers_models(allowed: &ModelPatterns, models: &[impl AsRef<str>]) -> bool {
+    allowed.is_empty() || !models.is_empty() && models.iter().all(|model| allowed.allows(model.as_ref()))
+}

@@ -1,0 +1,71 @@
+//! Decides which requests a caller can see in explanations, logs and statistics.
+
+use super::principal::AdminPrincipal;
+use crate::error::AdminError;
+use crate::state::Admin;
+use ledger::model::{Scope, ScopeKind};
+use store::identity::RouteGroup;
+use store::usage::decisions;
+
+/// The user who requests an explanation of a request. The viewer's role determines which requests and names are
+/// visible.
+#[derive(Clone, Copy)]
+pub(crate) enum Viewer {
+    Admin,
+    Lead([u8; 16]),
+    /// An ordinary caller without an admin or team lead role, who can see only their own requests.
+    Caller(decisions::CallerIds),
+}
+
+impl Viewer {
+    /// Returns the viewer of an admin route.
+    pub(crate) fn with_role(principal: &AdminPrincipal) -> Result<Self, AdminError> {
+        Ok(principal.restricted_team()?.map_or(Self::Admin, Self::Lead))
+    }
+
+    /// Returns the viewer of a self-service route, who is the end user in `headers` if the key has end users.
+    pub(crate) async fn caller(
+        admin: &Admin,
+        principal: AdminPrincipal,
+        headers: &http::HeaderMap,
+    ) -> Result<Self, AdminError> {
+        let mut caller = principal.caller.ok_or(AdminError::Unauthorized)?;
+        if let Some(name) = crate::input::fields::payer_name(headers, caller.end_user_source())? {
+            let end_user = admin.identity.caller_for_end_user(&caller, &name).await;
+            caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
+        }
+        Ok(Self::Caller(engine::request::decisions::caller_ids(&caller)))
+    }
+
+    /// Returns the viewer of a caller's own request log and statistics. A key without the scope `own` covers only
+    /// itself, because an application that has the key must not see the activity of its user's other keys.
+    pub(crate) async fn history_reader(
+        admin: &Admin,
+        principal: AdminPrincipal,
+        headers: &http::HeaderMap,
+    ) -> Result<Self, AdminError> {
+        let key = principal.caller.as_ref().filter(|caller| !caller.scopes.allows(RouteGroup::SelfService));
+        let hidden_user = key.and_then(|caller| caller.user);
+        Ok(match Self::caller(admin, principal, headers).await? {
+            Self::Caller(ids) if ids.user == hidden_user => Self::Caller(decisions::CallerIds { user: None, ..ids }),
+            viewer => viewer,
+        })
+    }
+
+    /// Returns the IDs of which a request must have at least one to be visible, or `None` if all requests are visible.
+    pub(crate) fn visible_ids(self) -> Option<decisions::CallerIds> {
+        match self {
+            Self::Admin => None,
+            Self::Lead(team) => Some(decisions::CallerIds { team: Some(team), key: None, user: None }),
+            // End users share a key, and see only their own requests.
+            Self::Caller(viewer) if viewer.user.is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_end_user()) => {
+                Some(decisions::CallerIds { key: None, team: None, ..viewer })
+            }
+            Self::Caller(viewer) => Some(decisions::CallerIds { team: None, ..viewer }),
+        }
+    }
+
+    pub(crate) fn can_view(self, request_caller: decisions::CallerIds) -> bool {
+        self.visible_ids().is_none_or(|ids| ids.scopes().any(|own| request_caller.scopes().any(|scope| scope == own)))
+    }
+}

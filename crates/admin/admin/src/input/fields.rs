@@ -1,0 +1,153 @@
+//! Reads the path, query and body of an admin request. [`super::validation`] parses their fields.
+
+use super::validation::sanitize_name;
+use crate::error::AdminError;
+use admin_api::JsonObject;
+use axum::body::Body;
+use axum::extract::{FromRequestParts, Path, Query};
+use bytes::{Bytes, BytesMut};
+use dialects::json_limits::{self, Input};
+use futures_util::StreamExt;
+use http::header::IF_MATCH;
+use http::request::Parts;
+use http::{HeaderMap, Uri};
+use serde_json::Value;
+use std::borrow::Cow;
+use time::Date;
+use time::macros::format_description;
+
+/// The default maximum size of an admin API request body, in bytes.
+const BODY_MAX: usize = 64 * 1024;
+
+/// An extractor for the path parameter that names the object of a request, such as an API key or a model.
+pub(crate) struct PathName(pub(crate) String);
+
+impl<S: Send + Sync> FromRequestParts<S> for PathName {
+    type Rejection = AdminError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, AdminError> {
+        let path = Path::<String>::from_request_parts(parts, state).await;
+        path.map(|Path(name)| Self(name)).map_err(|_| {
+            AdminError::invalid("path", "The name in the request path is not valid. Check its URL encoding.")
+        })
+    }
+}
+
+/// Returns the version that the client expects the object to have, for optimistic concurrency control. The `If-Match`
+/// header takes precedence over `given`, the body's `version` field.
+pub(crate) fn expected_version(given: Option<u64>, headers: &HeaderMap) -> Result<Option<u64>, AdminError> {
+    let Some(header) = headers.get(IF_MATCH) else { return Ok(given) };
+    let text = header.to_str().map(|text| text.trim().trim_matches('"')).unwrap_or_default();
+    text.parse()
+        .map(Some)
+        .map_err(|_| AdminError::invalid("If-Match", "The `If-Match` header must be a version number."))
+}
+
+/// Returns the end user or team that `header` identifies, by the same rules as for a model request.
+pub(crate) fn payer_name<'a>(headers: &'a HeaderMap, header: Option<&str>) -> Result<Option<Cow<'a, str>>, AdminError> {
+    let Some(header) = header else { return Ok(None) };
+    engine::request::payer_header::payer_name(headers, header)
+        .map_err(|error| AdminError::invalid(header, error.to_string()))
+}
+
+/// Parses a date without a time.
+pub(crate) fn parse_day(field: &str, text: &str) -> Result<Date, AdminError> {
+    let day = Date::parse(text, format_description!("[year]-[month]-[day]"));
+    day.map_err(|_| AdminError::invalid(field, "must be a date in YYYY-MM-DD format, e.g. 2027-01-31"))
+}
+
+/// Reads a request body of up to `BODY_MAX` bytes. For a larger body, returns an error that names the JSON field in
+/// which the limit was reached.
+pub(crate) async fn read_body(body: Body) -> Result<Bytes, AdminError> {
+    read_up_to(body, BODY_MAX).await
+}
+
+/// Reads a request body of up to `bytes_max` bytes. For a larger body, returns an error that names the JSON field in
+/// which the limit was reached.
+pub(crate) async fn read_up_to(body: Body, bytes_max: usize) -> Result<Bytes, AdminError> {
+    let mut body = body.into_data_stream();
+    let mut read = BytesMut::new();
+    while let Some(chunk) = body.next().await {
+        read.extend_from_slice(&chunk.map_err(|_| {
+            AdminError::invalid("body", "The connection was interrupted before the request body was complete.")
+        })?);
+        if read.len() > bytes_max {
+            let field = last_field(&read[..bytes_max]).unwrap_or_else(|| "body".to_owned());
+            return Err(AdminError::TooLarge { field });
+        }
+    }
+    Ok(read.freeze())
+}
+
+/// Returns the name of the last top-level field in a truncated JSON object, which is the field that was cut off.
+fn last_field(bytes: &[u8]) -> Option<String> {
+    let mut depth = 0;
+    let mut is_name = false;
+    let mut field = None;
+    let mut rest = bytes.iter().enumerate();
+    while let Some((begin, byte)) = rest.next() {
+        match byte {
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth -= 1,
+            b'"' => {
+                let mut is_escaped = false;
+                let end = rest.find(|(_, byte)| {
+                    let is_closing_quote = **byte == b'"' && !is_escaped;
+                    is_escaped = **byte == b'\\' && !is_escaped;
+                    is_closing_quote
+                });
+                let Some((end, _)) = end else { break };
+                if is_name {
+                    field = serde_json::from_slice::<String>(&bytes[begin..=end]).ok();
+                }
+            }
+            _ => {}
+        }
+        is_name = depth == 1 && matches!(byte, b'{' | b',') || is_name && byte.is_ascii_whitespace();
+    }
+    field.map(|field| sanitize_name(&field))
+}
+
+/// Parses a body that must be a JSON object.
+pub(crate) fn body_fields(bytes: &[u8]) -> Result<JsonObject, AdminError> {
+    if let Err(error) = json_limits::check(Input::Admin, bytes) {
+        return Err(AdminError::invalid("body", error.to_string()));
+    }
+    match serde_json::from_slice(bytes) {
+        Ok(Value::Object(fields)) => Ok(fields),
+        Ok(_) => Err(AdminError::invalid("body", "The request body must be a JSON object.")),
+        Err(error) => Err(AdminError::invalid("body", format!("The request body is not valid JSON: {error}."))),
+    }
+}
+
+/// Returns the query parameters of a URL as string fields.
+pub(crate) fn query_fields(uri: &Uri) -> Result<JsonObject, AdminError> {
+    let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
+        .map_err(|_| AdminError::invalid("query", "The query string is not valid. Check its URL encoding."))?;
+    let mut fields = JsonObject::new();
+    for (name, value) in pairs {
+        if fields.insert(name.clone(), Value::String(value)).is_some() {
+            return Err(AdminError::invalid(&name, "must be specified only once"));
+        }
+    }
+    Ok(fields)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_field_at_which_a_body_is_truncated_is_identified() {
+        for (body, field) in [
+            (r#"{"name":"xxxx"#, Some("name")),
+            (r#"{"rps": 1, "na\"me" : {"x":"y","z":[1,"#, Some("na\"me")),
+            (r#"{"a":"b\\","models":["a","b"#, Some("models")),
+            (r#"{"a":1,"xxxx"#, Some("a")),
+            ("[\"a\"", None),
+            ("    ", None),
+        ] {
+            assert_eq!(last_field(body.as_bytes()).as_deref(), field, "{body}");
+        }
+    }
+}

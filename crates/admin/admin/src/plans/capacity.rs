@@ -1,0 +1,158 @@
+//! The entries of model limit overrides, replica reservations and schedules.
+
+use super::entries::{Section, Settings, Step, compact, items, to_object};
+use super::local_api::{LocalApi, ignore_missing};
+use crate::error::AdminError;
+use crate::input::period::parse_instant;
+use crate::input::validation::{parse, request_schema};
+use crate::limits::model_limits::FileDeclarations;
+use crate::routes::limits::replicas::QUARTER_HOUR_US;
+use crate::state::Admin;
+use admin_api::limits::pools::ModelLimitValues;
+use admin_api::limits::replicas::{self, CapacityReservation, ReserveCapacityRequest};
+use admin_api::limits::schedules::{self, ScheduleDefinition, SetScheduleRequest};
+use admin_api::models::settings_document::ReservationsEntry;
+use admin_api::{JsonObject, Patch};
+use base::clock::wall_us;
+use ledger::entry::{Guarantee, Op, ReplicaChange};
+use ledger::model::TimedSubject;
+use serde_json::{Value, json};
+use store::format::rfc3339;
+
+pub(super) fn file_declarations(admin: &Admin) -> FileDeclarations {
+    let configured = admin.app.pools.served_config();
+    FileDeclarations::new(&configured.file, &configured.added)
+}
+
+pub(super) async fn read(api: &LocalApi, settings: &mut Settings) -> Result<(), AdminError> {
+    let admin = &api.admin;
+    for (pool, limits) in file_declarations(admin).overrides(admin.settings.models.limit_writer()) {
+        settings.set(Section::ModelLimits, &pool, Some(limits));
+    }
+    for model in api.call(&replicas::LIST, "", JsonObject::new()).await?.models {
+        let request = |CapacityReservation { team, percent, from, until, in_force: _, running: _ }| {
+            ReserveCapacityRequest { team, percent: Some(percent), from, until }
+        };
+        let entry = ReservationsEntry { teams: model.guarantees.into_iter().map(request).collect() };
+        settings.set(Section::Reservations, &model.model, Some(compact(&entry)));
+    }
+    settings.add_models(&admin.app.pools.served_config().served);
+    // A schedule can outlive its model.
+    admin.capacity.leader().with_state(|state| {
+        for (subject, _) in state.time_rules().rules().iter().flat_map(|rule| &rule.sets) {
+            if let TimedSubject::Pool(label) = subject {
+                settings.ambiguous_models.extend(label.contains(':').then(|| label.to_string()));
+            }
+        }
+    });
+    for schedule in admin.time_rules.list().await {
+        let ScheduleDefinition { days, from, to, time_zone, set } = schedule.rule;
+        let entry = SetScheduleRequest {
+            days: Patch::Set(days),
+            from: Some(from),
+            to: Some(to),
+            time_zone: Some(time_zone),
+            set: Patch::Set(set),
+        };
+        settings.set(Section::Schedules, &schedule.name, Some(compact(&entry)));
+    }
+    Ok(())
+}
+
+/// Accepts the names that limits have in a model's settings, e.g. `max_rpm` for `rpm`.
+pub(super) fn rename_model_limits(fields: JsonObject) -> Result<JsonObject, AdminError> {
+    let schema = request_schema::<ModelLimitValues>();
+    let mut renamed = JsonObject::new();
+    for (field, value) in fields {
+        let name = field.strip_prefix("max_").filter(|name| schema["properties"].get(name).is_some()).unwrap_or(&field);
+        if renamed.insert(name.to_owned(), value).is_some() {
+            let problem = format!("`max_{name}` and `{name}` are the same limit. Remove one of them.");
+            return Err(AdminError::invalid(name, problem));
+        }
+    }
+    Ok(renamed)
+}
+
+/// Validates the reservations of a model and converts them to normal form. Bookings that have ended are dropped.
+pub(super) fn normalize_reservations(admin: &Admin, fields: JsonObject) -> Result<JsonObject, AdminError> {
+    let mut teams = Vec::new();
+    for ReserveCapacityRequest { team, percent, from, until } in parse::<ReservationsEntry>(fields)?.teams {
+        let percent = percent.ok_or_else(|| AdminError::invalid("percent", "is required"))?;
+        let from = parse_instant(from.as_deref(), "from", admin.calendar())?;
+        let until = parse_instant(until.as_deref(), "until", admin.calendar())?;
+        if from.is_some() != until.is_some() {
+            return Err(AdminError::invalid("from", "A booking needs both `from` and `until`."));
+        }
+        let from = from.map(|from| from / QUARTER_HOUR_US * QUARTER_HOUR_US);
+        let until = until.map(|until| until.next_multiple_of(QUARTER_HOUR_US));
+        if percent > 0 && until.is_none_or(|until| until > wall_us()) {
+            let [from, until] = [from, until].map(|time| time.map(rfc3339));
+            teams.push(ReserveCapacityRequest { team, percent: Some(percent), from, until });
+        }
+    }
+    Ok(compact(&ReservationsEntry { teams }))
+}
+
+/// Validates the fields of a schedule and converts them to normal form. `kept` contains the settings that apply if the
+/// entry omits them.
+pub(super) fn normalize_schedule(
+    admin: &Admin,
+    fields: JsonObject,
+    kept: Option<&JsonObject>,
+) -> Result<JsonObject, AdminError> {
+    let mut fields = compact(&parse::<SetScheduleRequest>(fields)?);
+    for (field, value) in kept.into_iter().flatten().filter(|(field, _)| *field != "days") {
+        fields.entry(field).or_insert_with(|| value.clone());
+    }
+    fields
+        .entry("time_zone")
+        .or_insert_with(|| admin.app.pools.served_config().served.quotas.time_zone.as_str().into());
+    Ok(fields)
+}
+
+pub(super) async fn write_model_limits(
+    api: &LocalApi,
+    declared: &FileDeclarations,
+    step: &Step,
+) -> Result<(), AdminError> {
+    declared.write(api.admin.settings.models.limit_writer(), &step.name, step.after.as_ref()).await?;
+    api.audit("config.limits", "pool", &step.name, json!({ "override": step.after, "previous": step.before })).await;
+    Ok(())
+}
+
+pub(super) async fn write_reservations(api: &LocalApi, step: &Step) -> Result<(), AdminError> {
+    let old = items(step.old("teams"));
+    let new = items(step.updated("teams"));
+    if new.is_empty() && api.admin.app.pools.find(&step.name).is_none_or(|found| found.pool.replicas.is_none()) {
+        return cancel_orphaned_reservations(api, step).await;
+    }
+    // Canceling first keeps the total at or below 100%.
+    for reservation in old.iter().filter(|reservation| !new.contains(reservation)) {
+        let body = json!({ "team": reservation["team"], "from": reservation["from"], "percent": 0 });
+        ignore_missing(api.send(replicas::RESERVE.operation, &step.name, to_object(&body)).await)?;
+    }
+    for reservation in new.iter().filter(|reservation| !old.contains(reservation)) {
+        api.send(replicas::RESERVE.operation, &step.name, to_object(reservation)).await?;
+    }
+    Ok(())
+}
+
+/// Cancels the reservations of a model that no longer has replicas. They would otherwise return with the model.
+async fn cancel_orphaned_reservations(api: &LocalApi, step: &Step) -> Result<(), AdminError> {
+    let capacity = &api.admin.capacity;
+    let orphans = capacity.leader().with_state(|state| state.replica_set(&step.name).map(|set| set.guarantees.clone()));
+    for orphan in orphans.into_iter().flatten() {
+        let change = ReplicaChange::Guarantee(Guarantee { percent: 0, ..orphan });
+        capacity.propose(Op::Replicas { pool: step.name.as_str().into(), change }).await?;
+    }
+    api.audit("guarantee.set", "guarantee", &step.name, json!({ "percent": 0, "before": step.before })).await;
+    Ok(())
+}
+
+pub(super) async fn write_schedule(api: &LocalApi, step: &Step) -> Result<(), AdminError> {
+    let Some(mut body) = step.after.clone() else { return api.delete(schedules::DELETE.operation, &step.name).await };
+    for list in ["days", "set"] {
+        body.entry(list).or_insert(Value::Null);
+    }
+    api.send(schedules::SET.operation, &step.name, body).await.map(drop)
+}

@@ -1,0 +1,309 @@
+//! The sections and entries of a settings document, and the steps that change them.
+//!
+//! An entry is a JSON object in normal form: names instead of IDs, and no settings that have their default value. Two
+//! entries are therefore equal exactly if they describe the same settings.
+
+use crate::error::AdminError;
+use crate::format::ensure_period;
+use admin_api::JsonObject;
+use gateway_config::Config;
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A section of a settings document other than models and aliases. A section refers only to earlier sections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Section {
+    Profiles,
+    Teams,
+    Users,
+    Keys,
+    ModelLimits,
+    Prices,
+    BuiltinPrices,
+    Reservations,
+    Schedules,
+    AlertDestinations,
+    AlertRules,
+    McpServers,
+    Guardrails,
+    GuardrailSettings,
+}
+
+impl Section {
+    pub(super) const ALL: [Self; 14] = [
+        Self::Profiles,
+        Self::Teams,
+        Self::Users,
+        Self::Keys,
+        Self::ModelLimits,
+        Self::Prices,
+        Self::BuiltinPrices,
+        Self::Reservations,
+        Self::Schedules,
+        Self::AlertDestinations,
+        Self::AlertRules,
+        Self::McpServers,
+        Self::Guardrails,
+        Self::GuardrailSettings,
+    ];
+
+    /// Returns the section's name in the document.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Profiles => "profiles",
+            Self::Teams => "teams",
+            Self::Users => "users",
+            Self::Keys => "keys",
+            Self::ModelLimits => "model_limits",
+            Self::Prices => "prices",
+            Self::BuiltinPrices => "builtin_prices",
+            Self::Reservations => "reservations",
+            Self::Schedules => "time_rules",
+            Self::AlertDestinations => "alert_destinations",
+            Self::AlertRules => "alert_rules",
+            Self::McpServers => "mcp_servers",
+            Self::Guardrails => "firewall",
+            Self::GuardrailSettings => "firewall_settings",
+        }
+    }
+
+    /// Returns `team`, `user` or `key` if the section contains such objects.
+    pub(super) fn tenant_kind(self) -> Option<&'static str> {
+        match self {
+            Self::Teams => Some("team"),
+            Self::Users => Some("user"),
+            Self::Keys => Some("key"),
+            _ => None,
+        }
+    }
+
+    /// Returns the name of the section's entry, if it has only one.
+    pub(super) fn only_entry(self) -> Option<&'static str> {
+        match self {
+            Self::BuiltinPrices => Some("list"),
+            Self::GuardrailSettings => Some("all"),
+            _ => None,
+        }
+    }
+
+    /// Returns whether deleting an entry destroys more than its settings, such as a secret or a price history.
+    pub(super) fn needs_prune(self) -> bool {
+        self.tenant_kind().is_some() || matches!(self, Self::Prices | Self::AlertDestinations | Self::McpServers)
+    }
+
+    pub(super) fn is_guardrail(self) -> bool {
+        matches!(self, Self::Guardrails | Self::GuardrailSettings)
+    }
+}
+
+/// The settings of one object.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Entry {
+    pub(super) fields: JsonObject,
+    /// The ID of a key, user or team.
+    pub(super) id: Option<[u8; 16]>,
+    /// Whether the gateway created the object itself: an end user, or the key of an SSO session. Such an object is
+    /// neither exported nor pruned.
+    pub(super) is_automatic: bool,
+}
+
+impl From<JsonObject> for Entry {
+    fn from(fields: JsonObject) -> Self {
+        Self { fields, ..Self::default() }
+    }
+}
+
+/// The entries of all sections, by section and name.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Settings {
+    sections: BTreeMap<Section, BTreeMap<String, Entry>>,
+    /// The names of the models and targets that a schedule could mistake for a key, user or team, e.g. `team:coder`.
+    pub(super) ambiguous_models: BTreeSet<String>,
+}
+
+impl Settings {
+    /// Records the ambiguous names among the models and targets in `served`.
+    pub(super) fn add_models(&mut self, served: &Config) {
+        for (model, pool) in served.pools().filter(|(model, _)| model.contains(':')) {
+            self.ambiguous_models.insert(model.to_owned());
+            self.ambiguous_models.extend(pool.targets.iter().map(|target| format!("{model}@{}", target.name)));
+        }
+    }
+
+    pub(super) fn get(&self, section: Section, name: &str) -> Option<&Entry> {
+        self.sections.get(&section)?.get(name)
+    }
+
+    pub(super) fn fields(&self, section: Section, name: &str) -> Option<&JsonObject> {
+        self.get(section, name).map(|entry| &entry.fields)
+    }
+
+    pub(super) fn entries(&self, section: Section) -> impl Iterator<Item = (&String, &Entry)> {
+        self.sections.get(&section).into_iter().flatten()
+    }
+
+    pub(super) fn entries_mut(&mut self, section: Section) -> &mut BTreeMap<String, Entry> {
+        self.sections.entry(section).or_default()
+    }
+
+    /// Creates or replaces the settings of an entry, or deletes the entry if `fields` is `None`.
+    pub(super) fn set(&mut self, section: Section, name: &str, fields: Option<JsonObject>) {
+        let entries = self.entries_mut(section);
+        // Outside these sections, an entry without settings is the same as no entry.
+        let can_be_empty = section.tenant_kind().is_some() || section == Section::Profiles;
+        match fields.filter(|fields| can_be_empty || !fields.is_empty()) {
+            Some(fields) => entries.entry(name.to_owned()).or_default().fields = fields,
+            None => _ = entries.remove(name),
+        }
+    }
+
+    /// Returns the steps that turn these settings into `wanted`, in the order in which they must run.
+    pub(super) fn steps_to(&self, wanted: &Self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for section in Section::ALL {
+            let deleted = self.entries(section).filter(|(name, _)| wanted.get(section, name).is_none());
+            for (name, _) in deleted.chain(wanted.entries(section)) {
+                let before = self.fields(section, name);
+                let after = wanted.fields(section, name);
+                if before != after {
+                    let id = self.get(section, name).and_then(|entry| entry.id);
+                    steps.push(Step {
+                        section,
+                        name: name.clone(),
+                        id,
+                        before: before.cloned(),
+                        after: after.cloned(),
+                    });
+                }
+            }
+        }
+        // An object can be deleted only after everything that uses it.
+        steps.sort_by_key(|step| step.runs_last().then_some(std::cmp::Reverse(step.section)));
+        steps
+    }
+}
+
+/// A change to one entry. `before` is `None` if the entry is created, and `after` is `None` if it is deleted.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Step {
+    pub(super) section: Section,
+    pub(super) name: String,
+    /// The ID of the key, user or team, once it exists.
+    pub(super) id: Option<[u8; 16]>,
+    pub(super) before: Option<JsonObject>,
+    pub(super) after: Option<JsonObject>,
+}
+
+impl Step {
+    pub(super) fn is_irreversible(&self) -> bool {
+        self.after.is_none() && self.section.needs_prune()
+    }
+
+    fn runs_last(&self) -> bool {
+        self.is_irreversible() || self.after.is_none() && self.section == Section::Profiles
+    }
+
+    /// Returns the setting `field` before the step.
+    pub(super) fn old(&self, field: &str) -> Option<&Value> {
+        self.before.as_ref()?.get(field)
+    }
+
+    /// Returns the setting `field` after the step.
+    pub(super) fn updated(&self, field: &str) -> Option<&Value> {
+        self.after.as_ref()?.get(field)
+    }
+
+    pub(super) fn changes(&self, field: &str) -> bool {
+        self.old(field) != self.updated(field)
+    }
+
+    /// Returns the names of the settings that the step changes.
+    pub(super) fn changed_fields(&self) -> impl Iterator<Item = &String> {
+        let removed = self.before.iter().flatten().filter(|(field, _)| self.updated(field).is_none());
+        removed.chain(self.after.iter().flatten()).map(|(field, _)| field).filter(|field| self.changes(field))
+    }
+}
+
+/// Serializes a struct into a JSON object.
+pub(super) fn to_object(value: &impl Serialize) -> JsonObject {
+    match serde_json::to_value(value) {
+        Ok(Value::Object(fields)) => fields,
+        _ => unreachable!("entries are structs with string keys"),
+    }
+}
+
+/// Serializes a struct without its fields that are null, false or empty, at any depth of nested objects.
+pub(super) fn compact(value: &impl Serialize) -> JsonObject {
+    fn retain_set(fields: &mut JsonObject) {
+        fields.retain(|_, value| match value {
+            Value::Null | Value::Bool(false) => false,
+            Value::String(text) => !text.is_empty(),
+            Value::Array(items) => !items.is_empty(),
+            Value::Object(fields) => {
+                retain_set(fields);
+                !fields.is_empty()
+            }
+            Value::Bool(true) | Value::Number(_) => true,
+        });
+    }
+    let mut fields = to_object(value);
+    retain_set(&mut fields);
+    fields
+}
+
+/// Returns the items of a list setting, or no items if it is not set.
+pub(super) fn items(list: Option<&Value>) -> &[Value] {
+    list.and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+/// Returns whether a request that failed with `error` can succeed if it is repeated unchanged.
+pub(super) fn is_transient(error: &AdminError) -> bool {
+    matches!(
+        error,
+        AdminError::Unavailable(_)
+            | AdminError::Indeterminate(_)
+            | AdminError::Busy { .. }
+            | AdminError::CommitIndexUnknown
+    )
+}
+
+/// Adds the name of an entry to the error that it caused.
+pub(super) fn entry_error(section: Section, name: &str, error: AdminError) -> AdminError {
+    if is_transient(&error) {
+        return error;
+    }
+    let problem = format!("Cannot apply \"{name}\" in section `{}`. {error}", section.name());
+    AdminError::invalid(section.name(), ensure_period(&problem))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use admin_api::models::settings_document::SettingsDocument;
+    use serde_json::json;
+
+    #[test]
+    fn every_field_of_the_document_is_a_section() {
+        let schema = crate::input::validation::request_schema::<SettingsDocument>();
+        let mut sections = [&Section::ALL.map(Section::name)[..], &["format", "models", "aliases"]].concat();
+        sections.sort_unstable();
+        assert_eq!(schema["properties"].as_object().unwrap().keys().collect::<Vec<_>>(), sections);
+    }
+
+    #[test]
+    fn irreversible_steps_run_last_and_dependents_are_deleted_first() {
+        let settings = |sections: &[Section], name: &str| {
+            let mut settings = Settings::default();
+            sections.iter().for_each(|section| settings.set(*section, name, Some(to_object(&json!({ "rps": 1 })))));
+            settings
+        };
+        let sections = [Section::Profiles, Section::Teams, Section::Keys, Section::Schedules];
+        let steps = settings(&sections, "old").steps_to(&settings(&sections, "new"));
+        let order: Vec<_> = steps.iter().map(|step| format!("{} {}", step.section.name(), step.name)).collect();
+        assert_eq!(
+            order.join(", "),
+            "profiles new, teams new, keys new, time_rules old, time_rules new, keys old, teams old, profiles old"
+        );
+    }
+}

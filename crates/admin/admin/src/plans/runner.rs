@@ -1,0 +1,322 @@
+//! Runs a stored plan until it is either applied or undone (decision 0056).
+//!
+//! The node that runs a plan renews a lease in the database. If the lease expires, any node takes the plan over. It
+//! completes the plan if the irreversible steps have started, and otherwise undoes it.
+
+use super::entries::{Settings, Step, is_transient};
+use super::guardrails::KnownSecrets;
+use super::local_api::LocalApi;
+use super::model_request::ModelRequest;
+use super::planner::Target;
+use super::references::Directory;
+use super::stored_steps::{self, query};
+use super::writer::{Writer, run_together};
+use super::{reversal, snapshot};
+use crate::auth::principal::AdminPrincipal;
+use crate::error::AdminError;
+use crate::routes::models::definitions::commit_change;
+use crate::settings::model_documents::Edit;
+use crate::settings::model_history::models_at_version;
+use crate::state::Admin;
+use base::clock::cluster_wall_us;
+use jobs::{Job, Schedule};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use store::audit::Actor;
+use store::db::config_plans::{PlanStatus, StoredPlan, StoredStep};
+use store::error::StoreError;
+use store::identity::KeyRef;
+use store::role::Role;
+
+const LEASE_US: u64 = 10_000_000;
+/// The interval between renewals of a lease, and between checks for an expired lease.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The changes of one apply or rollback.
+pub(super) struct Plan {
+    /// `apply` or `rollback`.
+    pub(super) kind: &'static str,
+    /// The request that changes the models and aliases, unless they cannot be changed.
+    pub(super) models: Option<ModelRequest>,
+    pub(super) previous_version: u64,
+    pub(super) current: Settings,
+    pub(super) target: Target,
+    pub(super) steps: Vec<Step>,
+}
+
+/// The result of an applied plan.
+pub(super) struct Completion {
+    pub(super) version: u64,
+    /// The errors of the deletions that were rejected after the plan could no longer be undone.
+    pub(super) rejections: Vec<String>,
+}
+
+/// Stores and runs a plan. The plan runs as a job, so it continues if the client disconnects.
+pub(super) async fn run(api: LocalApi, plan: Plan) -> Result<Completion, AdminError> {
+    let (sender, result) = tokio::sync::oneshot::channel();
+    let jobs = api.admin.app.jobs().clone();
+    let work = Some((api, plan, sender));
+    jobs.schedule(Job::new("config-apply"), Schedule::until_success(POLL_INTERVAL), work, |work| {
+        Box::pin(async move {
+            if let Some((api, plan, sender)) = work.take() {
+                // The receiver is gone if the client has disconnected.
+                let _ = sender.send(store_and_run(&api, plan).await);
+            }
+            Ok(())
+        })
+    });
+    result.await.unwrap_or_else(|_| Err(interrupted_error()))
+}
+
+/// Returns the error for a request that arrives while another plan is running.
+pub(super) fn busy_error() -> AdminError {
+    let problem = "Another apply or rollback is still running. Try again when `gateway config history` shows that it \
+                   has ended.";
+    AdminError::Conflict { field: "plan".to_owned(), problem: problem.to_owned() }
+}
+
+fn interrupted_error() -> AdminError {
+    AdminError::Indeterminate(
+        "The cluster will either complete or undo all changes. Run `gateway config history` before you try again."
+            .to_owned(),
+    )
+}
+
+async fn store_and_run(api: &LocalApi, plan: Plan) -> Result<Completion, AdminError> {
+    let mut counts = BTreeMap::<&str, u64>::new();
+    plan.steps.iter().for_each(|step| *counts.entry(step.section.name()).or_default() += 1);
+    let stored = StoredPlan {
+        id: cluster_wall_us(),
+        kind: plan.kind.to_owned(),
+        status: PlanStatus::Applying,
+        actor_key: api.principal.caller.as_ref().map(|caller| caller.key_id),
+        previous_version: plan.previous_version,
+        summary: json!(counts).to_string(),
+        epoch: 0,
+    };
+    let directory = Directory::new(&plan.current);
+    let steps: Vec<StoredStep> = plan
+        .steps
+        .iter()
+        .enumerate()
+        .map(|(position, step)| stored_steps::encode(position, step, &directory))
+        .collect();
+    let lease_until = cluster_wall_us() + LEASE_US;
+    if !query(&api.admin, api.admin.identity.database().insert_plan(&stored, &steps, lease_until)).await? {
+        return Err(busy_error());
+    }
+    let run = Run { api, plan: &stored };
+    run.while_leased(lease_until, run.apply(plan, &steps)).await
+}
+
+/// Starts the job that takes over a plan whose node has failed.
+pub(crate) fn start(admin: &Admin) {
+    let job = Job::new("config-recovery").needs_database();
+    admin.app.jobs().schedule(job, Schedule::every(POLL_INTERVAL), admin.clone(), |admin| {
+        Box::pin(async move { Ok(recover(admin).await?) })
+    });
+}
+
+async fn recover(admin: &Admin) -> Result<(), AdminError> {
+    let now = cluster_wall_us();
+    let abandoned = admin.identity.database().take_over_plan(now, now + LEASE_US);
+    let Some(plan) = admin.identity.run_while_up(abandoned).await.map_err(StoreError::from)? else { return Ok(()) };
+    tracing::warn!(status = plan.status.as_str(), "resuming an interrupted configuration change");
+    let actor = match plan.actor_key {
+        Some(id) => {
+            let key = admin.identity.key(&KeyRef::Id(id)).await?.caller;
+            Actor::user(&key.key_name, &key.key_prefix).with_role(Role::RootAdmin)
+        }
+        None => Actor::root(),
+    };
+    // Only a root admin can store a plan.
+    let api = LocalApi::new(admin.clone(), AdminPrincipal { role: Role::RootAdmin, actor, caller: None, key: None });
+    let run = Run { api: &api, plan: &plan };
+    for problem in run.while_leased(now + LEASE_US, run.resume()).await? {
+        tracing::warn!(problem, "skipped a step of an interrupted configuration change");
+    }
+    Ok(())
+}
+
+/// A plan on which this node has the lease.
+struct Run<'a> {
+    api: &'a LocalApi,
+    plan: &'a StoredPlan,
+}
+
+impl Run<'_> {
+    /// Runs `work` while renewing the lease, and cancels it when the lease is lost.
+    async fn while_leased<T>(
+        &self,
+        mut lease_until: u64,
+        work: impl Future<Output = Result<T, AdminError>>,
+    ) -> Result<T, AdminError> {
+        let database = self.api.admin.identity.database();
+        let renew = async {
+            loop {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                let now = cluster_wall_us();
+                let Some(left_us) = lease_until.checked_sub(now) else { return };
+                let renewal = database.renew_plan_lease(self.plan, now + LEASE_US);
+                match tokio::time::timeout(Duration::from_micros(left_us), renewal).await {
+                    Ok(Ok(true)) => lease_until = now + LEASE_US,
+                    Ok(Ok(false)) | Err(_) => return,
+                    Ok(Err(error)) => tracing::warn!(%error, "failed to renew the lease on a configuration change"),
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = renew => Err(interrupted_error()),
+            result = Box::pin(work) => result,
+        }
+    }
+
+    async fn update(&self, status: PlanStatus, steps: &[StoredStep]) -> Result<(), AdminError> {
+        let admin = &self.api.admin;
+        if !query(admin, admin.identity.database().update_plan(self.plan, status, steps)).await.unwrap_or(false) {
+            return Err(interrupted_error());
+        }
+        if !status.is_running() {
+            let StoredPlan { kind, previous_version, summary, .. } = self.plan;
+            let changes: serde_json::Value = serde_json::from_str(summary).unwrap_or_default();
+            let detail = json!({ "status": status.as_str(), "previous_version": previous_version, "changes": changes });
+            self.api.audit("config.plan", "config", kind, detail).await;
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, plan: Plan, stored: &[StoredStep]) -> Result<Completion, AdminError> {
+        let Plan { models, current, target, mut steps, .. } = plan;
+        let version = match self.write_models(models).await {
+            Ok(version) => version,
+            Err(error) if is_transient(&error) => return Err(self.fail(error, Vec::new()).await),
+            Err(error) => return self.update(PlanStatus::Undone, &[]).await.and(Err(error)),
+        };
+        let mut writer = Writer::new(self.api, &current, &target);
+        let reversible_count = steps.iter().position(Step::is_irreversible).unwrap_or(steps.len());
+        let result = self.write_reversible(&mut writer, &mut steps[..reversible_count]).await;
+        // The new keys, users and teams now have IDs.
+        let encoded = steps.iter().enumerate().map(|(at, step)| stored_steps::encode(at, step, &writer.directory));
+        let encoded: Vec<StoredStep> = encoded.collect();
+        if let Err(error) = result {
+            let steps = encoded.iter().map(stored_steps::decode).collect::<Result<_, _>>()?;
+            self.update(PlanStatus::Undoing, &changed_steps(stored, encoded)).await?;
+            return Err(self.fail(error, steps).await);
+        }
+        if reversible_count == steps.len() {
+            self.update(PlanStatus::Applied, &changed_steps(stored, encoded)).await?;
+            return Ok(Completion { version, rejections: Vec::new() });
+        }
+        self.update(PlanStatus::Finishing, &changed_steps(stored, encoded)).await?;
+        let rejections = writer.write_all(&mut steps[reversible_count..]).await.map_err(|_| interrupted_error())?;
+        self.update(PlanStatus::Applied, &[]).await?;
+        Ok(Completion { version, rejections })
+    }
+
+    /// Changes the models and aliases, and returns the new version. Every plan creates a version, so that a version
+    /// identifies the plans that came after it.
+    async fn write_models(&self, request: Option<ModelRequest>) -> Result<u64, AdminError> {
+        let previous = self.plan.previous_version;
+        if let Some(request) = request {
+            let version = request.commit(self.api, previous).await?;
+            if version != previous {
+                return Ok(version);
+            }
+        }
+        self.api.admin.settings.models.add_version(previous, &self.api.principal.actor.to_string()).await
+    }
+
+    async fn write_reversible(&self, writer: &mut Writer<'_>, steps: &mut [Step]) -> Result<(), AdminError> {
+        let mut position = 0;
+        for group in steps.chunk_by_mut(run_together) {
+            writer.write(group).await?;
+            if let [step @ Step { before: None, id: Some(_), .. }] = &*group {
+                self.update(PlanStatus::Applying, &[stored_steps::encode(position, step, &writer.directory)]).await?;
+            }
+            position += group.len();
+        }
+        Ok(())
+    }
+
+    /// Undoes the plan after `cause` has stopped it, and returns the error for the client.
+    async fn fail(&self, cause: AdminError, steps: Vec<Step>) -> AdminError {
+        let may_have_run = is_transient(&cause);
+        match self.undo(steps, may_have_run).await {
+            Ok(problems) if problems.is_empty() && matches!(cause, AdminError::Unavailable(_)) => cause,
+            Ok(problems) if problems.is_empty() => {
+                AdminError::invalid("settings", format!("{cause} Nothing was changed."))
+            }
+            Ok(problems) => AdminError::invalid(
+                "settings",
+                format!("{cause} These changes could not be undone: {}", problems.join(" ")),
+            ),
+            Err(_) => AdminError::Indeterminate(format!(
+                "{cause} The cluster will undo all changes as soon as it can. Run `gateway config history` before you \
+                 try again."
+            )),
+        }
+    }
+
+    /// Continues a plan that another run has abandoned. Returns the problems that it skips.
+    async fn resume(&self) -> Result<Vec<String>, AdminError> {
+        let mut steps = stored_steps::load(&self.api.admin, self.plan).await?;
+        if self.plan.status != PlanStatus::Finishing {
+            return self.undo(steps, self.plan.status == PlanStatus::Applying).await;
+        }
+        let first = steps.iter().position(Step::is_irreversible).unwrap_or(steps.len());
+        let target = Target::default();
+        let rejections = Writer::new(self.api, &target.settings, &target).write_all(&mut steps[first..]).await?;
+        self.update(PlanStatus::Applied, &[]).await?;
+        Ok(rejections)
+    }
+
+    /// Undoes the stored `steps`, whether or not they have run. Returns the problems that it skips. `may_have_run` is
+    /// true if the plan may have created a key, user or team without recording its ID.
+    async fn undo(&self, mut steps: Vec<Step>, may_have_run: bool) -> Result<Vec<String>, AdminError> {
+        let mut problems = Vec::from_iter(self.undo_models().await?);
+        let current = snapshot::read_latest(self.api).await?;
+        let unrecorded = steps.iter_mut().find(|step| step.section.tenant_kind().is_some() && step.id.is_none());
+        if let Some(step) = unrecorded.filter(|_| may_have_run) {
+            step.id = current.get(step.section, &step.name).and_then(|entry| entry.id);
+        }
+        steps.retain(|step| !step.is_irreversible());
+        steps.reverse();
+        let target = reversal::reverse(&current, &steps, &KnownSecrets::read(&self.api.admin).await);
+        problems
+            .extend(Writer::new(self.api, &current, &target).write_all(&mut current.steps_to(&target.settings)).await?);
+        problems.extend(target.notes);
+        self.update(PlanStatus::Undone, &[]).await?;
+        Ok(problems)
+    }
+
+    /// Undoes the plan's change to the models and aliases, if it has made one. Returns a problem if that is impossible.
+    async fn undo_models(&self) -> Result<Option<String>, AdminError> {
+        let LocalApi { admin, principal, .. } = self.api;
+        snapshot::catch_up(admin).await?;
+        let models = &admin.settings.models;
+        let previous = self.plan.previous_version;
+        let Some(change) = models.history().await.into_iter().find(|change| change.number == previous + 1) else {
+            let is_lost = models.sync_status().await.0 > previous;
+            return Ok(is_lost.then(|| "The earlier models and aliases are no longer in the history.".to_owned()));
+        };
+        if change.by != principal.actor.to_string() || change.before == change.after {
+            return Ok(None);
+        }
+        let edit: Edit = Arc::new(move |added, _| {
+            *added = models_at_version(std::slice::from_ref(&change), added, previous).ok_or(AdminError::Internal)?;
+            Ok(())
+        });
+        let subject = ("config.rollback", &*previous.to_string());
+        match commit_change(admin, principal.clone(), edit, None, subject, json!({})).await {
+            Err(error) if is_transient(&error) => Err(error),
+            result => Ok(result.err().map(|error| error.to_string())),
+        }
+    }
+}
+
+fn changed_steps(stored: &[StoredStep], encoded: Vec<StoredStep>) -> Vec<StoredStep> {
+    encoded.into_iter().zip(stored).filter(|(new, old)| new != *old).map(|(new, _)| new).collect()
+}

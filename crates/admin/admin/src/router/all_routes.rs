@@ -1,0 +1,290 @@
+//! The complete route table. The operator router and the manual's table of roles are both generated from it.
+
+use super::audit::audit_middleware;
+use super::route::{ADMIN_PREFIX, Route, serve, user_route};
+use super::{openapi, route_table};
+use crate::auth::access_rule::Access;
+use crate::auth::authentication::guard;
+use crate::error::AdminError;
+use crate::routes::access::{device_login, litellm, me, own_keys, sign_in};
+use crate::routes::diagnostics::explain_request;
+use crate::state::Admin;
+use admin_api::access as api;
+use admin_shared::route_rules::{Requirement, RouteRule};
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::middleware::from_fn_with_state;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get, post};
+use dialects::endpoints::{KINDS, RequestEncoding};
+use store::role::Role;
+
+/// Returns the routes that do not require an admin role: the self-service routes, such as `/me`, and the sign-in
+/// routes.
+fn user_routes() -> Vec<Route> {
+    use Access::{AnyKey, OwnScope, Public, SignIn};
+    vec![
+        user_route(AnyKey, "get", "/me", "Show the caller's limits, usage and models", get(me::me)),
+        serve(api::me::GET, me::me).for_users(AnyKey),
+        serve(admin_api::diagnostics::explanations::EXPLAIN_OWN, explain_request::explain_own).for_users(AnyKey),
+        serve(admin_api::diagnostics::stats::GET_OWN, crate::routes::diagnostics::stats::show_own).for_users(AnyKey),
+        serve(admin_api::diagnostics::request_logs::LIST_OWN, crate::routes::diagnostics::request_logs::list_own)
+            .for_users(AnyKey),
+        serve(admin_api::diagnostics::request_logs::TAIL_OWN, crate::routes::diagnostics::request_logs::tail_own)
+            .for_users(AnyKey),
+        serve(admin_api::diagnostics::request_logs::GET_OWN, crate::routes::diagnostics::request_logs::show_own)
+            .for_users(AnyKey),
+        user_route(AnyKey, "get", "/key/info", "Show a key's budget in LiteLLM's format", get(litellm::key_info)),
+        user_route(AnyKey, "get", "/spend/logs", "Show daily spend in LiteLLM's format", get(litellm::spend_logs)),
+        serve(api::me::LIST_KEYS, own_keys::list).for_users(OwnScope),
+        serve(api::me::CREATE_KEY, own_keys::create).for_users(OwnScope),
+        serve(api::me::ROTATE_KEY, own_keys::rotate).for_users(OwnScope),
+        serve(api::me::REVOKE_KEY, own_keys::revoke).for_users(OwnScope),
+        serve(api::me::CHOOSE_TEAM, own_keys::choose_team).for_users(OwnScope),
+        serve(admin_api::mcp::tokens::LIST, crate::routes::mcp::tokens::list).for_users(AnyKey),
+        serve(admin_api::mcp::tokens::SET, crate::routes::mcp::tokens::set).for_users(AnyKey),
+        serve(admin_api::mcp::tokens::DELETE, crate::routes::mcp::tokens::remove).for_users(AnyKey),
+        serve(api::sign_in::APPROVE_DEVICE, device_login::approve).for_users(SignIn),
+        serve(admin_api::cluster::instance::GET, crate::routes::cluster::instance::show).for_users(Public),
+        serve(api::sign_in::LIST_PROVIDERS, sign_in::list_providers).for_users(Public),
+        serve(api::sign_in::SIGN_IN, sign_in::complete_sign_in).for_users(Public),
+        serve(api::sign_in::SIGN_OUT, sign_in::sign_out).for_users(Public),
+        user_route(
+            Public,
+            "get",
+            "/.well-known/oauth-authorization-server",
+            "Get OAuth metadata for device login",
+            get(device_login::server_metadata),
+        ),
+        user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(device_login::start)),
+        user_route(
+            Public,
+            "post",
+            "/oauth/token",
+            "Complete an approved device login",
+            post(device_login::issue_token),
+        ),
+        user_route(
+            Access::Roles(admin_route_roles()),
+            "get",
+            "/api/v1/openapi.json",
+            "Get the OpenAPI description of the admin API",
+            get(|| openapi::serve(operator_routes)),
+        ),
+    ]
+}
+
+/// Returns all management routes: the admin API routes, and the self-service and sign-in routes for users.
+pub(crate) fn operator_routes() -> Vec<Route> {
+    route_table::routes().into_iter().chain(user_routes()).collect()
+}
+
+/// Returns the roles that have access to at least one admin route.
+fn admin_route_roles() -> Vec<Role> {
+    Role::ALL.into_iter().filter(|role| *role != Role::GatewayUser).collect()
+}
+
+/// Builds the router for the admin API and the self-service and sign-in routes. Every handler is wrapped in middleware
+/// that enforces the route's access rule.
+pub fn router(admin: Admin) -> Router {
+    let rule = |access: Access| from_fn_with_state((admin.clone(), access), guard);
+    let add = |router: Router<Admin>, route: Route| {
+        let path = route.full_path();
+        let access = route.access();
+        let handler = match route.audit_action(&admin) {
+            Some(act) => route.handler.route_layer(from_fn_with_state(act, audit_middleware)),
+            None => route.handler,
+        };
+        router.route(&path, handler.route_layer(rule(access)))
+    };
+    let not_found = || {
+        any(async || {
+            AdminError::NotFoundWithMessage(
+                "This admin API endpoint does not exist. See `GET /api/v1/openapi.json` for all endpoints.".to_owned(),
+            )
+        })
+    };
+    let admin_api = route_table::routes()
+        .into_iter()
+        .fold(Router::new(), add)
+        .route(ADMIN_PREFIX, not_found())
+        .route(&format!("{ADMIN_PREFIX}/{{*rest}}"), not_found())
+        .method_not_allowed_fallback(async || AdminError::MethodNotAllowed)
+        .layer(from_fn_with_state(admin.clone(), require_ledger))
+        .layer(rule(Access::Roles(admin_route_roles())));
+    user_routes().into_iter().fold(admin_api, add).with_state(admin.clone())
+}
+
+/// The URL prefixes under which the inference routes, such as `/chat/completions`, are served.
+const MODEL_BASES: [&str; 14] = [
+    "",
+    "/v1",
+    "/v1/v1",
+    "/v2",
+    "/v1/v2",
+    "/v1beta",
+    "/v1beta/v1beta",
+    "/v1beta/openai",
+    "/anthropic",
+    "/anthropic/v1",
+    "/anthropic/v1/v1",
+    "/upload/v1",
+    "/upload/v1beta",
+    "/v1beta/upload/v1beta",
+];
+
+/// The method and path of the inference API's routes, without a base path such as `/v1`. For these routes,
+/// `api/src/credential.rs` checks the API key, its scopes and its IP allow-lists.
+const MODEL_ROUTES: [(&str, &str); 25] = [
+    ("post", "/chat/completions"),
+    ("post", "/embeddings"),
+    ("post", "/responses"),
+    ("post", "/responses/compact"),
+    ("post", "/responses/input_tokens"),
+    ("get", "/responses/{id}"),
+    ("get", "/responses/{id}/input_items"),
+    ("post", "/conversations"),
+    ("get", "/conversations/{id}"),
+    ("get", "/conversations/{id}/items"),
+    ("get", "/conversations/{id}/items/{item_id}"),
+    ("post", "/messages"),
+    ("post", "/messages/count_tokens"),
+    ("get", "/models"),
+    ("get", "/models/{*id}"),
+    ("get", "/files"),
+    ("get", "/files/{id}"),
+    ("get", "/files/{id}/content"),
+    ("get", "/batches"),
+    ("get", "/batches/{id}"),
+    ("post", "/batches/{id}/cancel"),
+    ("get", "/messages/batches"),
+    ("get", "/messages/batches/{id}"),
+    ("get", "/messages/batches/{id}/results"),
+    ("post", "/messages/batches/{id}/cancel"),
+];
+
+/// The method and path of the routes that require no credential and are served by other crates.
+const PUBLIC_ROUTES: [(&str, &str); 15] = [
+    ("get", "/.well-known/oauth-protected-resource"),
+    ("get", "/.well-known/oauth-protected-resource/mcp"),
+    ("get", "/.well-known/oauth-protected-resource/mcp/{server}"),
+    ("get", "/health"),
+    ("get", "/health/live"),
+    ("get", "/health/ready"),
+    ("get", "/metrics"),
+    ("post", "/externalscaler.ExternalScaler/{call}"),
+    ("get", "/console/style.css"),
+    ("get", "/console/console.js"),
+    ("get", "/console/enter/{ticket}"),
+    ("post", "/console/sign-in"),
+    ("get", "/console/sign-in/{issuer}"),
+    ("get", "/console/signed-in"),
+    ("post", "/console/sign-out"),
+];
+
+/// The method and path of the web console's routes. Their handlers call the admin API with the credential from the
+/// session cookie.
+const CONSOLE_ROUTES: [(&str, &str); 12] = [
+    ("get", "/console"),
+    ("get", "/console/"),
+    ("get", "/console/{*page}"),
+    ("get", "/console/files/{file}"),
+    ("get", "/console/files/requests.csv"),
+    ("get", "/console/files/requests.jsonl"),
+    ("get", "/console/suggestions"),
+    ("post", "/console/call"),
+    ("post", "/console/content"),
+    ("post", "/console/preview"),
+    ("post", "/console/playground/chat"),
+    ("get", "/console/playground/chat/{request}"),
+];
+
+/// Returns every route that a node serves, with the credential that it requires. Model routes are served under several
+/// base paths, but are listed only once, under `/v1`.
+fn route_rules() -> Vec<RouteRule> {
+    let operator = operator_routes().into_iter().map(|route| {
+        let requirement = match route.access() {
+            Access::Public => Requirement::None,
+            Access::AnyKey => Requirement::Credential("Any key or token"),
+            Access::OwnScope => Requirement::Credential("An SSO session, or a key with the scope `own`"),
+            Access::SignIn => Requirement::Credential("An SSO session"),
+            Access::Roles(roles) => Requirement::Roles(roles),
+        };
+        RouteRule { method: route.method, path: route.full_path(), requirement }
+    });
+    let rule = |method, path: String, requirement| RouteRule { method, path, requirement };
+    let kinds = KINDS
+        .into_iter()
+        .map(|kind| (if kind.encoding == RequestEncoding::Socket { "get" } else { "post" }, kind.path));
+    let model_routes = MODEL_ROUTES.into_iter().chain(kinds);
+    let with_scope = Requirement::Credential("A key or token with the endpoint's scope");
+    let with_grant = Requirement::Credential("A key or token with a grant for the MCP server");
+    operator
+        .chain(["/mcp", "/mcp/{server}"].map(|path| rule("post", path.to_owned(), with_grant.clone())))
+        .chain(model_routes.map(|(method, path)| rule(method, format!("/v1{path}"), with_scope.clone())))
+        .chain(
+            CONSOLE_ROUTES
+                .map(|(method, path)| rule(method, path.to_owned(), Requirement::Credential("A console session"))),
+        )
+        .chain(PUBLIC_ROUTES.map(|(method, path)| rule(method, path.to_owned(), Requirement::None)))
+        .collect()
+}
+
+/// Returns the paths that `router` serves but that have no access rule in the route table. Debug builds check this at
+/// startup, so a missing rule fails every test that starts a node.
+pub fn paths_without_rule(router: &Router) -> Vec<String> {
+    let rules = route_rules();
+    let has_rule = |path: &str| {
+        let canonical = MODEL_BASES.iter().filter_map(|base| Some(format!("/v1{}", path.strip_prefix(base)?)));
+        let is_fallback = path == ADMIN_PREFIX
+            || path == format!("{ADMIN_PREFIX}/{{*rest}}")
+            || path == "/"
+            || path.contains("__private__");
+        is_fallback || canonical.chain([path.to_owned()]).any(|path| rules.iter().any(|rule| rule.path == path))
+    };
+    // axum lists a router's paths only in its `Debug` output.
+    let listed = format!("{router:?}");
+    let paths = listed.split('"').filter(|text| text.starts_with('/'));
+    paths.filter(|path| !has_rule(path)).map(str::to_owned).collect()
+}
+
+/// The first path segment of each admin route that reads the replicated cluster state (the ledger).
+const LEDGER_ROUTES: [&str; 9] =
+    ["circuits", "events", "firewall", "guarantees", "pools", "quotas", "replicas", "sessions", "time-rules"];
+
+/// Middleware that rejects requests to `LEDGER_ROUTES` until this node has received the replicated cluster state.
+/// Otherwise, the node would report its empty initial state as real data.
+async fn require_ledger(State(admin): State<Admin>, request: Request, next: Next) -> Response {
+    let path = request.uri().path().strip_prefix("/api/v1/admin/").unwrap_or_default();
+    let is_ledger_route = path.split('/').next().is_some_and(|first| LEDGER_ROUTES.contains(&first));
+    if is_ledger_route && !admin.capacity.has_ledger_state() {
+        return AdminError::CommitIndexUnknown.into_response();
+    }
+    next.run(request).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_route_reference_matches_the_route_table() {
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            let mut text =
+                "# Generated from the route table. Run `make docs-reference` to rewrite this file.\n".to_owned();
+            text.extend(route_rules().iter().map(|rule| format!("{rule}\n")));
+            let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../admin-shared/src/route_rules.txt");
+            return std::fs::write(path, text).unwrap();
+        }
+        let is_current = admin_shared::route_rules::route_rules() == route_rules();
+        assert!(is_current, "route_rules.txt is out of date: run `make docs-reference` twice");
+    }
+
+    #[test]
+    fn a_route_missing_from_the_table_is_detected() {
+        let router =
+            Router::new().route("/anthropic/v1/messages", get(async || "")).route("/api/v1/me/new", get(async || ""));
+        assert_eq!(paths_without_rule(&router), ["/api/v1/me/new"]);
+    }
+}

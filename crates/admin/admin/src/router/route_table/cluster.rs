@@ -1,0 +1,47 @@
+//! The routes for the cluster, telemetry and the marketplace.
+
+use crate::router::route::{Route, serve};
+use crate::routes::cluster::{database, events, marketplace, members};
+use admin_api::cluster as api;
+
+pub(super) fn routes() -> Vec<Route> {
+    let mut routes = vec![
+        serve(api::database::STATUS, database::status),
+        serve(api::events::LIST, events::list),
+        serve(api::events::STATE_AT, events::state_at),
+        serve(api::telemetry::STATUS, members::telemetry),
+    ];
+    routes.extend(marketplace_routes());
+    routes.extend(member_routes());
+    routes
+}
+
+fn marketplace_routes() -> Vec<Route> {
+    vec![
+        serve(api::marketplace::STATUS, marketplace::status),
+        serve(api::marketplace::CREATE_ACCOUNT, marketplace::sign_up).root_only().audit_as("marketplace.account"),
+        serve(api::marketplace::ROTATE_KEY, marketplace::rotate_key).root_only().audit_as("marketplace.key"),
+        serve(api::marketplace::SET_AGREEMENT, marketplace::set_agreement).root_only().audit_as("marketplace.agree"),
+        serve(api::marketplace::SET_ACCESS, marketplace::set_access).audit_as("marketplace.allow"),
+        serve(api::marketplace::PUBLISH, marketplace::publish).root_only().audit_as("marketplace.publish"),
+        serve(api::marketplace::UNPUBLISH, marketplace::unpublish).root_only().audit_as("marketplace.unpublish"),
+        serve(api::marketplace_trades::LIST_SUPPLIERS, marketplace::suppliers),
+        serve(api::marketplace_trades::SPEND, marketplace::spend).for_finance(),
+    ]
+}
+
+fn member_routes() -> Vec<Route> {
+    vec![
+        serve(api::members::STATUS, members::status),
+        serve(api::members::BACKUP, members::backup).root_only(),
+        serve(api::backups::STATUS, members::backup_status),
+        serve(api::members::ADD, members::add).root_only().audit_as("cluster.add"),
+        serve(api::members::REMOVE, members::remove).root_only().audit_as("cluster.remove"),
+        serve(api::members::PROMOTE, members::promote).root_only().audit_as("cluster.promote"),
+        serve(api::members::DRAIN, members::drain).root_only().audit_as("cluster.drain"),
+        serve(api::members::UNDRAIN, members::undrain).root_only().audit_as("cluster.undrain"),
+        serve(api::members::FENCE, members::fence).root_only().audit_as("cluster.fence"),
+        serve(api::members::FINALIZE_UPGRADE, members::finalize).root_only(),
+        serve(api::members::TRANSFER_LEADER, members::transfer).root_only().audit_as("cluster.transfer"),
+    ]
+}

@@ -1,0 +1,37 @@
+//! The routes for active issues, explanations and previews.
+
+use crate::router::route::{Route, serve};
+use crate::routes::diagnostics::{advice, alerts, doctor, explain_request, limit_impact, preview, request_logs};
+use admin_api::diagnostics as api;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        serve(api::doctor::LIST_ISSUES, doctor::findings),
+        serve(api::production::CHECK, doctor::production::check),
+        serve(api::alerts::TEST, alerts::test).read_only(),
+        serve(api::alert_destinations::LIST, alerts::destinations::list),
+        serve(api::alert_destinations::SET, alerts::destinations::set)
+            .root_only()
+            .redact_body()
+            .audit_as("alert_destination.set"),
+        serve(api::alert_destinations::DELETE, alerts::destinations::remove)
+            .root_only()
+            .audit_as("alert_destination.delete"),
+        serve(api::alert_destinations::TEST, alerts::destinations::test).read_only(),
+        serve(api::alert_rules::LIST, alerts::rules::list),
+        serve(api::alert_rules::SET, alerts::rules::set).audit_as("alert_rule.set"),
+        serve(api::alert_rules::DELETE, alerts::rules::remove).audit_as("alert_rule.delete"),
+        serve(api::rejections::LIST, doctor::list_rejections),
+        serve(api::request_logs::LIST, request_logs::list).for_lead(),
+        serve(api::request_logs::TAIL, request_logs::tail).for_lead(),
+        serve(api::request_logs::GET, request_logs::show).for_lead(),
+        serve(api::activity::GET, doctor::activity),
+        serve(api::explanations::EXPLAIN, explain_request::explain_any).for_lead(),
+        serve(api::preview::RUN, preview::preview).for_lead().read_only(),
+        serve(api::stats::GET, crate::routes::diagnostics::stats::show).for_lead_and_finance(),
+        serve(api::stats::GET_LIMITS, crate::routes::diagnostics::stats::limits::show).for_lead(),
+        serve(api::advice::GET, advice::advice),
+        serve(api::impact::GET, limit_impact::show),
+        serve(api::impact::REFUND, limit_impact::refund).self_audited(),
+    ]
+}

@@ -1,0 +1,17 @@
+//! The routes for guardrails.
+
+use crate::router::route::{Route, serve};
+use crate::routes::guardrails::{firewall, firewall_stats};
+use admin_api::guardrails as api;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        serve(api::stats::GET, firewall_stats::stats),
+        serve(api::rules::LIST, firewall::list),
+        serve(api::changes::SET, firewall::set).self_audited(),
+        serve(api::changes::DELETE, firewall::remove).self_audited(),
+        serve(api::changes::UPDATE_SETTINGS, firewall::update_settings).self_audited(),
+        serve(api::changes::UNDO, firewall::undo).self_audited(),
+        serve(api::dry_run::TEST, firewall::test_text).read_only(),
+    ]
+}

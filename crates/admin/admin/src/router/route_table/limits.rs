@@ -1,0 +1,38 @@
+//! The routes for model limits, quotas, sessions, schedules, replicas, batches and response caches.
+
+use crate::router::route::{Route, serve};
+use crate::routes::limits::{batches, caches, pools, quota_increases, quotas, replicas, sessions, time_rules};
+use admin_api::limits as api;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        serve(api::pools::LIST, pools::list),
+        serve(api::pools::GET, pools::show),
+        serve(api::pools::UPDATE, pools::set).audit_as("pool.set"),
+        serve(api::pools::DELETE, pools::remove).audit_as("pool.remove"),
+        serve(api::quotas::LIST, quotas::list).for_finance(),
+        serve(api::quotas::GET, quotas::show).for_lead_and_finance(),
+        serve(api::quotas::LIST_INCREASES, quota_increases::list).for_finance(),
+        serve(api::quotas::INCREASE, quota_increases::grant).for_lead().self_audited(),
+        serve(api::quotas::SET, quotas::set).for_lead().self_audited(),
+        serve(api::quotas::ADJUST, quotas::adjust).self_audited(),
+        serve(api::sessions::LIST, sessions::list),
+        serve(api::sessions::GET, sessions::show),
+        serve(api::sessions::EXTEND, sessions::extend).audit_as("session.extend"),
+        serve(api::sessions::STOP, sessions::stop).audit_as("session.stop"),
+        serve(api::replicas::LIST, replicas::list),
+        serve(api::replicas::GET, replicas::show),
+        serve(api::replicas::RESERVE, replicas::reserve_capacity).audit_as("guarantee.set"),
+        serve(api::batches::LIST, batches::list),
+        serve(api::batches::GET, batches::show),
+        serve(api::batches::CANCEL, batches::cancel).audit_as("batch.cancel"),
+        serve(api::caches::LIST, caches::list),
+        serve(api::caches::SET, caches::set).audit_as("cache.set"),
+        serve(api::caches::DELETE, caches::remove).audit_as("cache.remove"),
+        serve(api::caches::CLEAR, caches::clear).audit_as("cache.clear"),
+        serve(api::schedules::LIST, time_rules::list),
+        serve(api::schedules::GET, time_rules::show),
+        serve(api::schedules::SET, time_rules::set).audit_as("time_rule.set"),
+        serve(api::schedules::DELETE, time_rules::remove).audit_as("time_rule.remove"),
+    ]
+}

@@ -1,0 +1,40 @@
+//! The routes for models, aliases, targets and the configuration.
+
+use crate::plans;
+use crate::router::route::{Route, serve};
+use crate::routes::models::{definitions, providers, routing, routing_rules, target_keys};
+use admin_api::models as api;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        serve(api::definitions::LIST, definitions::list),
+        serve(api::definitions::GET, definitions::show),
+        serve(api::definitions::SET, definitions::set).root_only().redact_body().self_audited(),
+        serve(api::definitions::TEST, definitions::test).self_audited(),
+        serve(api::checks::RUN, crate::routes::models::model_checks::run).self_audited(),
+        serve(api::definitions::DELETE, definitions::remove).root_only().self_audited(),
+        serve(api::providers::LIST, providers::list),
+        serve(api::providers::DISCOVER, providers::discover).root_only().redact_body().self_audited(),
+        serve(api::providers::ADD_MODELS, providers::add_models).root_only().redact_body().self_audited(),
+        serve(api::aliases::SET, definitions::set_alias).self_audited(),
+        serve(api::aliases::DELETE, definitions::remove_alias).self_audited(),
+        serve(api::config::EXPORT, plans::export),
+        serve(api::config::HISTORY, plans::history),
+        serve(api::config::APPLY, plans::apply).root_only().redact_body().self_audited(),
+        serve(api::config::ROLL_BACK, plans::rollback).root_only().self_audited(),
+        serve(api::config_plans::EXPORT, plans::settings::export),
+        serve(api::config_plans::APPLY, plans::settings::apply).root_only().redact_body().self_audited(),
+        serve(api::config_plans::ROLL_BACK, plans::settings::roll_back).root_only().self_audited(),
+        serve(api::config_plans::LIST, plans::settings::list_plans),
+        serve(api::circuits::LIST, routing::list),
+        serve(api::circuits::GET, routing::show),
+        serve(api::circuits::SET, routing::set).audit_as("circuit.set"),
+        serve(api::target_keys::LIST, target_keys::list),
+        serve(api::target_keys::SET, target_keys::set).root_only().redact_body().audit_as("target_key.set"),
+        serve(api::target_keys::UNSET, target_keys::unset).root_only().audit_as("target_key.unset"),
+        serve(api::routes::EXPLAIN, routing::explain),
+        serve(api::routing_rules::LIST, routing_rules::list),
+        serve(api::routing_rules::SET, routing_rules::set).self_audited(),
+        serve(api::routing_rules::DELETE, routing_rules::remove).self_audited(),
+    ]
+}

@@ -1,0 +1,188 @@
+//! The operations that users and teams have in common: creating, listing, looking up, updating and deleting them.
+
+mod import;
+mod offboarding;
+mod settings;
+mod sync;
+pub(crate) mod teams;
+pub(crate) mod users;
+mod view;
+
+pub(crate) use import::import_users;
+pub(crate) use offboarding::{erase, list_accounts, list_keys, unlink};
+pub(crate) use sync::sync;
+
+use super::listing::{ListRequest, Listing};
+use crate::auth::permissions;
+use crate::auth::principal::{Action, AdminPrincipal};
+use crate::dependents;
+use crate::error::AdminError;
+use crate::routes::limits::{quotas, time_rules};
+use crate::routes::models::rule_tenants;
+use crate::routes::shared::unpriced;
+use crate::state::Admin;
+use admin_api::access::owners::ListOwnersQuery;
+use admin_api::limits::quotas::QuotaStatus;
+use base::clock::wall_us;
+use ledger::model::{Credential, ScopeKind};
+use store::identity::{IdempotentRequest, Limits, MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef};
+use store::role::Role;
+
+/// Looks up a user or team by the name or ID from the request path.
+async fn find(admin: &Admin, kind: ScopeKind, reference: &str) -> Result<Owner, AdminError> {
+    admin.identity.owner(kind, &OwnerRef::parse(reference)).await.map_err(AdminError::from_lookup(reference))
+}
+
+/// Looks up a user or team by the name or ID from the request path. Fails if the caller is not allowed to view it.
+async fn find_visible(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    kind: ScopeKind,
+    reference: &str,
+) -> Result<Owner, AdminError> {
+    let owner = find(admin, kind, reference).await?;
+    principal.require_view_owner(&owner)?;
+    Ok(owner)
+}
+
+/// Handles a retried create request. Returns the user or team that was already created with the same idempotency key,
+/// or `None` if the request is new.
+async fn find_created(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    kind: ScopeKind,
+    idempotency: Option<&IdempotentRequest>,
+) -> Result<Option<Owner>, AdminError> {
+    let Some(idempotency) = idempotency else { return Ok(None) };
+    let Some(id) = admin.identity.find_idempotent_result(idempotency).await? else { return Ok(None) };
+    find_visible(admin, principal, kind, &id).await.map(Some)
+}
+
+/// Builds a new user or team from the settings in `change`, without storing it. Fails if the caller is not allowed to
+/// assign the requested team or role.
+fn new_owner(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    kind: ScopeKind,
+    name: String,
+    change: OwnerChange,
+) -> Result<NewOwner, AdminError> {
+    let OwnerChange {
+        email,
+        role,
+        mut team,
+        limits,
+        tag,
+        profile,
+        suspended,
+        members,
+        regions,
+        allowed_ips,
+        name: _,
+        keeps_teams: _,
+        version: _,
+    } = change;
+    if let Some(own_team) = principal.restricted_team()? {
+        principal.require_view(*team.get_or_insert(Some(own_team)))?;
+    }
+    let role = role.unwrap_or(Role::GatewayUser);
+    if role != Role::GatewayUser {
+        authorize_role_grant(admin, principal, role)?;
+    }
+    Ok(NewOwner {
+        kind,
+        name,
+        email: email.flatten(),
+        role,
+        team: team.flatten(),
+        limits: limits.apply_to(Limits::default()),
+        tag: tag.unwrap_or_default(),
+        profile: profile.unwrap_or_default(),
+        suspended_at: suspended.unwrap_or(false).then(wall_us),
+        members: members.apply_to(MemberKeys::default()),
+        regions: regions.unwrap_or_default(),
+        allowed_ips: allowed_ips.unwrap_or_default(),
+    })
+}
+
+/// Checks that the caller is allowed to grant `role`. The `team_lead`, `auditor` and `finance` roles also require a
+/// fully upgraded cluster, because older releases do not support them.
+fn authorize_role_grant(admin: &Admin, principal: &AdminPrincipal, role: Role) -> Result<(), AdminError> {
+    principal.authorize(Action::GrantRole(role))?;
+    match role {
+        Role::GatewayUser | Role::GatewayAdmin | Role::RootAdmin => Ok(()),
+        _ => admin.require_upgrade("the team_lead, auditor and finance roles"),
+    }
+}
+
+/// Returns one page of users or teams. If the request has the `used` query parameter, each comes with the status of its
+/// most heavily used quota.
+async fn list_page(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    kind: ScopeKind,
+    query: ListOwnersQuery,
+) -> Result<Listing<(Owner, Option<QuotaStatus>)>, AdminError> {
+    let used = query.used;
+    let Listing { items, next, total } = ListRequest::new(admin, principal, kind, query, None).await?.owners().await?;
+    let with_quota = |(owner, spend): (Owner, Option<i64>)| {
+        let limits = used.then(|| owner.limits.to_tenant_limits(owner.scope, owner.version));
+        let quota = limits.and_then(|limits| quotas::fullest_quota(admin, &limits, &owner.model_quotas));
+        ((owner, quota), spend)
+    };
+    Ok(Listing { items: items.into_iter().map(with_quota).collect(), next, total })
+}
+
+/// Updates a user or team, and returns the updated record and any warnings. If `keep` is true, schedules will not
+/// override the new limits. Call [`permissions::check_owner_change`] first.
+async fn apply_change(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    current: &Owner,
+    change: &OwnerChange,
+    keep: bool,
+) -> Result<(Owner, Vec<String>), AdminError> {
+    time_rules::check_keep(principal, keep)?;
+    permissions::check_team_access(admin, principal, current, change).await?;
+    let scope = current.scope;
+    let mut notes = Vec::new();
+    if change.name.as_ref().is_some_and(|name| *name != current.name) {
+        notes = rule_tenants::pin_name(admin, principal, scope, &current.name).await?;
+    }
+    let updated = admin.identity.update_owner(scope.kind, &OwnerRef::Id(scope.id), change, &principal.actor).await?;
+    time_rules::pin_limits(admin, scope, &change.limits, false, keep, principal).await?;
+    if scope.kind == ScopeKind::Team && updated.name != current.name {
+        notes.extend(admin.issuers.with_team_claims().map(|issuer| sso_rename_note(issuer, current, &updated)));
+    }
+    notes.extend(unpriced::note_for_owner(admin, scope).await);
+    Ok((updated, notes))
+}
+
+/// Returns the warning that an issuer's users can lose a renamed team, along with its budget, regions and guardrails.
+fn sso_rename_note(issuer: &str, before: &Owner, after: &Owner) -> String {
+    format!(
+        "Issuer \"{issuer}\" refers to teams by name. If it assigns users to \"{}\", they will leave this team at \
+         their next sign-in or token. To keep them, map their group to \"{}\" in the `teams` setting of \
+         `[issuers.{issuer}]` on every node.",
+        before.name, after.name
+    )
+}
+
+/// Deletes a user or team, revokes its keys, and removes the settings that refer to it or to its keys. Returns the
+/// deleted user or team, and a note about each removed setting.
+async fn remove_owner(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    kind: ScopeKind,
+    reference: &str,
+) -> Result<(Owner, Vec<String>), AdminError> {
+    let owner = find(admin, kind, reference).await?;
+    permissions::check_owner_change(admin, principal, &owner).await?;
+    principal.authorize(Action::RemoveUser(&owner))?;
+    admin.keys.revoke(vec![Credential::Scope(owner.scope)], None).await?;
+    admin.identity.invalidate_outdated();
+    admin.identity.remove_owner(&owner, &principal.actor).await?;
+    let mut notes = rule_tenants::pin_deleted(admin, principal, owner.scope, &owner.name).await;
+    notes.extend(dependents::remove(admin, principal, owner.scope).await);
+    Ok((find_visible(admin, principal, kind, &hex::encode(owner.scope.id)).await?, notes))
+}

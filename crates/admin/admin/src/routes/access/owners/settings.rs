@@ -1,0 +1,78 @@
+//! Validates the settings in a request to create or update a user or team, and converts them to their stored form.
+
+use crate::error::AdminError;
+use crate::routes::shared::limit_fields;
+use crate::routes::shared::tenants::team_id;
+use crate::state::Admin;
+use admin_api::access::owners::OwnerSettings;
+use admin_api::access::teams::TeamSettings;
+use admin_api::access::users::{self as api, UserSettings};
+use ledger::model::Priority;
+use store::identity::{MemberKeysChange, OwnerChange};
+use store::role::Role;
+
+pub(super) fn parse_owner_settings(settings: OwnerSettings) -> Result<OwnerChange, AdminError> {
+    let OwnerSettings { tag, profile, suspended, limits } = settings;
+    Ok(OwnerChange {
+        tag: tag.into_value_or_empty(),
+        profile: profile.into_value_or_empty(),
+        suspended,
+        limits: limit_fields::parse(&limits)?,
+        ..OwnerChange::default()
+    })
+}
+
+pub(super) async fn parse_user_settings(admin: &Admin, settings: UserSettings) -> Result<OwnerChange, AdminError> {
+    let UserSettings { email, role, team, owner } = settings;
+    let team = match team.into_text_change() {
+        Some(Some(team)) => Some(Some(team_id(admin, &team).await?)),
+        other => other.map(|_| None),
+    };
+    Ok(OwnerChange {
+        email: email.into_text_change(),
+        role: role.map(stored_role),
+        team,
+        ..parse_owner_settings(owner)?
+    })
+}
+
+pub(super) fn parse_team_settings(admin: &Admin, settings: TeamSettings) -> Result<OwnerChange, AdminError> {
+    let TeamSettings { member_profile, member_models, member_priority, member_keys, regions, allowed_ips, owner } =
+        settings;
+    let change = parse_owner_settings(owner)?;
+    let members = MemberKeysChange {
+        profile: member_profile.into_value_or_empty(),
+        models: member_models.into_value_or_empty(),
+        priority: member_priority.into_change().map(|priority| priority.map(Priority)),
+        max_keys: member_keys,
+    };
+    let regions = regions.into_value_or_empty();
+    if regions.as_ref().is_some_and(|regions| !regions.is_empty()) {
+        // A node of an earlier release would route the team's requests anywhere.
+        admin.require_upgrade("team regions")?;
+    }
+    Ok(OwnerChange { members, regions, allowed_ips: admin.parse_allowed_ips(allowed_ips)?, ..change })
+}
+
+fn stored_role(role: api::Role) -> Role {
+    match role {
+        api::Role::GatewayUser => Role::GatewayUser,
+        api::Role::GatewayAdmin => Role::GatewayAdmin,
+        api::Role::RootAdmin => Role::RootAdmin,
+        api::Role::TeamLead => Role::TeamLead,
+        api::Role::Auditor => Role::Auditor,
+        api::Role::Finance => Role::Finance,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_api_accepts_every_stored_role() {
+        for role in Role::ALL {
+            assert_eq!(stored_role(serde_json::from_value(role.as_str().into()).unwrap()), role);
+        }
+    }
+}

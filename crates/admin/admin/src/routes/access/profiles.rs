@@ -1,0 +1,56 @@
+//! `/api/v1/admin/profiles`: named sets of limits that keys, users and teams share.
+
+use crate::auth::principal::AdminPrincipal;
+use crate::error::AdminError;
+use crate::input::fields::PathName;
+use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::routes::shared::limit_fields;
+use crate::state::Admin;
+use admin_api::access::profiles::{LimitProfile, ProfileAssignments, ProfileDeletion, ProfileList, SetProfileRequest};
+use axum::extract::State;
+use store::identity::Profile;
+
+pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ProfileList> {
+    Ok(Reply::ok(&ProfileList { profiles: admin.identity.profiles().await?.into_iter().map(view).collect() }))
+}
+
+pub(crate) async fn set(
+    State(admin): State<Admin>,
+    principal: AdminPrincipal,
+    PathName(name): PathName,
+    mut input: BodyInput<SetProfileRequest>,
+) -> Outcome<LimitProfile> {
+    let SetProfileRequest { allowed_ips, limits } = input.body().await?;
+    let limits = limit_fields::parse(&limits)?;
+    let allowed_ips = admin.parse_allowed_ips(allowed_ips)?;
+    if let Some(list) = &allowed_ips {
+        let current = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name);
+        if current.is_some_and(|profile| profile.allowed_ips != *list) {
+            crate::auth::permissions::check_profile_access(&admin, &principal, &name).await?;
+        }
+    }
+    admin.identity.set_profile(&name, &limits, allowed_ips.as_ref(), &principal.actor).await?;
+    let found = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name);
+    found.map(|profile| Reply::ok(&view(profile))).ok_or_else(|| AdminError::not_found("profile", &name))
+}
+
+pub(crate) async fn remove(
+    State(admin): State<Admin>,
+    principal: AdminPrincipal,
+    PathName(name): PathName,
+    _: Input,
+) -> Outcome<ProfileDeletion> {
+    admin.identity.remove_profile(&name, &principal.actor).await.map_err(AdminError::from_lookup(&name))?;
+    Ok(Reply::ok(&ProfileDeletion { name, removed: true }))
+}
+
+fn view(profile: Profile) -> LimitProfile {
+    let Profile { name, limits, allowed_ips, version, use_counts: [keys, users, teams] } = profile;
+    LimitProfile {
+        name,
+        allowed_ips: allowed_ips.to_strings(),
+        version,
+        had_by: ProfileAssignments { keys, users, teams },
+        limits: limit_fields::view(&limits),
+    }
+}

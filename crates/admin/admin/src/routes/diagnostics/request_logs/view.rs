@@ -1,0 +1,114 @@
+//! Converts request log entries to their API form, with the current names of their keys, users, teams and sessions.
+
+use crate::auth::viewer::Viewer;
+use crate::doctor::findings::scope_argument;
+use crate::error::AdminError;
+use crate::format::describe_limit;
+use crate::state::Admin;
+use admin_api::diagnostics::limit_description::LimitDescription;
+use admin_api::diagnostics::request_logs::{RequestLogAttempt, RequestLogEntry, RequestLogError};
+use engine::admission::session_names::display_name;
+use ledger::model::{Scope, ScopeKind};
+use std::collections::{BTreeMap, BTreeSet};
+use store::format::rfc3339;
+use store::usage::RequestId;
+use store::usage::decisions::{AttemptDetails, AttemptHead, LogError, LoggedRequest, ReachedLimit, ReachedLimitOwner};
+
+type Names = BTreeMap<Scope, String>;
+
+pub(super) async fn entries(
+    admin: &Admin,
+    viewer: Viewer,
+    requests: &[LoggedRequest],
+) -> Result<Vec<RequestLogEntry>, AdminError> {
+    let mut scopes = BTreeSet::new();
+    for LoggedRequest { head, entry } in requests {
+        scopes.extend(entry.caller.scopes().chain(head.limit.as_deref().and_then(ReachedLimit::scope)));
+        scopes.extend(entry.details.session.map(|id| Scope { kind: ScopeKind::Session, id }));
+    }
+    let (sessions, owners): (Vec<Scope>, Vec<Scope>) =
+        scopes.iter().partition(|scope| scope.kind == ScopeKind::Session);
+    let mut names = admin.identity.try_names(&owners).await?;
+    names.extend(sessions.into_iter().filter_map(|scope| Some((scope, display_name(&admin.sessions.get(scope)?)))));
+    Ok(requests.iter().map(|request| entry(request, viewer, &names)).collect())
+}
+
+fn entry(LoggedRequest { head, entry }: &LoggedRequest, viewer: Viewer, names: &Names) -> RequestLogEntry {
+    let name = |kind, id: Option<[u8; 16]>| id.and_then(|id| names.get(&Scope { kind, id }).cloned());
+    let details = &entry.details;
+    let usage = details.usage();
+    RequestLogEntry {
+        id: RequestId(entry.request).to_string(),
+        at: rfc3339(entry.arrival_us()),
+        node: entry.node,
+        status: head.status,
+        outcome: head.outcome.as_str().to_owned(),
+        error: head.error.as_deref().map(error),
+        limit: head.limit.as_deref().and_then(|reached| limit(reached, viewer, names)),
+        count: details.request_count(),
+        endpoint_type: head.endpoint.non_empty().map(str::to_owned),
+        model: head.model.as_deref().map(str::to_owned),
+        configured_model: head.pool.as_deref().map(str::to_owned),
+        rule: head.rule.as_deref().map(str::to_owned),
+        target: head.target().map(ToString::to_string),
+        stream: head.is_stream,
+        batch: head.is_batch,
+        cache: head.cache.as_str().map(str::to_owned),
+        captured: details.is_captured,
+        key_id: entry.caller.key.map(hex::encode),
+        key: name(ScopeKind::Key, entry.caller.key),
+        user_id: entry.caller.user.map(hex::encode),
+        user: name(ScopeKind::User, entry.caller.user),
+        team_id: entry.caller.team.map(hex::encode),
+        team: name(ScopeKind::Team, entry.caller.team),
+        tag: entry.tag.as_deref().map(str::to_owned),
+        session_id: details.session.map(hex::encode),
+        session: name(ScopeKind::Session, details.session),
+        client: head.client.non_empty().map(str::to_owned),
+        latency_us: details.latency_us,
+        ttft_us: details.ttft_us,
+        queue_us: details.queue_us,
+        input_tokens: usage.input_tokens,
+        output_tokens: usage.output_tokens,
+        cached_tokens: usage.cached_tokens,
+        cost_nano_usd: usage.cost_nano_usd,
+        attempts: (1..).zip(head.attempts(details)).map(attempt).collect(),
+    }
+}
+
+/// Describes a limit. A model's limits are hidden from callers without a role, as in `gateway why`.
+fn limit(reached: &ReachedLimit, viewer: Viewer, names: &Names) -> Option<LimitDescription> {
+    let owner = match &reached.owner {
+        ReachedLimitOwner::Pool(_) if matches!(viewer, Viewer::Caller(_)) => return None,
+        ReachedLimitOwner::Pool(label) => label.to_string(),
+        ReachedLimitOwner::Tenant(..) => reached.scope().map(|scope| scope_argument(scope, names.get(&scope)))?,
+    };
+    Some(describe_limit(reached, &owner))
+}
+
+fn attempt((number, (head, details)): (u64, (&AttemptHead, &AttemptDetails))) -> RequestLogAttempt {
+    RequestLogAttempt {
+        number,
+        model: head.model.to_string(),
+        target: head.target.to_string(),
+        fallback: head.is_fallback,
+        outcome: head.outcome.as_str().to_owned(),
+        status: Some(head.status).filter(|status| *status > 0),
+        error: head.error.as_deref().map(error),
+        start_us: details.start_us,
+        duration_us: details.duration_us,
+        input_tokens: details.usage.input_tokens,
+        output_tokens: details.usage.output_tokens,
+        cached_tokens: details.usage.cached_tokens,
+        cost_nano_usd: details.usage.cost_nano_usd,
+        provider_request_id: None,
+    }
+}
+
+fn error(error: &LogError) -> RequestLogError {
+    RequestLogError {
+        code: error.code.non_empty().map(str::to_owned),
+        message: error.message.to_string(),
+        source: if error.is_from_provider { "provider" } else { "gateway" }.to_owned(),
+    }
+}

@@ -1,0 +1,85 @@
+//! `/api/v1/admin/circuits` and `/api/v1/admin/routes`: the availability of targets, and the routing of a model's
+//! requests.
+
+use crate::auth::principal::AdminPrincipal;
+use crate::error::AdminError;
+use crate::input::fields::PathName;
+use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::routes::shared::tenants;
+use crate::state::Admin;
+use crate::targets::rule_view::SampleRequest;
+use crate::targets::{circuits, route_view};
+use admin_api::models::circuits::{CircuitBreaker, CircuitList, SetCircuitRequest};
+use admin_api::models::routes::{ExplainRouteQuery, RouteExplanation};
+use axum::extract::State;
+use gateway_config::RoutingRule;
+use ledger::model::{Scope, ScopeKind};
+use store::identity::{KeyRef, OwnerRef};
+
+pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<CircuitList> {
+    Ok(Reply::ok(&CircuitList { circuits: circuits::all(&admin.app) }))
+}
+
+pub(crate) async fn show(State(admin): State<Admin>, PathName(target): PathName, _: Input) -> Outcome<CircuitBreaker> {
+    let found = circuits::all(&admin.app).into_iter().find(|circuit| circuit.target == target);
+    Ok(Reply::ok(&found.ok_or_else(|| AdminError::not_found("target", &target))?))
+}
+
+pub(crate) async fn set(
+    State(admin): State<Admin>,
+    PathName(target): PathName,
+    principal: AdminPrincipal,
+    mut input: BodyInput<SetCircuitRequest>,
+) -> Outcome<CircuitBreaker> {
+    let SetCircuitRequest { state } = input.body().await?;
+    let open = match state.as_deref() {
+        Some("open") => true,
+        Some("closed") => false,
+        _ => return Err(AdminError::invalid("state", "must be `open` (stop requests) or `closed` (resume requests)")),
+    };
+    let circuit = circuits::set_for_target(&admin.app, &target, open, &principal.actor.to_string()).await?;
+    tracing::info!(circuit = %target, open, by = %principal.actor, "an operator changed the state of a circuit breaker");
+    Ok(Reply::ok(&circuit))
+}
+
+pub(crate) async fn explain(
+    State(admin): State<Admin>,
+    PathName(model): PathName,
+    input: Input<ExplainRouteQuery>,
+) -> Outcome<RouteExplanation> {
+    let request = sample_request(&admin, input.lenient_query()?).await?;
+    Ok(Reply::ok(&route_view::explain(&admin.app, &model, &request)))
+}
+
+/// Looks up the API key and the team of the request to explain.
+async fn sample_request(admin: &Admin, query: ExplainRouteQuery) -> Result<SampleRequest, AdminError> {
+    let endpoint = query.endpoint.unwrap_or_else(|| "chat".to_owned());
+    if RoutingRule::endpoint_types().all(|known| known != endpoint) {
+        let known = Vec::from_iter(RoutingRule::endpoint_types()).join(", ");
+        return Err(AdminError::invalid("endpoint", format!("The endpoint type must be one of these: {known}.")));
+    }
+    let key = match &query.key {
+        Some(key) => Some(admin.identity.key(&KeyRef::parse(key)?).await.map_err(AdminError::from_lookup(key))?.caller),
+        None => None,
+    };
+    let team_id = match &query.team {
+        Some(team) => Some(tenants::team_id(admin, team).await?),
+        None => key.as_ref().and_then(|key| key.team),
+    };
+    let mut tenants = Vec::from_iter(key.iter().flat_map(|key| key.tenants.iter().copied()));
+    tenants.retain(|limits| limits.scope.kind != ScopeKind::Team);
+    let mut team = None;
+    if let Some(id) = team_id {
+        let owner = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(id)).await?;
+        tenants.push(owner.limits.to_tenant_limits(Scope { kind: ScopeKind::Team, id }, owner.version));
+        team = Some(owner);
+    }
+    Ok(SampleRequest {
+        key,
+        team,
+        tenants,
+        tag: query.tag,
+        endpoint,
+        input_tokens: query.input_tokens.unwrap_or(1_000),
+    })
+}

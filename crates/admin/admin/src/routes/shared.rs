@@ -1,0 +1,6 @@
+//! The lookups and conversions that the routes of several subjects use.
+
+pub(crate) mod callers;
+pub(crate) mod limit_fields;
+pub(crate) mod tenants;
+pub(crate) mod unpriced;

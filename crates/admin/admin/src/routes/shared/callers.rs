@@ -1,0 +1,99 @@
+//! Resolves the names of keys, users and teams in the filters of the request log, statistics and lists.
+//!
+//! A name that the viewer cannot see gives the same response as a name that does not exist. An ID is not looked up, so
+//! it also finds the requests of a key, user or team that was deleted or has left the viewer's team.
+
+use crate::auth::viewer::Viewer;
+use crate::error::AdminError;
+use crate::state::Admin;
+use ledger::model::ScopeKind;
+use store::error::StoreError;
+use store::format::parse_id;
+use store::identity::{Key, KeyRef, OwnerRef};
+use store::usage::decisions::CallerIds;
+
+pub(crate) type Id = [u8; 16];
+
+/// Resolves the filters `[key, user, team]`.
+pub(crate) async fn find_callers(
+    admin: &Admin,
+    viewer: Viewer,
+    [key, user, team]: [Option<&str>; 3],
+) -> Result<CallerIds, AdminError> {
+    let mut ids = CallerIds::default();
+    if let Some(name) = key {
+        ids.key = Some(find_key(admin, viewer, name).await?);
+    }
+    if let Some(name) = user {
+        ids.user = Some(find_user(admin, viewer, name).await?);
+    }
+    if let Some(name) = team {
+        ids.team = Some(find_team(admin, viewer, name).await?);
+    }
+    Ok(ids)
+}
+
+async fn find_key(admin: &Admin, viewer: Viewer, name: &str) -> Result<Id, AdminError> {
+    match KeyRef::parse(name)? {
+        KeyRef::Id(id) => Ok(id),
+        reference => {
+            let key = visible_key(admin, viewer, &reference).await?;
+            Ok(key.ok_or_else(|| AdminError::not_found("key", name))?.caller.key_id)
+        }
+    }
+}
+
+/// Returns the key, or `None` if it does not exist or cannot send requests that `viewer` can see.
+pub(crate) async fn visible_key(admin: &Admin, viewer: Viewer, reference: &KeyRef) -> Result<Option<Key>, AdminError> {
+    let Some(key) = optional(admin.identity.key(reference).await)? else { return Ok(None) };
+    let mut is_visible = viewer.can_view(engine::request::decisions::caller_ids(&key.caller));
+    // A key without its own team can bill any team of its user.
+    if let (false, Viewer::Lead(team), None, Some(user)) = (is_visible, viewer, key.own_team, key.caller.user) {
+        is_visible = is_member(admin, user, team).await?;
+    }
+    Ok(is_visible.then_some(key))
+}
+
+async fn find_user(admin: &Admin, viewer: Viewer, name: &str) -> Result<Id, AdminError> {
+    let found = find_owner(admin, viewer, ScopeKind::User, name).await?;
+    let id = found.ok_or_else(|| AdminError::not_found("user", name))?;
+    match viewer {
+        Viewer::Lead(team) if parse_id(name).is_none() && !is_member(admin, id, team).await? => {
+            Err(AdminError::not_found("user", name))
+        }
+        _ => Ok(id),
+    }
+}
+
+async fn find_team(admin: &Admin, viewer: Viewer, name: &str) -> Result<Id, AdminError> {
+    match (find_owner(admin, viewer, ScopeKind::Team, name).await?, viewer) {
+        (found, Viewer::Lead(own)) if found != Some(own) => {
+            Err(AdminError::Forbidden("As a team lead, you can only see your own team's requests.".to_owned()))
+        }
+        (found, _) => found.ok_or_else(|| AdminError::not_found("team", name)),
+    }
+}
+
+/// Returns the ID of a user or team, or `None` if no such name exists.
+async fn find_owner(admin: &Admin, viewer: Viewer, kind: ScopeKind, name: &str) -> Result<Option<Id>, AdminError> {
+    if matches!(viewer, Viewer::Caller(_)) {
+        let field = store::format::kind(kind);
+        let problem = format!("Only team leads and admins can filter by {field}. Omit it to see your own requests.");
+        return Err(AdminError::invalid(field, problem));
+    }
+    Ok(match OwnerRef::parse(name) {
+        OwnerRef::Id(id) => Some(id),
+        reference => optional(admin.identity.owner(kind, &reference).await)?.map(|owner| owner.scope.id),
+    })
+}
+
+async fn is_member(admin: &Admin, user: Id, team: Id) -> Result<bool, AdminError> {
+    Ok(admin.identity.user_teams(user).await?.iter().any(|(id, _)| *id == team))
+}
+
+fn optional<T>(lookup: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+    match lookup {
+        Err(StoreError::NotFound(_)) => Ok(None),
+        other => other.map(Some),
+    }
+}

@@ -1,0 +1,74 @@
+//! `/api/v1/admin/builtin-prices`: the list prices that ship with the gateway.
+
+use super::price_fields::view;
+use super::reload_prices;
+use crate::auth::principal::AdminPrincipal;
+use crate::error::AdminError;
+use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::routes::shared::unpriced::covered_models;
+use crate::state::Admin;
+use admin_api::spend::builtin_prices::{BuiltinPrices, SetBuiltinPricesRequest};
+use admin_api::spend::prices::{BuiltinPriceSetting, ModelPrice};
+use axum::extract::State;
+use gateway_config::list_prices;
+use gateway_config::prices::Prices;
+use store::served_models::ServedModel;
+
+/// Returns one API row for each built-in list price of `models`. Models that are defined by a name pattern get no rows,
+/// because their price depends on the requested name.
+fn list_price_views(models: &[ServedModel]) -> Vec<ModelPrice> {
+    let model_rows = |served: &ServedModel| {
+        let rows = served.list_prices().filter_map(|(upstream, price)| {
+            Some(ModelPrice {
+                source: "builtin".to_owned(),
+                as_of: Some(list_prices::date().to_owned()),
+                host: Some(upstream.host.clone()),
+                ..view(upstream.priced_as.as_ref().unwrap_or(&served.model), price?, None)
+            })
+        });
+        rows.collect::<Vec<_>>()
+    };
+    models.iter().flat_map(model_rows).collect()
+}
+
+/// Returns the built-in list prices of the models that have no custom price. Returns an empty list if built-in prices
+/// are disabled.
+pub(crate) fn active_prices(admin: &Admin) -> Vec<ModelPrice> {
+    if admin.prices.uses_list_prices() { list_price_views(&covered_models(admin)) } else { Vec::new() }
+}
+
+pub(crate) async fn load_setting(admin: &Admin) -> Result<BuiltinPriceSetting, AdminError> {
+    let setting = admin.identity.list_price_setting().await?;
+    Ok(BuiltinPriceSetting { enabled: setting.is_enabled, set_by_admin: setting.is_explicit })
+}
+
+async fn status(admin: &Admin) -> Outcome<BuiltinPrices> {
+    let setting = load_setting(admin).await?;
+    let models = covered_models(admin);
+    Ok(Reply::ok(&BuiltinPrices {
+        setting,
+        as_of: list_prices::date().to_owned(),
+        source: list_prices::source().to_owned(),
+        prices: list_price_views(&models),
+        models: models.into_iter().map(|served| served.model).collect(),
+    }))
+}
+
+pub(crate) async fn show(State(admin): State<Admin>, _: Input) -> Outcome<BuiltinPrices> {
+    status(&admin).await
+}
+
+pub(crate) async fn set(
+    State(admin): State<Admin>,
+    principal: AdminPrincipal,
+    mut input: BodyInput<SetBuiltinPricesRequest>,
+) -> Outcome<BuiltinPrices> {
+    let SetBuiltinPricesRequest { enabled } = input.body().await?;
+    if enabled {
+        // Nodes of earlier releases would keep charging nothing.
+        admin.require_release("built-in prices", 4)?;
+    }
+    admin.identity.set_list_prices(enabled, &principal.actor).await?;
+    reload_prices(&admin).await;
+    status(&admin).await
+}

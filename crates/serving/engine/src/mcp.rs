@@ -1,0 +1,5 @@
+//! The MCP state that requests share. [`crate::tool_calls`] admits and charges one call.
+
+pub mod servers;
+pub mod tool_cancellations;
+pub mod tool_uses;

@@ -1,0 +1,210 @@
+//! Per-request state that is collected along the pipeline, so that a rejection can report as much detail as a
+//! successful response.
+
+use crate::admission::Admission;
+use crate::error::rejection::Rejection;
+use crate::error::{Error, Subject};
+use crate::marketplace::Deal;
+use crate::observability::request_log::LogFields;
+use crate::observability::traces::RequestTrace;
+use crate::routing::rules::RuleProgress;
+use crate::screening::Findings;
+use crate::storage::capture::Recording;
+use bytes::Bytes;
+use dialects::Family;
+use http::HeaderValue;
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use store::identity::{Caller, InvalidTag};
+use store::usage::RequestId;
+use store::usage::decisions::Decision;
+
+/// The ID, time and origin of a request's arrival. It is stored in the request's extensions.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival {
+    /// The request ID.
+    pub id: RequestId,
+    /// The arrival time on the boot clock, in microseconds.
+    pub at_us: u64,
+    /// The client's IP address, as reported by the connection.
+    pub client: Option<IpAddr>,
+}
+
+/// The information collected about a request so far.
+#[derive(Debug)]
+pub struct RequestContext {
+    pub arrival: Arrival,
+    pub family: Family,
+    pub caller: Option<Arc<Caller>>,
+    /// Whether the request only tests which features the gateway supports, as coding agents do at startup. Rejecting
+    /// such a request is normal.
+    pub is_probe: bool,
+    /// Whether the client is Codex, which expects some rejections in a special format.
+    pub is_codex: bool,
+    /// Whether the request was sent to `/responses/compact`.
+    pub is_compaction: bool,
+    /// The request body, if it was read before the pipeline started.
+    pub body: Option<Bytes>,
+    /// The optional tag that the client supplied to label the request in usage reports. An invalid tag is stored as
+    /// `Err`, and a later check rejects the request.
+    pub tag: Result<Option<Arc<str>>, InvalidTag>,
+    /// The name of the requested model. It is `None` until the gateway has confirmed that the model exists.
+    pub model: Option<Arc<str>>,
+    pub session_id: Option<[u8; 16]>,
+    pub pool: Option<Arc<str>>,
+    pub provider: Option<Arc<str>>,
+    /// The effects of routing rules. It is `None` until the request reaches a model with rules or a fallback.
+    pub routing: Option<Box<RuleProgress>>,
+    /// The ID that the provider assigned to the latest upstream attempt. The provider's support team needs it to
+    /// investigate a request.
+    pub provider_request_id: Option<HeaderValue>,
+    /// The time from requesting capacity to the admission decision.
+    pub wait: Duration,
+    /// Whether the request had to queue because no capacity was available. Waiting only for the admission decision
+    /// itself does not count.
+    pub was_queued: bool,
+    pub queue_position: Option<u32>,
+    /// The latest admission decision. It is kept here until it is written to the journal together with an upstream
+    /// attempt or a rejection.
+    pub decision: Option<Box<Decision>>,
+    /// The state of the request's log entry.
+    pub log: LogFields,
+    pub quota_remaining: Option<u64>,
+    /// The smallest remaining amount among the budgets that apply to the request, in nano-USD.
+    pub budget_remaining: Option<u64>,
+    /// The amounts that are left of the session's limits, as `[budget in nano-USD, tokens]`. It is `None` unless the
+    /// request was admitted as part of a session.
+    pub session_remaining: Option<[Option<u64>; 2]>,
+    /// The name of the limit that made the gateway cap the output tokens: a session limit or the model's context
+    /// window. It is `None` if the gateway imposed no cap.
+    pub capped_by: Option<&'static str>,
+    /// The wall-clock time of admission, in microseconds since the Unix epoch.
+    pub scheduled_wall_us: Option<u64>,
+    /// The request fields that were dropped because the model does not support them.
+    pub dropped_fields: Vec<Cow<'static, str>>,
+    /// The options in the request that are specific to another LLM gateway product and have no equivalent in this
+    /// gateway.
+    pub unsupported_options: Vec<String>,
+    /// The names of the request fields that had to be changed so that the model accepts the request.
+    pub changed_fields: Vec<&'static str>,
+    /// The guardrail matches in the request.
+    pub findings: Findings,
+    /// The version of the guardrail rules when the request arrived.
+    pub firewall_version: u64,
+    /// The response cache outcome, if caching is enabled for the caller.
+    pub cache: Option<&'static str>,
+    /// The number of times that the conversation's last tool call has been repeated. It is set only if the count is
+    /// high enough to warn about a tool call loop.
+    pub tool_loop: Option<u32>,
+    /// The time spent waiting for the client's body and for upstream providers, in microseconds. This time does not
+    /// count as gateway overhead.
+    pub external_us: u64,
+    /// Whether the request was sent upstream. If it was, the end of the request is recorded when the upstream attempt
+    /// ends.
+    pub was_sent: bool,
+    /// Whether the caller was charged for an attempt that produced no response for the client.
+    pub was_charged: bool,
+    /// The request's trace, if it is traced.
+    pub trace: Option<Arc<RequestTrace>>,
+    /// The recording of the request's content, if a capture policy selected it.
+    pub recording: Option<Box<Recording>>,
+    /// The price and usage reporting state for a response that is bought or sold on the marketplace. It is `None` for
+    /// all other responses.
+    pub deal: Option<Deal>,
+    /// A flag that is set once a streaming request has been sent upstream. From then on, the gateway can send response
+    /// headers and keepalive pings to the client while it waits for the upstream response.
+    pub called: UpstreamCalledFlag,
+}
+
+impl RequestContext {
+    pub fn new(arrival: Arrival, family: Family) -> Self {
+        Self {
+            arrival,
+            family,
+            caller: None,
+            is_probe: false,
+            is_codex: false,
+            is_compaction: false,
+            body: None,
+            tag: Ok(None),
+            model: None,
+            session_id: None,
+            pool: None,
+            provider: None,
+            routing: None,
+            provider_request_id: None,
+            wait: Duration::ZERO,
+            was_queued: false,
+            queue_position: None,
+            decision: None,
+            log: LogFields::default(),
+            quota_remaining: None,
+            budget_remaining: None,
+            session_remaining: None,
+            capped_by: None,
+            scheduled_wall_us: None,
+            dropped_fields: Vec::new(),
+            unsupported_options: Vec::new(),
+            changed_fields: Vec::new(),
+            findings: Findings::default(),
+            firewall_version: 0,
+            cache: None,
+            tool_loop: None,
+            external_us: 0,
+            was_sent: false,
+            was_charged: false,
+            trace: None,
+            recording: None,
+            deal: None,
+            called: UpstreamCalledFlag::default(),
+        }
+    }
+
+    /// Returns the time since the request arrived, in microseconds, excluding the time spent waiting for the client's
+    /// body and for upstream providers.
+    pub fn gateway_time_us(&self) -> u64 {
+        base::clock::boot_us().saturating_sub(self.arrival.at_us).saturating_sub(self.external_us)
+    }
+
+    /// Returns the gateway overhead, which is [`Self::gateway_time_us`] minus the wait for capacity.
+    pub fn overhead_us(&self) -> u64 {
+        self.gateway_time_us().saturating_sub(u64::try_from(self.wait.as_micros()).unwrap_or(u64::MAX))
+    }
+
+    /// Returns the details that the message for `error` can show: the names of the API key, user, team and model, and
+    /// the limits that were reached. Does no I/O.
+    pub fn error_subject(&self, admission: &Admission, error: &Error) -> Subject<'_> {
+        let caller = self.caller.as_deref();
+        let limits = match (error, caller) {
+            (Error::Rejected(Rejection::Tenant { scope, .. }), Some(caller)) => {
+                let mut tenants = caller.tenants.iter().chain(caller.model_quota_limits());
+                admission.active_limits(*scope, tenants.find(|limits| limits.scope == *scope))
+            }
+            _ => None,
+        };
+        // Marketplace buyers and unverified keys have placeholder names.
+        let named = caller.filter(|caller| caller.pass.is_none() && caller.request_tokens_max.is_none());
+        let key = named.map(|caller| &*caller.key_name).filter(|name| !name.is_empty());
+        let user = named.and_then(Caller::user_name);
+        let team = named.and_then(Caller::team_name);
+        Subject { key, user, team, model: self.model.as_deref(), limits }
+    }
+}
+
+/// A shared flag that is set as soon as a streaming request has been sent upstream. From then on, the gateway can send
+/// response headers and keepalive pings to the client.
+#[derive(Clone, Debug, Default)]
+pub struct UpstreamCalledFlag(Arc<AtomicBool>);
+
+impl UpstreamCalledFlag {
+    pub fn set(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
