@@ -357,7 +357,7 @@ async fn message_batches_run_on_any_model_and_admins_see_and_cancel_them() {
     let page = console.get("/console/requests/batches").await.1;
     assert!(page.contains("In progress") && page.contains("0 of 1"), "{page}");
     let page = console.get(&format!("/console/batches/{id}?dialog=cancel")).await.1;
-    assert!(page.contains(&format!("delete /batches/{id}")), "{page}");
+    assert!(page.contains(&format!("delete /batches/{}", id.replace('_', "%5F"))), "{page}");
     assert_eq!(console.get("/console/batches/unknown").await.0, 404);
     crate::command::cli_json(&app.gateway, &["batch", "cancel", &id, "--all-keys"]).await;
     let batch = wait_for_end(&app.client, &format!("/v1/messages/batches/{id}")).await;

@@ -1,7 +1,8 @@
 //! Checks the manual's table of supported endpoints against a running gateway.
 
 use crate::rig::app;
-use admin_shared::route_rules::{Requirement, route_rules};
+use crate::route_rules::route_rules;
+use admin_shared::route_rules::Requirement;
 use regex::Regex;
 use reqwest::{Method, RequestBuilder};
 use support::{ChatReply, GatewayClient};

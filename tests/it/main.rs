@@ -126,6 +126,7 @@ mod responses;
 mod revoked;
 mod rig;
 mod rolling_restart;
+mod route_rules;
 mod routes;
 mod routing_rules;
 mod saved_tables;

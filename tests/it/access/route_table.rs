@@ -1,7 +1,8 @@
 //! Every route enforces its rule in the route table, and the manual's table of roles is generated from the same table.
 
 use super::company::Company;
-use admin_shared::route_rules::{Requirement, RouteRule, route_rules};
+use crate::route_rules::route_rules;
+use admin_shared::route_rules::{Requirement, RouteRule};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write;

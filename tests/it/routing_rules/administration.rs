@@ -108,8 +108,8 @@ async fn invalid_changes_are_rejected_and_the_console_edits_and_explains_rules()
         assert!(page.contains(text), "{text}: {page}");
     }
     let page = console.get("/console/models/acme%2Fbig?tab=routing&dialog=delete-rule:nightly").await.1;
-    let call = "delete /routing-rules/acme%2Fbig?name=nightly&over_file=false";
-    assert!(page.contains(&call.replace('&', "&amp;")), "{page}");
+    let call = "delete /routing-rules/acme%2Fbig?name=nightly";
+    assert!(page.contains(call), "{page}");
     console.post("/console/call", &[("_call", call)], "same-origin").await;
     assert_eq!(rules(&app).await, json!([{ "name": "fill", "prefer_targets": ["reserved"] }]));
 }

@@ -1,6 +1,6 @@
 //! The endpoints for content capture: which requests are recorded, who can read them, and their content.
 
-use crate::{Endpoint, NoBody, NoQuery, Page, Tag, TimeRange};
+use crate::{Access, Endpoint, NoBody, NoQuery, Page, Tag, TimeRange};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -36,6 +36,7 @@ pub const DELETE_POLICY: Endpoint<NoQuery, NoBody, CaptureSubject> =
 /// `PUT /capture/readers/{scope}`
 pub const GRANT: Endpoint<NoQuery, NoBody, CaptureSubject> =
     Endpoint::new("put", "/capture/readers/{scope}", TAG, "grant_capture_access", "Permit reading captured content")
+        .access(Access::RootAdmin)
         .description(
             "The `scope` parameter is `key:NAME` for an API key, or `user:NAME` for a user's SSO sessions. The \
              permission is revoked if the key is rotated or reassigned, or if the user's email address changes.",
@@ -48,15 +49,18 @@ pub const REVOKE: Endpoint<NoQuery, NoBody, CaptureSubject> = Endpoint::new(
     TAG,
     "revoke_capture_access",
     "Revoke the permission to read captured content",
-);
+)
+.access(Access::RootAdmin);
 
 /// `GET /capture/requests`
 pub const LIST: Endpoint<CaptureQuery, NoBody, CaptureList> =
-    Endpoint::new("get", "/capture/requests", TAG, "list_captures", "List captured requests without their content");
+    Endpoint::new("get", "/capture/requests", TAG, "list_captures", "List captured requests without their content")
+        .access(Access::AdminOrLead);
 
 /// `GET /capture/requests/{request}`
 pub const GET: Endpoint<NoQuery, NoBody, CaptureContent> =
     Endpoint::new("get", "/capture/requests/{request}", TAG, "get_capture", "Read a captured request and its response")
+        .access(Access::AdminOrLead)
         .description(READ_RULE);
 
 /// `GET /capture/export`
@@ -67,6 +71,7 @@ pub const EXPORT: Endpoint<CaptureQuery, NoBody, CaptureExport> = Endpoint::new(
     "export_captures",
     "Read a page of captured requests with their content",
 )
+.access(Access::AdminOrLead)
 .description(READ_RULE);
 
 /// The settings of a capture policy.

@@ -4,6 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 
+/// The path prefix of all endpoints.
+pub const API_PREFIX: &str = "/api/v1";
+
 /// The path prefix of the admin endpoints.
 pub const ADMIN_PREFIX: &str = "/api/v1/admin";
 
@@ -24,6 +27,29 @@ pub struct Tag {
     pub description: &'static str,
 }
 
+/// The callers that can use an endpoint. Auditors can also use every `GET` endpoint that admins can use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Root admins.
+    RootAdmin,
+    /// Root admins and gateway admins.
+    Admin,
+    /// Admins, and team leads within their own team.
+    AdminOrLead,
+    /// Admins and the finance role.
+    AdminOrFinance,
+    /// Admins, the finance role, and team leads within their own team.
+    AdminLeadOrFinance,
+    /// Any valid API key or token. The handler must return only the data that the caller is allowed to see.
+    AnyKey,
+    /// An SSO session, or a user's API key with the `own` scope, which lets users manage their own keys.
+    OwnScope,
+    /// An interactive SSO session. API keys are not accepted.
+    SignIn,
+    /// Anyone, without a credential.
+    Public,
+}
+
 /// The method, path and documentation of an [`Endpoint`], without its query, body and response types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
@@ -31,8 +57,8 @@ pub struct Operation {
     pub method: &'static str,
     /// The path, with parameters in braces. A parameter that starts with `*` can contain slashes.
     pub path: &'static str,
-    /// Whether `path` is relative to [`ADMIN_PREFIX`].
-    pub is_admin: bool,
+    /// The callers that can use the endpoint.
+    pub access: Access,
     /// The group that the endpoint belongs to.
     pub tag: Tag,
     /// The OpenAPI operation ID. Generated clients use it as a function name, so it must not change after a release.
@@ -46,9 +72,14 @@ pub struct Operation {
 }
 
 impl Operation {
+    /// Returns whether the endpoint requires a role. The path of such an endpoint is relative to [`ADMIN_PREFIX`].
+    pub fn is_admin(&self) -> bool {
+        !matches!(self.access, Access::AnyKey | Access::OwnScope | Access::SignIn | Access::Public)
+    }
+
     /// Returns the endpoint's absolute path, which includes `ADMIN_PREFIX` for an admin endpoint.
     pub fn full_path(&self) -> String {
-        format!("{}{}", if self.is_admin { ADMIN_PREFIX } else { "" }, self.path)
+        format!("{}{}", if self.is_admin() { ADMIN_PREFIX } else { "" }, self.path)
     }
 }
 
@@ -61,7 +92,7 @@ pub struct Endpoint<Q, B, R> {
 }
 
 impl<Q, B, R> Endpoint<Q, B, R> {
-    /// Defines an endpoint that responds with JSON and whose `path` is relative to [`ADMIN_PREFIX`].
+    /// Defines an endpoint that responds with JSON and that only admins can use.
     pub const fn new(
         method: &'static str,
         path: &'static str,
@@ -70,15 +101,15 @@ impl<Q, B, R> Endpoint<Q, B, R> {
         summary: &'static str,
     ) -> Self {
         let media_types = &["application/json"];
-        let operation = Operation { method, path, is_admin: true, tag, id, summary, description: "", media_types };
+        let operation =
+            Operation { method, path, access: Access::Admin, tag, id, summary, description: "", media_types };
         Self { operation, types: PhantomData }
     }
 
-    /// Marks the endpoint's path as absolute instead of relative to [`ADMIN_PREFIX`]. This is for endpoints that do not
-    /// require an admin role.
+    /// Sets the callers that can use the endpoint.
     #[must_use]
-    pub const fn absolute(mut self) -> Self {
-        self.operation.is_admin = false;
+    pub const fn access(mut self, access: Access) -> Self {
+        self.operation.access = access;
         self
     }
 

@@ -27,10 +27,10 @@ mod response;
 mod tenant_limits;
 mod time_range;
 
-pub use endpoint::{ADMIN_PREFIX, Endpoint, NoBody, NoQuery, Operation, Tag};
+pub use endpoint::{ADMIN_PREFIX, API_PREFIX, Access, Endpoint, NoBody, NoQuery, Operation, Tag};
 pub use error::{ErrorDetail, ErrorResponse};
 pub use field::{Dollars, JsonObject, Patch, Row, is_false};
-pub use request::Request;
+pub use request::{Request, query_pairs};
 pub use response::{Page, Response};
 pub use tenant_limits::{Limits, LimitsUpdate};
 pub use time_range::{Period, TimeRange};

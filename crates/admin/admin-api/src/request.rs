@@ -20,19 +20,24 @@ pub struct Request<R> {
     response: PhantomData<fn() -> R>,
 }
 
+/// Returns the parameters of `query` as `(name, value)` pairs, without percent-encoding.
+pub fn query_pairs(query: &impl Serialize) -> Vec<(String, String)> {
+    let pairs = to_object(query).into_iter().filter_map(|(name, value)| match value {
+        Value::Null => None,
+        Value::String(text) => Some((name, text)),
+        other => Some((name, other.to_string())),
+    });
+    pairs.collect()
+}
+
 impl<Q: Serialize, B: Serialize, R> Endpoint<Q, B, R> {
     /// Builds a request with a query and a body.
     pub fn with_query_and_body(&self, query: &Q, body: &B) -> Request<R> {
-        let query = to_object(query).into_iter().filter_map(|(name, value)| match value {
-            Value::Null => None,
-            Value::String(text) => Some((name, text)),
-            other => Some((name, other.to_string())),
-        });
         let has_body = !matches!(self.operation.method, "get" | "delete");
         Request {
             operation: self.operation,
             parameter: None,
-            query: query.collect(),
+            query: query_pairs(query),
             body: has_body.then(|| to_object(body)),
             response: PhantomData,
         }

@@ -4,6 +4,7 @@
 pub mod audit_format;
 pub mod issues;
 pub mod prices;
+pub mod roles;
 pub mod route_rules;
 pub mod value_format;
 pub mod workbook;

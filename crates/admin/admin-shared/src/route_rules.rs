@@ -1,11 +1,7 @@
-//! The credential that each route requires, for the CLI's help, the manual and tests.
-//!
-//! They read a generated copy of the route table, because the table itself would link every admin handler.
+//! The credential that each route requires, as listed in `tests/it/route_rules.txt` for the tests and the manual.
 
 use std::fmt;
 use store::role::Role;
-
-const COPY: &str = include_str!("route_rules.txt");
 
 /// The credential that a route requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,23 +38,4 @@ impl fmt::Display for RouteRule {
             }
         }
     }
-}
-
-/// Returns every route that a node serves, with the credential that it requires.
-pub fn route_rules() -> Vec<RouteRule> {
-    COPY.lines().filter(|line| !line.starts_with('#')).filter_map(parse).collect()
-}
-
-fn parse(line: &'static str) -> Option<RouteRule> {
-    let (method, rest) = line.split_once(' ')?;
-    let (path, requirement) = rest.split_once(' ')?;
-    let requirement = match requirement.strip_prefix("roles ") {
-        Some(names) => {
-            let role = |name| Role::ALL.into_iter().find(|role| role.as_str() == name);
-            Requirement::Roles(names.split(' ').filter_map(role).collect())
-        }
-        None if requirement == "none" => Requirement::None,
-        None => Requirement::Credential(requirement),
-    };
-    Some(RouteRule { method, path: path.to_owned(), requirement })
 }

@@ -180,7 +180,7 @@ async fn export(context: &Context, filters: Filters) -> Result<(), Failure> {
     let total = plural(total, "request");
     match reason {
         None => context.output.progress(&format!("Exported {total}.")),
-        Some(reason) => Err(Failure::Rejected(format!(
+        Some(reason) => Err(Failure::rejected(format!(
             "The export lacks the content of {unavailable} of {total}. Their lines have an `unavailable` field. \
              {reason}"
         ))),

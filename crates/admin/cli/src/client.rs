@@ -180,7 +180,7 @@ pub(super) struct Client {
 impl Client {
     /// Creates a client. `timeout` applies to each response.
     pub(super) fn new(endpoints: Endpoints, admin_key: Option<String>, timeout: Duration) -> Result<Self, Failure> {
-        let failed = |cause: String| Failure::Rejected(format!("Could not start the HTTP client: {cause}."));
+        let failed = |cause: String| Failure::rejected(format!("Could not start the HTTP client: {cause}."));
         let tls = net::tls::config().map_err(|error| failed(error.to_string()))?;
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls);
         let http = http.no_proxy().connect_timeout(timeout).build().map_err(|error| failed(error.to_string()))?;
@@ -259,10 +259,9 @@ impl Client {
             response.bytes().await.map_err(|error| interrupted_error(writes, &error))
         });
         let body = match response.await.unwrap_or_else(|_| Err(timeout_error(timeout, writes))) {
-            Err(Failure::Rejected(message))
-                if message.ends_with(" not found") || message.contains(" was not found. Run ") =>
-            {
-                return Err(Failure::Rejected(Box::pin(self.suggest_similar_name(&path, message)).await));
+            Err(Failure::Rejected(mut error)) if error.code == "not_found" => {
+                error.message = Box::pin(self.suggest_similar_name(&path, error.message)).await;
+                return Err(Failure::Rejected(error));
             }
             response => response?,
         };
@@ -288,7 +287,7 @@ impl Client {
         let names = known[&list].as_array().into_iter().flatten().filter_map(|row| row["name"].as_str());
         // If the name exists, the missing object is another one, such as a team that the request body refers to.
         let Some(near) = gateway_config::nearest(name, names).filter(|near| *near != name) else { return message };
-        let missing = message.split_once(". Run ").map_or(message.as_str(), |(missing, _)| missing);
+        let missing = message.split_once(". Run ").map_or(message.trim_end_matches('.'), |(missing, _)| missing);
         format!("{missing}. Did you mean \"{near}\"?")
     }
 
@@ -322,7 +321,7 @@ impl Client {
             let path: String = call.path.iter().map(|part| format!("/{}", part.replace('%', "%25"))).collect();
             captured
                 .get_or_init(|| serde_json::json!({ "method": call.method.as_str(), "path": path, "body": call.body }));
-            return Err(Failure::Rejected("Nothing was changed.".to_owned()));
+            return Err(Failure::rejected("Nothing was changed.".to_owned()));
         }
         let key = self.admin_key.as_deref().ok_or_else(|| {
             let message =

@@ -88,7 +88,7 @@ impl ConfigCommand {
             ConfigCommand::Rollback { version, dry_run } => roll_back(context, version, dry_run).await,
         };
         if matches!(result, Err(Failure::Rejected(_))) && is_earlier_release(context).await {
-            return Err(Failure::Rejected(
+            return Err(Failure::rejected(
                 "The node runs an earlier release, which does not support this command. Send it to an upgraded node \
                  with `--endpoint`, or use the `gateway` program of the node's release."
                     .to_owned(),
@@ -144,7 +144,7 @@ async fn export(context: &Context) -> Result<(), Failure> {
 async fn apply(context: &Context, path: &Path, options: ApplySettingsRequest) -> Result<ChangeReport, Failure> {
     let text = file::read(path)?;
     let settings = file::parse(&text).map_err(|cause| {
-        Failure::Rejected(format!("Cannot use {}: {}.", path.display(), cause.trim_end().trim_end_matches('.')))
+        Failure::rejected(format!("Cannot use {}: {}.", path.display(), cause.trim_end().trim_end_matches('.')))
     })?;
     let body = ApplySettingsRequest { settings, ..options };
     let request = |dry_run, digest| plans::APPLY.with_body(&ApplySettingsRequest { dry_run, digest, ..body.clone() });

@@ -75,7 +75,7 @@ impl MoveArgs {
                 "The source database \"{path}\" does not exist. Pass the node's configuration file with `--config`, or \
                  the database URL with `--from`."
             );
-            return Err(Failure::Rejected(message));
+            return Err(Failure::rejected(message));
         }
         let from = open_database(&from).await?;
         let to = open_database(&to).await?;
@@ -184,7 +184,7 @@ fn to_failure(transfer_error: TransferError) -> Failure {
             "The migration was interrupted by a database error ({error}). Run the command again to resume."
         )),
         transfer_error => {
-            Failure::Rejected(ensure_period(&format!("Could not migrate the database: {transfer_error}")))
+            Failure::rejected(ensure_period(&format!("Could not migrate the database: {transfer_error}")))
         }
     }
 }

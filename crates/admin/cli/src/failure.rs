@@ -22,8 +22,8 @@ const STORES: [&str; 2] = ["the database", "the key store"];
 /// The reason that a command failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// The gateway rejected the request, or the resource does not exist.
-    Rejected(String),
+    /// The gateway rejected the request, or the resource does not exist. Only an error from the gateway has a code.
+    Rejected(Box<ErrorDetail>),
     /// The arguments are invalid or inconsistent.
     Usage(String),
     /// The gateway responds but is unhealthy.
@@ -41,6 +41,11 @@ pub(super) enum Failure {
 }
 
 impl Failure {
+    /// Creates a rejection that has no error code.
+    pub(super) fn rejected(message: String) -> Self {
+        Failure::Rejected(Box::new(ErrorDetail { message, ..ErrorDetail::default() }))
+    }
+
     /// Returns the process exit code for this failure, from 1 (`Rejected`) to 8 (`OutcomeUnknown`).
     pub(super) fn exit_code(&self) -> u8 {
         match self {
@@ -58,12 +63,12 @@ impl Failure {
     /// Creates the failure for a read or write error on the local machine.
     #[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
     pub(super) fn io(error: std::io::Error) -> Self {
-        Failure::Rejected(format!("An I/O operation failed on this machine: {error}."))
+        Failure::rejected(format!("An I/O operation failed on this machine: {error}."))
     }
 
     /// Creates the failure for a file operation (`verb`) that failed, e.g. `Could not read "a.key": permission denied.`
     pub(super) fn file(verb: &str, path: &Path, cause: &dyn fmt::Display) -> Self {
-        Failure::Rejected(ensure_period(&format!("Could not {verb} \"{}\": {cause}", path.display())))
+        Failure::rejected(ensure_period(&format!("Could not {verb} \"{}\": {cause}", path.display())))
     }
 
     /// Creates the failure for a response that has a success status but does not have the expected form.
@@ -90,8 +95,8 @@ impl Failure {
 
     fn message_mut(&mut self) -> &mut String {
         match self {
-            Failure::Rejected(message)
-            | Failure::Usage(message)
+            Failure::Rejected(error) => &mut error.message,
+            Failure::Usage(message)
             | Failure::Unhealthy(message)
             | Failure::Unreachable(message)
             | Failure::NoQuorum(message)
@@ -104,28 +109,25 @@ impl Failure {
     /// Converts the `status` and `body` of a gateway error response to the matching failure, e.g. `Conflict` for status
     /// 409.
     pub(super) fn from_response(status: u16, body: &str) -> Self {
-        let ErrorDetail { code, message, part, .. } = parse_error(body);
-        let code = code.as_str();
+        let ErrorDetail { code, field, message, part } = parse_error(body);
         let message = if message.is_empty() { format!("The server returned status {status}.") } else { message };
         match status {
             // The CLI always sends a key, so advice to send one would mislead.
             401 if code == "unauthorized" => Failure::NotAllowed(INVALID_KEY.to_owned()),
             401 | 403 => Failure::NotAllowed(message),
             409 | 412 => Failure::Conflict(message),
-            _ if status == 504 || ["outcome_unknown", "indeterminate"].contains(&code) => {
-                let has_advice = message.contains("before you try again");
-                let failure = Failure::OutcomeUnknown(message);
-                if has_advice { failure } else { failure.with_suffix(CHECK_FIRST) }
-            }
-            503 if code == "busy" => Failure::Rejected(message),
+            // The gateway's message for this code already says what to check.
+            _ if code == "outcome_unknown" => Failure::OutcomeUnknown(message),
+            _ if status == 504 || code == "indeterminate" => Failure::OutcomeUnknown(message).with_suffix(CHECK_FIRST),
+            503 if code == "busy" => Failure::rejected(message),
             503 if STORES.contains(&part.as_deref().unwrap_or_default()) => Failure::Unhealthy(message)
                 .with_suffix("The nodes are still running. Run `gateway doctor` for details."),
-            503 if message.contains("`gateway cluster status`") => Failure::NoQuorum(message),
+            503 if part.as_deref() == Some("another voter") => Failure::NoQuorum(message),
             503 => Failure::NoQuorum(message).with_suffix("Run `gateway cluster status` to see which nodes are up."),
             500.. if code == "internal" => Failure::Unhealthy(message),
             500.. => Failure::Unhealthy(message)
                 .with_suffix(&format!("Check the gateway's log for details (HTTP {status}).")),
-            _ => Failure::Rejected(message),
+            _ => Failure::Rejected(Box::new(ErrorDetail { code, field, message, part })),
         }
     }
 }
@@ -155,8 +157,8 @@ pub(super) fn ensure_period(text: &str) -> String {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::Rejected(message)
-            | Failure::Usage(message)
+            Failure::Rejected(error) => f.write_str(&error.message),
+            Failure::Usage(message)
             | Failure::Unhealthy(message)
             | Failure::Unreachable(message)
             | Failure::NoQuorum(message)
@@ -211,16 +213,16 @@ mod tests {
     #[test]
     fn errors_in_other_formats_keep_their_message() {
         for body in [r#"{"error":{"message":"too long","code":null}}"#, r#"{"error":"too long"}"#] {
-            assert_eq!(Failure::from_response(400, body), Failure::Rejected("too long".into()));
+            assert_eq!(Failure::from_response(400, body), Failure::rejected("too long".into()));
         }
         for body in [r#"{"error":{"code":400}}"#, r#"{"detail":"too long"}"#] {
-            assert_eq!(Failure::from_response(400, body), Failure::Rejected(body.into()));
+            assert_eq!(Failure::from_response(400, body), Failure::rejected(body.into()));
         }
     }
 
     #[test]
     fn a_non_json_response_is_shown_verbatim() {
-        assert_eq!(Failure::from_response(404, "not here\n"), Failure::Rejected("not here".into()));
-        assert_eq!(Failure::from_response(404, ""), Failure::Rejected("The server returned status 404.".into()));
+        assert_eq!(Failure::from_response(404, "not here\n"), Failure::rejected("not here".into()));
+        assert_eq!(Failure::from_response(404, ""), Failure::rejected("The server returned status 404.".into()));
     }
 }

@@ -132,7 +132,7 @@ impl LitellmArgs {
         match (rejected, self.follow) {
             (0, _) => context.output.print_notes(&skipped)?,
             (_, true) => context.output.progress(&rejection)?,
-            (_, false) => return Err(Failure::Rejected(rejection)),
+            (_, false) => return Err(Failure::rejected(rejection)),
         }
         match (self.follow, &database) {
             (true, Some(url)) => self.follow_spend(context, &client, url, skipped.into_iter().collect()).await,

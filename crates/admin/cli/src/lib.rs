@@ -404,7 +404,7 @@ impl Context {
         }
         if let Some(confirmed) = &self.confirmation {
             let other = || {
-                Failure::Rejected(format!(
+                Failure::rejected(format!(
                     "The `--confirm` value \"{confirmed}\" does not match \"{name}\". Nothing was changed."
                 ))
             };
@@ -420,7 +420,7 @@ impl Context {
         if typed.trim() == name {
             return Ok(());
         }
-        Err(Failure::Rejected(format!(
+        Err(Failure::rejected(format!(
             "The action was not confirmed, so nothing was changed. To skip the prompt, pass `--confirm '{name}'` or \
              `--yes`."
         )))

@@ -59,7 +59,7 @@ impl LoginArgs {
             (None, []) => {
                 let message = "SSO is not configured. Add an `[issuers.NAME]` section with a `client_id` to the \
                            gateway's configuration.";
-                return Err(Failure::Rejected(message.to_owned()));
+                return Err(Failure::rejected(message.to_owned()));
             }
             (None, _) => None,
         };
@@ -119,13 +119,13 @@ impl LoginArgs {
             let _ = open::that_detached(&address);
             let callback = tokio::time::timeout(SIGN_IN_TIMEOUT, wait_for_callback(&listener));
             callback.await.unwrap_or_else(|_| {
-                Err(Failure::Rejected("Sign-in timed out after 15 minutes. Run `gateway login` again.".to_owned()))
+                Err(Failure::rejected("Sign-in timed out after 15 minutes. Run `gateway login` again.".to_owned()))
             })?
         };
         let query = redirect.split_once('?').map_or(redirect.as_str(), |(_, query)| query);
         let parameter = |name: &str| base::query::get(query, name).map(String::from);
         if parameter("state").as_deref() != Some(&*state) {
-            return Err(Failure::Rejected(
+            return Err(Failure::rejected(
                 "The browser's response does not match this sign-in attempt. Run `gateway login` again.".to_owned(),
             ));
         }
@@ -202,7 +202,7 @@ fn read_sign_ins() -> Option<Map<String, Value>> {
 
 fn store_sign_in(endpoints: &Endpoints, session: Option<&SsoSession>) -> Result<(), Failure> {
     let path = sign_ins_path().ok_or_else(|| {
-        Failure::Rejected(
+        Failure::rejected(
             "Cannot save your sign-in because no home directory was found. Set `HOME` and try again.".to_owned(),
         )
     })?;
@@ -223,7 +223,7 @@ fn store_sign_in(endpoints: &Endpoints, session: Option<&SsoSession>) -> Result<
 fn random_token() -> Result<String, Failure> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes)
-        .map_err(|error| Failure::Rejected(format!("Cannot generate random numbers for the sign-in: {error}.")))?;
+        .map_err(|error| Failure::rejected(format!("Cannot generate random numbers for the sign-in: {error}.")))?;
     Ok(URL_SAFE_NO_PAD.encode(bytes))
 }
 
@@ -240,7 +240,7 @@ async fn prompt_redirect_url(address: &str) -> Result<String, Failure> {
         let mut line = String::new();
         stdin().lock().read_line(&mut line).map(|_| line.trim().to_owned())
     });
-    read.await.map_err(|error| Failure::Rejected(error.to_string()))?.map_err(Failure::io)
+    read.await.map_err(|error| Failure::rejected(error.to_string()))?.map_err(Failure::io)
 }
 
 /// Waits for the browser's OAuth redirect to `listener`, and returns its path and query string. Other requests, such as

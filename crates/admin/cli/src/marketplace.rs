@@ -214,7 +214,7 @@ impl NewAccount {
         let sign_up = context.client.call(marketplace::CREATE_ACCOUNT.with_body(&request)).await?;
         if let Some(id) = &sign_up.waits_for_code {
             if !stdin().is_terminal() {
-                return Err(Failure::Rejected(format!(
+                return Err(Failure::rejected(format!(
                     "A verification code was sent to {}. To continue, run `gateway marketplace enable \
                      --accept-terms {terms} --account {id} --code CODE`.",
                     self.email.unwrap_or_default()
@@ -245,7 +245,7 @@ async fn enable(
     let decide = |is_requested: bool, text: &str| match &accepted {
         _ if !is_requested => Ok(Patch::Keep),
         Some(accepted) if accepted == version => Ok(Patch::Set(true)),
-        Some(accepted) => Err(Failure::Rejected(format!(
+        Some(accepted) => Err(Failure::rejected(format!(
             "The current version of the marketplace terms is {version}, not {accepted}. Read them with `gateway \
              marketplace status`, then pass `--accept-terms {version}`."
         ))),
@@ -262,7 +262,7 @@ async fn enable(
 
 fn prompt_consent(terms: &str, version: &str) -> Result<bool, Failure> {
     if !stdin().is_terminal() {
-        return Err(Failure::Rejected(format!(
+        return Err(Failure::rejected(format!(
             "Cannot prompt you to accept the terms, because standard input is not a terminal. Read the terms with \
              `gateway marketplace status`, then run this command again with `--accept-terms {version}`."
         )));

@@ -77,7 +77,7 @@ impl MeArgs {
         let Some(path) = &self.key_file else { return Ok(self.api_key.clone()) };
         let key = std::fs::read_to_string(path);
         key.map(|key| Some(key.trim().to_owned()))
-            .map_err(|error| Failure::Rejected(format!("Cannot read the API key from {}: {error}.", path.display())))
+            .map_err(|error| Failure::rejected(format!("Cannot read the API key from {}: {error}.", path.display())))
     }
 
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {

@@ -16,7 +16,7 @@ use super::target::{TargetCommand, read_key};
 use admin_api::models::aliases::{self, SetAliasRequest};
 use admin_api::models::definitions::{self, ModelDetails, SetModelRequest};
 use admin_api::spend::prices::{self, PriceInput, SetPriceRequest, SetPriceResult};
-use admin_api::{JsonObject, Patch, Response};
+use admin_api::{ErrorDetail, JsonObject, Patch, Response};
 use clap::{Args, Subcommand, ValueEnum};
 use display::{render_aliases, render_list, render_model, render_test_results};
 use serde::Serialize;
@@ -454,9 +454,9 @@ async fn save(context: &Context, model: &str, body: &SetModelRequest) -> Result<
     let settings = body.target.as_ref().or((body.new == Patch::Set(true)).then_some(&body.set));
     let lacks_url =
         settings.is_some_and(|given| ["base_url", "auth", "targets"].iter().all(|key| !given.contains_key(*key)));
-    let is_about_url = |message: &str| message.contains("base_url: ") || message.contains("base_url` is required");
+    let is_about_url = |error: &ErrorDetail| error.field.as_ref().is_some_and(|field| field.ends_with("base_url"));
     match saved {
-        Err(Failure::Rejected(message)) if lacks_url && is_about_url(&message) => Err(Failure::Rejected(format!(
+        Err(Failure::Rejected(error)) if lacks_url && is_about_url(&error) => Err(Failure::rejected(format!(
             "`--base-url` is required, because the provider of model \"{model}\" cannot be inferred from its name. \
              Pass the provider's API URL, e.g. `--base-url https://api.openai.com/v1`, or select a preset with \
              `--provider`."

@@ -1,10 +1,9 @@
 //! Adds the required role to each command's help. The roles come from the admin route that the command calls.
 
 use super::help::is_within;
-use admin_api::ADMIN_PREFIX;
-use admin_shared::route_rules::{Requirement, RouteRule, route_rules};
+use admin_api::{Operation, access, capture, cluster, diagnostics, guardrails, limits, mcp, models, spend};
+use admin_shared::roles::allowed_roles;
 use clap::Command;
-use std::sync::LazyLock;
 use store::role::Role;
 
 const NO_ROLE_NOTE: &str = "No role is required to run this command.";
@@ -13,123 +12,126 @@ const DISK_ACCESS_NOTE: &str = "Requires direct access to the node's data direct
 /// Pairs each CLI command with the most privileged admin API route that it calls, so that the command's help can list
 /// the roles that it requires.
 ///
-/// For a command that needs no role, the second element is a note for the help instead of a route. A subcommand without
-/// its own entry uses the entry of its closest parent.
-const ROUTES: &[(&str, &str)] = &[
-    ("key", "post /keys"),
-    ("key list", "get /keys"),
-    ("key show", "get /keys/{key}"),
-    ("user", "post /users"),
-    ("user import", "put /users"),
-    ("user sync", "put /people"),
-    ("user list", "get /users"),
-    ("user show", "get /users/{user}"),
-    ("user forget", "post /users/{user}/forget"),
-    ("user unlink", "post /users/{user}/unlink"),
-    ("team", "post /teams"),
-    ("team list", "get /teams"),
-    ("team show", "get /teams/{team}"),
-    ("team delete", "delete /teams/{team}"),
-    ("model", "put /models/{*model}"),
-    ("model list", "get /models"),
-    ("model show", "get /models/{*model}"),
-    ("model test", "post /models/{*model}"),
-    ("model provider list", "get /providers"),
-    ("model provider models", "post /providers/discover"),
-    ("model provider add", "post /providers/models"),
-    ("model alias", "put /aliases/{*alias}"),
-    ("model alias list", "get /models"),
-    ("mcp", "patch /mcp-servers/{server}"),
-    ("mcp create", "post /mcp-servers"),
-    ("mcp delete", "delete /mcp-servers/{server}"),
-    ("mcp list", "get /mcp-servers"),
-    ("mcp show", "get /mcp-servers/{server}"),
+/// A subcommand without its own entry, here or in `NOTES`, uses the entry of its closest parent.
+const ROUTES: &[(&str, &Operation)] = &[
+    ("key", &access::keys::CREATE.operation),
+    ("key list", &access::keys::LIST.operation),
+    ("key show", &access::keys::GET.operation),
+    ("user", &access::users::CREATE.operation),
+    ("user import", &access::users::IMPORT.operation),
+    ("user sync", &access::sync::SYNC.operation),
+    ("user list", &access::users::LIST.operation),
+    ("user show", &access::users::GET.operation),
+    ("user forget", &access::users::FORGET.operation),
+    ("user unlink", &access::users::UNLINK.operation),
+    ("team", &access::teams::CREATE.operation),
+    ("team list", &access::teams::LIST.operation),
+    ("team show", &access::teams::GET.operation),
+    ("team delete", &access::teams::DELETE.operation),
+    ("model", &models::definitions::SET.operation),
+    ("model list", &models::definitions::LIST.operation),
+    ("model show", &models::definitions::GET.operation),
+    ("model test", &models::definitions::TEST.operation),
+    ("model provider list", &models::providers::LIST.operation),
+    ("model provider models", &models::providers::DISCOVER.operation),
+    ("model provider add", &models::providers::ADD_MODELS.operation),
+    ("model alias", &models::aliases::SET.operation),
+    ("model alias list", &models::definitions::LIST.operation),
+    ("mcp", &mcp::servers::UPDATE.operation),
+    ("mcp create", &mcp::servers::CREATE.operation),
+    ("mcp delete", &mcp::servers::DELETE.operation),
+    ("mcp list", &mcp::servers::LIST.operation),
+    ("mcp show", &mcp::servers::GET.operation),
+    ("profile", &access::profiles::SET.operation),
+    ("profile list", &access::profiles::LIST.operation),
+    ("import", &spend::external_usage::RECORD_SPEND.operation),
+    ("database status", &cluster::database::STATUS.operation),
+    ("config", &models::config_plans::APPLY.operation),
+    ("config history", &models::config::HISTORY.operation),
+    ("config export", &models::config_plans::EXPORT.operation),
+    ("model limits", &limits::pools::UPDATE.operation),
+    ("model limits list", &limits::pools::LIST.operation),
+    ("model limits show", &limits::pools::LIST.operation),
+    ("quota", &limits::quotas::SET.operation),
+    ("quota show", &limits::quotas::GET.operation),
+    ("quota adjust", &limits::quotas::ADJUST.operation),
+    ("schedule", &limits::schedules::SET.operation),
+    ("schedule list", &limits::schedules::LIST.operation),
+    ("schedule next", &limits::schedules::LIST.operation),
+    ("session", &limits::sessions::EXTEND.operation),
+    ("session list", &limits::sessions::LIST.operation),
+    ("session show", &limits::sessions::GET.operation),
+    ("model replica", &limits::replicas::RESERVE.operation),
+    ("model replica list", &limits::replicas::LIST.operation),
+    ("cache", &limits::caches::SET.operation),
+    ("cache list", &limits::caches::LIST.operation),
+    ("capture", &capture::SET_POLICY.operation),
+    ("capture status", &capture::STATUS.operation),
+    ("capture grant", &capture::GRANT.operation),
+    ("capture revoke", &capture::REVOKE.operation),
+    ("capture list", &capture::LIST.operation),
+    ("capture show", &capture::GET.operation),
+    ("capture export", &capture::EXPORT.operation),
+    ("model price", &spend::prices::SET.operation),
+    ("model price list", &spend::prices::LIST.operation),
+    ("guardrail", &guardrails::changes::SET.operation),
+    ("guardrail list", &guardrails::rules::LIST.operation),
+    ("guardrail stats", &guardrails::stats::GET.operation),
+    ("model circuit", &models::circuits::SET.operation),
+    ("model circuit list", &models::circuits::LIST.operation),
+    ("model circuit show", &models::circuits::GET.operation),
+    ("model target", &models::definitions::SET.operation),
+    ("model target list", &models::definitions::LIST.operation),
+    ("model target key list", &models::target_keys::LIST.operation),
+    ("model explain", &models::routes::EXPLAIN.operation),
+    ("model rule", &models::routing_rules::SET.operation),
+    ("model rule list", &models::routing_rules::LIST.operation),
+    ("usage export", &spend::usage_summary::GET.operation),
+    ("usage close", &spend::corrections::CLOSE_MONTH.operation),
+    ("usage corrections", &spend::corrections::LIST.operation),
+    ("usage reconcile", &spend::invoices::RECONCILE.operation),
+    ("usage list", &spend::usage::LIST.operation),
+    ("usage show", &spend::usage::GET_REQUEST.operation),
+    ("usage verify", &spend::usage_verification::VERIFY.operation),
+    ("cluster", &cluster::members::ADD.operation),
+    ("cluster status", &cluster::members::STATUS.operation),
+    ("cluster members", &cluster::members::STATUS.operation),
+    ("cluster backup-status", &cluster::backups::STATUS.operation),
+    ("cluster verify", &cluster::members::STATUS.operation),
+    ("cluster upgrade status", &cluster::members::STATUS.operation),
+    ("events", &cluster::events::LIST.operation),
+    ("status", &diagnostics::doctor::LIST_ISSUES.operation),
+    ("doctor", &diagnostics::doctor::LIST_ISSUES.operation),
+    ("alert", &diagnostics::alerts::TEST.operation),
+    ("alert destination", &diagnostics::alert_destinations::SET.operation),
+    ("alert destination list", &diagnostics::alert_destinations::LIST.operation),
+    ("alert rule", &diagnostics::alert_rules::SET.operation),
+    ("alert rule list", &diagnostics::alert_rules::LIST.operation),
+    ("rejections", &diagnostics::rejections::LIST.operation),
+    ("preview", &diagnostics::preview::RUN.operation),
+    ("advise", &diagnostics::advice::GET.operation),
+    ("impact", &diagnostics::impact::REFUND.operation),
+    ("audit", &access::audit::LIST.operation),
+    ("telemetry", &cluster::telemetry::STATUS.operation),
+    ("marketplace", &cluster::marketplace::SET_AGREEMENT.operation),
+    ("marketplace status", &cluster::marketplace::STATUS.operation),
+    ("marketplace suppliers", &cluster::marketplace_trades::LIST_SUPPLIERS.operation),
+    ("marketplace allow", &cluster::marketplace::SET_ACCESS.operation),
+    ("marketplace deny", &cluster::marketplace::SET_ACCESS.operation),
+    ("marketplace spend", &cluster::marketplace_trades::SPEND.operation),
+    ("top", &diagnostics::activity::GET.operation),
+    ("stats", &diagnostics::stats::GET.operation),
+];
+
+/// The commands that call no admin route, each with the note that its help shows instead of roles.
+const NOTES: &[(&str, &str)] = &[
     ("mcp token", NO_ROLE_NOTE),
-    ("profile", "put /profiles/{profile}"),
-    ("profile list", "get /profiles"),
-    ("import", "put /spent-elsewhere"),
-    ("database status", "get /database"),
     ("database move", DISK_ACCESS_NOTE),
-    ("config", "put /config/settings"),
-    ("config history", "get /config/history"),
-    ("config export", "get /config/settings"),
-    ("model limits", "put /pools/{*model}"),
-    ("model limits list", "get /pools"),
-    ("model limits show", "get /pools"),
-    ("quota", "put /quotas/{scope}"),
-    ("quota show", "get /quotas/{scope}"),
-    ("quota adjust", "post /quotas/{scope}/adjust"),
-    ("schedule", "put /time-rules/{rule}"),
-    ("schedule list", "get /time-rules"),
-    ("schedule next", "get /time-rules"),
-    ("session", "put /sessions/{*session}"),
-    ("session list", "get /sessions"),
-    ("session show", "get /sessions/{*session}"),
-    ("model replica", "put /guarantees/{*model}"),
-    ("model replica list", "get /replicas"),
     ("batch", NO_ROLE_NOTE),
-    ("cache", "put /caches/{scope}"),
-    ("cache list", "get /caches"),
-    ("capture", "put /capture/policies/{scope}"),
-    ("capture status", "get /capture"),
-    ("capture grant", "put /capture/readers/{scope}"),
-    ("capture revoke", "delete /capture/readers/{scope}"),
-    ("capture list", "get /capture/requests"),
-    ("capture show", "get /capture/requests/{request}"),
-    ("capture export", "get /capture/export"),
-    ("model price", "put /prices/{*model}"),
-    ("model price list", "get /prices"),
-    ("guardrail", "put /firewall/rules/{rule}"),
-    ("guardrail list", "get /firewall"),
-    ("guardrail stats", "get /firewall/stats"),
-    ("model circuit", "put /circuits/{*target}"),
-    ("model circuit list", "get /circuits"),
-    ("model circuit show", "get /circuits/{*target}"),
-    ("model target", "put /models/{*model}"),
-    ("model target list", "get /models"),
-    ("model target key list", "get /target-keys"),
-    ("model explain", "get /routes/{*model}"),
-    ("model rule", "put /routing-rules/{*model}"),
-    ("model rule list", "get /routing-rules/{*model}"),
-    ("usage export", "get /usage/summary"),
-    ("usage close", "put /usage/closed"),
-    ("usage corrections", "get /usage/corrections"),
-    ("usage reconcile", "post /usage/reconcile"),
-    ("usage list", "get /usage"),
-    ("usage show", "get /usage/{request}"),
-    ("usage verify", "get /usage/verify"),
-    ("cluster", "post /cluster/members"),
-    ("cluster status", "get /cluster"),
-    ("cluster members", "get /cluster"),
-    ("cluster backup-status", "get /cluster/backups"),
-    ("cluster verify", "get /cluster"),
-    ("cluster upgrade status", "get /cluster"),
     ("cluster restore", DISK_ACCESS_NOTE),
     ("cluster recover", DISK_ACCESS_NOTE),
-    ("events", "get /events"),
-    ("status", "get /doctor"),
-    ("doctor", "get /doctor"),
-    ("alert", "post /alerts/test"),
-    ("alert destination", "put /alert-destinations/{destination}"),
-    ("alert destination list", "get /alert-destinations"),
-    ("alert rule", "put /alert-rules/{rule}"),
-    ("alert rule list", "get /alert-rules"),
-    ("rejections", "get /refusals"),
     ("logs", NO_ROLE_NOTE),
     ("why", NO_ROLE_NOTE),
-    ("preview", "post /preview"),
-    ("advise", "get /advice"),
-    ("impact", "post /damage"),
-    ("audit", "get /audit"),
-    ("telemetry", "get /telemetry"),
-    ("marketplace", "put /marketplace/agreement"),
-    ("marketplace status", "get /marketplace"),
-    ("marketplace suppliers", "get /marketplace/suppliers/{*model}"),
-    ("marketplace allow", "put /marketplace/access/{scope}"),
-    ("marketplace deny", "put /marketplace/access/{scope}"),
-    ("marketplace spend", "get /marketplace/spend"),
-    ("top", "get /activity"),
-    ("stats", "get /stats"),
     ("me", NO_ROLE_NOTE),
     ("login", NO_ROLE_NOTE),
     ("logout", NO_ROLE_NOTE),
@@ -139,26 +141,21 @@ const ROUTES: &[(&str, &str)] = &[
     ("man", NO_ROLE_NOTE),
 ];
 
-/// The rules of all routes. They are parsed once, because the help of every command needs them.
-static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(route_rules);
+fn describe_roles(operation: &Operation) -> String {
+    let name = |role: Role| if role == Role::TeamLead { "team_lead (own team only)" } else { role.as_str() };
+    format!("Allowed roles: {}.", allowed_roles(operation).into_iter().map(name).collect::<Vec<_>>().join(", "))
+}
 
-/// Lists the roles that can use an admin route, such as `get /keys`.
-fn allowed_roles(route: &str) -> Option<String> {
-    let (method, path) = route.split_once(' ')?;
-    let rule = RULES.iter().find(|rule| rule.method == method && rule.path.strip_prefix(ADMIN_PREFIX) == Some(path))?;
-    let Requirement::Roles(roles) = &rule.requirement else { return None };
-    let name = |role: &Role| if *role == Role::TeamLead { "team_lead (own team only)" } else { role.as_str() };
-    Some(roles.iter().map(name).collect::<Vec<_>>().join(", "))
+/// Returns the entry of `table` for the command at `path` or its closest parent.
+fn closest<T: Copy>(table: &[(&'static str, T)], path: &str) -> Option<(&'static str, T)> {
+    table.iter().copied().filter(|(start, _)| is_within(path, start)).max_by_key(|(start, _)| start.len())
 }
 
 /// Appends the required role to the help of the command at `path`.
 pub(super) fn with_required_role(command: Command, path: &str) -> Command {
-    let rows = ROUTES.iter().filter(|(start, _)| is_within(path, start));
-    let Some((_, route)) = rows.max_by_key(|(start, _)| start.len()) else { return command };
-    let line = match allowed_roles(route) {
-        Some(roles) => format!("Allowed roles: {roles}."),
-        None => (*route).to_owned(),
-    };
+    let roles = closest(ROUTES, path).map(|(start, operation)| (start, describe_roles(operation)));
+    let note = closest(NOTES, path).map(|(start, note)| (start, note.to_owned()));
+    let Some((_, line)) = roles.into_iter().chain(note).max_by_key(|(start, _)| start.len()) else { return command };
     let before = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
     command.after_help(format!("{before}{line}"))
 }
@@ -182,7 +179,8 @@ mod tests {
                 ["root_admin", NO_ROLE_NOTE, DISK_ACCESS_NOTE].iter().any(|note| line(command).contains(note));
             assert!(command.has_subcommands() || has_role, "{}: {}", command.get_name(), line(command));
         }
-        assert_eq!(ROUTES.iter().filter(|(path, _)| find(path).is_none()).collect::<Vec<_>>(), [&("", ""); 0]);
+        let listed = ROUTES.iter().map(|(path, _)| *path).chain(NOTES.iter().map(|(path, _)| *path));
+        assert_eq!(listed.filter(|path| find(path).is_none()).collect::<Vec<_>>(), [""; 0]);
         assert_eq!(
             line(find("quota extra").unwrap()),
             "Allowed roles: gateway_admin, root_admin, team_lead (own team only)."

@@ -241,7 +241,7 @@ pub(super) fn read_secret(file: Option<&Path>, prompt: &str, noun: &str) -> Resu
     }
     let key = text.trim();
     if key.is_empty() {
-        return Err(Failure::Rejected(format!("The {noun} is empty. Nothing was changed.")));
+        return Err(Failure::rejected(format!("The {noun} is empty. Nothing was changed.")));
     }
     Ok(key.to_owned())
 }

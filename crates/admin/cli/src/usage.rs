@@ -279,7 +279,7 @@ async fn save_export(
         None => Box::new(std::io::stdout()),
         Some(path) => Box::new(BufWriter::new(
             File::create(path)
-                .map_err(|error| Failure::Rejected(format!("Cannot write {}: {error}.", path.display())))?,
+                .map_err(|error| Failure::rejected(format!("Cannot write {}: {error}.", path.display())))?,
         )),
     };
     let mut ends_line = true;
@@ -305,9 +305,9 @@ async fn save_export(
         (Some(path), Some(csv_file)) => {
             csv_file.rewind().map_err(Failure::io)?;
             let book =
-                admin_shared::workbook::from_csv(csv_file).map_err(|error| Failure::Rejected(error.to_string()))?;
+                admin_shared::workbook::from_csv(csv_file).map_err(|error| Failure::rejected(error.to_string()))?;
             std::fs::write(&path, book)
-                .map_err(|error| Failure::Rejected(format!("Cannot write {}: {error}.", path.display())))
+                .map_err(|error| Failure::rejected(format!("Cannot write {}: {error}.", path.display())))
         }
         _ => Ok(()),
     }
@@ -327,10 +327,10 @@ async fn show(context: &Context, id: &str) -> Result<(), Failure> {
     let id = id.trim();
     let found = context.client.call(usage::GET_REQUEST.request().at(id)).await;
     let found = found.map_err(|failure| match failure {
-        Failure::Rejected(message) => Failure::Rejected(format!(
+        Failure::Rejected(error) => Failure::rejected(format!(
             "{}. Requests that are still running or that the gateway rejected have no usage record. To find out \
              what happened, run `gateway why {}`.",
-            message.trim_end_matches('.'),
+            error.message.trim_end_matches('.'),
             sanitize(id)
         )),
         other => other,

@@ -2,8 +2,9 @@
 
 use crate::Caller;
 use crate::fallback_cache::{CacheKey, FallbackCache};
+use crate::form_action::FormCall;
 use admin_api::spend::{usage_summary, usage_trend};
-use admin_api::{ADMIN_PREFIX, ErrorResponse, Request};
+use admin_api::{ADMIN_PREFIX, ErrorResponse, JsonObject, Request};
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::response::{IntoResponse, Response};
@@ -69,17 +70,21 @@ fn parse<R: DeserializeOwned>(body: &[u8]) -> Result<R, ConsoleError> {
 
 /// Returns the percent-encoded path and query string of an admin API request, including the API prefix.
 pub(crate) fn request_uri<R>(request: &Request<R>) -> String {
-    let mut uri = String::from(if request.operation.is_admin { ADMIN_PREFIX } else { "" });
+    let mut uri = String::from(if request.operation.is_admin() { ADMIN_PREFIX } else { "" });
     for (segment, template) in request.segments().into_iter().zip(request.operation.path.split('/').skip(1)) {
         uri.push('/');
         // The router matches fixed segments without decoding them.
         uri.push_str(&if template.starts_with('{') { url_segment(segment) } else { segment.to_owned() });
     }
-    for (index, (name, value)) in request.query.iter().enumerate() {
-        uri.push(if index == 0 { '?' } else { '&' });
-        uri.push_str(&format!("{}={}", url_segment(name), url_segment(value)));
-    }
-    uri
+    uri + &query_string(&request.query)
+}
+
+/// Returns a percent-encoded query with its leading `?`, or an empty string if there are no parameters.
+pub(crate) fn query_string(pairs: &[(String, String)]) -> String {
+    let pair = |(index, (name, value)): (usize, &(String, String))| {
+        format!("{}{}={}", if index == 0 { '?' } else { '&' }, url_segment(name), url_segment(value))
+    };
+    pairs.iter().enumerate().map(pair).collect()
 }
 
 #[derive(Debug)]
@@ -137,19 +142,15 @@ impl Admin {
         parse(&self.fetch_bytes(method, &uri, body).await?)
     }
 
-    /// Sends the JSON `body` of a submitted form to the API route at `path`, which is relative to the API prefix, and
-    /// parses the response.
+    /// Sends the JSON `body` of a submitted form, and parses the response.
     pub(crate) async fn forward_form<R: DeserializeOwned>(
         &self,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
+        call: &FormCall,
+        body: &JsonObject,
     ) -> Result<R, ConsoleError> {
-        // Routes that any user may call are outside the admin prefix.
-        let is_open = ["/me", "/sign-in"].iter().any(|open| path == *open || path.starts_with(&format!("{open}/")));
-        let root = if is_open { "/api/v1" } else { ADMIN_PREFIX };
-        let body = body.map_or_else(Body::empty, |body| Body::from(body.to_string()));
-        parse(&self.fetch_bytes(method, &format!("{root}{path}"), body).await?)
+        let method = call.http_method()?;
+        let body = if method == Method::DELETE { Body::empty() } else { Value::from(body.clone()).to_string().into() };
+        parse(&self.fetch_bytes(method, &call.uri(), body).await?)
     }
 
     async fn fetch_bytes(&self, method: Method, uri: &str, body: Body) -> Result<Bytes, ConsoleError> {

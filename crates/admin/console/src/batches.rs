@@ -1,6 +1,7 @@
 //! The Batches page and the page of one batch: progress, cost and expected completion.
 
 use crate::admin::{ConsoleError, url_segment};
+use crate::form_action::FormAction;
 use crate::formatting::{count, money, time, with_code_spans};
 use crate::layout::Page;
 use crate::navigation::scope_url;
@@ -93,7 +94,7 @@ pub(crate) async fn detail_page(view: &View, id: &str) -> Result<Page, ConsoleEr
             return Ok(Page::new(TITLE, live));
         }
     };
-    let call = format!("delete /batches/{}", batch.id);
+    let call = FormAction::at(&batches::CANCEL, &batch.id);
     let can_cancel = batch.status == "in_progress" && view.can_call(&call);
     let effect = "The gateway stops sending the batch's requests and keeps the responses that are complete.";
     let cancel = html! { @if can_cancel {

@@ -3,6 +3,7 @@
 mod backups;
 mod checklist;
 
+use crate::form_action::FormAction;
 use crate::formatting::{count, took};
 use crate::layout::{Page, button, items};
 use crate::ui::{Cell, Column, Table, Tabs, Tile, Tone, Unit, badge, icon};
@@ -84,7 +85,11 @@ fn row(view: &View, cluster: &ClusterStatus, node: &ClusterNode, databases: &[Da
     let number = |value: Option<u64>, format: fn(u64) -> String| {
         value.map_or_else(|| Cell::optional(None), |value| Cell::number(value, &format(value)))
     };
-    let (method, action) = if node.part.is_some() { ("delete", "Undrain") } else { ("put", "Drain") };
+    let id = node.id.to_string();
+    let (action, label) = match node.part {
+        Some(_) => (FormAction::at(&members::UNDRAIN, &id), "Undrain"),
+        None => (FormAction::at(&members::DRAIN, &id), "Drain"),
+    };
     vec![
         Cell::markup(html! { div.cell-with-icon {
             span.cell-icon { (icon(LuServer)) }
@@ -97,7 +102,7 @@ fn row(view: &View, cluster: &ClusterStatus, node: &ClusterNode, databases: &[Da
         number(node.round_trip_ms, |ms| took(ms * 1_000)),
         number(lag, |entries| format!("{} {}", count(entries), if entries == 1 { "entry" } else { "entries" })),
         Cell::markup(html! { div.cell-actions {
-            (button(view, &format!("{method} /cluster/members/{}/drain", node.id), &[], action))
+            (button(view, &action, &[], label))
         } }),
     ]
 }

@@ -3,20 +3,23 @@
 
 use crate::admin::Admin;
 use crate::form::Fields;
+use crate::form_action::FormCall;
 use crate::formatting::{count, money, or_dash, plural, text};
 use crate::tenant::TenantKind;
-use crate::{layout, preview};
-use admin_api::access::{me, users};
+use crate::{layout, preview, tenant};
+use admin_api::access::{me, profiles, users};
+use admin_api::cluster::members;
 use admin_api::limits::pools::{self, ModelLimitsQuery};
+use admin_api::limits::{quotas, schedules};
+use admin_api::models::definitions;
 use admin_api::spend::corrections::MonthCorrection;
 use admin_api::spend::prices::SetPriceResult;
 use admin_api::spend::usage_summary::{self, UsageFilter, UsageSummaryQuery};
+use admin_api::spend::{corrections, prices};
 use admin_api::{Limits, Period};
 use axum::response::Html;
 use base::clock::wall_us;
-use http::Method;
 use maud::{Markup, html};
-use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 use store::format::rfc3339;
 
@@ -68,60 +71,69 @@ impl Confirmation {
 }
 
 /// Returns what the user must confirm before the console sends this admin API request, if anything.
-pub(crate) async fn for_request(admin: &Admin, method: &Method, path: &str, body: &Body) -> Option<Confirmation> {
-    let (list, item) = path.strip_prefix('/')?.split_once('/')?;
-    let item = percent_decode_str(item).decode_utf8_lossy();
-    let is_delete = *method == Method::DELETE;
-    let preview = preview::for_change(admin, method.as_str(), path, body).await;
+pub(crate) async fn for_request(admin: &Admin, call: &FormCall, body: &Body) -> Option<Confirmation> {
     let sentence = |text: &str| html! { p { (text) } };
-    match (list, item.split('/').collect::<Vec<_>>().as_slice()) {
-        ("me", ["keys", id]) if is_delete => Some(for_own_key(admin, id).await),
-        ("users", [id, "forget"]) => Some(for_erasure(admin, id).await),
-        ("keys" | "users" | "teams", [name]) => {
-            for_tenant(admin, TenantKind::parse_plural(list)?, name, is_delete, body, preview).await
-        }
-        ("quotas", [scope]) => for_quotas(admin, scope, body, preview).await,
-        ("pools", _) => {
-            let details = match preview {
-                None if !is_delete => describe_model_limits(admin, &item, body).await,
-                preview => preview,
-            };
-            Some(Confirmation::for_limits(&format!("model {item}"), details?))
-        }
-        ("profiles", _) => Some(Confirmation::for_limits(&format!("profile {item}"), preview?)),
-        ("time-rules", _) if is_delete => {
-            let details = html! {
-                p { "The limits that it changes return to their normal values." }
-                (preview.unwrap_or_default())
-            };
-            Some(Confirmation::new("Delete schedule", &item, details).destructive())
-        }
-        ("time-rules", _) => Some(Confirmation::new("Save schedule", &item, preview?)),
-        ("usage", ["closed"]) => {
-            let details = sentence(
-                "This permanently closes the month and all earlier months. Later corrections will be recorded in the \
-                 open month.",
-            );
-            Some(Confirmation::new("Close month", &text(body.get("month")?), details).destructive())
-        }
-        ("prices", _) if body.contains_key("from") => {
-            let details = sentence(&describe_price(admin, path, body).await?);
-            Some(Confirmation::new("Change past prices", &format!("of {item}"), details))
-        }
-        ("models", _) if is_delete => {
-            let traffic = RecentTraffic::fetch(admin, model_filter(&item)).await;
-            let details = html! { p { "All requests for this model will be rejected." } (traffic.render(true)) };
-            Some(Confirmation::new("Delete model", &item, details).destructive())
-        }
-        ("cluster", ["members", node, "drain"]) if !is_delete => {
-            let details = sentence(
-                "The node will report that it is not ready, so load balancers will stop sending it requests until you \
-                 undrain it.",
-            );
-            Some(Confirmation::new("Drain node", node, details))
-        }
-        _ => None,
+    if let Some(id) = call.parameter(&me::REVOKE_KEY) {
+        return Some(for_own_key(admin, &id).await);
     }
+    if let Some(id) = call.parameter(&users::FORGET) {
+        return Some(for_erasure(admin, &id).await);
+    }
+    if call.is(&corrections::CLOSE_MONTH) {
+        let details = sentence(
+            "This permanently closes the month and all earlier months. Later corrections will be recorded in the \
+             open month.",
+        );
+        return Some(Confirmation::new("Close month", &text(body.get("month")?), details).destructive());
+    }
+    if let Some(model) = call.parameter(&prices::SET).filter(|_| body.contains_key("from")) {
+        let details = sentence(&describe_price(admin, call, body).await?);
+        return Some(Confirmation::new("Change past prices", &format!("of {model}"), details));
+    }
+    if let Some(model) = call.parameter(&definitions::DELETE) {
+        let traffic = RecentTraffic::fetch(admin, model_filter(&model)).await;
+        let details = html! { p { "All requests for this model will be rejected." } (traffic.render(true)) };
+        return Some(Confirmation::new("Delete model", &model, details).destructive());
+    }
+    if let Some(node) = call.parameter(&members::DRAIN) {
+        let details = sentence(
+            "The node will report that it is not ready, so load balancers will stop sending it requests until you \
+             undrain it.",
+        );
+        return Some(Confirmation::new("Drain node", &node, details));
+    }
+    for_limit_change(admin, call, body).await
+}
+
+/// Returns the confirmation for a request that can change limits, with a preview of its effect if there is one.
+async fn for_limit_change(admin: &Admin, call: &FormCall, body: &Body) -> Option<Confirmation> {
+    let preview = preview::for_change(admin, call, body).await;
+    for kind in TenantKind::ALL {
+        if let Some(name) = tenant::update_target(kind, call).or_else(|| tenant::delete_target(kind, call)) {
+            return for_tenant(admin, kind, &name, call.method == "delete", body, preview).await;
+        }
+    }
+    if let Some(scope) = call.parameter(&quotas::SET) {
+        return for_quotas(admin, &scope, body, preview).await;
+    }
+    if let Some(model) = call.parameter(&pools::UPDATE).or_else(|| call.parameter(&pools::DELETE)) {
+        let details = match preview {
+            None if call.is(&pools::UPDATE) => describe_model_limits(admin, &model, body).await,
+            preview => preview,
+        };
+        return Some(Confirmation::for_limits(&format!("model {model}"), details?));
+    }
+    if let Some(profile) = call.parameter(&profiles::SET) {
+        return Some(Confirmation::for_limits(&format!("profile {profile}"), preview?));
+    }
+    if let Some(schedule) = call.parameter(&schedules::DELETE) {
+        let details = html! {
+            p { "The limits that it changes return to their normal values." }
+            (preview.unwrap_or_default())
+        };
+        return Some(Confirmation::new("Delete schedule", &schedule, details).destructive());
+    }
+    Some(Confirmation::new("Save schedule", &call.parameter(&schedules::SET)?, preview?))
 }
 
 /// The name and number of requests of each API key in roughly the last hour, busiest first. It contains `None` if usage
@@ -281,10 +293,10 @@ async fn describe_model_limits(admin: &Admin, model: &str, body: &Body) -> Optio
 
 /// Describes how a backdated price would change past costs, and which budgets it would exhaust. Returns `None` if it
 /// affects no requests.
-async fn describe_price(admin: &Admin, path: &str, body: &Body) -> Option<String> {
-    let mut body = Value::from(body.clone());
-    body["dry_run"] = true.into();
-    let preview = match admin.forward_form::<SetPriceResult>(Method::PUT, path, Some(&body)).await {
+async fn describe_price(admin: &Admin, call: &FormCall, body: &Body) -> Option<String> {
+    let mut body = body.clone();
+    body.insert("dry_run".to_owned(), true.into());
+    let preview = match admin.forward_form::<SetPriceResult>(call, &body).await {
         Ok(result) => result.preview?,
         Err(error) => {
             return error

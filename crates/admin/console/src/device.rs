@@ -1,7 +1,9 @@
 //! The page on which a user authorizes an application that displays a code, as Claude Code does after `/login`.
 
+use crate::form_action::FormAction;
 use crate::layout::{Page, form};
 use crate::view::View;
+use admin_api::access::sign_in;
 use maud::html;
 
 pub(crate) fn page(view: &View) -> Page {
@@ -10,7 +12,7 @@ pub(crate) fn page(view: &View) -> Page {
         @else {
             p { "An application wants to use models on your behalf until your session expires. " strong { "Continue only if you just started the application yourself" }
                 " and it shows this code." }
-            (form(view, "post /me/devices", &html! { div.row {
+            (form(view, &FormAction::new(&sign_in::APPROVE_DEVICE), &html! { div.row {
                 input type="hidden" name="_then" value="/console/device?done=1";
                 label { "Code" input name="code" value=[view.param("code")] autocomplete="off" required; }
                 button.primary { "Authorize" }

@@ -30,3 +30,8 @@ pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Fields, C
         Err(error) => Err(ConsoleError::new(error.status(), error.body_text())),
     }
 }
+
+/// Returns the trimmed value of the field `name`, or an empty string if the form has no such field.
+pub(crate) fn value<'a>(fields: &'a Fields, name: &str) -> &'a str {
+    fields.iter().find(|field| field.0 == name).map_or("", |field| field.1.trim())
+}

@@ -1,6 +1,7 @@
 //! The page `/console/components`, which shows every component with sample data. Contributors use it as a reference,
 //! and `make console-check` tests the components on it.
 
+use crate::form_action::FormAction;
 use crate::formatting::{count, money};
 use crate::layout::Page;
 use crate::ui::{
@@ -8,6 +9,7 @@ use crate::ui::{
     Tile, TimeRange, Tone, Unit, badge, code_block, copy_button, dialog_link,
 };
 use crate::view::View;
+use admin_api::models::definitions;
 use base::clock::wall_us;
 use icondata_lu::{LuKeyRound, LuPencil};
 use maud::{Markup, html};
@@ -168,5 +170,6 @@ fn dialog(view: &View) -> Dialog<'_> {
         (Field::secret("Provider API key", "api_key").placeholder("Unchanged"))
         (Field::text_area("Notes", "notes"))
     };
-    Dialog::new(view, "Edit sample", "patch /samples/sample", fields).description("This form changes nothing.")
+    Dialog::new(view, "Edit sample", &FormAction::at(&definitions::GET, "sample"), fields)
+        .description("This form changes nothing.")
 }

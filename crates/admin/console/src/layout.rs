@@ -1,6 +1,7 @@
 //! The layout of a page, and plain tables, forms and buttons. The components of the design system are in `ui`.
 
 use crate::admin::ConsoleError;
+use crate::form_action::FormAction;
 use crate::navigation::MENU;
 use crate::ui::{Dialog, icon};
 use crate::view::View;
@@ -185,19 +186,18 @@ pub(crate) fn items<'a, R, T>(response: Option<&'a R>, list: impl FnOnce(&'a R) 
     response.map_or(&[], |response| list(response))
 }
 
-/// Renders a form that submits to the admin route `call`, e.g. `post /keys`, and then returns to the current page. A
+/// Renders a form that submits to `action`, and then returns to the current page. A
 /// field name can end in a type suffix such as `:count`, which determines how the value is parsed. See
 /// [`crate::form_submit`].
 ///
-/// Renders nothing if `View::can_call` does not allow the route, so read-only users see only forms such as those for
-/// their own keys.
-pub(crate) fn form(view: &View, call: &str, fields: &Markup) -> Markup {
-    if !view.can_call(call) {
+/// Renders nothing if the user's role cannot use the endpoint.
+pub(crate) fn form(view: &View, action: &FormAction, fields: &Markup) -> Markup {
+    if !view.can_call(action) {
         return html! {};
     }
     html! {
         form method="post" action="/console/call" {
-            input type="hidden" name="_call" value=(call);
+            input type="hidden" name="_call" value=(action);
             input type="hidden" name="_back" value=(view.url());
             (fields)
             output role="alert" {}
@@ -205,11 +205,11 @@ pub(crate) fn form(view: &View, call: &str, fields: &Markup) -> Markup {
     }
 }
 
-/// Renders a button labeled `name` that submits the hidden `fields` to the admin route `call`, e.g. `post /keys`.
-pub(crate) fn button(view: &View, call: &str, fields: &[(&str, &str)], name: &str) -> Markup {
+/// Renders a button labeled `name` that submits the hidden `fields` to `action`.
+pub(crate) fn button(view: &View, action: &FormAction, fields: &[(&str, &str)], name: &str) -> Markup {
     form(
         view,
-        call,
+        action,
         &html! {
             @for (field, value) in fields { input type="hidden" name=(field) value=(value); }
             button { (name) }

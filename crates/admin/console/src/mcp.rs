@@ -14,6 +14,7 @@ mod tools;
 pub(crate) use detail::page as detail_page;
 pub(crate) use form::to_api_body;
 
+use crate::form_action::FormAction;
 use crate::formatting::{count, time_or_dash};
 use crate::layout::{Page, items};
 use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, Tone, badge, dialog_link};
@@ -72,7 +73,7 @@ fn add_dialog(view: &View) -> Dialog<'_> {
         (Field::input("URL", "url").required().hint("The server's Streamable HTTP endpoint."))
         (credentials::choices())
     };
-    Dialog::new(view, "Add MCP server", "post /mcp-servers", fields)
+    Dialog::new(view, "Add MCP server", &FormAction::new(&servers::CREATE), fields)
         .description("Nobody can use the server until you grant access.")
         .submit_label("Test and add server")
 }

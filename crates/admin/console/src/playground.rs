@@ -5,10 +5,12 @@
 
 pub(crate) mod relay;
 
+use crate::form_action::FormAction;
 use crate::layout::Page;
 use crate::models::model_field;
 use crate::ui::{EmptyState, Field, code_block, copy_button, icon};
 use crate::view::View;
+use admin_api::access::keys;
 use admin_api::access::me::{self, Me};
 use icondata_lu::{LuArrowUp, LuCode, LuEraser, LuKeyRound, LuMessageSquare, LuSquare, LuX};
 use maud::{Markup, html};
@@ -47,8 +49,8 @@ pub(crate) async fn page(view: &View) -> Page {
 /// Explains why an API key is needed, and offers to create one if the user may.
 fn key_request(view: &View, me: Option<&Me>) -> Markup {
     let call = match me.and_then(|me| me.makes_keys) {
-        Some(true) => Some("post /me/keys"),
-        _ => view.can_call("post /keys").then_some("post /keys"),
+        Some(true) => Some(FormAction::new(&me::CREATE_KEY)),
+        _ => Some(FormAction::new(&keys::CREATE)).filter(|action| view.can_call(action)),
     };
     html! { div #chat-key-request {
         (icon(LuKeyRound))

@@ -3,13 +3,16 @@
 //! To show the preview in a dialog, wrap the dialog's fields in [`with_panel`]. The panel then updates as the user
 //! types, and the form is saved without a confirmation.
 
-use crate::Console;
-use crate::admin::{Admin, ConsoleError, url_segment};
-use crate::form;
+use crate::admin::{Admin, ConsoleError};
+use crate::form_action::FormCall;
 use crate::form_body::to_request_body;
 use crate::formatting::{count, money, plural, time, took, with_code_spans};
+use crate::tenant::{self, TenantKind};
 use crate::ui::{Tone, Unit, badge, icon};
+use crate::{Console, form};
+use admin_api::access::profiles;
 use admin_api::diagnostics::preview::{self, KeyPreview, Preview, PreviewChange, PreviewComparison, PreviewRequest};
+use admin_api::limits::{pools, quotas, schedules};
 use admin_api::{Limits, TimeRange};
 use axum::extract::{Request, State};
 use axum::response::Html;
@@ -50,14 +53,12 @@ pub(crate) async fn serve(State(console): State<Console>, request: Request) -> R
     let expired = || ConsoleError::new(StatusCode::UNAUTHORIZED, "Your session has expired. Sign in again.".to_owned());
     let (admin, _) = console.admin(&request).ok_or_else(expired)?;
     let fields = form::read(request, FORM_BYTES_MAX).await?;
-    let value = |name: &str| fields.iter().find(|field| field.0 == name).map_or("", |field| field.1.trim());
-    let (method, path) = value("_call").split_once(' ').unwrap_or_default();
-    let path = path.replacen('*', &url_segment(value("_of")), 1);
+    let call = FormCall::from_fields(&fields);
     let content = match to_request_body(&fields) {
         Err(error) => placeholder(&error.message),
         Ok(body) if body.contains_key("profile") => placeholder("A change of profile cannot be previewed."),
-        Ok(body) if body.is_empty() || !changes_limit(&path, &body) => idle(),
-        Ok(body) => match run(&admin, method, &path, &body).await {
+        Ok(body) if body.is_empty() || !changes_limit(&call, &body) => idle(),
+        Ok(body) => match run(&admin, &call, &body).await {
             Ok(preview) => render(&preview),
             Err(error) if error.status.is_client_error() => placeholder(&error.message),
             Err(error) => unavailable(&error),
@@ -68,11 +69,11 @@ pub(crate) async fn serve(State(console): State<Console>, request: Request) -> R
 
 /// Renders the preview of an admin API request for a confirmation. Returns `None` if the request is invalid, changes no
 /// limit, or would not have affected any recorded traffic.
-pub(crate) async fn for_change(admin: &Admin, method: &str, path: &str, body: &Map<String, Value>) -> Option<Markup> {
-    if !changes_limit(path, body) {
+pub(crate) async fn for_change(admin: &Admin, call: &FormCall, body: &Map<String, Value>) -> Option<Markup> {
+    if !changes_limit(call, body) {
         return None;
     }
-    match run(admin, method, path, body).await {
+    match run(admin, call, body).await {
         Ok(preview) => (preview.requests_touched != 0).then(|| html! { div.preview { (render(&preview)) } }),
         // If the change is invalid, the real call reports the error.
         Err(error) if error.status.is_client_error() => None,
@@ -80,21 +81,21 @@ pub(crate) async fn for_change(admin: &Admin, method: &str, path: &str, body: &M
     }
 }
 
-fn changes_limit(path: &str, body: &Map<String, Value>) -> bool {
+fn changes_limit(call: &FormCall, body: &Map<String, Value>) -> bool {
     let is_limit = |name: &String| {
         Limits::NAMES.iter().chain(&["tier", "priority", "priority_ceiling", "soft_quotas"]).any(|limit| limit == name)
     };
-    match path.trim_start_matches('/').split_once('/') {
-        Some(("pools" | "time-rules", _)) => true,
-        Some(("keys" | "users" | "teams" | "quotas" | "profiles", item)) => {
-            !item.contains('/') && body.keys().any(is_limit)
-        }
-        _ => false,
-    }
+    let is_tenant = TenantKind::ALL.into_iter().any(|kind| tenant::update_target(kind, call).is_some());
+    let may_have_limits = is_tenant || call.is(&quotas::SET) || call.is(&profiles::SET);
+    call.is(&pools::UPDATE)
+        || call.is(&pools::DELETE)
+        || call.is(&schedules::SET)
+        || call.is(&schedules::DELETE)
+        || may_have_limits && body.keys().any(is_limit)
 }
 
-async fn run(admin: &Admin, method: &str, path: &str, body: &Map<String, Value>) -> Result<Preview, ConsoleError> {
-    let change = PreviewChange { method: method.to_owned(), path: path.to_owned(), body: Some(body.clone()) };
+async fn run(admin: &Admin, call: &FormCall, body: &Map<String, Value>) -> Result<Preview, ConsoleError> {
+    let change = PreviewChange { method: call.method.clone(), path: call.path.clone(), body: Some(body.clone()) };
     let request =
         PreviewRequest { changes: vec![change], requests_max: Some(REQUESTS_MAX), time: TimeRange::default() };
     admin.call(preview::RUN.with_body(&request)).await

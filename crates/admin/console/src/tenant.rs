@@ -1,6 +1,7 @@
 //! A common type for API keys, users and teams, so that the same page code can render all three.
 
 use crate::admin::{Admin, ConsoleError};
+use crate::form_action::{FormAction, FormCall};
 use admin_api::Limits;
 use admin_api::access::keys::{self, ApiKey, ListKeysQuery};
 use admin_api::access::owners::ListOwnersQuery;
@@ -44,11 +45,6 @@ impl TenantKind {
     /// Parses the prefix of a scope, such as `key` in `key:NAME`.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
-    }
-
-    /// Parses a plural type name as it appears in admin API paths: `keys`, `users` or `teams`.
-    pub(crate) fn parse_plural(plural: &str) -> Option<Self> {
-        Self::parse(plural.strip_suffix('s')?)
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -124,9 +120,18 @@ impl Tenant {
         format!("{}:{}", self.kind().name(), self.id())
     }
 
-    /// Returns the path of this key, user or team in the admin API, e.g. `/keys/ID`.
-    pub(crate) fn address(&self) -> String {
-        format!("/{}s/{}", self.kind().name(), self.id())
+    /// Returns the action of a form that changes this key, user or team.
+    pub(crate) fn update_action(&self) -> FormAction {
+        update_action(self.kind(), self.id())
+    }
+
+    /// Returns the action of a form that revokes this key, or deletes this user or team.
+    pub(crate) fn delete_action(&self) -> FormAction {
+        match self {
+            Self::Key(key) => FormAction::at(&keys::REVOKE, &key.id),
+            Self::User(user) => FormAction::at(&users::DELETE, &user.id),
+            Self::Team(team) => FormAction::at(&teams::DELETE, &team.id),
+        }
     }
 
     /// Returns the spend in the current month in nano-USD, if it was requested.
@@ -165,5 +170,39 @@ impl Tenant {
             Self::User(user) => user.removed_at.is_some(),
             Self::Team(team) => team.removed_at.is_some(),
         }
+    }
+}
+
+pub(crate) fn create_action(kind: TenantKind) -> FormAction {
+    match kind {
+        TenantKind::Key => FormAction::new(&keys::CREATE),
+        TenantKind::User => FormAction::new(&users::CREATE),
+        TenantKind::Team => FormAction::new(&teams::CREATE),
+    }
+}
+
+pub(crate) fn update_action(kind: TenantKind, id: &str) -> FormAction {
+    match kind {
+        TenantKind::Key => FormAction::at(&keys::UPDATE, id),
+        TenantKind::User => FormAction::at(&users::UPDATE, id),
+        TenantKind::Team => FormAction::at(&teams::UPDATE, id),
+    }
+}
+
+/// Returns the name or ID of the tenant if `call` updates a tenant of the type `kind`.
+pub(crate) fn update_target(kind: TenantKind, call: &FormCall) -> Option<String> {
+    match kind {
+        TenantKind::Key => call.parameter(&keys::UPDATE),
+        TenantKind::User => call.parameter(&users::UPDATE),
+        TenantKind::Team => call.parameter(&teams::UPDATE),
+    }
+}
+
+/// Returns the name or ID of the tenant if `call` revokes or deletes a tenant of the type `kind`.
+pub(crate) fn delete_target(kind: TenantKind, call: &FormCall) -> Option<String> {
+    match kind {
+        TenantKind::Key => call.parameter(&keys::REVOKE),
+        TenantKind::User => call.parameter(&users::DELETE),
+        TenantKind::Team => call.parameter(&teams::DELETE),
     }
 }

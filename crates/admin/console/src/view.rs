@@ -1,6 +1,7 @@
 //! The context of a page request: the signed-in user and the URL.
 
 use crate::admin::{Admin, url_segment};
+use crate::form_action::FormAction;
 use crate::navigation::current_path;
 use admin_api::Request;
 use gateway_config::calendar::Calendar;
@@ -8,6 +9,7 @@ use http::Uri;
 use maud::{Markup, html};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
+use store::role::Role;
 
 #[derive(Debug)]
 pub(crate) struct View {
@@ -77,12 +79,10 @@ impl View {
         matches!(self.account.role.as_deref(), Some("auditor" | "finance" | "gateway_user"))
     }
 
-    /// Returns whether the console should show a form for the admin route `call`, e.g. `post /keys`. Users with a
-    /// read-only role see only the forms for their own account, except that the finance role can also close a month.
-    pub(crate) fn can_call(&self, call: &str) -> bool {
-        !self.is_read_only()
-            || call.contains(" /me/")
-            || self.account.role.as_deref() == Some("finance") && call == "put /usage/closed"
+    /// Returns whether the user's role can use the endpoint of `action`.
+    pub(crate) fn can_call(&self, action: &FormAction) -> bool {
+        let role = self.account.role.as_deref().map_or(Some(Role::RootAdmin), Role::parse);
+        role.is_some_and(|role| admin_shared::roles::is_allowed(role, &action.operation))
     }
 
     /// Returns whether the user is a team lead, who sees only one team.

@@ -1,7 +1,7 @@
 //! The endpoints that manage API keys.
 
 use crate::limits::quotas::QuotaStatus;
-use crate::{Endpoint, Limits, LimitsUpdate, NoBody, NoQuery, Page, Patch, Tag, is_false};
+use crate::{Access, Endpoint, Limits, LimitsUpdate, NoBody, NoQuery, Page, Patch, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,25 +17,28 @@ const OVERLAP_S_MAX: u64 = 90 * 24 * 3_600;
 
 /// `GET /keys`
 pub const LIST: Endpoint<ListKeysQuery, NoBody, KeyList> =
-    Endpoint::new("get", "/keys", TAG, "list_keys", "List API keys");
+    Endpoint::new("get", "/keys", TAG, "list_keys", "List API keys").access(Access::AdminOrLead);
 
 /// `POST /keys`
 pub const CREATE: Endpoint<NoQuery, CreateKeyRequest, KeyWithSecret> =
     Endpoint::new("post", "/keys", TAG, "create_key", "Create an API key (the secret is returned only once)")
+        .access(Access::AdminOrLead)
         .description("A retry with the same `Idempotency-Key` returns the existing key without its secret.");
 
 /// `GET /keys/{key}`
 pub const GET: Endpoint<NoQuery, NoBody, ApiKey> =
-    Endpoint::new("get", "/keys/{key}", TAG, "get_key", "Get an API key");
+    Endpoint::new("get", "/keys/{key}", TAG, "get_key", "Get an API key").access(Access::AdminOrLead);
 
 /// `PATCH /keys/{key}`
 pub const UPDATE: Endpoint<NoQuery, UpdateKeyRequest, ApiKey> =
     Endpoint::new("patch", "/keys/{key}", TAG, "update_key", "Update an API key")
+        .access(Access::AdminOrLead)
         .description("Omitted fields keep their values.");
 
 /// `DELETE /keys/{key}`
 pub const REVOKE: Endpoint<NoQuery, NoBody, KeyRevocation> =
     Endpoint::new("delete", "/keys/{key}", TAG, "revoke_key", "Permanently revoke an API key")
+        .access(Access::AdminOrLead)
         .description("During a database outage, the response has only `id`, `revoked_at` and `pending`.");
 
 /// `POST /keys/{key}/rotate`
@@ -46,6 +49,7 @@ pub const ROTATE: Endpoint<NoQuery, RotateKeyRequest, KeyWithSecret> = Endpoint:
     "rotate_key",
     "Rotate an API key (the old secret stays valid for a grace period)",
 )
+.access(Access::AdminOrLead)
 .description("The key keeps its ID, settings and usage.");
 
 /// The filters for a list of API keys.

@@ -3,7 +3,7 @@
 use super::keys::{ApiKey, EXPIRES_S_MAX, KeyRevocation, KeyWithSecret, RotateKeyRequest};
 use crate::capture::CapturePolicy;
 use crate::spend::usage_summary::UsageGroup;
-use crate::{Endpoint, NoBody, NoQuery, Patch, Tag, is_false};
+use crate::{Access, Endpoint, NoBody, NoQuery, Patch, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -15,27 +15,28 @@ const TAG: Tag = Tag {
 /// `GET /api/v1/me`
 pub const GET: Endpoint<NoQuery, NoBody, Me> =
     Endpoint::new("get", "/api/v1/me", TAG, "get_me", "Show the caller's limits, usage and models")
-        .absolute()
+        .access(Access::AnyKey)
         .description("For the admin key, the response has only `admin`, `key`, `limits` and `models`.");
 
 /// `GET /api/v1/me/keys`
 pub const LIST_KEYS: Endpoint<NoQuery, NoBody, PersonalKeyList> =
-    Endpoint::new("get", "/api/v1/me/keys", TAG, "list_personal_keys", "List the user's keys").absolute();
+    Endpoint::new("get", "/api/v1/me/keys", TAG, "list_personal_keys", "List the user's keys").access(Access::OwnScope);
 
 /// `POST /api/v1/me/keys`
 pub const CREATE_KEY: Endpoint<NoQuery, CreatePersonalKeyRequest, KeyWithSecret> =
     Endpoint::new("post", "/api/v1/me/keys", TAG, "create_personal_key", "Create a personal key")
-        .absolute()
+        .access(Access::OwnScope)
         .description("The key gets the limit profile and priority that your team sets for its members.");
 
 /// `POST /api/v1/me/keys/{key}/rotate`
 pub const ROTATE_KEY: Endpoint<NoQuery, RotateKeyRequest, KeyWithSecret> =
     Endpoint::new("post", "/api/v1/me/keys/{key}/rotate", TAG, "rotate_personal_key", "Rotate a personal key")
-        .absolute();
+        .access(Access::OwnScope);
 
 /// `DELETE /api/v1/me/keys/{key}`
 pub const REVOKE_KEY: Endpoint<NoQuery, NoBody, KeyRevocation> =
-    Endpoint::new("delete", "/api/v1/me/keys/{key}", TAG, "revoke_personal_key", "Revoke a personal key").absolute();
+    Endpoint::new("delete", "/api/v1/me/keys/{key}", TAG, "revoke_personal_key", "Revoke a personal key")
+        .access(Access::OwnScope);
 
 /// `POST /api/v1/me/team`
 pub const CHOOSE_TEAM: Endpoint<NoQuery, ChooseTeamRequest, TeamChoice> = Endpoint::new(
@@ -45,7 +46,7 @@ pub const CHOOSE_TEAM: Endpoint<NoQuery, ChooseTeamRequest, TeamChoice> = Endpoi
     "choose_team",
     "Choose the team that is billed for the user's requests",
 )
-.absolute();
+.access(Access::OwnScope);
 
 /// The caller's identity, limits, usage and models.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

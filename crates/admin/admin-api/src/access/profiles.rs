@@ -1,6 +1,6 @@
 //! The endpoints that manage limit profiles.
 
-use crate::{Endpoint, Limits, LimitsUpdate, NoBody, NoQuery, Patch, Tag};
+use crate::{Access, Endpoint, Limits, LimitsUpdate, NoBody, NoQuery, Patch, Tag};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,8 @@ pub const LIST: Endpoint<NoQuery, NoBody, ProfileList> = Endpoint::new(
     TAG,
     "list_profiles",
     "List limit profiles and how many keys, users and teams use each",
-);
+)
+.access(Access::AdminOrLead);
 
 /// `PUT /profiles/{profile}`
 pub const SET: Endpoint<NoQuery, SetProfileRequest, LimitProfile> =

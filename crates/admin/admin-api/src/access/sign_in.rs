@@ -1,6 +1,6 @@
 //! The endpoints for single sign-on.
 
-use crate::{Endpoint, NoBody, NoQuery, Tag};
+use crate::{Access, Endpoint, NoBody, NoQuery, Tag};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -8,23 +8,24 @@ const TAG: Tag = Tag { name: "Sign-in", description: "Start and end SSO sessions
 
 /// `GET /api/v1/sign-in`
 pub const LIST_PROVIDERS: Endpoint<NoQuery, NoBody, IdentityProviderList> =
-    Endpoint::new("get", "/api/v1/sign-in", TAG, "list_identity_providers", "List the identity providers").absolute();
+    Endpoint::new("get", "/api/v1/sign-in", TAG, "list_identity_providers", "List the identity providers")
+        .access(Access::Public);
 
 /// `POST /api/v1/sign-in`
 pub const SIGN_IN: Endpoint<NoQuery, SignInRequest, SsoSession> =
     Endpoint::new("post", "/api/v1/sign-in", TAG, "sign_in", "Exchange an authorization code")
-        .absolute()
+        .access(Access::Public)
         .description("This completes the OpenID Connect authorization code flow with PKCE.");
 
 /// `DELETE /api/v1/sign-in`
 pub const SIGN_OUT: Endpoint<NoQuery, NoBody, SignOutResult> =
-    Endpoint::new("delete", "/api/v1/sign-in", TAG, "sign_out", "Sign out").absolute().description(
+    Endpoint::new("delete", "/api/v1/sign-in", TAG, "sign_out", "Sign out").access(Access::Public).description(
         "This revokes the SSO session in the `Authorization` header and the device logins that it approved.",
     );
 
 /// `POST /api/v1/me/devices`
 pub const APPROVE_DEVICE: Endpoint<NoQuery, ApproveDeviceRequest, DeviceApproval> =
-    Endpoint::new("post", "/api/v1/me/devices", TAG, "approve_device", "Approve a device login").absolute();
+    Endpoint::new("post", "/api/v1/me/devices", TAG, "approve_device", "Approve a device login").access(Access::SignIn);
 
 /// The identity providers that users can sign in with.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -2,7 +2,7 @@
 
 use super::owners::{ListOwnersQuery, OwnerSettings};
 use crate::limits::quotas::QuotaStatus;
-use crate::{Endpoint, Limits, NoBody, NoQuery, Page, Patch, Tag, is_false};
+use crate::{Access, Endpoint, Limits, NoBody, NoQuery, Page, Patch, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,14 +13,15 @@ const TAG: Tag = Tag {
 
 /// `GET /teams`
 pub const LIST: Endpoint<ListOwnersQuery, NoBody, TeamList> =
-    Endpoint::new("get", "/teams", TAG, "list_teams", "List teams");
+    Endpoint::new("get", "/teams", TAG, "list_teams", "List teams").access(Access::AdminLeadOrFinance);
 
 /// `POST /teams`
 pub const CREATE: Endpoint<NoQuery, CreateTeamRequest, Team> =
     Endpoint::new("post", "/teams", TAG, "create_team", "Create a team");
 
 /// `GET /teams/{team}`
-pub const GET: Endpoint<NoQuery, NoBody, Team> = Endpoint::new("get", "/teams/{team}", TAG, "get_team", "Get a team");
+pub const GET: Endpoint<NoQuery, NoBody, Team> =
+    Endpoint::new("get", "/teams/{team}", TAG, "get_team", "Get a team").access(Access::AdminLeadOrFinance);
 
 /// `PATCH /teams/{team}`
 pub const UPDATE: Endpoint<NoQuery, UpdateTeamRequest, Team> =
@@ -29,7 +30,8 @@ pub const UPDATE: Endpoint<NoQuery, UpdateTeamRequest, Team> =
 
 /// `DELETE /teams/{team}`
 pub const DELETE: Endpoint<NoQuery, NoBody, Team> =
-    Endpoint::new("delete", "/teams/{team}", TAG, "delete_team", "Permanently delete a team and revoke its API keys");
+    Endpoint::new("delete", "/teams/{team}", TAG, "delete_team", "Permanently delete a team and revoke its API keys")
+        .access(Access::RootAdmin);
 
 /// A new team.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -2,7 +2,7 @@
 
 use super::owners::{ListOwnersQuery, OwnerSettings};
 use crate::limits::quotas::QuotaStatus;
-use crate::{Endpoint, Limits, NoBody, NoQuery, Page, Patch, Row, Tag, is_false};
+use crate::{Access, Endpoint, Limits, NoBody, NoQuery, Page, Patch, Row, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,11 +11,11 @@ pub(super) const TAG: Tag =
 
 /// `GET /users`
 pub const LIST: Endpoint<ListOwnersQuery, NoBody, UserList> =
-    Endpoint::new("get", "/users", TAG, "list_users", "List users");
+    Endpoint::new("get", "/users", TAG, "list_users", "List users").access(Access::AdminOrLead);
 
 /// `POST /users`
 pub const CREATE: Endpoint<NoQuery, CreateUserRequest, User> =
-    Endpoint::new("post", "/users", TAG, "create_user", "Create a user");
+    Endpoint::new("post", "/users", TAG, "create_user", "Create a user").access(Access::AdminOrLead);
 
 /// `PUT /users`
 pub const IMPORT: Endpoint<NoQuery, ImportUsersRequest, UserImport> =
@@ -23,16 +23,19 @@ pub const IMPORT: Endpoint<NoQuery, ImportUsersRequest, UserImport> =
         .description("If any row is invalid, no users are created. The status is still 200, so check `refused`.");
 
 /// `GET /users/{user}`
-pub const GET: Endpoint<NoQuery, NoBody, User> = Endpoint::new("get", "/users/{user}", TAG, "get_user", "Get a user");
+pub const GET: Endpoint<NoQuery, NoBody, User> =
+    Endpoint::new("get", "/users/{user}", TAG, "get_user", "Get a user").access(Access::AdminOrLead);
 
 /// `PATCH /users/{user}`
 pub const UPDATE: Endpoint<NoQuery, UpdateUserRequest, User> =
     Endpoint::new("patch", "/users/{user}", TAG, "update_user", "Update a user")
+        .access(Access::AdminOrLead)
         .description("Omitted fields keep their values.");
 
 /// `DELETE /users/{user}`
 pub const DELETE: Endpoint<NoQuery, NoBody, User> =
-    Endpoint::new("delete", "/users/{user}", TAG, "delete_user", "Permanently delete a user and revoke their API keys");
+    Endpoint::new("delete", "/users/{user}", TAG, "delete_user", "Permanently delete a user and revoke their API keys")
+        .access(Access::AdminOrLead);
 
 /// `GET /users/{user}/keys`
 pub const LIST_KEYS: Endpoint<NoQuery, NoBody, UserKeys> = Endpoint::new(
@@ -41,7 +44,8 @@ pub const LIST_KEYS: Endpoint<NoQuery, NoBody, UserKeys> = Endpoint::new(
     TAG,
     "list_user_keys",
     "List the API keys that deleting a user would revoke or keep",
-);
+)
+.access(Access::AdminOrLead);
 
 /// `GET /users/{user}/accounts`
 pub const LIST_ACCOUNTS: Endpoint<NoQuery, NoBody, UserAccounts> = Endpoint::new(
@@ -50,11 +54,13 @@ pub const LIST_ACCOUNTS: Endpoint<NoQuery, NoBody, UserAccounts> = Endpoint::new
     TAG,
     "list_user_accounts",
     "List the accounts that erasing a user's personal data would erase",
-);
+)
+.access(Access::RootAdmin);
 
 /// `POST /users/{user}/forget`
 pub const FORGET: Endpoint<NoQuery, NoBody, UserErasure> =
     Endpoint::new("post", "/users/{user}/forget", TAG, "forget_user", "Delete a user and erase their personal data")
+        .access(Access::RootAdmin)
         .description(
             "End users and deleted users with the same email address are erased too. Usage totals are kept. The \
              response lists the data that remains.",
@@ -68,6 +74,7 @@ pub const UNLINK: Endpoint<NoQuery, NoBody, User> = Endpoint::new(
     "unlink_user",
     "Unlink a user from their identity provider account",
 )
+.access(Access::RootAdmin)
 .description("The user is signed out. The next sign-in with the user's verified email address creates a new link.");
 
 /// A new user.

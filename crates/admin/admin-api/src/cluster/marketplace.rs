@@ -1,6 +1,6 @@
 //! The endpoints for the marketplace account, the terms, access to suppliers and the models offered for sale.
 
-use crate::{Dollars, Endpoint, NoBody, NoQuery, Patch, Tag};
+use crate::{Access, Dollars, Endpoint, NoBody, NoQuery, Patch, Tag};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -20,6 +20,7 @@ pub const STATUS: Endpoint<NoQuery, NoBody, MarketplaceStatus> = Endpoint::new(
 /// `POST /marketplace/account`
 pub const CREATE_ACCOUNT: Endpoint<NoQuery, CreateMarketplaceAccountRequest, MarketplaceSignUp> =
     Endpoint::new("post", "/marketplace/account", TAG, "create_marketplace_account", "Create a marketplace account")
+        .access(Access::RootAdmin)
         .description(
             "If the marketplace must verify the email address, the response has status 202 and contains only \
              `account` and `waits_for_code`. Call this endpoint again with `id` and `code`. The gateway stores the \
@@ -34,6 +35,7 @@ pub const ROTATE_KEY: Endpoint<NoQuery, NoBody, MarketplaceStatus> = Endpoint::n
     "rotate_marketplace_key",
     "Rotate the marketplace account's API key",
 )
+.access(Access::RootAdmin)
 .description("The previous key stops working immediately.");
 
 /// `PUT /marketplace/agreement`
@@ -44,6 +46,7 @@ pub const SET_AGREEMENT: Endpoint<NoQuery, SetMarketplaceAgreementRequest, Marke
     "set_marketplace_agreement",
     "Accept or decline the marketplace terms for buying or selling",
 )
+.access(Access::RootAdmin)
 .description("Buying requires the setting `provider.marketplace.max_price_usd_per_million`.");
 
 /// `PUT /marketplace/access/{scope}`
@@ -64,6 +67,7 @@ pub const PUBLISH: Endpoint<NoQuery, PublishMarketplaceModelRequest, Marketplace
     "publish_marketplace_model",
     "Offer a model's spare capacity on the marketplace",
 )
+.access(Access::RootAdmin)
 .description("The request replaces any existing offer for the model, so omitted fields get their defaults.");
 
 /// `DELETE /marketplace/pools/{*pool}` stops offering a model on the marketplace.
@@ -73,7 +77,8 @@ pub const UNPUBLISH: Endpoint<NoQuery, NoBody, MarketplaceStatus> = Endpoint::ne
     TAG,
     "unpublish_marketplace_model",
     "Stop offering a model on the marketplace",
-);
+)
+.access(Access::RootAdmin);
 
 /// The details of a new marketplace account, or the code that verifies its email address.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -1,7 +1,7 @@
 //! The endpoints that return data from the marketplace: suppliers, purchases and sales.
 
 use super::marketplace::TAG;
-use crate::{Endpoint, JsonObject, NoBody, NoQuery, Patch};
+use crate::{Access, Endpoint, JsonObject, NoBody, NoQuery, Patch};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +23,7 @@ pub const SPEND: Endpoint<NoQuery, NoBody, MarketplaceSpend> = Endpoint::new(
     "get_marketplace_spend",
     "Get daily marketplace purchases and sales",
 )
+.access(Access::AdminOrFinance)
 .description("The data comes from the marketplace, so its fields can depend on the marketplace's version.");
 
 /// The suppliers of a model.

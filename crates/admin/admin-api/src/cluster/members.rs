@@ -1,6 +1,6 @@
 //! The endpoints for the cluster's status, membership, upgrades and backups.
 
-use crate::{Endpoint, NoBody, NoQuery, Tag, is_false};
+use crate::{Access, Endpoint, NoBody, NoQuery, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,7 @@ pub const BACKUP: Endpoint<ClusterBackupQuery, NoBody, NoBody> = Endpoint::new(
     "download_cluster_backup",
     "Download a backup of the cluster state from this node",
 )
+.access(Access::RootAdmin)
 .description("Any node can create a backup, with or without a leader. The file is not encrypted.")
 .media_types(&["application/octet-stream"]);
 
@@ -31,11 +32,13 @@ pub const ADD: Endpoint<NoQuery, AddClusterMemberRequest, ClusterStatus> = Endpo
     "add_cluster_member",
     "Add a node to the cluster as a non-voting member",
 )
+.access(Access::RootAdmin)
 .description("Start the node with `cluster.join = true` first.");
 
 /// `DELETE /cluster/members/{id}`
 pub const REMOVE: Endpoint<NoQuery, NoBody, ClusterStatus> =
     Endpoint::new("delete", "/cluster/members/{id}", TAG, "remove_cluster_member", "Remove a node from the cluster")
+        .access(Access::RootAdmin)
         .description("The node's ID cannot be reused.");
 
 /// `POST /cluster/members/{id}/promote`
@@ -45,11 +48,13 @@ pub const PROMOTE: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
     TAG,
     "promote_cluster_member",
     "Promote a non-voting member to a voter",
-);
+)
+.access(Access::RootAdmin);
 
 /// `PUT /cluster/members/{id}/drain`
 pub const DRAIN: Endpoint<NoQuery, NoBody, ClusterStatus> =
     Endpoint::new("put", "/cluster/members/{id}/drain", TAG, "drain_cluster_member", "Drain a node before maintenance")
+        .access(Access::RootAdmin)
         .description(
             "The response does not wait for draining to complete. Poll the cluster status until the node's `part` is \
              `drained` and another node is the leader.",
@@ -62,7 +67,8 @@ pub const UNDRAIN: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
     TAG,
     "undrain_cluster_member",
     "Return a drained node to service",
-);
+)
+.access(Access::RootAdmin);
 
 /// `POST /cluster/members/{id}/fence` immediately releases the capacity that a failed node has reserved.
 pub const FENCE: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
@@ -72,6 +78,7 @@ pub const FENCE: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
     "fence_cluster_member",
     "Immediately release the capacity reserved by a failed node",
 )
+.access(Access::RootAdmin)
 .description("The request is rejected if the node still responds.");
 
 /// `POST /cluster/upgrade`
@@ -82,11 +89,13 @@ pub const FINALIZE_UPGRADE: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint:
     "finalize_cluster_upgrade",
     "Finalize an upgrade and enable the new version's features",
 )
+.access(Access::RootAdmin)
 .description("This cannot be undone. Afterward, nodes that run an older version cannot join the cluster.");
 
 /// `POST /cluster/leader`
 pub const TRANSFER_LEADER: Endpoint<NoQuery, TransferLeaderRequest, ClusterStatus> =
-    Endpoint::new("post", "/cluster/leader", TAG, "transfer_cluster_leader", "Transfer leadership to another voter");
+    Endpoint::new("post", "/cluster/leader", TAG, "transfer_cluster_leader", "Transfer leadership to another voter")
+        .access(Access::RootAdmin);
 
 /// The options for the cluster status.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

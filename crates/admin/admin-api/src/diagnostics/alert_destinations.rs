@@ -1,7 +1,7 @@
 //! The endpoints that manage alert destinations.
 
 use super::alerts::{AlertDelivery, TAG};
-use crate::{Endpoint, NoBody, NoQuery};
+use crate::{Access, Endpoint, NoBody, NoQuery};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,7 @@ pub const SET: Endpoint<NoQuery, SetAlertDestinationRequest, AlertDestination> =
     "set_alert_destination",
     "Create or replace an alert destination",
 )
+.access(Access::RootAdmin)
 .description(
     "A request that contains a URL or key replaces all secrets of the destination. Secrets are stored encrypted, and \
      no endpoint returns them.",
@@ -34,7 +35,8 @@ pub const DELETE: Endpoint<NoQuery, NoBody, AlertDeletion> = Endpoint::new(
     TAG,
     "delete_alert_destination",
     "Delete an alert destination that no rule uses",
-);
+)
+.access(Access::RootAdmin);
 
 /// `POST /alert-destinations/{destination}/test`
 pub const TEST: Endpoint<NoQuery, NoBody, AlertDelivery> = Endpoint::new(

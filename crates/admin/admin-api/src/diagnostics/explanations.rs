@@ -1,13 +1,14 @@
 //! The endpoints that explain why a request was served, delayed or rejected.
 
 use super::TROUBLESHOOTING_TAG as TAG;
-use crate::{Endpoint, NoBody, Patch};
+use crate::{Access, Endpoint, NoBody, Patch};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// `GET /why` explains why a request was served, delayed or rejected.
 pub const EXPLAIN: Endpoint<ExplainRequestQuery, NoBody, RequestExplanation> =
     Endpoint::new("get", "/why", TAG, "explain_request", "Explain why a request was served, delayed or rejected")
+        .access(Access::AdminOrLead)
         .description(
             "Specify either `id`, or `key` with an optional `at`. A search by time selects the nearest rejection, or \
              else the longest wait, or else the nearest request. Team leads see only the names in their own team.",
@@ -16,8 +17,8 @@ pub const EXPLAIN: Endpoint<ExplainRequestQuery, NoBody, RequestExplanation> =
 /// `GET /api/v1/me/why` explains why one of the caller's own requests was served, delayed or rejected.
 pub const EXPLAIN_OWN: Endpoint<ExplainRequestQuery, NoBody, RequestExplanation> =
     Endpoint::new("get", "/api/v1/me/why", TAG, "explain_own_request", "Explain one of the caller's requests")
-        .description("Specify either `id` or `at`. The response contains no names of other callers.")
-        .absolute();
+        .access(Access::AnyKey)
+        .description("Specify either `id` or `at`. The response contains no names of other callers.");
 
 /// The request to explain.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -1,7 +1,7 @@
 //! The endpoint that replays recorded requests under changed limits.
 
 use super::ANALYSIS_TAG as TAG;
-use crate::{Endpoint, JsonObject, NoQuery, TimeRange};
+use crate::{Access, Endpoint, JsonObject, NoQuery, TimeRange};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,7 @@ pub const RUN: Endpoint<NoQuery, PreviewRequest, Preview> = Endpoint::new(
     "preview_limit_changes",
     "Preview how limit changes would have affected past requests",
 )
+.access(Access::AdminOrLead)
 .description(
     "The gateway replays the recorded requests with the current limits and with the changed limits, and applies \
      nothing. The default time range is the last 7 days.",

@@ -1,7 +1,7 @@
 //! The endpoints that search and follow the request log.
 
 use super::limit_description::LimitDescription;
-use crate::{Dollars, Endpoint, NoBody, NoQuery, Page, Tag, TimeRange, is_false};
+use crate::{Access, Dollars, Endpoint, NoBody, NoQuery, Page, Tag, TimeRange, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -18,32 +18,37 @@ const TAIL_DESCRIPTION: &str = "Without `after`, returns the latest requests. Wi
 
 /// `GET /logs`
 pub const LIST: Endpoint<ListLogsQuery, NoBody, RequestLogList> =
-    Endpoint::new("get", "/logs", TAG, "list_logs", "Search the request log").description(LIST_DESCRIPTION);
+    Endpoint::new("get", "/logs", TAG, "list_logs", "Search the request log")
+        .access(Access::AdminOrLead)
+        .description(LIST_DESCRIPTION);
 
 /// `GET /logs/tail`
 pub const TAIL: Endpoint<ListLogsQuery, NoBody, RequestLogTail> =
-    Endpoint::new("get", "/logs/tail", TAG, "tail_logs", "Follow the request log").description(TAIL_DESCRIPTION);
+    Endpoint::new("get", "/logs/tail", TAG, "tail_logs", "Follow the request log")
+        .access(Access::AdminOrLead)
+        .description(TAIL_DESCRIPTION);
 
 /// `GET /logs/{request}`
 pub const GET: Endpoint<NoQuery, NoBody, RequestLogEntry> =
-    Endpoint::new("get", "/logs/{request}", TAG, "get_log", "Show the log entry of a request");
+    Endpoint::new("get", "/logs/{request}", TAG, "get_log", "Show the log entry of a request")
+        .access(Access::AdminOrLead);
 
 /// `GET /api/v1/me/logs`
 pub const LIST_OWN: Endpoint<ListLogsQuery, NoBody, RequestLogList> =
     Endpoint::new("get", "/api/v1/me/logs", TAG, "list_own_logs", "Search your own requests")
-        .absolute()
+        .access(Access::AnyKey)
         .description(LIST_DESCRIPTION);
 
 /// `GET /api/v1/me/logs/tail`
 pub const TAIL_OWN: Endpoint<ListLogsQuery, NoBody, RequestLogTail> =
     Endpoint::new("get", "/api/v1/me/logs/tail", TAG, "tail_own_logs", "Follow your own requests")
-        .absolute()
+        .access(Access::AnyKey)
         .description(TAIL_DESCRIPTION);
 
 /// `GET /api/v1/me/logs/{request}`
 pub const GET_OWN: Endpoint<NoQuery, NoBody, RequestLogEntry> =
     Endpoint::new("get", "/api/v1/me/logs/{request}", TAG, "get_own_log", "Show the log entry of one of your requests")
-        .absolute();
+        .access(Access::AnyKey);
 
 /// The filters for the request log. A request must match all filters that are set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -1,7 +1,7 @@
 //! The endpoints for statistics over time: traffic, errors, latency, spend, and usage against limits.
 
 use super::limit_description::LimitDescription;
-use crate::{Endpoint, NoBody, Tag, TimeRange};
+use crate::{Access, Endpoint, NoBody, Tag, TimeRange};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,20 +16,22 @@ const STEP_S_MAX: u64 = 366 * 86_400;
 /// `GET /stats`
 pub const GET: Endpoint<StatsQuery, NoBody, Stats> =
     Endpoint::new("get", "/stats", TAG, "get_stats", "Get request, latency and spend statistics")
+        .access(Access::AdminLeadOrFinance)
         .description("The default time range is the last hour. Team leads see only their own team's requests.");
 
 /// `GET /api/v1/me/stats`
 pub const GET_OWN: Endpoint<StatsOptions, NoBody, Stats> =
     Endpoint::new("get", "/api/v1/me/stats", TAG, "get_own_stats", "Get statistics for the caller's requests")
+        .access(Access::AnyKey)
         .description(
             "The statistics cover the calling API key. If the key can manage its user's keys, they cover all of the \
              user's requests.",
-        )
-        .absolute();
+        );
 
 /// `GET /stats/limits`
 pub const GET_LIMITS: Endpoint<LimitStatsQuery, NoBody, LimitStats> =
     Endpoint::new("get", "/stats/limits", TAG, "get_limit_stats", "Get usage against each limit over time")
+        .access(Access::AdminOrLead)
         .description("The default time range is the last hour. Team leads can query only their own team's limits.");
 
 /// A label by which statistics are grouped.

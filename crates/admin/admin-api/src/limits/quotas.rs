@@ -1,6 +1,6 @@
 //! The endpoints for the quotas and budgets of keys, users and teams, and for temporary increases.
 
-use crate::{Endpoint, LimitsUpdate, NoBody, NoQuery, Page, Tag, is_false};
+use crate::{Access, Endpoint, LimitsUpdate, NoBody, NoQuery, Page, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,11 +12,13 @@ const TAG: Tag = Tag {
 
 /// `GET /quotas`
 pub const LIST: Endpoint<ListQuotasQuery, NoBody, QuotaList> =
-    Endpoint::new("get", "/quotas", TAG, "list_quotas", "List the keys, users and teams that have quota usage");
+    Endpoint::new("get", "/quotas", TAG, "list_quotas", "List the keys, users and teams that have quota usage")
+        .access(Access::AdminOrFinance);
 
 /// `GET /quotas/{scope}`
 pub const GET: Endpoint<NoQuery, NoBody, ScopeQuotas> =
-    Endpoint::new("get", "/quotas/{scope}", TAG, "get_quotas", "Get the quotas and budgets of a key, user or team");
+    Endpoint::new("get", "/quotas/{scope}", TAG, "get_quotas", "Get the quotas and budgets of a key, user or team")
+        .access(Access::AdminLeadOrFinance);
 
 /// `PUT /quotas/{scope}`
 pub const SET: Endpoint<NoQuery, SetQuotasRequest, ScopeQuotas> = Endpoint::new(
@@ -26,6 +28,7 @@ pub const SET: Endpoint<NoQuery, SetQuotasRequest, ScopeQuotas> = Endpoint::new(
     "set_quotas",
     "Set quotas and budgets (omitted fields stay unchanged)",
 )
+.access(Access::AdminOrLead)
 .description(
     "This endpoint rejects rate, concurrency and session limits. To change those limits, update the key, user \
              or team.",
@@ -38,11 +41,13 @@ pub const ADJUST: Endpoint<NoQuery, AdjustQuotaRequest, ScopeQuotas> =
 
 /// `GET /extras` lists the temporary quota increases.
 pub const LIST_INCREASES: Endpoint<NoQuery, NoBody, QuotaIncreaseList> =
-    Endpoint::new("get", "/extras", TAG, "list_quota_increases", "List temporary quota increases");
+    Endpoint::new("get", "/extras", TAG, "list_quota_increases", "List temporary quota increases")
+        .access(Access::AdminOrFinance);
 
 /// `PUT /quotas/{scope}/extra` increases a quota temporarily.
 pub const INCREASE: Endpoint<NoQuery, IncreaseQuotaRequest, ScopeQuotas> =
     Endpoint::new("put", "/quotas/{scope}/extra", TAG, "increase_quota", "Increase a quota temporarily")
+        .access(Access::AdminOrLead)
         .description("The increase replaces an existing increase of the same quota, unless you set `on_top`.");
 
 /// The filters for the list of quotas.

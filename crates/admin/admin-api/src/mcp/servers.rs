@@ -2,7 +2,7 @@
 
 use super::TAG;
 use super::settings::McpServerSettings;
-use crate::{Endpoint, NoBody, NoQuery, is_false};
+use crate::{Access, Endpoint, NoBody, NoQuery, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,11 +14,18 @@ pub const LIST: Endpoint<NoQuery, NoBody, McpServerList> =
     Endpoint::new("get", "/mcp-servers", TAG, "list_mcp_servers", "List MCP servers and their status");
 
 /// `POST /mcp-servers`
-pub const CREATE: Endpoint<NoQuery, CreateMcpServerRequest, McpServerDetails> =
-    Endpoint::new("post", "/mcp-servers", TAG, "create_mcp_server", "Test and add an MCP server").description(
-        "The first tool list that the server returns is accepted automatically. No caller has access until you grant \
+pub const CREATE: Endpoint<NoQuery, CreateMcpServerRequest, McpServerDetails> = Endpoint::new(
+    "post",
+    "/mcp-servers",
+    TAG,
+    "create_mcp_server",
+    "Test and add an MCP server",
+)
+.access(Access::RootAdmin)
+.description(
+    "The first tool list that the server returns is accepted automatically. No caller has access until you grant \
          it. Secrets are stored encrypted, and no endpoint returns them.",
-    );
+);
 
 /// `GET /mcp-servers/{server}`
 pub const GET: Endpoint<NoQuery, NoBody, McpServerDetails> =
@@ -37,7 +44,8 @@ pub const DELETE: Endpoint<NoQuery, NoBody, McpServerDeletion> = Endpoint::new(
     TAG,
     "delete_mcp_server",
     "Delete an MCP server with its grants and personal tokens",
-);
+)
+.access(Access::RootAdmin);
 
 /// `POST /mcp-servers/{server}/test`
 pub const TEST: Endpoint<NoQuery, NoBody, McpServerDetails> = Endpoint::new(

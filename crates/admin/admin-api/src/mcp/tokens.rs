@@ -1,7 +1,7 @@
 //! The endpoints with which users list their MCP servers and store personal tokens.
 
 use super::TAG;
-use crate::{Endpoint, NoBody, NoQuery};
+use crate::{Access, Endpoint, NoBody, NoQuery};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -9,7 +9,7 @@ use std::fmt;
 /// `GET /api/v1/me/mcp-servers`
 pub const LIST: Endpoint<NoQuery, NoBody, OwnMcpServerList> =
     Endpoint::new("get", "/api/v1/me/mcp-servers", TAG, "list_own_mcp_servers", "List the caller's MCP servers")
-        .absolute()
+        .access(Access::AnyKey)
         .description("The list contains the servers that the caller can use or has stored a personal token for.");
 
 /// `PUT /api/v1/me/mcp-servers/{server}/token`
@@ -20,7 +20,7 @@ pub const SET: Endpoint<NoQuery, SetMcpTokenRequest, OwnMcpServer> = Endpoint::n
     "set_mcp_token",
     "Store the user's personal token for an MCP server",
 )
-.absolute()
+.access(Access::AnyKey)
 .description("The token is stored encrypted, and no endpoint returns it.");
 
 /// `DELETE /api/v1/me/mcp-servers/{server}/token`
@@ -31,7 +31,7 @@ pub const DELETE: Endpoint<NoQuery, NoBody, OwnMcpServer> = Endpoint::new(
     "delete_mcp_token",
     "Delete the user's personal token for an MCP server",
 )
-.absolute();
+.access(Access::AnyKey);
 
 /// A personal token.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,6 +1,6 @@
 //! The endpoints that export, replace and roll back all models and aliases as one document.
 
-use crate::{Endpoint, JsonObject, NoBody, NoQuery, Tag, is_false};
+use crate::{Access, Endpoint, JsonObject, NoBody, NoQuery, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -39,6 +39,7 @@ pub const APPLY: Endpoint<NoQuery, ApplyConfigRequest, ConfigOutcome> = Endpoint
     "apply_config",
     "Replace all models and aliases that were created through the admin API in one transaction",
 )
+.access(Access::RootAdmin)
 .description(
     "Models and aliases that the request omits are deleted. An omitted provider API key keeps its value if the \
      `base_url` is unchanged.",
@@ -52,6 +53,7 @@ pub const ROLL_BACK: Endpoint<NoQuery, RollBackConfigRequest, ConfigOutcome> = E
     "roll_back_config",
     "Roll back models and aliases to an earlier version",
 )
+.access(Access::RootAdmin)
 .description("The rollback creates a new version with the contents of the earlier version.");
 
 /// The options for an export.

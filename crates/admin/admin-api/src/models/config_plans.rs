@@ -2,7 +2,7 @@
 
 use super::config::ConfigOutcome;
 use super::settings_document::SettingsDocument;
-use crate::{Endpoint, JsonObject, NoBody, NoQuery, Tag, is_false};
+use crate::{Access, Endpoint, JsonObject, NoBody, NoQuery, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -17,11 +17,18 @@ pub const EXPORT: Endpoint<NoQuery, NoBody, SettingsExport> =
     Endpoint::new("get", "/config/settings", TAG, "export_settings", "Export all settings, without secrets");
 
 /// `PUT /config/settings`
-pub const APPLY: Endpoint<NoQuery, ApplySettingsRequest, PlanOutcome> =
-    Endpoint::new("put", "/config/settings", TAG, "apply_settings", "Apply a settings document").description(
-        "The gateway stores the planned changes, and then either completes or undoes all of them, even if the client \
+pub const APPLY: Endpoint<NoQuery, ApplySettingsRequest, PlanOutcome> = Endpoint::new(
+    "put",
+    "/config/settings",
+    TAG,
+    "apply_settings",
+    "Apply a settings document",
+)
+.access(Access::RootAdmin)
+.description(
+    "The gateway stores the planned changes, and then either completes or undoes all of them, even if the client \
          disconnects or the node fails. Only one plan can run at a time.",
-    );
+);
 
 /// `POST /config/settings/rollback`
 pub const ROLL_BACK: Endpoint<NoQuery, RollBackSettingsRequest, PlanOutcome> = Endpoint::new(
@@ -31,6 +38,7 @@ pub const ROLL_BACK: Endpoint<NoQuery, RollBackSettingsRequest, PlanOutcome> = E
     "roll_back_settings",
     "Undo the applies and model changes since a version",
 )
+.access(Access::RootAdmin)
 .description("A rollback never restores a revoked API key or a forgotten user.");
 
 /// `GET /config/plans`

@@ -2,7 +2,7 @@
 
 use super::aliases::ModelAlias;
 use crate::limits::pools::ModelLimitValues;
-use crate::{Endpoint, JsonObject, NoBody, NoQuery, Patch, Tag, is_false};
+use crate::{Access, Endpoint, JsonObject, NoBody, NoQuery, Patch, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -21,11 +21,18 @@ pub const GET: Endpoint<NoQuery, NoBody, ModelDetails> =
     Endpoint::new("get", "/models/{*model}", TAG, "get_model", "Get a model, without its provider API keys");
 
 /// `PUT /models/{model}`
-pub const SET: Endpoint<NoQuery, SetModelRequest, ModelDetails> =
-    Endpoint::new("put", "/models/{*model}", TAG, "set_model", "Create or update a model").description(
-        "Omitted settings stay unchanged. If the connection settings change, the gateway first sends test requests to \
+pub const SET: Endpoint<NoQuery, SetModelRequest, ModelDetails> = Endpoint::new(
+    "put",
+    "/models/{*model}",
+    TAG,
+    "set_model",
+    "Create or update a model",
+)
+.access(Access::RootAdmin)
+.description(
+    "Omitted settings stay unchanged. If the connection settings change, the gateway first sends test requests to \
          each target, and rejects the change if a target fails all of them.",
-    );
+);
 
 /// `POST /models/{model}`
 pub const TEST: Endpoint<NoQuery, NoBody, ModelTest> =
@@ -40,6 +47,7 @@ pub const DELETE: Endpoint<NoQuery, NoBody, ModelDeletion> = Endpoint::new(
     "delete_model",
     "Delete a model that was created through the admin API",
 )
+.access(Access::RootAdmin)
 .description("If the configuration file defines a model of the same name, that definition applies again.");
 
 /// A change to a model or to one of its targets.

@@ -1,6 +1,6 @@
 //! The endpoints that list provider presets, list a provider's models, and add several of them.
 
-use crate::{Endpoint, NoBody, NoQuery, Tag, is_false};
+use crate::{Access, Endpoint, NoBody, NoQuery, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,11 +16,13 @@ pub const LIST: Endpoint<NoQuery, NoBody, ProviderList> =
 /// `POST /providers/discover`
 pub const DISCOVER: Endpoint<NoQuery, DiscoverModelsRequest, DiscoveredModelList> =
     Endpoint::new("post", "/providers/discover", TAG, "discover_models", "List the models that a provider offers")
+        .access(Access::RootAdmin)
         .description("The responding node requests the list from the provider. Nothing is saved.");
 
 /// `POST /providers/models`
 pub const ADD_MODELS: Endpoint<NoQuery, AddModelsRequest, AddModelsResult> =
     Endpoint::new("post", "/providers/models", TAG, "add_provider_models", "Create several models of one provider")
+        .access(Access::RootAdmin)
         .description("All models are created in one change. Models that already exist stay unchanged.");
 
 /// All provider presets.

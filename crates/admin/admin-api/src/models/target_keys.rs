@@ -1,6 +1,6 @@
 //! The endpoints that rotate provider API keys.
 
-use crate::{Endpoint, NoBody, NoQuery, Tag, is_false};
+use crate::{Access, Endpoint, NoBody, NoQuery, Tag, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -27,6 +27,7 @@ pub const SET: Endpoint<NoQuery, SetTargetKeyRequest, TargetKeyOutcome> = Endpoi
     "set_target_key",
     "Replace a target's provider API key on all nodes",
 )
+.access(Access::RootAdmin)
 .description(
     "Use `MODEL@TARGET` if several targets have the same name. The gateway first tests the new key. For one hour, it \
      uses the previous key if the provider rejects the new key.",
@@ -39,7 +40,8 @@ pub const UNSET: Endpoint<TargetKeyOptions, NoBody, TargetKeyOutcome> = Endpoint
     TAG,
     "unset_target_key",
     "Revert to the provider API key in the configuration file",
-);
+)
+.access(Access::RootAdmin);
 
 /// The options for changing a provider API key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -2,7 +2,7 @@
 
 use super::PRICES_TAG;
 use super::prices::{BuiltinPriceSetting, ModelPrice};
-use crate::{Endpoint, NoBody, NoQuery};
+use crate::{Access, Endpoint, NoBody, NoQuery};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,8 @@ pub const GET: Endpoint<NoQuery, NoBody, BuiltinPrices> = Endpoint::new(
     PRICES_TAG,
     "get_builtin_prices",
     "Show whether built-in list prices are enabled",
-);
+)
+.access(Access::AdminOrFinance);
 
 /// `PUT /builtin-prices`
 pub const SET: Endpoint<NoQuery, SetBuiltinPricesRequest, BuiltinPrices> =

@@ -1,7 +1,7 @@
 //! The endpoints for corrections of past costs, and for closed months, whose costs can no longer change.
 
 use super::USAGE_TAG;
-use crate::{Endpoint, NoBody, NoQuery};
+use crate::{Access, Endpoint, NoBody, NoQuery};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,11 +12,13 @@ pub const LIST: Endpoint<NoQuery, NoBody, PriceCorrectionList> = Endpoint::new(
     USAGE_TAG,
     "list_price_corrections",
     "List price corrections and closed months",
-);
+)
+.access(Access::AdminOrFinance);
 
 /// `PUT /usage/closed`
 pub const CLOSE_MONTH: Endpoint<NoQuery, CloseMonthRequest, ClosedMonths> =
     Endpoint::new("put", "/usage/closed", USAGE_TAG, "close_month", "Permanently close a month and all earlier months")
+        .access(Access::AdminOrFinance)
         .description(
             "You can close a month one hour after it ends. Later corrections of its costs are recorded in the earliest \
          open month.",

@@ -1,7 +1,7 @@
 //! The endpoints that support a migration from another gateway: its spend, its usage history and the import baseline.
 
 use super::USAGE_TAG;
-use crate::{Endpoint, JsonObject, NoBody, NoQuery, Row};
+use crate::{Access, Endpoint, JsonObject, NoBody, NoQuery, Row};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,7 @@ pub const RECORD_SPEND: Endpoint<NoQuery, RecordExternalSpendRequest, ExternalSp
     "record_external_spend",
     "Count spend from another gateway toward budgets",
 )
+.access(Access::RootAdmin)
 .description(
     "Each amount is a running total, so repeating a request does not count it twice. Rows are applied in order, \
          up to the first invalid row.",
@@ -26,6 +27,7 @@ pub const IMPORT_USAGE: Endpoint<NoQuery, ImportUsageRequest, UsageImport> = End
     "import_usage",
     "Import usage history from another gateway into reports",
 )
+.access(Access::RootAdmin)
 .description("The rows replace all usage that was previously imported from the same gateway.");
 
 /// `GET /import-baselines/{source}`
@@ -36,6 +38,7 @@ pub const GET_BASELINE: Endpoint<NoQuery, NoBody, ImportBaseline> = Endpoint::ne
     "get_import_baseline",
     "Get the settings that were last imported from another gateway",
 )
+.access(Access::RootAdmin)
 .description(
     "`gateway import` compares the baseline with both gateways, so that it keeps the changes made in this one.",
 );
@@ -47,7 +50,8 @@ pub const SET_BASELINE: Endpoint<NoQuery, SetImportBaselineRequest, ImportBaseli
     USAGE_TAG,
     "set_import_baseline",
     "Store the settings that were imported from another gateway",
-);
+)
+.access(Access::RootAdmin);
 
 /// The new baseline of an import.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -1,7 +1,7 @@
 //! The endpoint that compares a provider's invoice with recorded usage.
 
 use super::USAGE_TAG;
-use crate::{Endpoint, NoQuery};
+use crate::{Access, Endpoint, NoQuery};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,7 @@ pub const RECONCILE: Endpoint<NoQuery, ReconcileInvoiceRequest, InvoiceReconcili
     "reconcile_invoice",
     "Compare a provider's invoice with recorded usage",
 )
+.access(Access::AdminOrFinance)
 .description("The comparison is by day and model, and does not change any data.");
 
 /// A provider's invoice.

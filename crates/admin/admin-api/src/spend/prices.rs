@@ -3,16 +3,18 @@
 use super::PRICES_TAG;
 use super::corrections::PriceCorrectionPreview;
 use super::price_parts::{OptionalPrices, PriceRate};
-use crate::{Endpoint, NoBody, NoQuery};
+use crate::{Access, Endpoint, NoBody, NoQuery};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// `GET /prices`
 pub const LIST: Endpoint<NoQuery, NoBody, PriceList> =
-    Endpoint::new("get", "/prices", PRICES_TAG, "list_prices", "List model prices").description(
-        "The list includes past and future prices. For each model, the newest stored price that has taken effect \
+    Endpoint::new("get", "/prices", PRICES_TAG, "list_prices", "List model prices")
+        .access(Access::AdminOrFinance)
+        .description(
+            "The list includes past and future prices. For each model, the newest stored price that has taken effect \
          applies, then the configured price, then the built-in price.",
-    );
+        );
 
 /// `PUT /prices/{model}`
 pub const SET: Endpoint<NoQuery, SetPriceRequest, SetPriceResult> =

@@ -1,7 +1,7 @@
 //! The endpoints that list and export usage records.
 
 use super::USAGE_TAG;
-use crate::{Endpoint, NoBody, NoQuery, Page, Patch, Period};
+use crate::{Access, Endpoint, NoBody, NoQuery, Page, Patch, Period};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,7 @@ pub const LIST: Endpoint<ListUsageQuery, NoBody, UsageRecordList> = Endpoint::ne
     "list_usage",
     "List or export usage records",
 )
+.access(Access::AdminOrFinance)
 .description(
     "There is one record for each attempt to send a request to a provider. With `format`, the response contains \
          all records of the period, as CSV or as a plain JSON array.",

@@ -1,7 +1,7 @@
 //! The endpoint that reports usage totals.
 
 use super::USAGE_TAG;
-use crate::{Endpoint, NoBody, Patch, Period};
+use crate::{Access, Endpoint, NoBody, Patch, Period};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,7 @@ pub const GET: Endpoint<UsageSummaryQuery, NoBody, UsageSummary> = Endpoint::new
     "summarize_usage",
     "Summarize usage by key, user, team, model, provider, tag, session, day or month",
 )
+.access(Access::AdminLeadOrFinance)
 .description("A team lead gets only the usage of their own team.")
 .media_types(&["application/json", "text/csv", "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"]);
 

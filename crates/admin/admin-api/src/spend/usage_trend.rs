@@ -2,7 +2,7 @@
 
 use super::USAGE_TAG;
 use super::usage_summary::UsageFilter;
-use crate::{Endpoint, NoBody, Period};
+use crate::{Access, Endpoint, NoBody, Period};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -20,6 +20,7 @@ pub const GET: Endpoint<UsageTrendQuery, NoBody, UsageTrend> = Endpoint::new(
     "get_usage_trend",
     "Get the daily or monthly usage of the largest keys, users, teams, models, providers or tags",
 )
+.access(Access::AdminLeadOrFinance)
 .description(
     "Use this endpoint for charts. It returns one figure of `GET /usage/summary`, and is several times faster than a \
      summary by day and group. `top` sets the number of series: 7 by default, and at most 20. The period must start \

@@ -1,7 +1,7 @@
 //! The endpoint that checks usage records against quota counters.
 
 use super::USAGE_TAG;
-use crate::{Endpoint, NoBody, NoQuery};
+use crate::{Access, Endpoint, NoBody, NoQuery};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,7 @@ pub const VERIFY: Endpoint<NoQuery, NoBody, UsageVerification> = Endpoint::new(
     "verify_usage",
     "Check usage records against the cluster's quota counters",
 )
+.access(Access::AdminOrFinance)
 .description("Temporary differences are normal while requests are running or their records are being stored.");
 
 /// The result of checking the stored usage records against the cluster's budget and quota counters.

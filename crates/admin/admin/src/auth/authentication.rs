@@ -1,6 +1,6 @@
 //! Identifies the caller of an operator route, and applies the route's access rule before the handler runs.
 
-use super::access_rule::Access;
+use super::access_rule::AccessRule;
 use super::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
@@ -19,8 +19,12 @@ use store::identity::{ConsoleSession, KeyRef, LedgerView, LookupError, RouteGrou
 use store::role::Role;
 
 /// Middleware that authenticates the caller and runs the handler only if the route's access rule allows that caller.
-pub(crate) async fn guard(State((admin, access)): State<(Admin, Access)>, request: Request, next: Next) -> Response {
-    if access == Access::Public {
+pub(crate) async fn guard(
+    State((admin, access)): State<(Admin, AccessRule)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if access == AccessRule::Public {
         return next.run(request).await;
     }
     let (mut head, body) = request.into_parts();
@@ -67,7 +71,7 @@ fn is_signed_out(admin: &Admin, extensions: &http::Extensions) -> bool {
 
 async fn authenticate(
     admin: &Admin,
-    access: &Access,
+    access: &AccessRule,
     head: &Parts,
     client: Option<IpAddr>,
 ) -> Result<AdminPrincipal, AdminError> {
@@ -76,11 +80,11 @@ async fn authenticate(
     }
     // LiteLLM's scripts also send the key without a scheme.
     let bare =
-        || head.headers.get(AUTHORIZATION)?.to_str().ok()?.rsplit(' ').next().filter(|_| *access == Access::AnyKey);
+        || head.headers.get(AUTHORIZATION)?.to_str().ok()?.rsplit(' ').next().filter(|_| *access == AccessRule::AnyKey);
     let secret = bearer(&head.headers).or_else(bare).ok_or(AdminError::Unauthorized)?;
     let is_admin_network = admin.allowed_ips.allows(client);
     let is_admin_key = admin.key.matches(secret);
-    if !is_admin_network && matches!(access, Access::Roles(_)) {
+    if !is_admin_network && matches!(access, AccessRule::Roles(_)) {
         // The response must not reveal whether the secret is valid.
         return Err(address_not_allowed("The admin API", client, "http.admin_allowed_ips"));
     }
@@ -96,7 +100,7 @@ async fn authenticate(
         return Err(address_not_allowed("This API key", client, "allowed_ips"));
     }
     // On routes for their own keys, admins and leads act as ordinary users.
-    let is_personal = matches!(access, Access::OwnScope | Access::SignIn);
+    let is_personal = matches!(access, AccessRule::OwnScope | AccessRule::SignIn);
     let has_role = !is_personal && is_admin_network && caller.scopes.allows(RouteGroup::Admin);
     let role = caller.role.filter(|_| has_role).unwrap_or(Role::GatewayUser);
     let key = match is_personal && caller.scopes.allows(RouteGroup::SelfService) {

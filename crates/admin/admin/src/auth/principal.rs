@@ -1,6 +1,6 @@
 //! Decides what the caller of an operator route can do. [`AdminPrincipal::authorize`] is the only function that grants an action.
 
-use super::access_rule::Access;
+use super::access_rule::AccessRule;
 use crate::error::AdminError;
 use engine::mcp::servers::CredentialError;
 use ledger::model::{Priority, ScopeKind};
@@ -37,7 +37,7 @@ pub(crate) struct AdminPrincipal {
 #[derive(Clone, Copy)]
 pub(crate) enum Action<'a> {
     /// Call a route that is protected by the given access rule.
-    Call(&'a Access),
+    Call(&'a AccessRule),
     /// Perform an action that only a `root_admin` may perform. The string is the error message that any other caller
     /// receives.
     RootOnly(&'a str),
@@ -187,20 +187,20 @@ impl AdminPrincipal {
         }
     }
 
-    fn check_route(&self, access: &Access) -> Result<(), AdminError> {
+    fn check_route(&self, access: &AccessRule) -> Result<(), AdminError> {
         let has_own_scope =
             || self.caller.as_ref().is_some_and(|key| key.user.is_some() && key.scopes.allows(RouteGroup::SelfService));
         match access {
-            Access::Public | Access::AnyKey => Ok(()),
-            Access::OwnScope => require(
+            AccessRule::Public | AccessRule::AnyKey => Ok(()),
+            AccessRule::OwnScope => require(
                 has_own_scope(),
                 "This API key cannot manage other keys. Sign in to the console or run `gateway login` first.",
             ),
-            Access::SignIn => require(
+            AccessRule::SignIn => require(
                 has_own_scope() && self.own_key()?.is_interactive_sign_in(),
                 "This action requires an SSO session instead of an API key. Sign in with your identity provider first.",
             ),
-            Access::Roles(roles) => {
+            AccessRule::Roles(roles) => {
                 require(
                     self.role != Role::GatewayUser,
                     "This API key does not have admin access. Use the admin key, or an API key that has the `admin` \

@@ -104,7 +104,9 @@ fn to_error(status: StatusCode, ErrorDetail { field, message, part, .. }: ErrorD
         StatusCode::SERVICE_UNAVAILABLE => {
             part.map_or(AdminError::Busy { problem: message, retry_after_s: 1 }, AdminError::Unavailable)
         }
-        StatusCode::GATEWAY_TIMEOUT => AdminError::Indeterminate("A change was not confirmed.".to_owned()),
+        StatusCode::GATEWAY_TIMEOUT => AdminError::Indeterminate(
+            "A change was not confirmed. Check the current state before you try again.".to_owned(),
+        ),
         _ if status.is_client_error() => AdminError::Invalid { field, problem: message },
         _ => AdminError::Internal,
     }

@@ -3,7 +3,7 @@
 use super::audit::audit_middleware;
 use super::route::{ADMIN_PREFIX, Route, serve, user_route};
 use super::{openapi, route_table};
-use crate::auth::access_rule::Access;
+use crate::auth::access_rule::AccessRule;
 use crate::auth::authentication::guard;
 use crate::error::AdminError;
 use crate::routes::access::{device_login, litellm, me, own_keys, sign_in};
@@ -23,33 +23,30 @@ use store::role::Role;
 /// Returns the routes that do not require an admin role: the self-service routes, such as `/me`, and the sign-in
 /// routes.
 fn user_routes() -> Vec<Route> {
-    use Access::{AnyKey, OwnScope, Public, SignIn};
+    use AccessRule::{AnyKey, Public};
     vec![
         user_route(AnyKey, "get", "/me", "Show the caller's limits, usage and models", get(me::me)),
-        serve(api::me::GET, me::me).for_users(AnyKey),
-        serve(admin_api::diagnostics::explanations::EXPLAIN_OWN, explain_request::explain_own).for_users(AnyKey),
-        serve(admin_api::diagnostics::stats::GET_OWN, crate::routes::diagnostics::stats::show_own).for_users(AnyKey),
-        serve(admin_api::diagnostics::request_logs::LIST_OWN, crate::routes::diagnostics::request_logs::list_own)
-            .for_users(AnyKey),
-        serve(admin_api::diagnostics::request_logs::TAIL_OWN, crate::routes::diagnostics::request_logs::tail_own)
-            .for_users(AnyKey),
-        serve(admin_api::diagnostics::request_logs::GET_OWN, crate::routes::diagnostics::request_logs::show_own)
-            .for_users(AnyKey),
+        serve(api::me::GET, me::me),
+        serve(admin_api::diagnostics::explanations::EXPLAIN_OWN, explain_request::explain_own),
+        serve(admin_api::diagnostics::stats::GET_OWN, crate::routes::diagnostics::stats::show_own),
+        serve(admin_api::diagnostics::request_logs::LIST_OWN, crate::routes::diagnostics::request_logs::list_own),
+        serve(admin_api::diagnostics::request_logs::TAIL_OWN, crate::routes::diagnostics::request_logs::tail_own),
+        serve(admin_api::diagnostics::request_logs::GET_OWN, crate::routes::diagnostics::request_logs::show_own),
         user_route(AnyKey, "get", "/key/info", "Show a key's budget in LiteLLM's format", get(litellm::key_info)),
         user_route(AnyKey, "get", "/spend/logs", "Show daily spend in LiteLLM's format", get(litellm::spend_logs)),
-        serve(api::me::LIST_KEYS, own_keys::list).for_users(OwnScope),
-        serve(api::me::CREATE_KEY, own_keys::create).for_users(OwnScope),
-        serve(api::me::ROTATE_KEY, own_keys::rotate).for_users(OwnScope),
-        serve(api::me::REVOKE_KEY, own_keys::revoke).for_users(OwnScope),
-        serve(api::me::CHOOSE_TEAM, own_keys::choose_team).for_users(OwnScope),
-        serve(admin_api::mcp::tokens::LIST, crate::routes::mcp::tokens::list).for_users(AnyKey),
-        serve(admin_api::mcp::tokens::SET, crate::routes::mcp::tokens::set).for_users(AnyKey),
-        serve(admin_api::mcp::tokens::DELETE, crate::routes::mcp::tokens::remove).for_users(AnyKey),
-        serve(api::sign_in::APPROVE_DEVICE, device_login::approve).for_users(SignIn),
-        serve(admin_api::cluster::instance::GET, crate::routes::cluster::instance::show).for_users(Public),
-        serve(api::sign_in::LIST_PROVIDERS, sign_in::list_providers).for_users(Public),
-        serve(api::sign_in::SIGN_IN, sign_in::complete_sign_in).for_users(Public),
-        serve(api::sign_in::SIGN_OUT, sign_in::sign_out).for_users(Public),
+        serve(api::me::LIST_KEYS, own_keys::list),
+        serve(api::me::CREATE_KEY, own_keys::create),
+        serve(api::me::ROTATE_KEY, own_keys::rotate),
+        serve(api::me::REVOKE_KEY, own_keys::revoke),
+        serve(api::me::CHOOSE_TEAM, own_keys::choose_team),
+        serve(admin_api::mcp::tokens::LIST, crate::routes::mcp::tokens::list),
+        serve(admin_api::mcp::tokens::SET, crate::routes::mcp::tokens::set),
+        serve(admin_api::mcp::tokens::DELETE, crate::routes::mcp::tokens::remove),
+        serve(api::sign_in::APPROVE_DEVICE, device_login::approve),
+        serve(admin_api::cluster::instance::GET, crate::routes::cluster::instance::show),
+        serve(api::sign_in::LIST_PROVIDERS, sign_in::list_providers),
+        serve(api::sign_in::SIGN_IN, sign_in::complete_sign_in),
+        serve(api::sign_in::SIGN_OUT, sign_in::sign_out),
         user_route(
             Public,
             "get",
@@ -66,7 +63,7 @@ fn user_routes() -> Vec<Route> {
             post(device_login::issue_token),
         ),
         user_route(
-            Access::Roles(admin_route_roles()),
+            AccessRule::Roles(admin_route_roles()),
             "get",
             "/api/v1/openapi.json",
             "Get the OpenAPI description of the admin API",
@@ -88,10 +85,10 @@ fn admin_route_roles() -> Vec<Role> {
 /// Builds the router for the admin API and the self-service and sign-in routes. Every handler is wrapped in middleware
 /// that enforces the route's access rule.
 pub fn router(admin: Admin) -> Router {
-    let rule = |access: Access| from_fn_with_state((admin.clone(), access), guard);
+    let rule = |access: AccessRule| from_fn_with_state((admin.clone(), access), guard);
     let add = |router: Router<Admin>, route: Route| {
         let path = route.full_path();
-        let access = route.access();
+        let access = route.access.clone();
         let handler = match route.audit_action(&admin) {
             Some(act) => route.handler.route_layer(from_fn_with_state(act, audit_middleware)),
             None => route.handler,
@@ -112,7 +109,7 @@ pub fn router(admin: Admin) -> Router {
         .route(&format!("{ADMIN_PREFIX}/{{*rest}}"), not_found())
         .method_not_allowed_fallback(async || AdminError::MethodNotAllowed)
         .layer(from_fn_with_state(admin.clone(), require_ledger))
-        .layer(rule(Access::Roles(admin_route_roles())));
+        .layer(rule(AccessRule::Roles(admin_route_roles())));
     user_routes().into_iter().fold(admin_api, add).with_state(admin.clone())
 }
 
@@ -204,12 +201,12 @@ const CONSOLE_ROUTES: [(&str, &str); 12] = [
 /// base paths, but are listed only once, under `/v1`.
 fn route_rules() -> Vec<RouteRule> {
     let operator = operator_routes().into_iter().map(|route| {
-        let requirement = match route.access() {
-            Access::Public => Requirement::None,
-            Access::AnyKey => Requirement::Credential("Any key or token"),
-            Access::OwnScope => Requirement::Credential("An SSO session, or a key with the scope `own`"),
-            Access::SignIn => Requirement::Credential("An SSO session"),
-            Access::Roles(roles) => Requirement::Roles(roles),
+        let requirement = match route.access.clone() {
+            AccessRule::Public => Requirement::None,
+            AccessRule::AnyKey => Requirement::Credential("Any key or token"),
+            AccessRule::OwnScope => Requirement::Credential("An SSO session, or a key with the scope `own`"),
+            AccessRule::SignIn => Requirement::Credential("An SSO session"),
+            AccessRule::Roles(roles) => Requirement::Roles(roles),
         };
         RouteRule { method: route.method, path: route.full_path(), requirement }
     });
@@ -270,14 +267,13 @@ mod tests {
 
     #[test]
     fn the_route_reference_matches_the_route_table() {
+        let mut text = "# Generated from the route table. Run `make docs-reference` to rewrite this file.\n".to_owned();
+        text.extend(route_rules().iter().map(|rule| format!("{rule}\n")));
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/it/route_rules.txt");
         if std::env::var_os("UPDATE_DOCS").is_some() {
-            let mut text =
-                "# Generated from the route table. Run `make docs-reference` to rewrite this file.\n".to_owned();
-            text.extend(route_rules().iter().map(|rule| format!("{rule}\n")));
-            let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../admin-shared/src/route_rules.txt");
             return std::fs::write(path, text).unwrap();
         }
-        let is_current = admin_shared::route_rules::route_rules() == route_rules();
+        let is_current = std::fs::read_to_string(path).unwrap() == text;
         assert!(is_current, "route_rules.txt is out of date: run `make docs-reference` twice");
     }
 

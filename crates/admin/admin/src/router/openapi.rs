@@ -4,7 +4,7 @@
 mod tests;
 
 use super::route::{EndpointSchemas, Route};
-use crate::auth::access_rule::Access;
+use crate::auth::access_rule::AccessRule;
 use crate::error::json;
 use admin_api::access::{keys, me, teams, users};
 use admin_api::limits::quotas;
@@ -97,20 +97,21 @@ fn operation(
         "operationId": contract.operation.id,
         "tags": [contract.operation.tag.name],
         "summary": route.summary,
-        "description": format!("{} {}", contract.operation.description, describe_access(&route.access())).trim(),
+        "description": format!("{} {}", contract.operation.description, describe_access(&route.access)).trim(),
         "parameters": parameters(route, contract),
         "responses": {
             "2XX": { "description": "The request succeeded.", "content": content },
             "default": { "description": "The request failed.", "content": error },
         },
     });
-    match route.access() {
-        Access::Public => operation["security"] = json!([]),
-        Access::Roles(roles) => {
-            operation["x-role"] = route.role.as_str().into();
+    match route.access.clone() {
+        AccessRule::Public => operation["security"] = json!([]),
+        AccessRule::Roles(roles) => {
+            let least_admin = if roles.contains(&Role::GatewayAdmin) { Role::GatewayAdmin } else { Role::RootAdmin };
+            operation["x-role"] = least_admin.as_str().into();
             operation["x-roles"] = roles.into_iter().map(Role::as_str).collect();
         }
-        Access::AnyKey | Access::OwnScope | Access::SignIn => {}
+        AccessRule::AnyKey | AccessRule::OwnScope | AccessRule::SignIn => {}
     }
     if !route.body_fields().is_empty() {
         let name = (contract.body_name)();
@@ -125,13 +126,13 @@ fn operation(
     operation
 }
 
-fn describe_access(access: &Access) -> String {
+fn describe_access(access: &AccessRule) -> String {
     match access {
-        Access::Public => "No credential is required.".to_owned(),
-        Access::AnyKey => "Any API key or SSO token can call this endpoint.".to_owned(),
-        Access::OwnScope => "This endpoint requires an SSO session, or an API key with the `own` scope.".to_owned(),
-        Access::SignIn => "This endpoint requires an SSO session.".to_owned(),
-        Access::Roles(roles) => {
+        AccessRule::Public => "No credential is required.".to_owned(),
+        AccessRule::AnyKey => "Any API key or SSO token can call this endpoint.".to_owned(),
+        AccessRule::OwnScope => "This endpoint requires an SSO session, or an API key with the `own` scope.".to_owned(),
+        AccessRule::SignIn => "This endpoint requires an SSO session.".to_owned(),
+        AccessRule::Roles(roles) => {
             let names: Vec<_> = roles.iter().map(|role| format!("`{}`", role.as_str())).collect();
             format!("Allowed roles: {}.", names.join(", "))
         }

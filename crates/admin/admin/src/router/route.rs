@@ -1,7 +1,7 @@
 //! One row of the route table: the route's inputs, its access rule, and how its changes are audited.
 
 use super::audit::AuditAction;
-use crate::auth::access_rule::Access;
+use crate::auth::access_rule::AccessRule;
 use crate::input::handler::{BoxedHandler, Signature, boxed};
 use crate::input::validation::{RequestType, request_schema};
 use crate::state::Admin;
@@ -14,7 +14,6 @@ use serde_json::Value;
 use std::any::TypeId;
 use std::borrow::Cow;
 use std::sync::Arc;
-use store::role::Role;
 
 /// The documentation of an admin endpoint, with functions that generate the JSON schemas of its query, request body and
 /// response.
@@ -33,14 +32,11 @@ pub(crate) struct EndpointSchemas {
 /// A route with its inputs, access rule, audit rule and handler.
 pub(crate) struct Route {
     pub(crate) method: &'static str,
+    /// The path, which is relative to the admin prefix if the route has `is_admin`.
     pub(crate) path: &'static str,
+    is_admin: bool,
     pub(crate) summary: &'static str,
-    pub(crate) role: Role,
-    /// The access rule of a self-service or sign-in route, or `None` for an admin route, which is protected by roles.
-    /// If it is set, `path` is absolute instead of relative to the admin prefix.
-    user_access: Option<Access>,
-    /// The non-admin roles, such as team lead or finance, that can also use the route.
-    extra_roles: &'static [Role],
+    pub(crate) access: AccessRule,
     /// The endpoint's description and its request and response schemas. `None` for routes that implement an external
     /// protocol, such as OAuth.
     pub(crate) contract: Option<EndpointSchemas>,
@@ -62,23 +58,8 @@ pub(crate) enum AuditRule {
     AfterChange(Option<&'static str>),
 }
 
-fn route(method: &'static str, path: &'static str, summary: &'static str, handler: MethodRouter<Admin>) -> Route {
-    let role = Role::GatewayAdmin;
-    Route {
-        method,
-        path,
-        summary,
-        role,
-        user_access: None,
-        extra_roles: &[],
-        contract: None,
-        audit: AuditRule::AfterChange(None),
-        is_secret: false,
-        handler,
-    }
-}
-
-/// Returns the route that serves `endpoint` with `handler`. By default, it requires the role `gateway_admin`.
+/// Returns the route that serves `endpoint` with `handler`. The handler of a route outside the admin API must write its
+/// own audit entries.
 pub(crate) fn serve<Q, B, R, H, Extractors>(endpoint: Endpoint<Q, B, R>, handler: H) -> Route
 where
     Q: RequestType,
@@ -97,7 +78,13 @@ where
         response: SchemaGenerator::subschema_for::<R>,
     };
     let handler = method_router(operation.method, boxed(handler));
-    Route { contract: Some(contract), ..route(operation.method, operation.path, operation.summary, handler) }
+    let is_admin = operation.is_admin();
+    Route {
+        is_admin,
+        contract: Some(contract),
+        audit: if is_admin { AuditRule::AfterChange(None) } else { AuditRule::InHandler },
+        ..user_route(AccessRule::from(&operation), operation.method, operation.path, operation.summary, handler)
+    }
 }
 
 fn method_router<Extractors>(method: &str, handler: BoxedHandler<Extractors>) -> MethodRouter<Admin>
@@ -121,68 +108,26 @@ fn method_filter(method: &str) -> MethodFilter {
 /// Creates a route outside the admin API, such as a sign-in or self-service route, with the access rule `access`. The
 /// handler must write its own audit entries.
 pub(crate) fn user_route(
-    access: Access,
+    access: AccessRule,
     method: &'static str,
     path: &'static str,
     summary: &'static str,
     handler: MethodRouter<Admin>,
 ) -> Route {
-    Route { user_access: Some(access), ..route(method, path, summary, handler).self_audited() }
+    let audit = AuditRule::InHandler;
+    Route { method, path, is_admin: false, summary, access, contract: None, audit, is_secret: false, handler }
 }
 
 impl Route {
-    /// Returns the route's access rule.
-    pub(crate) fn access(&self) -> Access {
-        self.user_access.clone().unwrap_or_else(|| Access::Roles(self.allowed_roles()))
-    }
-
     /// Returns the route's absolute path.
     pub(crate) fn full_path(&self) -> String {
-        if self.user_access.is_some() { self.path.to_owned() } else { format!("{ADMIN_PREFIX}{}", self.path) }
-    }
-
-    /// Turns this route into a self-service route for ordinary users. Its path is then outside the admin prefix, and it
-    /// is protected by `access` instead of a role check. The handler must write its own audit entries.
-    pub(crate) fn for_users(self, access: Access) -> Self {
-        Self { user_access: Some(access), ..self.self_audited() }
+        format!("{}{}", if self.is_admin { ADMIN_PREFIX } else { "" }, self.path)
     }
 
     /// Returns the names and schemas of the body's fields.
     pub(crate) fn body_fields(&self) -> admin_api::JsonObject {
         let schema = self.contract.map(|contract| (contract.body)());
         schema.and_then(|schema| schema["properties"].as_object().cloned()).unwrap_or_default()
-    }
-
-    pub(crate) fn root_only(self) -> Self {
-        Self { role: Role::RootAdmin, ..self }
-    }
-
-    /// Allows team leads to use the route within their own team.
-    pub(crate) fn for_lead(self) -> Self {
-        Self { extra_roles: &[Role::TeamLead], ..self }
-    }
-
-    /// Allows the finance role to use the route. Intended for routes about spend, not for routes that manage users or
-    /// keys.
-    pub(crate) fn for_finance(self) -> Self {
-        Self { extra_roles: &[Role::Finance], ..self }
-    }
-
-    /// Allows both the finance role and, within their own team, team leads to use the route.
-    pub(crate) fn for_lead_and_finance(self) -> Self {
-        Self { extra_roles: &[Role::TeamLead, Role::Finance], ..self }
-    }
-
-    /// Returns all roles that can use the route.
-    pub(crate) fn allowed_roles(&self) -> Vec<Role> {
-        let is_readable = self.method == "get" && self.role == Role::GatewayAdmin;
-        let is_allowed = |role: &Role| match role {
-            Role::RootAdmin => true,
-            Role::GatewayAdmin => self.role == Role::GatewayAdmin,
-            Role::Auditor => is_readable,
-            other => self.extra_roles.contains(other),
-        };
-        Role::ALL.into_iter().filter(is_allowed).collect()
     }
 
     /// Marks the route as writing its own audit entry.

@@ -1,4 +1,4 @@
-//! The admin API's part of the route table, which gives each endpoint its handler, roles and audit rule.
+//! The admin API's part of the route table, which gives each endpoint its handler and audit rule.
 //! [`super::all_routes`] adds the other routes.
 
 mod access;

@@ -196,7 +196,7 @@ impl RunArgs {
         let batch = batch?;
         display::status_reason(&batch)
             .filter(|_| display::has_ended(&batch))
-            .map_or(Ok(batch), |reason| Err(Failure::Rejected(reason)))
+            .map_or(Ok(batch), |reason| Err(Failure::rejected(reason)))
     }
 
     fn write_results(
@@ -207,7 +207,7 @@ impl RunArgs {
         batches: &[Value],
     ) -> Result<(), Failure> {
         let unwritten = |error: &dyn std::fmt::Display| {
-            Failure::Rejected(format!(
+            Failure::rejected(format!(
                 "Cannot write the results to {}: {error}. Run the command again with a different `--out` path; you \
                  will not be charged again.",
                 self.out.display()
@@ -231,14 +231,14 @@ impl RunArgs {
         let reason = match last["status"].as_str() {
             _ if completed == prompts => return Ok(()),
             Some("completed") => {
-                return Err(Failure::Rejected(
+                return Err(Failure::rejected(
                     "Some prompts failed. See the `error` column in the output file for details.".to_owned(),
                 ));
             }
             status => display::status_reason(last)
                 .unwrap_or_else(|| format!("The batch ended with status \"{}\"", sanitize(status.unwrap_or_default()))),
         };
-        Err(Failure::Rejected(format!(
+        Err(Failure::rejected(format!(
             "{}. Run the same command again to retry only the remaining prompts.",
             reason.trim_end_matches('.')
         )))

@@ -36,7 +36,7 @@ use std::time::Duration;
 pub(crate) async fn run(args: BenchArgs, endpoint: String, api_key: String, json: bool) -> Result<(), Failure> {
     let allows_failures = args.allow_failures;
     let summary = run_load_test(args, endpoint, api_key, json).await;
-    let Summary { requests, ok, .. } = summary.map_err(|error| Failure::Rejected(format!("{error:#}.")))?;
+    let Summary { requests, ok, .. } = summary.map_err(|error| Failure::rejected(format!("{error:#}.")))?;
     if ok == requests || allows_failures {
         return Ok(());
     }

@@ -90,7 +90,7 @@ pub(super) async fn recover(
 
 #[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
 fn to_failure(error: StartError) -> Failure {
-    Failure::Rejected(ensure_period(&format!("Could not recover the cluster: {error}")))
+    Failure::rejected(ensure_period(&format!("Could not recover the cluster: {error}")))
 }
 
 impl RecoveryPlan {

@@ -126,7 +126,7 @@ pub(super) async fn restore_node_data(
     allow_running_nodes: bool,
 ) -> Result<NewCluster, Failure> {
     let restore_failure =
-        |error: String| Failure::Rejected(ensure_period(&format!("Could not restore the backup: {error}")));
+        |error: String| Failure::rejected(ensure_period(&format!("Could not restore the backup: {error}")));
     let new_cluster = recovery::restore(location, backup, allow_running_nodes)
         .await
         .map_err(|error| restore_failure(error.to_string()))?;
@@ -164,7 +164,7 @@ pub(super) async fn restore_database(backup: &Backup, address: &str) -> Result<D
         }),
         Err(restore_error @ RestoreError::Database(_)) => Err(unhealthy(&restore_error)),
         Err(restore_error) => {
-            Err(Failure::Rejected(ensure_period(&format!("Could not restore to the database: {restore_error}"))))
+            Err(Failure::rejected(ensure_period(&format!("Could not restore to the database: {restore_error}"))))
         }
     }
 }

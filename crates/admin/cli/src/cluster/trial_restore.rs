@@ -71,7 +71,7 @@ pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failur
     let new_cluster = restore_node_data(&location, backup, true).await?;
     let database =
         restore_database(backup, &format!("sqlite:{}", location.data_dir.join("identity.db").display())).await?;
-    let key = store::identity::Secret::generate().map_err(|error| Failure::Rejected(error.to_string()))?;
+    let key = store::identity::Secret::generate().map_err(|error| Failure::rejected(error.to_string()))?;
     let mut process = spawn_node(dir.path(), &location, key.expose()).map_err(Failure::io)?;
     let client = wait_until_leader(dir.path(), &location, key.expose(), context.client.timeout(), &mut process).await?;
     let models = client.call(pools::LIST.request()).await?.pools.len();

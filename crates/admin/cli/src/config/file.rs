@@ -9,7 +9,7 @@ use std::path::Path;
 
 /// Reads the text of a settings file, or of standard input if `path` is `-`.
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    let unreadable = |cause: String| Failure::Rejected(format!("Cannot read {}: {cause}.", path.display()));
+    let unreadable = |cause: String| Failure::rejected(format!("Cannot read {}: {cause}.", path.display()));
     let bytes = if path.as_os_str() == "-" {
         let mut bytes = Vec::new();
         std::io::stdin().read_to_end(&mut bytes).map_err(Failure::io)?;

@@ -40,9 +40,9 @@ pub(crate) async fn run(context: &Context, skipped: &[String]) -> Result<(), Fai
 
 /// The request has no parameters, so a node rejects it only if its release lacks the route.
 fn explain_missing_route(failure: Failure) -> Failure {
-    let Failure::Rejected(cause) = failure else { return failure };
+    let Failure::Rejected(_) = failure else { return failure };
     Failure::Unhealthy(format!(
-        "Nothing was checked, because this node does not support the production checklist ({cause}). Upgrade the node, \
+        "Nothing was checked, because this node does not support the production checklist ({failure}). Upgrade the node, \
          or pass an upgraded node in `--endpoint`."
     ))
 }

@@ -182,10 +182,11 @@ pub(super) async fn run(context: &Context, args: SetArgs) -> Result<(), Failure>
 /// If the gateway's error message starts with the name of an admin API field, replaces that name with the CLI option
 /// that sets the field.
 fn with_option_name(failure: Failure) -> Failure {
-    let Failure::Rejected(message) = &failure else { return failure };
+    let Failure::Rejected(error) = &failure else { return failure };
+    let message = &error.message;
     let reworded =
         FIELD_OPTIONS.iter().find_map(|(field, option)| Some(format!("{option}{}", message.strip_prefix(*field)?)));
-    reworded.map_or(failure, Failure::Rejected)
+    reworded.map_or(failure, Failure::rejected)
 }
 
 async fn set_with_retry(

@@ -70,7 +70,7 @@ impl Source {
     pub(super) fn from_file(path: &Path) -> Result<Self, Failure> {
         let ConfigFile { settings, replaced_keys } = ConfigFile::load(path)?;
         if !SECTIONS.iter().chain(&["model_list"]).any(|key| settings.contains_key(*key)) {
-            return Err(Failure::Rejected(format!(
+            return Err(Failure::rejected(format!(
                 "{} is not a LiteLLM proxy config file. It must contain at least one of these sections: \
                  model_list, {}.",
                 path.display(),
@@ -90,11 +90,11 @@ impl Source {
     /// secrets, and defaults to the master key.
     pub(super) async fn read_database(&mut self, url: &str, secret: Option<String>) -> Result<(), Failure> {
         let mut tables = store::db::read_tables(url, &TABLES).await.map_err(|error| {
-            Failure::Rejected(format!("Cannot read LiteLLM's database: {}.", error.to_string().trim_end_matches('.')))
+            Failure::rejected(format!("Cannot read LiteLLM's database: {}.", error.to_string().trim_end_matches('.')))
         })?;
         let tenants = ["LiteLLM_VerificationToken", "LiteLLM_UserTable", "LiteLLM_TeamTable"];
         if tenants.iter().all(|table| tables.get(table).is_none_or(Vec::is_empty)) {
-            return Err(Failure::Rejected(
+            return Err(Failure::rejected(
                 "The database contains no LiteLLM keys, users or teams. Check the URL in `--database`.".to_owned(),
             ));
         }

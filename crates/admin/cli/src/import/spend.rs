@@ -88,7 +88,7 @@ pub(super) async fn record(client: &Client, spend: &[TenantSpend]) -> Result<Spe
                 outcome.counted += result.counted;
                 outcome.without_quota.extend(result.without_quota.iter().map(name));
             }
-            (Err(Failure::Rejected(cause) | Failure::Conflict(cause)), [row]) => {
+            (Err(cause @ (Failure::Rejected(_) | Failure::Conflict(_))), [row]) => {
                 outcome.skipped.push(format!("The spend of {} was not counted. {cause}", name(&row.scope)));
             }
             (Err(Failure::Rejected(_) | Failure::Conflict(_)), [_, _, ..]) => {

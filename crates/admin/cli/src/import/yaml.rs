@@ -29,7 +29,7 @@ impl ConfigFile {
             if !loaded.insert(path.canonicalize().unwrap_or_else(|_| path.clone())) {
                 continue;
             }
-            let failure = |cause: String| Failure::Rejected(format!("Cannot read {}: {cause}.", path.display()));
+            let failure = |cause: String| Failure::rejected(format!("Cannot read {}: {cause}.", path.display()));
             let mut settings = config.read_file(&path, &mut size).map_err(failure)?;
             if let Some(names) = settings.remove("include") {
                 let names: Vec<String> = serde_json::from_value(names)

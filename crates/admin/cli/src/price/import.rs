@@ -53,7 +53,7 @@ pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOpt
     } else {
         let list = context.client.call(prices::LIST.request()).await?;
         let Ok(ServedModelsReport { served, without_price }) = ServedModelsReport::deserialize(list.json()) else {
-            return Err(Failure::Rejected(
+            return Err(Failure::rejected(
                 "This gateway version does not support price imports. Upgrade the gateway and try again.".to_owned(),
             ));
         };

@@ -47,7 +47,7 @@ pub(super) async fn run(context: &Context, file: &Path, sheet_name: Option<&str>
     })?;
     match error_count {
         0 => Ok(()),
-        rows => Err(Failure::Rejected(format!(
+        rows => Err(Failure::rejected(format!(
             "No users were created. Fix the {} listed above and import the file again.",
             plural(rows, "row")
         ))),

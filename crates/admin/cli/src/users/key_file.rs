@@ -37,7 +37,7 @@ pub(super) async fn check(
     match names.filter(|name| !owners.contains(*old_names.get(name).unwrap_or(name))).count() {
         0 => Ok(()),
         // Other users may be able to read an existing file, and it may contain keys that were not distributed yet.
-        count => Err(Failure::Rejected(format!(
+        count => Err(Failure::rejected(format!(
             "Cannot save {} to {} because the file already exists. Nothing was changed. Pass a different path to \
              `--keys`, or delete the file after you distribute its keys.",
             plural(count as u64, "new API key"),
@@ -87,5 +87,5 @@ fn exists(path: &Path) -> bool {
 }
 
 fn write_failure(path: &Path, cause: &dyn Display) -> Failure {
-    Failure::Rejected(format!("Cannot write {}: {cause}.", path.display()))
+    Failure::rejected(format!("Cannot write {}: {cause}.", path.display()))
 }

@@ -81,7 +81,7 @@ impl SyncArgs {
             context.output.show(&report, render_preview)?;
             return match report.refused.len() {
                 0 => Ok(()),
-                rows => Err(Failure::Rejected(format!(
+                rows => Err(Failure::rejected(format!(
                     "Nothing was changed. Fix the {} listed above and run the command again.",
                     plural(rows as u64, "row")
                 ))),
@@ -120,7 +120,7 @@ impl SyncArgs {
 
 /// Returns the error for a row that became invalid between the preview and the confirmation.
 fn rejected_after_preview(step: &SyncStep) -> Failure {
-    Failure::Rejected(format!(
+    Failure::rejected(format!(
         "Nothing was changed, because user \"{}\" was rejected after the preview. {}",
         text_cell(step.name.as_str()),
         text_cell(step.why.as_deref())

@@ -2,6 +2,7 @@
 
 use super::fields;
 use super::parts::{can_change, card, dialog_button, list_or};
+use crate::form_action::FormAction;
 use crate::formatting::{count, time};
 use crate::layout::button;
 use crate::tenant::{Tenant, TenantKind};
@@ -23,11 +24,11 @@ async fn fetch(view: &View, tenant: &Tenant) -> Option<Option<ResponseCache>> {
 
 pub(super) async fn section(view: &View, tenant: &Tenant) -> Markup {
     let Some(cache) = fetch(view, tenant).await else { return html! {} };
-    let address = format!("/caches/{}", tenant.scope());
+    let scope = tenant.scope();
     let actions = html! { @if can_change(view, tenant) {
         @if cache.is_some() {
-            (button(view, &format!("delete {address}/answers"), &[], "Clear cache"))
-            (button(view, &format!("delete {address}"), &[], "Disable cache"))
+            (button(view, &FormAction::at(&caches::CLEAR, &scope), &[], "Clear cache"))
+            (button(view, &FormAction::at(&caches::DELETE, &scope), &[], "Disable cache"))
         }
         (dialog_button(view, "cache", if cache.is_some() { "Edit cache" } else { "Enable cache" }))
     } };
@@ -55,7 +56,7 @@ pub(super) async fn dialog<'a>(view: &'a View, tenant: &Tenant) -> Option<Dialog
         }
         (fields::list("Models", "models", cache.map_or(&[], |cache| &cache.models)).placeholder("All"))
     };
-    let dialog = Dialog::new(view, "Response cache", &format!("put /caches/{}", tenant.scope()), fields)
+    let dialog = Dialog::new(view, "Response cache", &FormAction::at(&caches::SET, &tenant.scope()), fields)
         .description("Identical requests are served from the cache. Requests with tools are never cached.");
     Some(dialog.submit_label(if cache.is_some() { "Save and clear cache" } else { "Enable cache" }))
 }

@@ -3,6 +3,7 @@
 use super::parts::{can_change, can_manage, date, dialog_button, owner_link, status_badge};
 use super::{cache, dialogs, limit_dialogs, limits, list, settings};
 use crate::admin::ConsoleError;
+use crate::form_action::FormAction;
 use crate::formatting::{money, rate_limits, time};
 use crate::layout::Page;
 use crate::shell::role_title;
@@ -10,6 +11,7 @@ use crate::tenant::{Tenant, TenantKind};
 use crate::traffic::{Filter, LimitCharts, Traffic};
 use crate::ui::{Dialog, RangePreset, Tabs, TimeRange, dialog_link};
 use crate::view::View;
+use admin_api::access::keys;
 use admin_api::diagnostics::stats::StatsGrouping;
 use base::clock::wall_us;
 use icondata_lu::LuSlidersHorizontal;
@@ -85,7 +87,9 @@ async fn dialog<'a>(view: &'a View, tenant: &Tenant) -> Option<Dialog<'a>> {
     }
     Some(match tenant {
         _ if !can_change(view, tenant) => return None,
-        Tenant::Key(key) if is_open("rotate") => dialogs::rotate(view, &tenant.address(), &key.name),
+        Tenant::Key(key) if is_open("rotate") => {
+            dialogs::rotate(view, &FormAction::at(&keys::ROTATE, &key.id), &key.name)
+        }
         _ if is_open("edit") => dialogs::edit(view, tenant).await,
         _ if is_open("limits") => limit_dialogs::limits(view, tenant).await,
         _ if is_open("increase") => limit_dialogs::increase(view, tenant)?,

@@ -2,9 +2,10 @@
 
 use super::fields;
 use super::parts::date;
+use crate::form_action::FormAction;
 use crate::navigation::scope_url;
 use crate::shell::role_title;
-use crate::tenant::{Tenant, TenantKind};
+use crate::tenant::{Tenant, TenantKind, create_action};
 use crate::ui::{Dialog, Field};
 use crate::view::View;
 use admin_api::access::keys::ApiKey;
@@ -49,7 +50,7 @@ pub(super) async fn create<'a>(view: &'a View, kind: TenantKind, owner: Option<&
     };
     let title = format!("Create {}", kind.name());
     let fields = html! { (Field::input("Name", "name").required()) (rest) };
-    Dialog::new(view, &title, &format!("post /{}s", kind.name()), fields).submit_label(&title)
+    Dialog::new(view, &title, &create_action(kind), fields).submit_label(&title)
 }
 
 fn role_field() -> Field {
@@ -69,7 +70,7 @@ pub(super) async fn edit<'a>(view: &'a View, tenant: &Tenant) -> Dialog<'a> {
         (Field::input("Name", "name").current(Some(tenant.name())).required())
         (rest)
     };
-    Dialog::new(view, &format!("Edit {}", tenant.kind().name()), &format!("patch {}", tenant.address()), fields)
+    Dialog::new(view, &format!("Edit {}", tenant.kind().name()), &tenant.update_action(), fields)
 }
 
 fn tag_field(tag: Option<&String>) -> Field {
@@ -138,8 +139,8 @@ async fn team_fields(view: &View, team: &Team) -> Markup {
     }
 }
 
-/// Returns the dialog that rotates the key whose admin API path is `address`.
-pub(super) fn rotate<'a>(view: &'a View, address: &str, name: &str) -> Dialog<'a> {
+/// Returns the dialog that rotates the key `name` through `action`.
+pub(super) fn rotate<'a>(view: &'a View, action: &FormAction, name: &str) -> Dialog<'a> {
     let overlaps = [
         ("0", "Immediately"),
         ("3600", "In 1 hour"),
@@ -150,7 +151,7 @@ pub(super) fn rotate<'a>(view: &'a View, address: &str, name: &str) -> Dialog<'a
     let field = Field::select("The current secret expires", "overlap_s:count", &overlaps)
         .initial("86400")
         .hint("Both secrets work until then. If the secret has leaked, select Immediately.");
-    Dialog::new(view, &format!("Rotate key {name}?"), &format!("post {address}/rotate"), html! { (field) })
+    Dialog::new(view, &format!("Rotate key {name}?"), action, html! { (field) })
         .description("The key gets a new secret and keeps its limits and usage.")
         .submit_label("Rotate key")
 }

@@ -2,11 +2,12 @@
 
 use super::fields;
 use super::limit_names::{self, GROUPS, label};
+use crate::form_action::FormAction;
 use crate::preview::with_panel;
 use crate::tenant::Tenant;
 use crate::ui::{Dialog, Field};
 use crate::view::View;
-use admin_api::limits::schedules;
+use admin_api::limits::{quotas, schedules};
 use maud::html;
 
 /// The limits that the dialog always shows. Other limits are under "More limits" unless they are set.
@@ -31,7 +32,7 @@ pub(super) async fn limits<'a>(view: &'a View, tenant: &Tenant) -> Dialog<'a> {
         }
     };
     let title = format!("Edit limits of {}", tenant.name());
-    Dialog::new(view, &title, &format!("patch {}", tenant.address()), with_panel(&fields))
+    Dialog::new(view, &title, &tenant.update_action(), with_panel(&fields))
 }
 
 /// Returns the dialog for a temporary budget increase, or `None` if there is no budget.
@@ -47,7 +48,7 @@ pub(super) fn increase<'a>(view: &'a View, tenant: &Tenant) -> Option<Dialog<'a>
                 .hint("A weekday, or a date such as 2027-01-31."))
         }
     };
-    let dialog = Dialog::new(view, "Increase budget", &format!("put /quotas/{}/extra", tenant.scope()), fields);
+    let dialog = Dialog::new(view, "Increase budget", &FormAction::at(&quotas::INCREASE, &tenant.scope()), fields);
     Some(dialog.description("The budget returns to its normal value automatically.").submit_label("Increase budget"))
 }
 
@@ -57,7 +58,7 @@ pub(super) fn model_budget<'a>(view: &'a View, tenant: &Tenant) -> Dialog<'a> {
         (Field::input("Monthly budget ($)", "budget_nano_usd:dollars").required()
             .hint("These models share the budget. Enter 0 to remove it."))
     };
-    Dialog::new(view, "Set model budget", &format!("put /quotas/{}", tenant.scope()), with_panel(&fields))
+    Dialog::new(view, "Set model budget", &FormAction::at(&quotas::SET, &tenant.scope()), with_panel(&fields))
 }
 
 /// Returns the dialog that adds a schedule, or `None` if the existing schedules are unavailable.
@@ -78,6 +79,6 @@ pub(super) async fn schedule<'a>(view: &'a View, tenant: &Tenant) -> Option<Dial
             }
         }
     };
-    let dialog = Dialog::new(view, "Add schedule", &format!("put /time-rules/{name}"), with_panel(&fields));
+    let dialog = Dialog::new(view, "Add schedule", &FormAction::at(&schedules::SET, &name), with_panel(&fields));
     Some(dialog.description("These limits apply during the selected hours.").submit_label("Add schedule"))
 }

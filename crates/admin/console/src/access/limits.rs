@@ -3,7 +3,7 @@
 use super::limit_names::{self, is_in_dollars, label};
 use super::limit_table::{self, quota_row, rate_row};
 use super::parts::{can_change, dialog_button, owner_link, section_heading};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::{quota_amount, rate_limits, text, time};
 use crate::layout::button;
 use crate::tenant::{Tenant, TenantKind};
@@ -142,7 +142,7 @@ fn schedule_row(view: &View, tenant: &Tenant, schedule: &Schedule) -> Option<Vec
     } };
     // Deleting a shared schedule here would also change the limits of its other subjects.
     let action = match entries.len() == rule.set.len() {
-        true => button(view, &format!("delete /time-rules/{}", url_segment(&schedule.name)), &[], "Delete schedule"),
+        true => button(view, &FormAction::at(&schedules::DELETE, &schedule.name), &[], "Delete schedule"),
         false => html! { span.quiet { "Shared" } },
     };
     Some([html! { (schedule.name) }, status, hours, limits, action].map(Cell::markup).into())

@@ -5,6 +5,7 @@ use super::limit_table::{self, quota_row, rate_row};
 use super::parts::{date, dialog_button, section_heading, status_badge};
 use super::{dialogs, fields};
 use crate::explanation;
+use crate::form_action::FormAction;
 use crate::formatting::{cost, count, decimal_price, time};
 use crate::layout::{Page, button};
 use crate::tenant::Tenant;
@@ -121,7 +122,7 @@ fn limit_row(limit: &CallerLimit) -> Vec<Cell> {
 fn keys_section(view: &View, list: Option<&PersonalKeyList>) -> Markup {
     let row = |key: &ApiKey| {
         let rotate = view.url_with(&[("dialog", &format!("rotate-{}", key.id))]);
-        let revoke = button(view, &format!("delete /me/keys/{}", key.id), &[], "Revoke key");
+        let revoke = button(view, &FormAction::at(&me::REVOKE_KEY, &key.id), &[], "Revoke key");
         vec![
             Cell::markup(html! { (key.name) div.small { code { (key.prefix) "…" } } }),
             Cell::markup(status_badge(&Tenant::Key(key.clone().into()))),
@@ -187,15 +188,17 @@ fn dialog<'a>(view: &'a View, me: &Me, keys: Option<&PersonalKeyList>) -> Option
             (fields::models("models", me.models.iter().map(|model| model.name.clone()).collect(), None))
             (Field::input("Expires after (days)", "expires_in_s:days").placeholder("Never"))
         };
-        return Some(Dialog::new(view, "Create key", "post /me/keys", fields).submit_label("Create key"));
+        return Some(
+            Dialog::new(view, "Create key", &FormAction::new(&me::CREATE_KEY), fields).submit_label("Create key"),
+        );
     }
     if view.is_dialog_open("team") {
         let teams: Vec<(&str, &str)> = me.teams.iter().flatten().map(|team| (team.as_str(), team.as_str())).collect();
         let field = Field::select("Team", "team", &teams).initial(me.team.value().map_or("", String::as_str));
-        return Some(Dialog::new(view, "Change billing team", "post /me/team", html! { (field) }));
+        return Some(Dialog::new(view, "Change billing team", &FormAction::new(&me::CHOOSE_TEAM), html! { (field) }));
     }
     let key = keys.iter().find(|key| view.is_dialog_open(&format!("rotate-{}", key.id)))?;
-    Some(dialogs::rotate(view, &format!("/me/keys/{}", key.id), &key.name))
+    Some(dialogs::rotate(view, &FormAction::at(&me::ROTATE_KEY, &key.id), &key.name))
 }
 
 fn search_form(value: Option<&str>) -> Markup {

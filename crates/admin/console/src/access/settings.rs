@@ -3,12 +3,14 @@
 use super::cache;
 use super::parts::{can_change, card, default_models, dialog_button, list_or, owner_link, value_or};
 use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::time;
 use crate::layout::button;
 use crate::shell::role_title;
 use crate::tenant::{Tenant, TenantKind};
 use crate::ui::{DangerZone, Tone, badge, copy_button};
 use crate::view::View;
+use admin_api::access::users;
 use admin_api::capture;
 use maud::{Markup, html};
 
@@ -91,8 +93,7 @@ async fn capture_section(view: &View, tenant: &Tenant) -> Markup {
 
 fn danger_zone(view: &View, tenant: &Tenant) -> DangerZone {
     let kind = tenant.kind().name();
-    let address = tenant.address();
-    let action = |zone: DangerZone, verb: &str, effect: &str, call: String, fields: &[(&str, &str)]| {
+    let action = |zone: DangerZone, verb: &str, effect: &str, call: FormAction, fields: &[(&str, &str)]| {
         zone.action(&format!("{verb} this {kind}"), effect, button(view, &call, fields, &format!("{verb} {kind}")))
     };
     let (verb, effect, suspended) = match tenant.is_suspended() {
@@ -100,16 +101,16 @@ fn danger_zone(view: &View, tenant: &Tenant) -> DangerZone {
         false => ("Suspend", "All requests will be rejected. You can undo this at any time.", "true"),
     };
     let fields = [("suspended:json", suspended)];
-    let mut zone = action(DangerZone::default(), verb, effect, format!("patch {address}"), &fields);
+    let mut zone = action(DangerZone::default(), verb, effect, tenant.update_action(), &fields);
     let (verb, effect) = match tenant.kind() {
         TenantKind::Key => ("Revoke", "The key stops working permanently."),
         _ => ("Delete", "Its API keys will be revoked. This cannot be undone."),
     };
     if tenant.kind() != TenantKind::Team || view.is_root() {
-        zone = action(zone, verb, effect, format!("delete {address}"), &[("_then", &format!("/console/{kind}s"))]);
+        zone = action(zone, verb, effect, tenant.delete_action(), &[("_then", &format!("/console/{kind}s"))]);
     }
     if tenant.kind() == TenantKind::User && view.is_root() {
-        let erase = button(view, &format!("post {address}/forget"), &[], "Erase user");
+        let erase = button(view, &FormAction::at(&users::FORGET, tenant.id()), &[], "Erase user");
         let effect = "Deletes the user and erases their personal data. This cannot be undone.";
         zone = zone.action("Erase personal data", effect, erase);
     }

@@ -1,7 +1,7 @@
 //! The Destinations tab of the Alerts page. The admin API never returns a destination's URL or key.
 
 use super::{edit_buttons, is_open};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::{or_dash, time, with_code_spans};
 use crate::layout::{Page, button, items};
 use crate::ui::{
@@ -9,12 +9,11 @@ use crate::ui::{
 };
 use crate::view::View;
 use admin_api::diagnostics::alert_destinations::{self, AlertDestination};
-use admin_api::diagnostics::alerts::{AlertDelivery, AlertTest};
+use admin_api::diagnostics::alerts;
+use admin_api::diagnostics::alerts::AlertDelivery;
 use icondata_core::IconData;
 use icondata_lu::{LuFileCog, LuHash, LuPlus, LuSend, LuSiren, LuWebhook};
 use maud::{Markup, html};
-use serde::Deserialize;
-use serde_json::Value;
 
 const COLUMNS: [Column; 5] = [
     Column::text("Name").sortable("name"),
@@ -50,7 +49,7 @@ pub(super) async fn tab(view: &View) -> Page {
                 strong { "Configuration file" }
                 p { (with_code_spans("The URLs in `quotas.alert_url` and `quotas.heartbeat_url` are not listed.")) }
             }
-            (button(view, "post /alerts/test", &[], "Test these URLs"))
+            (button(view, &FormAction::new(&alerts::TEST), &[], "Test these URLs"))
         } }
     };
     Page::new("Alerts", content).with_actions(add).with_dialog(dialog.filter(|_| view.is_root())).refresh_every(0)
@@ -75,7 +74,7 @@ fn row(view: &View, destination: &AlertDestination) -> Vec<Cell> {
         "needs_secret" => (Tone::Warning, "Needs URL or key"),
         _ => (Tone::Danger, "Failing"),
     };
-    let test = format!("post /alert-destinations/{}/test", url_segment(name));
+    let test = FormAction::at(&alert_destinations::TEST, name);
     vec![
         Cell::text(name).display(
             html! { div.cell-with-icon { span.cell-icon { (icon(symbol)) } div { (name) div.small { (kind) } } } },
@@ -126,11 +125,12 @@ fn add_dialog<'a>(view: &'a View, all: &[AlertDestination]) -> Dialog<'a> {
         (unique_name(name, all.iter().map(|destination| destination.name.as_str())))
         (type_fields("slack"))
     };
-    Dialog::new(view, "Add destination", "put /alert-destinations/*", fields).submit_label("Add destination")
+    Dialog::new(view, "Add destination", &FormAction::new(&alert_destinations::SET), fields)
+        .submit_label("Add destination")
 }
 
 fn edit_dialog<'a>(view: &'a View, destination: &AlertDestination) -> Dialog<'a> {
-    let call = format!("put /alert-destinations/{}", url_segment(&destination.name));
+    let call = FormAction::at(&alert_destinations::SET, &destination.name);
     Dialog::new(view, &format!("Edit destination {}", destination.name), &call, type_fields(&destination.kind))
         .description("Saving replaces the stored URL and keys, so enter all of them again.")
 }
@@ -140,21 +140,14 @@ fn delete_dialog<'a>(view: &'a View, destination: &AlertDestination) -> Dialog<'
         @if destination.rules.is_empty() { "The stored URL and keys will be deleted permanently." }
         @else { "First remove this destination from these rules: " (destination.rules.join(", ")) "." }
     } };
-    let call = format!("delete /alert-destinations/{}", url_segment(&destination.name));
+    let call = FormAction::at(&alert_destinations::DELETE, &destination.name);
     Dialog::new(view, &format!("Delete destination {}?", destination.name), &call, effect)
         .submit_label("Delete destination")
 }
 
-/// Renders the `response` of the admin route `path` if that route sends a test alert.
-pub(crate) fn test_result(path: &str, response: &Value, back: &str) -> Option<Markup> {
-    let deliveries = if path == "/alerts/test" {
-        let AlertTest { alerts, heartbeat } = AlertTest::deserialize(response).ok()?;
-        vec![("Test alert", alerts), ("Test heartbeat", heartbeat)]
-    } else {
-        path.strip_prefix("/alert-destinations/")?.strip_suffix("/test")?;
-        vec![("Test alert", AlertDelivery::deserialize(response).ok()?)]
-    };
-    Some(html! { div.door {
+/// Renders the delivery of each test message, with a link to the page `back`.
+pub(crate) fn test_result(deliveries: &[(&str, AlertDelivery)], back: &str) -> Markup {
+    html! { div.door {
         h1 { "Test result" }
         dl { @for (subject, delivery) in deliveries {
             dt { (subject) }
@@ -165,5 +158,5 @@ pub(crate) fn test_result(path: &str, response: &Value, back: &str) -> Option<Ma
             } }
         } }
         div.actions { a.button.primary href=(back) data-done { "Done" } }
-    } })
+    } }
 }

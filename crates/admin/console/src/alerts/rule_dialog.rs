@@ -1,11 +1,12 @@
 //! The dialog that creates or edits an alert rule. The route replaces the whole rule, so every field is always sent.
 
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::layout::items;
 use crate::ui::{Choices, Dialog, Field, shown_when, unique_name};
 use crate::view::View;
 use admin_api::access::teams;
 use admin_api::diagnostics::alert_destinations::AlertDestination;
+use admin_api::diagnostics::alert_rules;
 use admin_api::diagnostics::alert_rules::{AlertRule, AlertRuleSettings};
 use admin_api::models::definitions;
 use maud::html;
@@ -56,9 +57,11 @@ pub(super) async fn build<'a>(
     };
     match edited {
         Some(AlertRule { name, .. }) => {
-            Dialog::new(view, &format!("Edit rule {name}"), &format!("put /alert-rules/{}", url_segment(name)), fields)
+            Dialog::new(view, &format!("Edit rule {name}"), &FormAction::at(&alert_rules::SET, name), fields)
         }
-        None => Dialog::new(view, "Create rule", "put /alert-rules/*", fields).submit_label("Create rule"),
+        None => {
+            Dialog::new(view, "Create rule", &FormAction::new(&alert_rules::SET), fields).submit_label("Create rule")
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The Rules tab of the Alerts page.
 
 use super::{edit_buttons, is_open, rule_dialog};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::took;
 use crate::layout::{Page, items};
 use crate::ui::{Cell, Column, Dialog, EmptyState, Table, Tone, badge, dialog_link};
@@ -93,6 +93,6 @@ pub(super) fn describe_event(rule: &AlertRuleSettings, event: &str) -> String {
 
 fn delete_dialog<'a>(view: &'a View, rule: &AlertRule) -> Dialog<'a> {
     let effect = html! { p { "This rule will no longer send alerts to " (rule.settings.destinations.join(", ")) "." } };
-    let call = format!("delete /alert-rules/{}", url_segment(&rule.name));
+    let call = FormAction::at(&alert_rules::DELETE, &rule.name);
     Dialog::new(view, &format!("Delete rule {}?", rule.name), &call, effect).submit_label("Delete rule")
 }

@@ -1,9 +1,14 @@
 //! Undoes an audited change by submitting its earlier values to the same route.
 
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::layout;
+use crate::tenant::{TenantKind, update_action};
 use crate::view::View;
 use admin_api::access::audit::AuditEntry;
+use admin_api::access::profiles;
+use admin_api::guardrails::changes;
+use admin_api::limits::{pools, quotas, schedules};
+use admin_api::spend::prices;
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -11,7 +16,7 @@ use serde_json::Value;
 /// entry does not record the previous state.
 pub(super) fn button(view: &View, event: &AuditEntry, guardrail_version: Option<u64>) -> Markup {
     let kind = &event.target_kind;
-    let id = url_segment(&event.target_id);
+    let id = &event.target_id;
     let before = &event.detail["before"];
     let fields: Vec<(String, String)> = before
         .as_object()
@@ -27,16 +32,24 @@ pub(super) fn button(view: &View, event: &AuditEntry, guardrail_version: Option<
         "firewall" if guardrail_version.is_some_and(|version| event.detail["version"] == version) => {
             return layout::button(
                 view,
-                "post /firewall/undo",
+                &FormAction::new(&changes::UNDO),
                 &[("version:json", &event.detail["version"].to_string())],
                 "Undo",
             );
         }
-        "time-rule" if was_created => return layout::button(view, &format!("delete /time-rules/{id}"), &[], "Undo"),
+        "time-rule" if was_created => {
+            return layout::button(view, &FormAction::at(&schedules::DELETE, &id), &[], "Undo");
+        }
         _ if fields.is_empty() => return html! {},
-        "key" | "user" | "team" => format!("patch /{kind}s/{id}"),
-        "profile" | "pool" | "quota" | "price" | "time-rule" => format!("put /{kind}s/{id}"),
-        _ => return html! {},
+        "profile" => FormAction::at(&profiles::SET, &id),
+        "pool" => FormAction::at(&pools::UPDATE, &id),
+        "quota" => FormAction::at(&quotas::SET, &id),
+        "price" => FormAction::at(&prices::SET, &id),
+        "time-rule" => FormAction::at(&schedules::SET, &id),
+        other => match TenantKind::parse(other) {
+            Some(kind) => update_action(kind, id),
+            None => return html! {},
+        },
     };
     let fields: Vec<(&str, &str)> = fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     layout::button(view, &call, &fields, "Undo")

@@ -1,6 +1,7 @@
 //! The tab with the versions of the models and aliases, each with its differences and a button to roll it back.
 
 use super::changes;
+use crate::form_action::FormAction;
 use crate::formatting::time;
 use crate::layout::Page;
 use crate::ui::{Cell, Column, Dialog, EmptyState, Table};
@@ -59,7 +60,7 @@ fn row(view: &View, version: &ConfigVersion) -> Vec<Cell> {
         } }),
         Cell::text(&version.by),
         Cell::markup(time(&version.at)),
-        Cell::markup(html! { @if view.can_call("post /config/rollback") {
+        Cell::markup(html! { @if view.can_call(&FormAction::new(&config::ROLL_BACK)) {
             a.button href=(view.url_with(&[("dialog", &name)])) data-opens=(name) { "Roll back" }
         } }),
     ]
@@ -75,7 +76,7 @@ fn rollback_dialog<'a>(view: &'a View, undone: &[ConfigVersion]) -> Dialog<'a> {
             (changes::table(&changes::between(&change.before, &change.after)))
         } } }
     };
-    Dialog::new(view, &format!("Roll back to version {target}?"), "post /config/rollback", fields)
+    Dialog::new(view, &format!("Roll back to version {target}?"), &FormAction::new(&config::ROLL_BACK), fields)
         .description("These changes will be undone.")
         .submit_label("Roll back models")
 }

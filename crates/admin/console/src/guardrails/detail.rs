@@ -2,11 +2,13 @@
 
 use super::dialogs::{self, Override};
 use super::{labels, matches};
-use crate::admin::{ConsoleError, url_segment};
+use crate::admin::ConsoleError;
+use crate::form_action::FormAction;
 use crate::formatting::{count, list_or_dash, took};
 use crate::layout::{Page, button};
 use crate::ui::{Cell, Column, DangerZone, Dialog, EmptyState, RangePreset, Table, TimeRange, dialog_link};
 use crate::view::View;
+use admin_api::guardrails::changes;
 use admin_api::guardrails::rules::{self, Guardrail};
 use base::clock::wall_us;
 use icondata_lu::{LuPencil, LuSlidersHorizontal};
@@ -54,7 +56,7 @@ pub(crate) async fn page(view: &View, name: &str) -> Result<Page, ConsoleError> 
     } else if edited.is_some() || view.is_dialog_open("override") {
         Some(dialogs::set_override(view, &list, rule, edited).await)
     } else if view.is_dialog_open("delete") {
-        let call = format!("delete /firewall/rules/{}", url_segment(name));
+        let call = FormAction::at(&changes::DELETE, name);
         let fields = html! { p { (effect) } input type="hidden" name="_then" value="/console/guardrails"; };
         Some(Dialog::new(view, &format!("{removal} {name}?"), &call, fields).submit_label(removal))
     } else {

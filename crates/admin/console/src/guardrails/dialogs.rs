@@ -1,11 +1,12 @@
 //! The dialogs that add and change guardrails.
 
 use super::labels::{self, DIRECTIONS, EXTERNAL_START, FILE_POLICIES, MODES, TYPES};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::layout::items;
 use crate::ui::{Choices, Dialog, Field, shown_when, unique_name};
 use crate::view::View;
 use admin_api::access::{keys, teams};
+use admin_api::guardrails::changes;
 use admin_api::guardrails::rules::{Guardrail, GuardrailList, GuardrailScope};
 use admin_api::models::definitions;
 use maud::{Markup, html};
@@ -21,8 +22,8 @@ pub(super) struct Override<'a> {
     pub(super) allow: &'a [String],
 }
 
-pub(super) fn route(rule: &Guardrail) -> String {
-    format!("put /firewall/rules/{}", url_segment(&rule.name))
+pub(super) fn route(rule: &Guardrail) -> FormAction {
+    FormAction::at(&changes::SET, &rule.name)
 }
 
 /// Returns a field that suggests teams, models and keys, in the form `team:NAME`.
@@ -102,7 +103,7 @@ pub(super) async fn create<'a>(view: &'a View, list: &GuardrailList) -> Dialog<'
         (mode_field(list, Some("monitor")))
         (scope_field(view, "Scope", "for").await.placeholder("All requests"))
     };
-    Dialog::new(view, "Add guardrail", "put /firewall/rules/*", fields).submit_label("Add guardrail")
+    Dialog::new(view, "Add guardrail", &FormAction::new(&changes::SET), fields).submit_label("Add guardrail")
 }
 
 pub(super) fn edit<'a>(view: &'a View, list: &GuardrailList, rule: &Guardrail) -> Dialog<'a> {
@@ -161,6 +162,6 @@ pub(super) async fn set_all<'a>(view: &'a View, list: &GuardrailList) -> Dialog<
         (mode_field(list, Some("monitor")))
         (scope_field(view, "Scope", "for").await.placeholder("All requests"))
     };
-    Dialog::new(view, "Set all guardrails", "put /firewall/rules/all", fields)
+    Dialog::new(view, "Set all guardrails", &FormAction::at(&changes::SET, "all"), fields)
         .description("Replaces the mode of every guardrail in this scope.")
 }

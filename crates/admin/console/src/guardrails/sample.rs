@@ -1,15 +1,15 @@
 //! The Test tab of the Guardrails page, which scans a sample text. The text is posted, so it never appears in a URL.
 
 use super::{dialogs, labels};
+use crate::form_action::FormAction;
 use crate::formatting::plural;
 use crate::layout::{Page, form};
 use crate::ui::{EmptyState, Field, Tone, badge};
 use crate::view::View;
+use admin_api::guardrails::dry_run;
 use admin_api::guardrails::dry_run::{GuardrailMatch, GuardrailTest};
 use icondata_lu::LuScanText;
 use maud::{Markup, html};
-use serde::Deserialize;
-use serde_json::Value;
 use std::collections::BTreeMap;
 
 const SAMPLE: &str = "Please email ann@example.com and charge the card 4242 4242 4242 4242.";
@@ -26,19 +26,19 @@ pub(super) async fn tab(view: &View) -> Page {
             (EmptyState::new(LuScanText, "No result yet", "The test also shows what disabled guardrails would match."))
         }
     } };
-    Page::new("Guardrails", html! {}).with_static(form(view, "post /firewall/test", &fields)).refresh_every(0)
+    Page::new("Guardrails", html! {})
+        .with_static(form(view, &FormAction::new(&dry_run::TEST), &fields))
+        .refresh_every(0)
 }
 
-/// Renders the `response` of the admin route `path` if that route tests the text in the request `body`.
-pub(crate) fn test_result(path: &str, body: Option<&Value>, response: &Value) -> Option<Markup> {
-    let text = body.filter(|_| path == "/firewall/test")?["text"].as_str()?;
-    let result = GuardrailTest::deserialize(response).ok()?;
+/// Renders the `result` of testing `text` against the guardrails.
+pub(crate) fn test_result(text: &str, result: &GuardrailTest) -> Markup {
     let mut counts = BTreeMap::<(&str, &str), u64>::new();
     for found in &result.found {
         *counts.entry((&found.rule, &found.mode)).or_default() += 1;
     }
     let is_redacted = result.refused_by.is_none() && result.text != text;
-    Some(html! { div.door {
+    html! { div.door {
         h1 { "Test result" }
         p { @if let Some(rule) = &result.refused_by { (badge(Tone::Danger, &format!("Blocked by {rule}"))) }
             @else if is_redacted { (badge(Tone::Warning, "Redacted")) }
@@ -54,7 +54,7 @@ pub(crate) fn test_result(path: &str, body: Option<&Value>, response: &Value) ->
         @if !result.not_asked.is_empty() {
             p.quiet { "These external guardrails were not tested: " (result.not_asked.join(", ")) "." }
         }
-    } })
+    } }
 }
 
 /// Marks the matches in `text`. They are ordered by position, count characters, and can overlap.

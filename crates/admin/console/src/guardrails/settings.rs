@@ -1,15 +1,16 @@
 //! The Settings tab of the Guardrails page: the settings that apply to all guardrails, and the coding agents.
 
 use super::{dialogs, labels};
+use crate::form_action::FormAction;
 use crate::formatting::list_or_dash;
 use crate::layout::{Page, button};
 use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, dialog_link};
 use crate::view::View;
+use admin_api::guardrails::changes;
 use admin_api::guardrails::rules::{self, GuardrailList, GuardrailScope};
 use icondata_lu::{LuBot, LuPencil};
 use maud::html;
 
-const ROUTE: &str = "put /firewall/settings";
 const COLUMNS: [Column; 2] = [Column::text("Scope"), Column::number("Actions")];
 const AGENT_EFFECT: &str =
     "Responses to a coding agent are not redacted, and its own secrets are restored in tool calls.";
@@ -20,7 +21,12 @@ pub(super) async fn tab(view: &View) -> Page {
     };
     let can_edit = !view.is_read_only();
     let row = |scope: &GuardrailScope| {
-        let remove = button(view, ROUTE, &[("no_coding_agent", &scope.r#for)], "Remove coding agent");
+        let remove = button(
+            view,
+            &FormAction::new(&changes::UPDATE_SETTINGS),
+            &[("no_coding_agent", &scope.r#for)],
+            "Remove coding agent",
+        );
         vec![Cell::text(&labels::scope_name(scope)), Cell::markup(html! { div.cell-actions { (remove) } })]
     };
     let agents = list.coding_agents.iter().map(row).collect();
@@ -51,12 +57,17 @@ async fn dialog<'a>(view: &'a View, list: &GuardrailList) -> Option<Dialog<'a>> 
     if view.is_dialog_open("agent") {
         let fields = html! { (dialogs::scope_field(view, "Scope", "coding_agent").await.required()) };
         let title = "Add coding agent";
-        return Some(Dialog::new(view, title, ROUTE, fields).description(AGENT_EFFECT).submit_label(title));
+        return Some(
+            Dialog::new(view, title, &FormAction::new(&changes::UPDATE_SETTINGS), fields)
+                .description(AGENT_EFFECT)
+                .submit_label(title),
+        );
     }
     let fields = html! {
         (dialogs::file_policy_field().current(list.unreadable.as_ref()))
         (Field::text_area("Trusted tools", "trusted_tools:lines").current(Some(list.trusted_tools.join("\n")))
             .hint("These tools receive the original values instead of placeholders. Enter one name per line."))
     };
-    view.is_dialog_open("edit").then(|| Dialog::new(view, "Edit settings", ROUTE, fields))
+    view.is_dialog_open("edit")
+        .then(|| Dialog::new(view, "Edit settings", &FormAction::new(&changes::UPDATE_SETTINGS), fields))
 }

@@ -1,6 +1,7 @@
 //! The Content capture tab: which keys and teams are recorded, the recorded requests, and who can read them.
 
 use super::labels::{missing, object_link, request_url};
+use crate::form_action::FormAction;
 use crate::formatting::{count, or_dash, plural, time};
 use crate::layout::{Page, button};
 use crate::suggestions::list_names;
@@ -41,7 +42,7 @@ pub(super) async fn page(view: &View, tabs: Markup) -> Page {
         }
         div.log-section { h2 { "Captured requests" } (captured_requests(view, requests.as_ref())) }
     };
-    let can_start = view.can_call("put /capture/policies");
+    let can_start = view.can_call(&FormAction::new(&capture::SET_POLICY));
     let actions = html! { @if can_start { (dialog_link(view, "create", LuCircleDot, "Start capture")) } };
     Page::new("Logs", live).with_header(tabs).with_actions(actions).with_dialog(dialog).refresh_every(5)
 }
@@ -89,7 +90,7 @@ fn policies(view: &View, status: Option<&CaptureStatus>) -> Markup {
             Cell::markup(policy.until.as_deref().map_or_else(|| html! { "When stopped" }, time)),
             Cell::markup(html! { div.log-actions {
                 a.button href={ "/console/logs?" (scope.replacen(':', "=", 1)) } { "View logs" }
-                (button(view, &format!("delete /capture/policies/{scope}"), &[], "Stop capture"))
+                (button(view, &FormAction::at(&capture::DELETE_POLICY, &scope), &[], "Stop capture"))
             } }),
         ]);
         cells
@@ -103,7 +104,7 @@ fn policies(view: &View, status: Option<&CaptureStatus>) -> Markup {
 fn readers(view: &View, status: Option<&CaptureStatus>) -> Markup {
     const COLUMNS: [Column; 3] = [Column::text("Name"), Column::text("Type"), Column::number("Actions")];
     let row = |reader: &CaptureSubject| {
-        let revoke = button(view, &format!("delete /capture/readers/{}", reader.scope), &[], "Revoke access");
+        let revoke = button(view, &FormAction::at(&capture::REVOKE, &reader.scope), &[], "Revoke access");
         let mut cells = subject_cells(view, reader);
         cells.push(Cell::markup(if view.is_root() { revoke } else { missing() }));
         cells
@@ -147,7 +148,7 @@ async fn dialog(view: &View) -> Option<Dialog<'_>> {
                 (Field::input("Sample (% of requests)", "sample_percent:count").initial("100"))
             }
         };
-        let dialog = Dialog::new(view, "Start capture", &format!("put /capture/policies/{kind}:*"), fields);
+        let dialog = Dialog::new(view, "Start capture", &FormAction::for_kind(&capture::SET_POLICY, kind), fields);
         let description = "Records prompts and responses after redaction. Users can see that they are being recorded.";
         return Some(dialog.description(description).submit_label("Start capture"));
     }
@@ -159,7 +160,7 @@ async fn dialog(view: &View) -> Option<Dialog<'_>> {
         "key" => "The key needs the admin scope, and its user must be an admin, an auditor or a team lead.",
         _ => "Applies to the user's SSO sessions. The user must be an admin, an auditor or a team lead.",
     };
-    let dialog = Dialog::new(view, "Grant access to content", &format!("put /capture/readers/{kind}:*"), fields);
+    let dialog = Dialog::new(view, "Grant access to content", &FormAction::for_kind(&capture::GRANT, kind), fields);
     Some(dialog.description(description).submit_label("Grant access"))
 }
 

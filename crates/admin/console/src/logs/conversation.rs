@@ -5,6 +5,7 @@
 use super::labels::request_url;
 use super::search::sees_all;
 use crate::admin::{ConsoleError, url_segment};
+use crate::form_action::FormAction;
 use crate::formatting::count;
 use crate::ui::{EmptyState, code_block, icon};
 use crate::view::View;
@@ -24,7 +25,8 @@ pub(super) fn section(view: &View, request: &RequestLogEntry) -> Markup {
     if !request.captured && request.attempts.is_empty() && request.outcome != "success" {
         return html! {};
     }
-    let key = request.key.as_deref().filter(|_| sees_all(view) && view.can_call("put /capture/policies"));
+    let key =
+        request.key.as_deref().filter(|_| sees_all(view) && view.can_call(&FormAction::new(&capture::SET_POLICY)));
     html! { section.log-panel {
         h2 { "Conversation" }
         div #conversation tabindex="-1" {

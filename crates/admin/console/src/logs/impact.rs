@@ -3,6 +3,7 @@
 use super::labels::{failure, object_link, owner_link};
 use super::search::Period;
 use crate::filters::{Filter, FilterBar, Input};
+use crate::form_action::FormAction;
 use crate::formatting::{count, money, plural, time};
 use crate::layout::Page;
 use crate::ui::{Cell, Column, Dialog, EmptyState, Table, dialog_link};
@@ -43,7 +44,7 @@ pub(super) async fn page(view: &View, tabs: &Markup) -> Page {
         Ok(report) => report,
         Err(error) => return page(failure("The impact cannot be calculated", &error), html! {}),
     };
-    let can_refund = !report.gives_back.is_empty() && view.can_call("post /damage");
+    let can_refund = !report.gives_back.is_empty() && view.can_call(&FormAction::new(&impact::REFUND));
     let button = html! { @if can_refund { (dialog_link(view, "refund", LuUndo2, "Refund usage")) } };
     let dialog = (can_refund && view.is_dialog_open("refund")).then(|| refund_dialog(view, &report));
     page(render(view, &report), button).with_dialog(dialog)
@@ -99,7 +100,7 @@ fn refund_dialog<'a>(view: &'a View, report: &ImpactReport) -> Dialog<'a> {
             dt { (refund.limit.of) ", " (refund.limit.in_words) } dd { strong { (refund.in_words) } }
         } }
     };
-    Dialog::new(view, "Refund usage", "post /damage", fields)
+    Dialog::new(view, "Refund usage", &FormAction::new(&impact::REFUND), fields)
         .description("These amounts become available again. Usage reports do not change. You cannot undo a refund.")
         .submit_label("Refund usage")
 }

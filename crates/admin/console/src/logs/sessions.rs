@@ -4,6 +4,7 @@
 use super::labels::{failure, missing, object_link};
 use super::session_timeline;
 use crate::filters::{Filter, FilterBar, Input};
+use crate::form_action::FormAction;
 use crate::formatting::{count, money, time};
 use crate::layout::{Page, button};
 use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, Tone, badge};
@@ -76,11 +77,11 @@ fn row(view: &View, session: &AgentSession) -> Vec<Cell> {
     let has_limit =
         session.budget_nano_usd.value().or(session.tokens.value()).or(session.tool_calls.as_ref()).is_some();
     let actions = html! { div.log-actions {
-        @if has_limit && view.can_call("put /sessions") {
+        @if has_limit && view.can_call(&FormAction::new(&sessions::EXTEND)) {
             a.button href=(view.url_with(&[("dialog", id)])) data-opens=(id) { "Extend" }
         }
-        @if session.state == "stopped" { (button(view, &format!("put /sessions/{id}"), &[], "Resume")) }
-        @else { (button(view, &format!("delete /sessions/{id}"), &[], "Stop")) }
+        @if session.state == "stopped" { (button(view, &FormAction::at(&sessions::EXTEND, &id), &[], "Resume")) }
+        @else { (button(view, &FormAction::at(&sessions::STOP, &id), &[], "Stop")) }
     } };
     vec![
         Cell::text(name).display(html! { a href={ "/console/logs?tab=sessions&session=" (id) } { (name) } }),
@@ -119,7 +120,7 @@ fn extend_dialog<'a>(view: &'a View, session: &AgentSession) -> Dialog<'a> {
         }
     };
     let title = format!("Extend {}", session.name.as_ref().unwrap_or(&session.id));
-    Dialog::new(view, &title, &format!("put /sessions/{}", session.id), fields)
+    Dialog::new(view, &title, &FormAction::at(&sessions::EXTEND, &session.id), fields)
         .description("Extending a stopped session also resumes it.")
         .submit_label("Extend session")
 }

@@ -1,9 +1,11 @@
 //! The fields, dialogs and table of the credentials with which the gateway calls an MCP server.
 
-use super::parts::{call, dialog_button, heading};
+use super::parts::{dialog_button, heading};
+use crate::form_action::FormAction;
 use crate::formatting::plural;
 use crate::ui::{Cell, Choices, Column, Dialog, EmptyState, Field, Table};
 use crate::view::View;
+use admin_api::mcp::servers;
 use admin_api::mcp::servers::McpServer;
 use admin_api::mcp::settings::{McpOAuthClient, McpPersonalTokenSettings};
 use icondata_lu::LuKeyRound;
@@ -127,7 +129,7 @@ pub(super) fn section(view: &View, server: &McpServer) -> Markup {
 }
 
 pub(super) fn dialog<'a>(view: &'a View, server: &McpServer) -> Option<Dialog<'a>> {
-    let call = call("patch", &server.name, "");
+    let call = FormAction::at(&servers::UPDATE, &server.name);
     if view.is_dialog_open("credential") {
         let fields = html! { (kinds(Choices::one("Type", "_auth")).selected(["header"])) };
         return Some(Dialog::new(view, "Add credential", &call, fields).submit_label("Test and save"));

@@ -1,8 +1,9 @@
 //! The page of one MCP server.
 
-use super::parts::{self, call, sees_all_servers};
+use super::parts::{self, sees_all_servers};
 use super::{connect, grants, own_servers, settings, tools};
 use crate::admin::ConsoleError;
+use crate::form_action::FormAction;
 use crate::formatting::{time, with_code_spans};
 use crate::layout::{Page, button};
 use crate::traffic::{Filter, Traffic};
@@ -44,7 +45,7 @@ pub(crate) async fn page(view: &View, name: &str) -> Result<Page, ConsoleError> 
         (content)
     };
     let page = Page::new(&server.name, content)
-        .with_actions(button(view, &call("post", name, "/test"), &[], "Test server"))
+        .with_actions(button(view, &FormAction::at(&servers::TEST, name), &[], "Test server"))
         .with_dialog(dialog)
         .refresh_every(0);
     Ok(match &server.settings.description {

@@ -1,11 +1,14 @@
 //! Converts the fields of the MCP dialogs that have no direct counterpart in the admin API.
 
 use crate::admin::ConsoleError;
+use crate::form_action::FormCall;
+use admin_api::mcp::{grants, servers};
 use serde_json::{Map, Value, json};
 
-/// Rewrites the `body` of a form for the admin route `path`. Bodies of other routes are returned unchanged.
-pub(crate) fn to_api_body(path: &str, mut body: Map<String, Value>) -> Result<Map<String, Value>, ConsoleError> {
-    if !path.starts_with("/mcp-servers") {
+/// Rewrites the `body` of a form for an MCP server. The bodies of other forms are returned unchanged.
+pub(crate) fn to_api_body(call: &FormCall, mut body: Map<String, Value>) -> Result<Map<String, Value>, ConsoleError> {
+    if !(call.is(&servers::CREATE) || call.is(&servers::UPDATE) || call.is(&grants::GRANT) || call.is(&grants::REVOKE))
+    {
         return Ok(body);
     }
     let mut take = |name: &str| body.remove(name).and_then(|value| value.as_str().map(str::to_owned));
@@ -45,7 +48,8 @@ mod tests {
     use super::*;
 
     fn convert(body: &Value) -> Result<Value, ConsoleError> {
-        to_api_body("/mcp-servers/docs", body.as_object().unwrap().clone()).map(Value::Object)
+        let call = FormCall { method: "patch".to_owned(), path: "/mcp-servers/docs".to_owned() };
+        to_api_body(&call, body.as_object().unwrap().clone()).map(Value::Object)
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! The Access tab of an MCP server: the keys, users, teams and profiles that can use its tools.
 
-use super::parts::{call, dialog_button, heading};
+use super::parts::{dialog_button, heading};
+use crate::form_action::FormAction;
 use crate::navigation::scope_url;
 use crate::suggestions::list_names;
 use crate::ui::{Cell, Choices, Column, Dialog, EmptyState, Field, Table, shown_when};
 use crate::view::View;
 use admin_api::access::profiles;
+use admin_api::mcp::grants;
 use admin_api::mcp::grants::{McpGrant, WHOLE_SERVER};
 use admin_api::mcp::servers::McpServerDetails;
 use icondata_lu::LuLock;
@@ -47,7 +49,7 @@ pub(super) fn table(view: &View, details: &McpServerDetails) -> Markup {
 
 pub(super) async fn dialog<'a>(view: &'a View, details: &McpServerDetails) -> Option<Dialog<'a>> {
     let server = &details.server.name;
-    let grant_call = call("post", server, "/grant");
+    let grant_call = FormAction::at(&grants::GRANT, server);
     if view.is_dialog_open("grant") {
         let fields = html! { (holder_fields(view).await) (tool_fields(details, None)) };
         return Some(Dialog::new(view, "Grant access", &grant_call, fields).submit_label("Grant access"));
@@ -58,7 +60,7 @@ pub(super) async fn dialog<'a>(view: &'a View, details: &McpServerDetails) -> Op
         if view.is_dialog_open(&format!("revoke:{}", grant.subject)) {
             let fields = html! { (subject) p { "Its calls will be rejected, unless another grant allows them." } };
             let title = format!("Revoke the access of {holder}?");
-            let dialog = Dialog::new(view, &title, &call("post", server, "/revoke"), fields);
+            let dialog = Dialog::new(view, &title, &FormAction::at(&grants::REVOKE, server), fields);
             return Some(dialog.submit_label("Revoke access"));
         }
         view.is_dialog_open(&format!("edit:{}", grant.subject)).then(|| {

@@ -1,10 +1,11 @@
 //! Shows and edits the price and the limits of an MCP server or of one of its tools.
 
-use super::parts::call;
+use crate::form_action::FormAction;
 use crate::formatting::{count, text};
 use crate::ui::{Dialog, Field};
 use crate::view::View;
 use admin_api::Dollars;
+use admin_api::mcp::servers;
 use admin_api::mcp::settings::McpLimits;
 use maud::html;
 
@@ -63,6 +64,11 @@ pub(super) fn dialog<'a>(view: &'a View, server: &str, tool: Option<&str>, limit
         @if let Some(tool) = tool { input type="hidden" name="tool" value=(tool); }
         @for pair in all.chunks(2) { div.field-row { @for field in pair { (field) } } }
     };
-    Dialog::new(view, &format!("Edit limits of {}", tool.unwrap_or(server)), &call("patch", server, ""), fields)
-        .description("The limits apply to all callers and all nodes combined.")
+    Dialog::new(
+        view,
+        &format!("Edit limits of {}", tool.unwrap_or(server)),
+        &FormAction::at(&servers::UPDATE, server),
+        fields,
+    )
+    .description("The limits apply to all callers and all nodes combined.")
 }

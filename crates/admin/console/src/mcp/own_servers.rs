@@ -2,7 +2,8 @@
 
 use super::connect;
 use super::parts::{dialog_button, heading, name_cell};
-use crate::admin::{ConsoleError, url_segment};
+use crate::admin::ConsoleError;
+use crate::form_action::FormAction;
 use crate::formatting::{count, time, with_code_spans};
 use crate::layout::{Page, items};
 use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, Tone, badge};
@@ -95,14 +96,21 @@ fn token_card(view: &View, server: &OwnMcpServer) -> Markup {
 }
 
 fn token_dialog<'a>(view: &'a View, server: &OwnMcpServer) -> Option<Dialog<'a>> {
-    let call = |method: &str| format!("{method} /me/mcp-servers/{}/token", url_segment(&server.name));
     if view.is_dialog_open("delete-token") {
         let effect = html! { p { "Your calls to " (server.name) " will be rejected until you add a token." } };
-        return Some(Dialog::new(view, "Delete your token?", &call("delete"), effect).submit_label("Delete token"));
+        return Some(
+            Dialog::new(view, "Delete your token?", &FormAction::at(&tokens::DELETE, &server.name), effect)
+                .submit_label("Delete token"),
+        );
     }
     view.is_dialog_open("token").then(|| {
         let field = Field::secret("Token", "token").required().hint("The token is stored encrypted and never shown.");
-        Dialog::new(view, &format!("Your token for {}", server.name), &call("put"), html! { (field) })
-            .description("The gateway sends it with your tool calls, so that you act as yourself.")
+        Dialog::new(
+            view,
+            &format!("Your token for {}", server.name),
+            &FormAction::at(&tokens::SET, &server.name),
+            html! { (field) },
+        )
+        .description("The gateway sends it with your tool calls, so that you act as yourself.")
     })
 }

@@ -12,11 +12,6 @@ pub(super) fn sees_all_servers(view: &View) -> bool {
     view.offers_page("models")
 }
 
-/// Returns the `call` of a form for a server, e.g. `post /mcp-servers/github/test` for the `action` `/test`.
-pub(super) fn call(method: &str, server: &str, action: &str) -> String {
-    format!("{method} /mcp-servers/{}{action}", url_segment(server))
-}
-
 pub(super) fn name_cell(name: &str, details: Option<&str>) -> Cell {
     Cell::text(name).display(html! { div.cell-with-icon {
         span.cell-icon { (icon(LuPlug)) }

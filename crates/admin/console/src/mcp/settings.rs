@@ -1,11 +1,13 @@
 //! The Settings tab of an MCP server.
 
-use super::parts::{call, dialog_button, heading};
+use super::parts::{dialog_button, heading};
 use super::{credentials, limits};
+use crate::form_action::FormAction;
 use crate::formatting::or_dash;
 use crate::layout::button;
 use crate::ui::{DangerZone, Dialog, Field};
 use crate::view::View;
+use admin_api::mcp::servers;
 use admin_api::mcp::servers::McpServer;
 use maud::{Markup, html};
 
@@ -18,7 +20,9 @@ pub(super) fn tab(view: &View, server: &McpServer) -> Markup {
     let settings = &server.settings;
     let can_edit = !view.is_read_only();
     let networks = settings.allowed_networks.as_deref().unwrap_or_default();
-    let switch = |value, label| button(view, &call("patch", &server.name, ""), &[("disabled:json", value)], label);
+    let switch = |value, label| {
+        button(view, &FormAction::at(&servers::UPDATE, &server.name), &[("disabled:json", value)], label)
+    };
     let zone = if settings.disabled == Some(true) {
         DangerZone::default().action(
             "Enable this server",
@@ -53,12 +57,18 @@ pub(super) fn tab(view: &View, server: &McpServer) -> Markup {
 pub(super) fn dialog<'a>(view: &'a View, server: &McpServer) -> Option<Dialog<'a>> {
     let name = &server.name;
     if view.is_dialog_open("edit") {
-        Some(Dialog::new(view, &format!("Edit server {name}"), &call("patch", name, ""), fields(view, server)))
+        Some(Dialog::new(
+            view,
+            &format!("Edit server {name}"),
+            &FormAction::at(&servers::UPDATE, name),
+            fields(view, server),
+        ))
     } else if view.is_dialog_open("limits") {
         Some(limits::dialog(view, name, None, server.settings.limits.as_ref()))
     } else if view.is_dialog_open("delete") {
         let fields = html! { p { (DELETION) } input type="hidden" name="_then" value="/console/mcp"; };
-        let dialog = Dialog::new(view, &format!("Delete server {name}?"), &call("delete", name, ""), fields);
+        let dialog =
+            Dialog::new(view, &format!("Delete server {name}?"), &FormAction::at(&servers::DELETE, name), fields);
         Some(dialog.submit_label("Delete server"))
     } else {
         credentials::dialog(view, server)

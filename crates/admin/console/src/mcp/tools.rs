@@ -1,10 +1,12 @@
 //! The Tools tab of an MCP server: the definitions that wait for a review, followed by all tools.
 
 use super::limits;
-use super::parts::{call, dialog_button, heading};
+use super::parts::{dialog_button, heading};
+use crate::form_action::FormAction;
 use crate::layout::button;
 use crate::ui::{Cell, Column, Dialog, EmptyState, Table, Tone, badge};
 use crate::view::View;
+use admin_api::mcp::servers;
 use admin_api::mcp::servers::{McpDefinitionChange, McpServerDetails, McpTool};
 use icondata_lu::LuWrench;
 use maud::{Markup, html};
@@ -65,7 +67,7 @@ pub(super) fn dialog<'a>(view: &'a View, details: &McpServerDetails) -> Option<D
 /// Renders the complete text of everything that is hidden until an admin accepts it.
 fn review(view: &View, details: &McpServerDetails) -> Markup {
     let pending: Vec<_> = details.tools.iter().filter(|tool| matches!(&*tool.status, "new" | "changed")).collect();
-    let call = call("post", &details.server.name, "/accept");
+    let call = FormAction::at(&servers::ACCEPT, &details.server.name);
     let digest = ("digest", details.digest.as_str());
     html! { @if !pending.is_empty() || !details.instruction_changes.is_empty() {
         (heading("Changes to review", &button(view, &call, &[digest], "Accept all changes")))

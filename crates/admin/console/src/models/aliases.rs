@@ -1,9 +1,10 @@
 //! The table of model aliases, and the dialogs that create, edit and delete an alias.
 
 use super::controls::{hidden, model_field, model_link, origin_label, row_opener};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, unique_name};
 use crate::view::View;
+use admin_api::models::aliases;
 use admin_api::models::aliases::ModelAlias;
 use admin_api::models::definitions::ModelList;
 use icondata_lu::{LuPencil, LuTag, LuTrash2};
@@ -17,7 +18,7 @@ const COLUMNS: [Column; 4] = [
 ];
 
 pub(super) fn can_edit(view: &View) -> bool {
-    view.can_call("put /aliases/*")
+    view.can_call(&FormAction::new(&aliases::SET))
 }
 
 /// Renders the aliases of `model`, or all aliases.
@@ -52,7 +53,9 @@ pub(super) fn dialog<'a>(view: &'a View, list: &ModelList, model: Option<&str>) 
         let name = Field::input("Alias", "_of").required().placeholder("fast").hint("The name that clients request.");
         let name = unique_name(name, list.aliases.iter().map(|alias| alias.alias.as_str()));
         let fields = html! { (name) (target(model.filter(|model| !model.contains('*')).unwrap_or_default())) };
-        return Some(Dialog::new(view, "Create alias", "put /aliases/*", fields).submit_label("Create alias"));
+        return Some(
+            Dialog::new(view, "Create alias", &FormAction::new(&aliases::SET), fields).submit_label("Create alias"),
+        );
     }
     let opened = |name| list.aliases.iter().find(|alias| view.is_dialog_open(&format!("{name}:{}", alias.alias)));
     if let Some(ModelAlias { alias, model, from }) = opened("edit-alias") {
@@ -63,7 +66,7 @@ pub(super) fn dialog<'a>(view: &'a View, list: &ModelList, model: Option<&str>) 
             }
             (target(model))
         };
-        let call = format!("put /aliases/{}", url_segment(alias));
+        let call = FormAction::at(&aliases::SET, alias);
         return Some(Dialog::new(view, &format!("Edit alias {alias}"), &call, fields));
     }
     let ModelAlias { alias, from, .. } = opened("delete-alias")?;
@@ -71,6 +74,6 @@ pub(super) fn dialog<'a>(view: &'a View, list: &ModelList, model: Option<&str>) 
         @if from == "cluster_over_file" { "The alias in the configuration file will apply again." }
         @else { "Requests for " strong { (alias) } " will be rejected." }
     } };
-    let call = format!("delete /aliases/{}", url_segment(alias));
+    let call = FormAction::at(&aliases::DELETE, alias);
     Some(Dialog::new(view, &format!("Delete alias {alias}?"), &call, effect).submit_label("Delete alias"))
 }

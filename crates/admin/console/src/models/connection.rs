@@ -2,10 +2,12 @@
 
 use super::controls::{Step, checkbox, hidden, more_fields, steps};
 use super::providers::{PROVIDERS, Provider, Setting};
+use crate::form_action::FormAction;
 use crate::formatting::text;
 use crate::ui::{Dialog, Field, icon};
 use crate::view::View;
 use admin_api::JsonObject;
+use admin_api::models::definitions;
 use icondata_lu::{LuSearch, LuX};
 use maud::{Markup, html};
 
@@ -80,7 +82,7 @@ pub(super) fn create_dialog<'a>(view: &'a View, provider: &'static Provider) -> 
         (name.hint("The name that clients request."))
         (Connection { provider, table: "set", stored: None }.fields(true))
     };
-    Dialog::new(view, "Add model", "put /models/*", fields).submit_label("Test and add model")
+    Dialog::new(view, "Add model", &FormAction::new(&definitions::SET), fields).submit_label("Test and add model")
 }
 
 /// The connection settings of one target.

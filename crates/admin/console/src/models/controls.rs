@@ -1,8 +1,10 @@
 //! The links, headings and form controls that the Models pages share.
 
 use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::ui::{Dialog, Field, icon};
 use crate::view::View;
+use admin_api::models::definitions;
 use admin_api::models::definitions::ModelSummary;
 use icondata_core::IconData;
 use icondata_lu::LuCheck;
@@ -48,9 +50,9 @@ pub(super) fn model_link(name: &str) -> Markup {
     html! { a href=(model_url(name)) { (name) } }
 }
 
-/// Returns the admin route that changes the model `name`.
-pub(super) fn update_call(name: &str) -> String {
-    format!("put /models/{}", url_segment(name))
+/// Returns the action of a form that changes the model `name`.
+pub(super) fn update_call(name: &str) -> FormAction {
+    FormAction::at(&definitions::SET, name)
 }
 
 /// Renders the hidden fields of every change to an existing model, and a notice if it overrides the configuration file.

@@ -4,6 +4,7 @@ use super::controls::Tab;
 use super::health::{self, OpenCircuits};
 use super::{connection, limits, metrics, pricing, routing, settings, targets};
 use crate::admin::{ConsoleError, url_segment};
+use crate::form_action::FormAction;
 use crate::formatting::with_code_spans;
 use crate::layout::{Page, button};
 use crate::traffic::{Filter, GroupTotals};
@@ -61,7 +62,7 @@ pub(crate) async fn page(view: &View, name: &str) -> Result<Page, ConsoleError> 
     let actions = html! {
         (range)
         @if !name.contains('*') {
-            (button(view, &format!("post /models/{}", url_segment(name)), &[], "Test model"))
+            (button(view, &FormAction::at(&definitions::TEST, name), &[], "Test model"))
             (super::full_check::link(view, name))
             @if view.offers_page("playground") {
                 a.button href={ "/console/playground?model=" (url_segment(name)) } {

@@ -3,19 +3,20 @@
 use super::connection::{Connection, filtered_chooser, provider_summary, selected_provider};
 use super::controls::{checkbox, hidden, more_fields, opener};
 use super::providers::{Provider, Setting};
+use crate::form_action::FormAction;
 use crate::layout::bare_page;
 use crate::ui::{Dialog, Field, icon};
 use crate::view::View;
+use admin_api::JsonObject;
+use admin_api::models::providers;
 use admin_api::models::providers::DiscoveredModelList;
 use axum::response::Html;
 use icondata_lu::{LuListPlus, LuSearch};
 use maud::{Markup, html};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 const DIALOG: &str = "browse";
 const TITLE: &str = "Browse provider models";
-const DISCOVER_PATH: &str = "/providers/discover";
 
 /// Renders the button that opens the provider chooser.
 pub(super) fn button(view: &View) -> Markup {
@@ -44,26 +45,24 @@ pub(super) fn dialog(view: &View) -> Option<Dialog<'_>> {
             (more_fields("Advanced settings", &html! { @for setting in advanced { (connection.field(*setting)) } }))
         }
     };
-    Some(Dialog::new(view, TITLE, &format!("post {DISCOVER_PATH}"), fields).submit_label("List models"))
+    Some(Dialog::new(view, TITLE, &FormAction::new(&providers::DISCOVER), fields).submit_label("List models"))
 }
 
-/// Renders the form that selects the models to add, if `path` is the route that lists them. The form repeats the
-/// connection settings from `request`, because the gateway has not stored them.
-pub(crate) fn page(path: &str, request: Option<&Value>, response: &Value) -> Option<Html<String>> {
-    let request = request.filter(|_| path == DISCOVER_PATH)?;
-    let DiscoveredModelList { models, notes } = DiscoveredModelList::deserialize(response).ok()?;
+/// Renders the form that selects the models to add. The form repeats the connection settings from `request`, because
+/// the gateway has not stored them.
+pub(crate) fn page(request: &JsonObject, DiscoveredModelList { models, notes }: &DiscoveredModelList) -> Html<String> {
     let body = html! { form.door.model-discovery method="post" action="/console/call" {
         h1 { "Select models" }
-        (hidden("_call", "post /providers/models"))
+        (hidden("_call", &FormAction::new(&providers::ADD_MODELS).to_string()))
         (hidden("_back", "/console/models"))
-        (hidden("connection:json", &json!(request["connection"]).to_string()))
+        (hidden("connection:json", &json!(request.get("connection")).to_string()))
         @if let Some(prefix) = request.get("prefix") { (hidden("prefix:json", &prefix.to_string())) }
         @if models.is_empty() { p { "The provider lists no models for this account." } } @else {
             div.search {
                 (icon(LuSearch))
                 input type="search" aria-label="Search models" placeholder="Search models" autocomplete="off";
             }
-            ul tabindex="0" aria-label="Models" { @for model in &models { li {
+            ul tabindex="0" aria-label="Models" { @for model in models { li {
                 @if model.exists {
                     label.model-option { input type="checkbox" checked disabled; (model.name) span.small { "Exists" } }
                 } @else {
@@ -71,12 +70,12 @@ pub(crate) fn page(path: &str, request: Option<&Value>, response: &Value) -> Opt
                 }
             } } }
         }
-        @for note in &notes { p.hint { (note) } }
+        @for note in notes { p.hint { (note) } }
         output role="alert" {}
         div.actions {
             a.button href="/console/models" data-close { "Cancel" }
             @if !models.is_empty() { button.primary { "Add models" } }
         }
     } };
-    Some(bare_page("Select models", &body))
+    bare_page("Select models", &body)
 }

@@ -1,24 +1,22 @@
 //! The dialog that starts the full check of a model, and the page with its results.
 
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::{took, with_code_spans};
 use crate::layout::bare_page;
 use crate::ui::{Dialog, Field, Tone, badge, code_block, icon};
 use crate::view::View;
+use admin_api::models::checks;
 use admin_api::models::checks::{CheckResult, DEFAULT_MAX_COST_NANO_USD, ModelCheck};
 use admin_api::models::definitions::ModelSummary;
 use axum::response::Html;
 use base::format::money;
 use icondata_lu::LuListChecks;
 use maud::{Markup, html};
-use serde::Deserialize;
-use serde_json::Value;
 
 const DIALOG: &str = "full-check";
-const PATH: &str = "/model-checks/";
 
-fn call(model: &str) -> String {
-    format!("post {PATH}{}", url_segment(model))
+fn call(model: &str) -> FormAction {
+    FormAction::at(&checks::RUN, model)
 }
 
 /// Renders the link that opens the dialog, if the user may run the check.
@@ -48,9 +46,8 @@ pub(super) fn dialog<'a>(view: &'a View, model: &ModelSummary) -> Option<Dialog<
     })
 }
 
-/// Renders the results with a link to the page `next`, if `response` is from a full check at `path`.
-pub(crate) fn results_page(path: &str, response: &Value, next: &str) -> Option<Html<String>> {
-    let result = ModelCheck::deserialize(path.starts_with(PATH).then_some(response)?).ok()?;
+/// Renders the results with a link to the page `next`.
+pub(crate) fn results_page(result: &ModelCheck, next: &str) -> Html<String> {
     let title = match result.count("failed") {
         0 if result.cap_reached => "The spending cap was reached",
         0 => "The full check passed",
@@ -72,7 +69,7 @@ pub(crate) fn results_page(path: &str, response: &Value, next: &str) -> Option<H
         } }
         div.actions { a.button.primary href=(next) data-done { "Done" } }
     } };
-    Some(bare_page("Full check results", &body))
+    bare_page("Full check results", &body)
 }
 
 fn row(check: &CheckResult) -> Markup {

@@ -1,12 +1,13 @@
 //! The health of models and targets, from their circuit breakers and their recent attempts.
 
 use super::providers::Provider;
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::{count, or_dash, took};
 use crate::layout::button;
 use crate::ui::{Tone, Unit, badge};
 use crate::view::View;
 use admin_api::diagnostics::stats::{Stats, StatsFigures};
+use admin_api::models::circuits;
 use admin_api::models::circuits::{CircuitBreaker, CircuitList};
 use admin_api::models::definitions::ModelTarget;
 use maud::{Markup, Render, html};
@@ -130,7 +131,7 @@ fn card_figures(figures: Option<&StatsFigures>) -> Markup {
 }
 
 fn open_circuit(view: &View, circuit: &CircuitBreaker) -> Markup {
-    let call = format!("put /circuits/{}", url_segment(&circuit.target));
+    let call = FormAction::at(&circuits::SET, &circuit.target);
     let label = if circuit.by_hand { "Enable target" } else { "Reset circuit breaker" };
     html! { div.target-circuit {
         p { @if circuit.by_hand { "An administrator disabled this target." } @else {

@@ -1,7 +1,7 @@
 //! The Limits tab of a model: the limits in effect, their usage over time, and the queued requests.
 
 use super::controls::{Tab, heading};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::{count, or_dash, took};
 use crate::navigation::scope_url;
 use crate::traffic::{Filter, LimitCharts};
@@ -28,7 +28,7 @@ pub(super) async fn tab<'a>(view: &'a View, name: &str, range: &TimeRange<'_>, f
         Err(error) if error.status == StatusCode::NOT_FOUND => Some(ModelLimits::default()),
         other => other.ok(),
     };
-    let call = format!("put /pools/{}", url_segment(name));
+    let call = FormAction::at(&pools::UPDATE, name);
     let edit =
         html! { @if view.can_call(&call) && pool.is_some() { (dialog_link(view, "limits", LuPencil, "Edit limits")) } };
     let usage = pool.as_ref().map(|pool| {

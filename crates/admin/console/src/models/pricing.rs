@@ -1,7 +1,7 @@
 //! The prices that apply to a model, its Pricing tab, and the dialog that replaces its price.
 
 use super::controls::{Step, Tab, checkbox, heading, hidden, model_url, more_fields, steps};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::{count, or_dash, price_per_million, time_or_dash, unit_price};
 use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, dialog_link};
 use crate::view::View;
@@ -131,7 +131,7 @@ pub(super) async fn tab<'a>(view: &'a View, model: &ModelSummary) -> Tab<'a> {
     };
     let index = PriceIndex::new(&list);
     let current = index.current(model);
-    let call = format!("put /prices/{}", url_segment(&model.name));
+    let call = FormAction::at(&prices::SET, &model.name);
     let label = if current.is_empty() { "Set price" } else { "Edit price" };
     let edit = html! { @if view.can_call(&call) { (dialog_link(view, "price", LuPencil, label)) } };
     let content = html! {
@@ -205,7 +205,7 @@ fn history(view: &View, list: &PriceList, model: &str) -> Markup {
 }
 
 /// The route replaces the whole price, so the form sends every part, including the parts that have no field.
-fn dialog<'a>(view: &'a View, model: &str, call: &str, price: Option<&ModelPrice>) -> Dialog<'a> {
+fn dialog<'a>(view: &'a View, model: &str, call: &FormAction, price: Option<&ModelPrice>) -> Dialog<'a> {
     let field = |part: &Part| {
         let unit = if part.unit.starts_with('%') { part.unit.clone() } else { format!("$ {}", part.unit) };
         let amount = part.amount.as_deref().unwrap_or_default().replace(['$', ','], "");

@@ -1,7 +1,7 @@
 //! The replicas of a self-hosted model, and the capacity that is reserved for teams.
 
 use super::controls::{Tab, heading, opener};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::{count, time, time_or_dash};
 use crate::layout::button;
 use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, Tone, badge};
@@ -30,7 +30,7 @@ pub(super) async fn section<'a>(view: &'a View, model: &ModelDetails) -> Tab<'a>
         return Tab { content: html! {}, dialog: None };
     }
     let set = view.admin.fetch_optional(replicas::GET.request().at(&model.summary.name)).await;
-    let call = format!("put /guarantees/{}", url_segment(&model.summary.name));
+    let call = FormAction::at(&replicas::RESERVE, &model.summary.name);
     let reservation = |reservation: &CapacityReservation| {
         let CapacityReservation { team, percent, from, until, running, .. } = reservation;
         let fields = [("team", team.as_str()), ("percent:count", "0"), ("from", from.as_deref().unwrap_or_default())];
@@ -67,7 +67,7 @@ pub(super) async fn section<'a>(view: &'a View, model: &ModelDetails) -> Tab<'a>
     Tab { content, dialog }
 }
 
-async fn reserve_dialog<'a>(view: &'a View, call: &str) -> Dialog<'a> {
+async fn reserve_dialog<'a>(view: &'a View, call: &FormAction) -> Dialog<'a> {
     let teams = view.admin.fetch_optional(teams::LIST.with_query(&ListOwnersQuery::default())).await;
     let names = teams.into_iter().flat_map(|list| list.teams).map(|team| team.name).collect();
     let fields = html! {

@@ -1,14 +1,15 @@
 //! A model's routing rules and target order: their table, and the dialogs that change them.
 
 use super::controls::{heading, hidden, model_field, more_fields, opener, row_opener, update_call, update_fields};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::with_code_spans;
 use crate::layout::items;
 use crate::ui::{Cell, Choices, Column, Dialog, EmptyState, Field, Table, unique_name};
 use crate::view::View;
 use admin_api::access::teams;
 use admin_api::models::definitions::{ModelList, ModelSummary};
-use admin_api::models::routing_rules::{RoutingRule, RoutingRuleList};
+use admin_api::models::routing_rules;
+use admin_api::models::routing_rules::{DeleteRoutingRuleQuery, RoutingRule, RoutingRuleList};
 use icondata_lu::{LuArrowDownUp, LuPencil, LuPlus, LuSplit, LuTrash2};
 use maud::{Markup, html};
 
@@ -28,7 +29,7 @@ const ORDERS: [(&str, &str, &str); 3] = [
 ];
 
 fn can_edit(view: &View) -> bool {
-    view.can_call("put /routing-rules/*")
+    view.can_call(&FormAction::new(&routing_rules::SET))
 }
 
 /// Renders the rules and the target order.
@@ -75,7 +76,6 @@ pub(super) async fn dialog<'a>(
     model: &ModelSummary,
     (list, models): (&RoutingRuleList, &ModelList),
 ) -> Option<Dialog<'a>> {
-    let path = format!("/routing-rules/{}", url_segment(&model.name));
     let opened = |kind| list.rules.iter().position(|rule| view.is_dialog_open(&format!("{kind}:{}", rule.name)));
     let is_in_file = model.from == "file";
     let file_notice = html! { @if is_in_file {
@@ -91,7 +91,8 @@ pub(super) async fn dialog<'a>(
     }
     if let Some(index) = opened("delete-rule") {
         let name = &list.rules[index].name;
-        let call = format!("delete {path}?name={}&over_file={is_in_file}", url_segment(name));
+        let query = DeleteRoutingRuleQuery { name: name.clone(), over_file: is_in_file };
+        let call = FormAction::with_query(&routing_rules::DELETE, &model.name, &query);
         let effect =
             html! { (file_notice) p { "Requests will be routed as if rule " strong { (name) } " did not exist." } };
         return Some(Dialog::new(view, &format!("Delete rule {name}?"), &call, effect).submit_label("Delete rule"));
@@ -114,7 +115,7 @@ pub(super) async fn dialog<'a>(
         (action_fields(&rule, model, models))
         (condition_fields(view, &rule).await)
     };
-    let call = format!("put {path}");
+    let call = FormAction::at(&routing_rules::SET, &model.name);
     let dialog = match edited {
         Some(_) => Dialog::new(view, &format!("Edit rule {}", rule.name), &call, fields),
         None => Dialog::new(view, "Create rule", &call, fields).submit_label("Create rule"),

@@ -1,12 +1,13 @@
 //! The Settings tab of a model: all settings that differ from their defaults, and the danger zone.
 
 use super::controls::{Tab, heading, hidden, origin_label};
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::text;
 use crate::layout::button;
 use crate::ui::{DangerZone, Dialog};
 use crate::view::View;
 use admin_api::JsonObject;
+use admin_api::models::definitions;
 use admin_api::models::definitions::ModelDetails;
 use maud::html;
 use serde_json::Value;
@@ -20,7 +21,7 @@ pub(super) fn tab<'a>(view: &'a View, model: &ModelDetails) -> Tab<'a> {
         html! { @for (key, value) in all { dt { code { (key) } } dd { (text(value)) } } }
     };
     let targets = model.set.get("targets").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object);
-    let call = format!("delete /models/{}", url_segment(name));
+    let call = FormAction::at(&definitions::DELETE, name);
     let revert = view.url_with(&[("dialog", "revert")]);
     let danger_zone = match model.summary.from.as_str() {
         "cluster" if view.is_root() => DangerZone::default().action(

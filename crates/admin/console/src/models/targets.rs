@@ -4,12 +4,13 @@ use super::connection::{Connection, provider_summary, selected_provider};
 use super::controls::{Tab, checkbox, heading, hidden, row_opener, update_call, update_fields};
 use super::providers::{Provider, Setting, host};
 use super::replicas;
-use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::text;
 use crate::ui::{Cell, Column, Dialog, Field, Table, Unit, dialog_link, unique_name};
 use crate::view::View;
 use admin_api::JsonObject;
 use admin_api::models::definitions::{ModelDetails, ModelTarget};
+use admin_api::models::{circuits, target_keys};
 use icondata_lu::{LuCirclePause, LuKeyRound, LuPencil, LuPlus, LuTrash2};
 use maud::{Markup, html};
 use serde_json::Value;
@@ -63,7 +64,7 @@ pub(super) async fn tab<'a>(view: &'a View, model: &ModelDetails) -> Tab<'a> {
             Cell::markup(row_actions(view, target, targets.len())),
         ]
     };
-    let columns = &COLUMNS[..if view.can_call("put /circuits/*") { 6 } else { 5 }];
+    let columns = &COLUMNS[..if view.can_call(&FormAction::new(&circuits::SET)) { 6 } else { 5 }];
     let add = html! { @if view.is_root() { (dialog_link(view, "add-target", LuPlus, "Add target")) } };
     let replicas = replicas::section(view, model).await;
     let content = html! {
@@ -128,7 +129,7 @@ fn target_dialog<'a>(view: &'a View, model: &ModelDetails, entry: &TargetSetting
             }
             p.hint { "Targets of other models that have the same name will also be disabled." }
         };
-        let call = format!("put /circuits/{}", url_segment(name));
+        let call = FormAction::at(&circuits::SET, name);
         return Some(
             Dialog::new(view, &format!("Disable target {name}?"), &call, fields).submit_label("Disable target"),
         );
@@ -143,7 +144,7 @@ fn target_dialog<'a>(view: &'a View, model: &ModelDetails, entry: &TargetSetting
             (checkbox("Change only this target, even if other targets use the same key", "only:flag", "yes", false))
             (checkbox("Save without testing", "untested:flag", "yes", false))
         };
-        let call = format!("put /target-keys/{}", url_segment(&format!("{}@{name}", model.summary.name)));
+        let call = FormAction::at(&target_keys::SET, &format!("{}@{name}", model.summary.name));
         let dialog = Dialog::new(view, &format!("Rotate the provider API key of {name}"), &call, fields);
         let effect = "If the provider rejects the new key within an hour, the gateway uses the previous key.";
         return Some(dialog.description(effect).submit_label("Rotate key"));

@@ -1,6 +1,7 @@
 //! The active issues, each with the buttons that resolve or explain it.
 
 use crate::admin::url_segment;
+use crate::form_action::FormAction;
 use crate::formatting::{plural, time, with_code_spans};
 use crate::layout::{button, items};
 use crate::navigation::scope_url;
@@ -68,7 +69,7 @@ impl<'a> Issues<'a> {
             div.actions {
                 @for (text, url) in links { a.button href=(url) { (text) } }
                 @if issue.kind == "provider_down" && self.circuits.iter().any(is_open) {
-                    @let call = format!("put /circuits/{}", url_segment(&issue.about));
+                    @let call = FormAction::at(&circuits::SET, &issue.about);
                     (button(self.view, &call, &[("state", "closed")], "Reset circuit breaker"))
                 }
             }

@@ -2,6 +2,7 @@
 
 use super::{ROWS_MAX, card};
 use crate::chart::gauge;
+use crate::form_action::FormAction;
 use crate::formatting::{money, quota_amount, quota_title, time_or_dash};
 use crate::layout::{button, items};
 use crate::navigation::scope_url;
@@ -79,5 +80,5 @@ fn increase_button(view: &View, scope: &str, quota: &QuotaStatus) -> Markup {
         return html! {};
     }
     let fields = [("quota", name), ("amount:count", &more.to_string()), ("until", "monday"), ("on_top:flag", "yes")];
-    button(view, &format!("put /quotas/{scope}/extra"), &fields, &format!("Add {} until Monday", money(more)))
+    button(view, &FormAction::at(&quotas::INCREASE, &scope), &fields, &format!("Add {} until Monday", money(more)))
 }

@@ -1,6 +1,7 @@
 //! The Month closing tab: the closed months, and the corrections that backdated prices have caused.
 
 use super::TITLE;
+use crate::form_action::FormAction;
 use crate::formatting::{cost, time};
 use crate::layout::Page;
 use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, Tone, badge, dialog_link};
@@ -11,7 +12,6 @@ use jiff::ToSpan;
 use jiff::civil::Date;
 use maud::html;
 
-const CLOSE_MONTH: &str = "put /usage/closed";
 /// The number of past months that the dialog offers.
 const MONTHS_MAX: usize = 36;
 const COLUMNS: [Column; 7] = [
@@ -34,7 +34,7 @@ pub(super) async fn page(view: &View, today: Date) -> Page {
     let past = today.first_of_month().series(-1.month()).skip(1).take(MONTHS_MAX);
     let past = past.map(|first| first.strftime("%Y-%m").to_string());
     let open: Vec<String> = past.take_while(|month| Some(month.as_str()) > closed).collect();
-    let can_close = !open.is_empty() && view.can_call(CLOSE_MONTH);
+    let can_close = !open.is_empty() && view.can_call(&FormAction::new(&corrections::CLOSE_MONTH));
     let content = html! {
         @if history.is_some() { div.summary-card { div.summary-heading {
             div {
@@ -57,7 +57,7 @@ pub(super) async fn page(view: &View, today: Date) -> Page {
         let names: Vec<String> = open.iter().map(|month| month_name(month)).collect();
         let options: Vec<(&str, &str)> = open.iter().zip(&names).map(|(month, name)| (&**month, &**name)).collect();
         let field = Field::select("Month", "month", &options).hint("All earlier months are closed too.");
-        Dialog::new(view, "Close month", CLOSE_MONTH, html! { (field) })
+        Dialog::new(view, "Close month", &FormAction::new(&corrections::CLOSE_MONTH), html! { (field) })
             .description("You cannot reopen a month.")
             .submit_label("Close month")
     });

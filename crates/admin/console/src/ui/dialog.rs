@@ -1,6 +1,7 @@
 //! A modal form that calls one admin route. The query parameter `dialog` opens it, so each dialog has a URL.
 
 use super::icon::{Icon, icon};
+use crate::form_action::FormAction;
 use crate::view::View;
 use icondata_lu::LuX;
 use maud::{Markup, Render, html};
@@ -19,7 +20,7 @@ pub(crate) fn dialog_link(view: &View, name: &str, symbol: Icon, label: &str) ->
 pub(crate) struct Dialog<'a> {
     view: &'a View,
     title: String,
-    call: String,
+    action: FormAction,
     submit_label: String,
     description: Option<String>,
     skip_url: Option<String>,
@@ -27,11 +28,17 @@ pub(crate) struct Dialog<'a> {
 }
 
 impl<'a> Dialog<'a> {
-    /// `call` is the admin route that receives the `fields`, e.g. `patch /keys/ID`.
-    pub(crate) fn new(view: &'a View, title: &str, call: &str, fields: Markup) -> Self {
+    pub(crate) fn new(view: &'a View, title: &str, action: &FormAction, fields: Markup) -> Self {
         let submit_label = "Save".to_owned();
-        let [title, call] = [title, call].map(str::to_owned);
-        Self { view, title, call, submit_label, description: None, skip_url: None, fields }
+        Self {
+            view,
+            title: title.to_owned(),
+            action: action.clone(),
+            submit_label,
+            description: None,
+            skip_url: None,
+            fields,
+        }
     }
 
     /// Replaces "Save", e.g. with "Create key".
@@ -52,10 +59,11 @@ impl<'a> Dialog<'a> {
 impl Render for Dialog<'_> {
     fn render(&self) -> Markup {
         let back = self.view.url();
-        html! { @if self.view.can_call(&self.call) {
-            dialog open aria-labelledby="dialog-title" data-back=(back) {
+        // An admin or a lead who opens a dialog beyond their role gets the API's explanation when they submit it.
+        html! { @if !self.view.is_read_only() || self.view.can_call(&self.action) {
+            dialog open aria-labelledby="dialog-title" data-back=(back) data-deletes[self.action.is_deletion()] {
                 form method="post" action="/console/call" {
-                    input type="hidden" name="_call" value=(self.call);
+                    input type="hidden" name="_call" value=(self.action);
                     input type="hidden" name="_back" value=(back);
                     div.dialog-header {
                         h2 #dialog-title { (self.title) }

@@ -9,10 +9,10 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::STATUS, settings::status),
         serve(api::SET_POLICY, settings::set_policy).audit_as("capture.on"),
         serve(api::DELETE_POLICY, settings::delete_policy).audit_as("capture.off"),
-        serve(api::GRANT, settings::grant).root_only().audit_as("capture.grant"),
-        serve(api::REVOKE, settings::revoke).root_only().audit_as("capture.revoke"),
-        serve(api::LIST, content::list).for_lead(),
-        serve(api::GET, content::show).for_lead().self_audited(),
-        serve(api::EXPORT, content::export).for_lead().self_audited(),
+        serve(api::GRANT, settings::grant).audit_as("capture.grant"),
+        serve(api::REVOKE, settings::revoke).audit_as("capture.revoke"),
+        serve(api::LIST, content::list),
+        serve(api::GET, content::show).self_audited(),
+        serve(api::EXPORT, content::export).self_audited(),
     ]
 }

@@ -19,29 +19,29 @@ pub(super) fn routes() -> Vec<Route> {
 fn marketplace_routes() -> Vec<Route> {
     vec![
         serve(api::marketplace::STATUS, marketplace::status),
-        serve(api::marketplace::CREATE_ACCOUNT, marketplace::sign_up).root_only().audit_as("marketplace.account"),
-        serve(api::marketplace::ROTATE_KEY, marketplace::rotate_key).root_only().audit_as("marketplace.key"),
-        serve(api::marketplace::SET_AGREEMENT, marketplace::set_agreement).root_only().audit_as("marketplace.agree"),
+        serve(api::marketplace::CREATE_ACCOUNT, marketplace::sign_up).audit_as("marketplace.account"),
+        serve(api::marketplace::ROTATE_KEY, marketplace::rotate_key).audit_as("marketplace.key"),
+        serve(api::marketplace::SET_AGREEMENT, marketplace::set_agreement).audit_as("marketplace.agree"),
         serve(api::marketplace::SET_ACCESS, marketplace::set_access).audit_as("marketplace.allow"),
-        serve(api::marketplace::PUBLISH, marketplace::publish).root_only().audit_as("marketplace.publish"),
-        serve(api::marketplace::UNPUBLISH, marketplace::unpublish).root_only().audit_as("marketplace.unpublish"),
+        serve(api::marketplace::PUBLISH, marketplace::publish).audit_as("marketplace.publish"),
+        serve(api::marketplace::UNPUBLISH, marketplace::unpublish).audit_as("marketplace.unpublish"),
         serve(api::marketplace_trades::LIST_SUPPLIERS, marketplace::suppliers),
-        serve(api::marketplace_trades::SPEND, marketplace::spend).for_finance(),
+        serve(api::marketplace_trades::SPEND, marketplace::spend),
     ]
 }
 
 fn member_routes() -> Vec<Route> {
     vec![
         serve(api::members::STATUS, members::status),
-        serve(api::members::BACKUP, members::backup).root_only(),
+        serve(api::members::BACKUP, members::backup),
         serve(api::backups::STATUS, members::backup_status),
-        serve(api::members::ADD, members::add).root_only().audit_as("cluster.add"),
-        serve(api::members::REMOVE, members::remove).root_only().audit_as("cluster.remove"),
-        serve(api::members::PROMOTE, members::promote).root_only().audit_as("cluster.promote"),
-        serve(api::members::DRAIN, members::drain).root_only().audit_as("cluster.drain"),
-        serve(api::members::UNDRAIN, members::undrain).root_only().audit_as("cluster.undrain"),
-        serve(api::members::FENCE, members::fence).root_only().audit_as("cluster.fence"),
-        serve(api::members::FINALIZE_UPGRADE, members::finalize).root_only(),
-        serve(api::members::TRANSFER_LEADER, members::transfer).root_only().audit_as("cluster.transfer"),
+        serve(api::members::ADD, members::add).audit_as("cluster.add"),
+        serve(api::members::REMOVE, members::remove).audit_as("cluster.remove"),
+        serve(api::members::PROMOTE, members::promote).audit_as("cluster.promote"),
+        serve(api::members::DRAIN, members::drain).audit_as("cluster.drain"),
+        serve(api::members::UNDRAIN, members::undrain).audit_as("cluster.undrain"),
+        serve(api::members::FENCE, members::fence).audit_as("cluster.fence"),
+        serve(api::members::FINALIZE_UPGRADE, members::finalize),
+        serve(api::members::TRANSFER_LEADER, members::transfer).audit_as("cluster.transfer"),
     ]
 }

@@ -7,10 +7,10 @@ use admin_api::mcp as api;
 pub(super) fn routes() -> Vec<Route> {
     vec![
         serve(api::servers::LIST, servers::list),
-        serve(api::servers::CREATE, servers::create).root_only().redact_body().self_audited(),
+        serve(api::servers::CREATE, servers::create).redact_body().self_audited(),
         serve(api::servers::GET, servers::show),
         serve(api::servers::UPDATE, servers::update).redact_body().self_audited(),
-        serve(api::servers::DELETE, servers::remove).root_only().self_audited(),
+        serve(api::servers::DELETE, servers::remove).self_audited(),
         serve(api::servers::TEST, servers::test).read_only(),
         serve(api::servers::ACCEPT, servers::accept).self_audited(),
         serve(api::grants::GRANT, grants::grant).self_audited(),

@@ -10,26 +10,25 @@ use admin_api::spend as api;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        serve(api::external_usage::RECORD_SPEND, external_spend::record_spend).root_only().self_audited(),
-        serve(api::external_usage::IMPORT_USAGE, external_spend::import_usage).root_only().audit_as("usage.elsewhere"),
-        serve(api::external_usage::GET_BASELINE, external_spend::get_baseline).root_only(),
+        serve(api::external_usage::RECORD_SPEND, external_spend::record_spend).self_audited(),
+        serve(api::external_usage::IMPORT_USAGE, external_spend::import_usage).audit_as("usage.elsewhere"),
+        serve(api::external_usage::GET_BASELINE, external_spend::get_baseline),
         serve(api::external_usage::SET_BASELINE, external_spend::set_baseline)
-            .root_only()
             .audit_as("import.baseline")
             .redact_body(),
-        serve(api::usage::LIST, usage::list).for_finance(),
-        serve(api::usage_summary::GET, usage_summary::summarize).for_lead_and_finance(),
-        serve(api::usage_trend::GET, usage_trend::show).for_lead_and_finance(),
-        serve(api::usage_verification::VERIFY, usage_verification::verify).for_finance(),
-        serve(api::corrections::LIST, corrections::list).for_finance(),
-        serve(api::corrections::CLOSE_MONTH, corrections::close).for_finance().audit_as("usage.close"),
-        serve(api::invoices::RECONCILE, invoices::compare).for_finance().read_only(),
+        serve(api::usage::LIST, usage::list),
+        serve(api::usage_summary::GET, usage_summary::summarize),
+        serve(api::usage_trend::GET, usage_trend::show),
+        serve(api::usage_verification::VERIFY, usage_verification::verify),
+        serve(api::corrections::LIST, corrections::list),
+        serve(api::corrections::CLOSE_MONTH, corrections::close).audit_as("usage.close"),
+        serve(api::invoices::RECONCILE, invoices::compare).read_only(),
         serve(api::usage::GET_REQUEST, usage::list_attempts),
-        serve(api::prices::LIST, prices::list).for_finance(),
+        serve(api::prices::LIST, prices::list),
         serve(api::price_imports::IMPORT, price_import::import).self_audited(),
         serve(api::prices::SET, prices::set).self_audited(),
         serve(api::prices::DELETE, prices::remove).self_audited(),
-        serve(api::builtin_prices::GET, builtin_prices::show).for_finance(),
+        serve(api::builtin_prices::GET, builtin_prices::show),
         serve(api::builtin_prices::SET, builtin_prices::set).self_audited(),
         serve(api::price_imports::UPDATE, price_updates::update_now).self_audited(),
     ]

@@ -1,6 +1,7 @@
 //! Tests for users, teams, roles and key changes, and for the OpenAPI document's consistency with the routes.
 
 use super::*;
+use crate::auth::access_rule::AccessRule;
 use crate::router::{openapi, route_table};
 use store::role::Role;
 
@@ -116,7 +117,8 @@ async fn every_route_requires_its_declared_role() {
         let path = filled(route.path);
         for (key, role) in &keys {
             let answer = ask(&fixture, key, &method, &path, &[], json!({})).await;
-            let may = role.is_some_and(|role| route.allowed_roles().contains(&role))
+            let may = role
+                .is_some_and(|role| matches!(&route.access, AccessRule::Roles(roles) if roles.contains(&role)))
                 && !CAPTURED_CONTENT_ROUTES.contains(&route.path);
             assert_eq!(answer.status == 403, !may, "{role:?}: {method} {path}: {} {}", answer.status, answer.body);
             assert_ne!(answer.status, 401, "{method} {path}");

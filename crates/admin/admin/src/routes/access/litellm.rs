@@ -4,7 +4,7 @@
 //!
 //! Source of the response formats: `key_management_endpoints.py` and `spend_management_endpoints.py` of litellm 1.108.
 
-use crate::auth::access_rule::Access;
+use crate::auth::access_rule::AccessRule;
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::{AdminError, json};
 use crate::input::handler::Input;
@@ -63,7 +63,7 @@ async fn requested_key(
     roles: &[Role],
     named: Option<&str>,
 ) -> Result<Option<Key>, AdminError> {
-    let has_role = principal.authorize(Action::Call(&Access::Roles(roles.to_vec()))).is_ok();
+    let has_role = principal.authorize(Action::Call(&AccessRule::Roles(roles.to_vec()))).is_ok();
     let own_key_id = principal.caller.as_ref().map(|caller| caller.key_id);
     let Some(named) = named else {
         return match own_key_id.filter(|_| !has_role) {

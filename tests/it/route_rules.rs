@@ -1,0 +1,25 @@
+//! Reads the generated list of routes, because these tests do not link the route table.
+
+use admin_shared::route_rules::{Requirement, RouteRule};
+use store::role::Role;
+
+const COPY: &str = include_str!("route_rules.txt");
+
+/// Returns every route that a node serves, with the credential that it requires.
+pub(crate) fn route_rules() -> Vec<RouteRule> {
+    COPY.lines().filter(|line| !line.starts_with('#')).filter_map(parse).collect()
+}
+
+fn parse(line: &'static str) -> Option<RouteRule> {
+    let (method, rest) = line.split_once(' ')?;
+    let (path, requirement) = rest.split_once(' ')?;
+    let requirement = match requirement.strip_prefix("roles ") {
+        Some(names) => {
+            let role = |name| Role::ALL.into_iter().find(|role| role.as_str() == name);
+            Requirement::Roles(names.split(' ').filter_map(role).collect())
+        }
+        None if requirement == "none" => Requirement::None,
+        None => Requirement::Credential(requirement),
+    };
+    Some(RouteRule { method, path: path.to_owned(), requirement })
+}
