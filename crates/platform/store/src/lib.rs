@@ -28,6 +28,7 @@ pub mod priority_names;
 pub mod private_file;
 pub mod role;
 pub mod served_models;
+pub mod setting_copy;
 pub mod state_origins;
 pub mod time_rules;
 pub mod tool_limits;

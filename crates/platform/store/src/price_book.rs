@@ -6,7 +6,7 @@
 use crate::error::StoreError;
 use crate::identity::Identity;
 use crate::served_models::ServedModel;
-use base::atomic_file::{AtomicFile, Durability};
+use crate::setting_copy::{CopyFile, SettingCopy};
 use futures_util::future::BoxFuture;
 use gateway_config::Config;
 use gateway_config::prices::{Price, Prices};
@@ -15,8 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use prometheus::{IntGauge, Registry};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -42,10 +41,11 @@ pub struct PriceBook {
     served: RwLock<Arc<ServedModels>>,
     /// The gauge that counts the served models without a price.
     without_price: Option<IntGauge>,
-    stored: RwLock<Arc<StoredPrices>>,
+    stored: SettingCopy<StoredPrices>,
     uses_list_prices: AtomicBool,
     last_read: Mutex<LastRead>,
-    file: Option<PathBuf>,
+    /// The empty file that exists while the list prices are enabled, for a node that starts without the database.
+    list_prices_marker: Option<PathBuf>,
 }
 
 /// A snapshot of the served models.
@@ -91,19 +91,17 @@ impl PriceBook {
             Self { configured: config.prices.clone(), without_price: Some(without_price), ..Self::default() };
         book.set_served_models(config);
         Ok(Box::pin(async move {
-            let stored = load(&file).unwrap_or_else(|error| {
-                tracing::warn!(path = %file.display(), %error, "failed to load the price file");
-                StoredPrices::default()
-            });
-            book.uses_list_prices = list_prices_marker_path(&file).exists().into();
-            (book.stored, book.file) = (RwLock::new(Arc::new(stored)), Some(file));
+            let marker = file.with_file_name("list-prices-enabled");
+            book.uses_list_prices = marker.exists().into();
+            book.list_prices_marker = Some(marker);
+            book.stored = load(file).await;
             let book = Arc::new(book);
             // If the database is down, the cached file applies until the database responds.
             let read =
                 tokio::time::timeout(identity.add_latency_allowance(STARTUP_TIMEOUT), book.refresh(&identity)).await;
             book.update_metrics();
             // Without data from the database or the file, it is unknown which models lack a price.
-            if matches!(read, Ok(Ok(()))) || !book.stored_prices().is_empty() {
+            if matches!(read, Ok(Ok(()))) || !book.stored.get().is_empty() {
                 book.warn_unpriced();
             }
             let job = Job::new("price-refresh").needs_database();
@@ -120,6 +118,7 @@ impl PriceBook {
     /// # Errors
     /// See [`StoreError`]. The current prices stay in effect.
     pub async fn refresh(&self, identity: &Identity) -> Result<(), StoreError> {
+        let mut reload = self.stored.start_reload().await;
         let now = base::clock::wall_us();
         let last_change = Some(identity.last_change_id().await?);
         let last_read = *self.last_read.lock();
@@ -138,16 +137,13 @@ impl PriceBook {
         }
         self.use_list_prices(identity.list_price_setting().await?.is_enabled);
         *self.last_read.lock() = LastRead { changes: [last_read.changes[1], last_change], until };
-        if stored == *self.stored_prices() {
-            return Ok(());
+        if stored != *self.stored.get() {
+            reload.publish(stored);
+            self.update_metrics();
         }
-        if let Some(file) = &self.file
-            && let Err(error) = blocking::in_place(|| save(file, &stored))
-        {
-            tracing::warn!(path = %file.display(), %error, "failed to write the price file");
+        if let Err(error) = reload.save(serde_json::to_vec).await {
+            tracing::warn!(%error, "failed to cache the prices");
         }
-        *self.stored.write() = Arc::new(stored);
-        self.update_metrics();
         Ok(())
     }
 
@@ -155,9 +151,9 @@ impl PriceBook {
         if self.uses_list_prices.swap(is_enabled, Ordering::Relaxed) == is_enabled {
             return;
         }
-        if let Some(marker) = self.file.as_deref().map(list_prices_marker_path)
+        if let Some(marker) = &self.list_prices_marker
             && let Err(error) =
-                blocking::in_place(|| if is_enabled { fs::write(&marker, "") } else { fs::remove_file(&marker) })
+                blocking::in_place(|| if is_enabled { fs::write(marker, "") } else { fs::remove_file(marker) })
         {
             tracing::warn!(path = %marker.display(), %error, "failed to save the built-in prices setting");
         }
@@ -199,7 +195,7 @@ impl PriceBook {
     /// Returns the served models that have no configured, manually set or imported price. Built-in list prices are not
     /// considered.
     pub fn models_without_own_price(&self) -> Vec<ServedModel> {
-        let stored = self.stored_prices();
+        let stored = self.stored.get();
         let of_configuration = self.configured.iter().filter(|(model, _)| !stored.contains_key(*model));
         let priced = stored.iter().chain(of_configuration).filter(|(_, price)| price.is_known());
         let priced: HashSet<&str> = priced.map(|(model, _)| model.as_str()).collect();
@@ -238,15 +234,11 @@ impl PriceBook {
             );
         }
     }
-
-    fn stored_prices(&self) -> Arc<StoredPrices> {
-        self.stored.read().clone()
-    }
 }
 
 impl Prices for PriceBook {
     fn get(&self, model: &str) -> Option<Price> {
-        let explicit = self.stored_prices().get(model).or_else(|| self.configured.get(model)).cloned();
+        let explicit = self.stored.get().get(model).or_else(|| self.configured.get(model)).cloned();
         explicit.or_else(|| self.models().built_in.contains(model).then(Price::free))
     }
 
@@ -255,26 +247,10 @@ impl Prices for PriceBook {
     }
 }
 
-/// Returns the path of an empty marker file that exists while the built-in list prices are enabled. It lets a node
-/// restore the setting when it starts without the database.
-fn list_prices_marker_path(prices_file: &Path) -> PathBuf {
-    prices_file.with_file_name("list-prices-enabled")
-}
-
-fn load(file: &Path) -> io::Result<StoredPrices> {
-    match fs::read(file) {
-        Ok(bytes) => {
-            let stored: StoredPrices = serde_json::from_slice(&bytes)?;
-            Ok(stored.into_iter().map(|(model, price)| (model, price.mark_free_if_zero())).collect())
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(StoredPrices::default()),
-        Err(error) => Err(error),
-    }
-}
-
-fn save(file: &Path, stored: &StoredPrices) -> io::Result<()> {
-    let json = serde_json::to_vec(stored)?;
-    AtomicFile::new(file, Durability::Unsynced).temporary_path(file.with_extension("new")).write(json)
+async fn load(file: PathBuf) -> SettingCopy<StoredPrices> {
+    let (copy, stored) = SettingCopy::open::<StoredPrices>(CopyFile::Plain(file)).await;
+    copy.restore(stored.into_iter().map(|(model, price)| (model, price.mark_free_if_zero())).collect());
+    copy
 }
 
 #[cfg(test)]
@@ -288,14 +264,14 @@ mod tests {
         Price { input_nano_usd_per_1k, ..Price::default() }
     }
 
-    #[test]
-    fn prices_written_by_earlier_builds_are_read() {
+    #[tokio::test]
+    async fn prices_written_by_earlier_builds_are_read() {
         for stored in support::StorageFixture::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
-            let prices = load(&dir.path().join("prices.json")).unwrap();
+            let prices = load(dir.path().join("prices.json")).await.get();
             let of_quick = Price { input_nano_usd_per_1k: 3_000_000, output_nano_usd_per_1k: 15_000_000, ..price(0) };
-            assert_eq!(prices, StoredPrices::from([("quick".to_owned(), of_quick)]));
+            assert_eq!(*prices, StoredPrices::from([("quick".to_owned(), of_quick)]));
         }
     }
 

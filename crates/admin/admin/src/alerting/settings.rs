@@ -10,12 +10,12 @@ use gateway_config::encryption;
 use jobs::Outcome;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use store::alerts::{StoredAlertSettings, StoredDestination};
 use store::identity::Identity;
-use store::private_file;
-use tokio::sync::{Mutex, OnceCell, watch};
+use store::setting_copy::{CopyFile, SettingCopy};
+use tokio::sync::{OnceCell, watch};
 
 const FILE: &str = "alerts.json";
 /// The name of the destination and the rule that represent the webhook in the configuration file. A stored destination
@@ -36,6 +36,8 @@ pub(crate) struct Destination {
 pub(crate) struct ActiveSettings {
     pub(crate) destinations: BTreeMap<String, Destination>,
     pub(crate) rules: BTreeMap<String, Rule>,
+    /// The database rows that these settings were built from.
+    stored: StoredAlertSettings,
 }
 
 impl ActiveSettings {
@@ -60,13 +62,10 @@ impl ActiveSettings {
 pub(crate) struct SettingsCache {
     identity: Identity,
     cipher: SecretCipher,
-    file: PathBuf,
     /// The settings from the configuration file.
     configured: ActiveSettings,
     client: OnceCell<DestinationClient>,
-    active: watch::Sender<Arc<ActiveSettings>>,
-    /// The settings that are in effect and on disk, or `None` if the file is outdated. The lock serializes reloads.
-    current: Mutex<Option<StoredAlertSettings>>,
+    active: SettingCopy<ActiveSettings>,
 }
 
 impl SettingsCache {
@@ -85,27 +84,14 @@ impl SettingsCache {
             configured.rules.insert(CONFIGURED.to_owned(), Rule { settings, team: None });
             configured.destinations.insert(CONFIGURED.to_owned(), Destination { version: 0, webhook: Ok(webhook) });
         }
-        let file = data_dir.join(FILE);
-        let path = file.clone();
-        let stored = jobs::blocking::run(move || private_file::read::<StoredAlertSettings>(&path)).await;
-        let stored =
-            stored.inspect_err(|error| tracing::warn!(%error, file = FILE, "ignored the cached alert settings"));
-        let stored = stored.ok().map(Option::unwrap_or_default);
-        let cache = Self {
-            identity,
-            cipher,
-            file,
-            configured,
-            client: OnceCell::new(),
-            active: watch::Sender::default(),
-            current: Mutex::new(stored.clone()),
-        };
-        cache.apply(&stored.unwrap_or_default()).await;
+        let (active, stored) = SettingCopy::open(CopyFile::Private(data_dir.join(FILE))).await;
+        let cache = Self { identity, cipher, configured, client: OnceCell::new(), active };
+        cache.active.restore(cache.build(stored).await);
         cache
     }
 
     pub(crate) fn active(&self) -> Arc<ActiveSettings> {
-        self.active.borrow().clone()
+        self.active.get()
     }
 
     /// Returns a receiver that is notified when the settings change.
@@ -119,19 +105,12 @@ impl SettingsCache {
 
     /// Reloads the settings from the database.
     pub(crate) async fn refresh(&self) -> Outcome {
-        let mut current = self.current.lock().await;
+        let mut reload = self.active.start_reload().await;
         let stored = self.identity.run_while_up(self.identity.database().alert_settings()).await?;
-        if current.as_ref() == Some(&stored) {
-            return Ok(());
+        if stored != self.active().stored {
+            reload.publish(self.build(stored).await);
         }
-        *current = None;
-        self.apply(&stored).await;
-        let path = self.file.clone();
-        let bytes = serde_json::to_vec(&stored)?;
-        let written = jobs::blocking::run(move || private_file::write(&path, &bytes)).await;
-        written.map_err(|error| format!("failed to write {FILE}: {error}"))?;
-        *current = Some(stored);
-        Ok(())
+        Ok(reload.save(|active| serde_json::to_vec(&active.stored)).await?)
     }
 
     /// Encrypts the secrets of all destinations with the current `seal.key`, so that an earlier key can be removed.
@@ -148,7 +127,7 @@ impl SettingsCache {
         Ok(())
     }
 
-    async fn apply(&self, stored: &StoredAlertSettings) {
+    async fn build(&self, stored: StoredAlertSettings) -> ActiveSettings {
         let previous = self.active();
         let mut active = self.configured.clone();
         for (name, destination) in &stored.destinations {
@@ -166,7 +145,7 @@ impl SettingsCache {
                 None => tracing::error!(rule = name, "skipped an alert rule that this release cannot read"),
             }
         }
-        self.active.send_replace(Arc::new(active));
+        ActiveSettings { stored, ..active }
     }
 
     async fn build_webhook(&self, name: &str, stored: &StoredDestination) -> Result<Webhook, String> {

@@ -9,15 +9,16 @@ use engine::App;
 use engine::mcp::servers::McpSnapshot;
 use gateway_config::encryption;
 use jobs::{Job, Outcome, Schedule};
-use parking_lot::RwLock;
+use parking_lot::Mutex;
 use raft::Leader;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use store::error::StoreError;
 use store::mcp::StoredMcpServer;
-use store::private_file;
+use store::setting_copy::{CopyFile, Reload, SettingCopy};
 
 const FILE: &str = "mcp.json";
 /// The interval at which a node looks for changes that it was not notified of.
@@ -40,22 +41,17 @@ struct Inner {
     app: Arc<App>,
     leader: Leader,
     key: SecretCipher,
-    file: PathBuf,
-    entries: RwLock<Arc<Entries>>,
-    /// Whether the file is outdated. The lock serializes reloads.
-    needs_write: tokio::sync::Mutex<bool>,
+    entries: SettingCopy<Entries>,
+    /// The reason that the last write of the file failed, which the refresh job reports.
+    write_error: Mutex<Option<io::Error>>,
 }
 
 impl Registry {
     /// Loads the servers from disk and from the database, and starts the jobs that keep them up to date.
     pub(crate) async fn start(app: Arc<App>, leader: Leader, key: SecretCipher, data_dir: &Path) -> Self {
-        let file = data_dir.join(FILE);
-        let path = file.clone();
-        let cached = jobs::blocking::run(move || private_file::read::<Vec<StoredMcpServer>>(&path)).await;
-        let cached = cached.inspect_err(|error| tracing::warn!(%error, file = FILE, "ignored the cached MCP servers"));
-        let needs_write = cached.is_err().into();
-        let registry = Self(Arc::new(Inner { app, leader, key, file, entries: RwLock::default(), needs_write }));
-        registry.replace(Entries::new(), cached.ok().flatten().unwrap_or_default()).await;
+        let (entries, cached) = SettingCopy::open(CopyFile::Private(data_dir.join(FILE))).await;
+        let registry = Self(Arc::new(Inner { app, leader, key, entries, write_error: Mutex::default() }));
+        registry.0.entries.restore(registry.serve(Entries::new(), cached).await);
         // After a failure, the job tries again.
         let _ = tokio::time::timeout(STARTUP_TIMEOUT, registry.reload()).await;
         let jobs = registry.app().jobs();
@@ -63,11 +59,7 @@ impl Registry {
         jobs.schedule(job, Schedule::every(REFRESH_INTERVAL), registry.clone(), |registry| {
             Box::pin(async move {
                 registry.refresh().await?;
-                if *registry.0.needs_write.lock().await {
-                    Err(format!("failed to write {FILE}").into())
-                } else {
-                    Ok(())
-                }
+                registry.0.write_error.lock().take().map_or(Ok(()), |error| Err(error.into()))
             })
         });
         let job = Job::new("mcp-encryption").needs_database();
@@ -86,18 +78,18 @@ impl Registry {
 
     /// Returns all servers that this node has loaded, including the disabled servers.
     pub(crate) fn entries(&self) -> Arc<Entries> {
-        self.0.entries.read().clone()
+        self.0.entries.get()
     }
 
     /// Loads the servers that have changed in the database, and returns all servers.
     pub(crate) async fn reload(&self) -> Result<Arc<Entries>, StoreError> {
-        let mut needs_write = self.0.needs_write.lock().await;
+        let reload = self.0.entries.start_reload().await;
         let (kept, outdated) = self.compare(self.stored_versions().await?);
         let mut changed = Vec::new();
         for name in outdated {
             changed.extend(self.0.app.identity.mcp_server(&name).await?);
         }
-        self.update(kept, changed, &mut needs_write).await;
+        self.update(reload, kept, changed).await;
         Ok(self.entries())
     }
 
@@ -122,7 +114,7 @@ impl Registry {
         if !self.0.app.admission.has_release(4) {
             return None;
         }
-        let mut needs_write = self.0.needs_write.lock().await;
+        let reload = self.0.entries.start_reload().await;
         let responses = peers::query_all(&self.0.leader, McpVersionsCall, VERSIONS_TIMEOUT).await;
         let (node, versions) = responses.into_iter().find_map(|(node, versions)| Some((node, versions.flatten()?)))?;
         let (kept, outdated) = self.compare(versions);
@@ -132,7 +124,7 @@ impl Registry {
                 peers::query_nodes(&self.0.leader, vec![node], McpServerCall { server }, PEER_TIMEOUT).await;
             changed.push(responses.pop()?.1.flatten()?);
         }
-        self.update(kept, changed, &mut needs_write).await;
+        self.update(reload, kept, changed).await;
         Some(())
     }
 
@@ -151,14 +143,16 @@ impl Registry {
     }
 
     /// Puts `kept` and `changed` into effect if they differ from the loaded servers, and updates the file.
-    async fn update(&self, kept: Entries, changed: Vec<StoredMcpServer>, needs_write: &mut bool) {
+    async fn update(&self, mut reload: Reload<'_, Entries>, kept: Entries, changed: Vec<StoredMcpServer>) {
         if !changed.is_empty() || kept.len() != self.entries().len() {
-            *needs_write = true;
-            self.replace(kept, changed).await;
+            reload.publish(self.serve(kept, changed).await);
         }
-        if *needs_write {
-            *needs_write = !self.write_file().await;
-        }
+        let saved = reload.save(|entries| {
+            let stored: Vec<&StoredMcpServer> = entries.values().map(|entry| &entry.stored).collect();
+            serde_json::to_vec(&stored)
+        });
+        let error = saved.await.err();
+        *self.0.write_error.lock() = error;
     }
 
     /// Makes all nodes load a change. Returns a note for each node that did not confirm.
@@ -176,8 +170,8 @@ impl Registry {
         nodes.into_iter().filter(|(_, has_reloaded)| *has_reloaded != Some(true)).map(note).collect()
     }
 
-    /// Puts the servers in `entries` and `changed` into effect.
-    async fn replace(&self, mut entries: Entries, changed: Vec<StoredMcpServer>) {
+    /// Gives the servers in `entries` and `changed` to the request path, and returns all of them.
+    async fn serve(&self, mut entries: Entries, changed: Vec<StoredMcpServer>) -> Entries {
         let previous = self.entries();
         let key = self.0.key.clone();
         let (entries, snapshot) = jobs::blocking::run(move || {
@@ -193,22 +187,8 @@ impl Registry {
             (entries, snapshot)
         })
         .await;
-        *self.0.entries.write() = Arc::new(entries);
         self.0.app.mcp_servers.publish(snapshot);
-    }
-
-    /// Writes the servers to disk, and returns whether that succeeded.
-    async fn write_file(&self) -> bool {
-        let entries = self.entries();
-        let path = self.0.file.clone();
-        let written = jobs::blocking::run(move || {
-            let stored: Vec<&StoredMcpServer> = entries.values().map(|entry| &entry.stored).collect();
-            private_file::write(&path, &serde_json::to_vec(&stored)?)
-        });
-        written
-            .await
-            .inspect_err(|error| tracing::warn!(%error, file = FILE, "failed to cache the MCP servers"))
-            .is_ok()
+        entries
     }
 
     /// Encrypts all secrets and tokens with the current `seal.key`, so that an earlier key can be removed.

@@ -5,7 +5,6 @@
 
 use crate::routing::Target;
 use ledger::model::Scope;
-use parking_lot::RwLock;
 use prometheus::{IntCounterVec, Opts, Registry};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use store::cache_settings::TenantCacheSettings;
 use store::identity::{Caller, Identity};
+use store::setting_copy::SettingCopy;
 use tokio::time::Instant;
 
 /// The time for which loaded settings remain valid.
@@ -29,7 +29,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// The response cache settings of all API keys and teams.
 pub struct CacheSettings {
     identity: Identity,
-    loaded: RwLock<LoadedSettings>,
+    loaded: SettingCopy<LoadedSettings>,
     /// The boot clock time, in microseconds, at which a request last triggered a background reload of the settings.
     reload_requested_us: AtomicU64,
     outcomes: IntCounterVec,
@@ -53,7 +53,7 @@ impl CacheSettings {
         let target = Arc::new(Target::for_cache());
         Ok(Arc::new(Self {
             identity,
-            loaded: RwLock::default(),
+            loaded: SettingCopy::default(),
             reload_requested_us: AtomicU64::new(0),
             outcomes,
             target,
@@ -62,19 +62,20 @@ impl CacheSettings {
 
     /// Reloads the settings from the database. Returns whether the read succeeded.
     pub async fn reload(&self) -> bool {
-        let read_at = Some(Instant::now());
+        let requested_at = Some(Instant::now());
+        let reload = async {
+            let mut reload = self.loaded.start_reload().await;
+            // Requests that find expired settings at the same time share one read.
+            if self.loaded.get().read_at <= requested_at {
+                let read_at = Some(Instant::now());
+                let all = self.identity.run_while_up(self.identity.database().cache_settings()).await.ok()?;
+                let by_id = all.into_iter().map(|terms| (terms.scope.id, Arc::new(terms))).collect();
+                reload.publish(LoadedSettings { by_id, read_at });
+            }
+            Some(())
+        };
         let timeout = self.identity.add_latency_allowance(READ_TIMEOUT);
-        let read =
-            tokio::time::timeout(timeout, self.identity.run_while_up(self.identity.database().cache_settings())).await;
-        let Ok(Ok(all)) = read else { return false };
-        let mut known = self.loaded.write();
-        if known.read_at <= read_at {
-            *known = LoadedSettings {
-                by_id: all.into_iter().map(|terms| (terms.scope.id, Arc::new(terms))).collect(),
-                read_at,
-            };
-        }
-        true
+        matches!(tokio::time::timeout(timeout, reload).await, Ok(Some(())))
     }
 
     /// Returns whether response caching was enabled for the caller's API key or team when the settings were last
@@ -108,7 +109,7 @@ impl CacheSettings {
     /// key nor its team has cache settings. `is_fresh` is `false` only if settings were found and are older than
     /// `SETTINGS_TTL`.
     fn loaded_settings(&self, caller: &Caller) -> (Option<Arc<TenantCacheSettings>>, bool) {
-        let known = self.loaded.read();
+        let known = self.loaded.get();
         let Some(terms) = known.by_id.get(&caller.key_id).or_else(|| known.by_id.get(caller.team.as_ref()?)) else {
             return (None, true);
         };
@@ -117,7 +118,7 @@ impl CacheSettings {
 
     /// Returns the API keys and teams that have a response cache.
     pub fn scopes(&self) -> Vec<Scope> {
-        self.loaded.read().by_id.values().map(|terms| terms.scope).collect()
+        self.loaded.get().by_id.values().map(|terms| terms.scope).collect()
     }
 
     /// Increments the response cache metric that is labeled with `outcome`.

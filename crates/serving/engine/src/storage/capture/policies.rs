@@ -1,12 +1,12 @@
 //! This node's copy of the capture policies, and the choice of the requests to record.
 
 use base::clock::cluster_wall_us;
-use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use store::capture::CapturePolicy;
 use store::identity::{Caller, Identity};
+use store::setting_copy::SettingCopy;
 use store::usage::RequestId;
 
 /// The base timeout for reading the policies. An allowance for the measured network round-trip time is added to it.
@@ -17,14 +17,12 @@ pub struct Policies {
     identity: Identity,
     /// Whether `by_id` has any entries. This is all that a request reads while capture is off.
     has_any: AtomicBool,
-    by_id: RwLock<HashMap<[u8; 16], CapturePolicy>>,
-    /// Held during a reload, so that an older read cannot overwrite a newer read.
-    reloading: tokio::sync::Mutex<()>,
+    by_id: SettingCopy<HashMap<[u8; 16], CapturePolicy>>,
 }
 
 impl Policies {
     pub(super) fn new(identity: Identity) -> Self {
-        Self { identity, has_any: AtomicBool::new(false), by_id: RwLock::default(), reloading: Default::default() }
+        Self { identity, has_any: AtomicBool::new(false), by_id: SettingCopy::default() }
     }
 
     /// Reloads the policies from the database, and deletes any that have expired.
@@ -33,12 +31,12 @@ impl Policies {
     /// Returns an error if the database does not respond. The previous policies then stay in effect.
     pub async fn reload(&self) -> Result<(), sqlx::Error> {
         let reload = async {
-            let _only_reload = self.reloading.lock().await;
+            let mut reload = self.by_id.start_reload().await;
             let database = self.identity.database();
             let all = self.identity.run_while_up(database.capture_policies()).await?;
             let now_us = cluster_wall_us();
             let (active, expired): (Vec<_>, Vec<_>) = all.into_iter().partition(|policy| policy.is_active(now_us));
-            *self.by_id.write() = active.iter().map(|policy| (policy.scope.id, *policy)).collect();
+            reload.publish(active.iter().map(|policy| (policy.scope.id, *policy)).collect());
             self.has_any.store(!active.is_empty(), Ordering::Relaxed);
             if !expired.is_empty() {
                 self.identity.run_while_up(database.delete_expired_capture_policies(now_us)).await?;
@@ -57,7 +55,7 @@ impl Policies {
 
     /// Returns the policy that is in effect for the key or team `id`.
     pub fn active(&self, id: &[u8; 16]) -> Option<CapturePolicy> {
-        self.by_id.read().get(id).copied().filter(|policy| policy.is_active(cluster_wall_us()))
+        self.by_id.get().get(id).copied().filter(|policy| policy.is_active(cluster_wall_us()))
     }
 
     /// Returns whether a request must be recorded. If both the key and its team have a policy, the higher sample rate
