@@ -69,7 +69,7 @@ pub fn serve_line<'a>(
     (headers, body): (HeaderMap, Bytes),
     context: &'a mut RequestContext,
 ) -> BoxFuture<'a, Result<Response<Body>, Error>> {
-    context.tag = request_rules::tag(&headers);
+    context.content.tag = request_rules::tag(&headers);
     context.body = Some(body);
     let mut request = Box::new(Request::new(Body::empty()));
     *request.headers_mut() = headers;

@@ -44,7 +44,7 @@ pub(crate) async fn count(
         body::reserve_for_parsing(&app.body_limits.memory, caller.key_id, Input::from_route(&route), &body).await?;
     let file_owner = FileOwner::new(&caller);
     // The stored responses that the request continues belong to its end user.
-    pipeline::take_out_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;
+    pipeline::take_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;
     let (body, _) = responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
     let (body, _) = inline_files(app, &route, file_owner, body, &mut parsing).await?;
     let wire = route.wire;

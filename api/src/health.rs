@@ -41,7 +41,7 @@ pub(crate) fn health(app: &App) -> Response<Body> {
     let body = json!({
         "status": status, "node": node, "reason": reason, "degraded": degraded, "warnings": app.limit_status.warnings(),
         "version": env!("CARGO_PKG_VERSION"), "in_flight": app.metrics.in_flight.get(),
-        "priority_enabled": app.priorities.are_enabled(), "findings": app.findings.kinds(),
+        "priority_enabled": app.settings.priorities.are_enabled(), "findings": app.findings.kinds(),
     });
     json_response(if reason.is_some() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK }, &body)
 }

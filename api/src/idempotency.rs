@@ -149,8 +149,10 @@ async fn store_outcome(
     context: &RequestContext,
 ) -> Result<Response<Body>, Error> {
     match outcome {
-        Ok(response) if response.status().is_success() || context.was_charged => Ok(TeeBody::wrap(response, claim)),
-        Err(error) if context.was_charged => {
+        Ok(response) if response.status().is_success() || context.attempt.was_charged => {
+            Ok(TeeBody::wrap(response, claim))
+        }
+        Err(error) if context.attempt.was_charged => {
             let subject = context.error_subject(&app.admission, &error);
             let mut response = envelope::respond_with_subject(&error, &subject, context.family, context.arrival.id);
             // A retry would receive the same response.

@@ -15,7 +15,7 @@ use engine::marketplace;
 use engine::observability::metrics::RequestOutcome;
 use engine::observability::request_log::LogFields;
 use engine::observability::traces::TracedFuture;
-use engine::request::context::{Arrival, RequestContext};
+use engine::request::context::{Arrival, ContentReport, RequestContext};
 use futures_util::future::BoxFuture;
 use http::{HeaderName, Response};
 use std::sync::Arc;
@@ -29,12 +29,12 @@ pub(crate) fn infer(app: Arc<App>, route: Route, mut request: Box<Request>) -> K
     let mut context = new_context(&app, &request, route.wire.family());
     context.log.set_route(Some(&route));
     context.body = request.extensions_mut().remove().map(|CountedBody(body)| body);
-    context.is_codex = route.wire == Wire::Responses && request.headers().contains_key("x-codex-turn-metadata");
-    context.is_compaction = route.wire == Wire::Responses && request.uri().path().ends_with(COMPACT_PATH);
+    context.client.is_codex = route.wire == Wire::Responses && request.headers().contains_key("x-codex-turn-metadata");
+    context.client.is_compaction = route.wire == Wire::Responses && request.uri().path().ends_with(COMPACT_PATH);
     context.trace = app.traces.start_trace(request.headers(), context.arrival.id.0, context.arrival.at_us);
     let trace = context.trace.as_ref().map(|trace| trace.id());
     let wire = route.wire;
-    let watched = (context.arrival.id, context.called.clone());
+    let watched = (context.arrival.id, context.attempt.called.clone());
     let watching = app.clone();
     let serving: BoxFuture<'static, Response<Body>> =
         // A buyer's request may carry an idempotency key, which the buyer's own gateway handles.
@@ -82,7 +82,7 @@ async fn infer_idempotent(
 
 pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Response<Body>, Error>) -> Response<Body> {
     if let Err(error) = &outcome
-        && !context.was_sent
+        && !context.attempt.was_sent
     {
         app.metrics.record_outcome(RequestOutcome::Rejected);
         engine::app::unsent_requests::count(app, context, error);
@@ -96,7 +96,7 @@ pub(crate) fn new_context(app: &App, request: &Request, family: Family) -> Reque
         arrival.unwrap_or_else(|| Arrival { id: app.request_ids.next(), at_us: base::clock::boot_us(), client: None });
     let headers = request.headers();
     RequestContext {
-        tag: request_rules::tag(headers),
+        content: ContentReport { tag: request_rules::tag(headers), ..ContentReport::default() },
         log: LogFields::from_headers(headers),
         ..RequestContext::new(arrival, family)
     }

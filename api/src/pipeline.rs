@@ -28,7 +28,7 @@ mod route;
 mod verdict;
 
 pub(crate) use crate::model_policy::resolve_allowed_model;
-pub(crate) use end_user::take_end_user as take_out_end_user;
+pub(crate) use end_user::take_end_user;
 
 use crate::boxed_future::box_in_place;
 use crate::cost::estimate::CostEstimate;
@@ -42,7 +42,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use call::call;
 use connect::{Renewal, RequestToRenew, renew_admission};
-use dialects::endpoints::Attachments;
+use dialects::endpoints::{Attachments, RequestEncoding};
 use dialects::request_outline::RequestOutline;
 use dialects::{Route, Wire};
 use engine::admission::session_names::RequestedSession;
@@ -150,18 +150,23 @@ impl ParsedRequest {
         is_needed.then(|| (self.caller.key_id, Box::new(session.requested.clone())))
     }
 
+    /// Returns whether the request opens a WebSocket to its target.
+    fn is_on_socket(&self) -> bool {
+        self.outline.kind.is_some_and(|kind| kind.encoding == RequestEncoding::Socket)
+    }
+
     /// Returns whether a provider's batch service serves the request.
     fn uses_batch_service(&self) -> bool {
         self.origin.batch_service_target().is_some()
     }
 
     fn encoding_input(&self) -> EncodingInput<'_> {
-        let Self { outline: asked, body, conversation, estimate: fit, attempts, headers, parsing, .. } = self;
+        let Self { outline, body, conversation, estimate, attempts, headers, parsing, .. } = self;
         EncodingInput {
-            outline: asked,
+            outline,
             body,
             conversation: conversation.as_ref(),
-            estimate: fit,
+            estimate,
             attempts,
             headers,
             parsing,
@@ -181,16 +186,16 @@ impl ParsedRequest {
         if self.is_cached() {
             return Ok(());
         }
-        let mut ahead = std::mem::take(&mut self.prepared);
-        let written = ahead.encode(self.encoding_input(), target).await;
-        self.prepared = ahead;
+        let mut prepared = std::mem::take(&mut self.prepared);
+        let written = prepared.encode(self.encoding_input(), target).await;
+        self.prepared = prepared;
         written
     }
 }
 
 /// A request whose target has been chosen.
 struct RoutedRequest {
-    read: Box<ParsedRequest>,
+    request: Box<ParsedRequest>,
     chosen: ChosenTarget,
 }
 
@@ -257,15 +262,15 @@ async fn serve(
     identified: Box<IdentifiedRequest>,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    let mut read = box_in_place(|| read(app, identified, context)).await?;
-    let tool_use_session = read.tool_use_session(app);
+    let mut request = box_in_place(|| read(app, identified, context)).await?;
+    let tool_use_session = request.tool_use_session(app);
     loop {
-        let routed = match box_in_place(|| route(app, read, context)).await {
+        let routed = match box_in_place(|| route(app, request, context)).await {
             Ok(routed) => routed,
             Err(failed) => return respond_with_failure(app, *failed, context),
         };
         let mut admission = admit(app, routed, context).await;
-        read = loop {
+        request = loop {
             let ready = match admission {
                 Ok(ready) => ready,
                 Err(AdmissionDenial::Reroute(again)) => break again,
@@ -273,24 +278,25 @@ async fn serve(
             };
             match box_in_place(|| call(app, ready, context)).await? {
                 CallOutcome::Responding(called) => {
-                    let RunningCall { mut call, response: answer, relay_options: terms } = *called;
-                    let compaction = terms.conversation.clone().filter(|conversation| conversation.is_compaction());
+                    let RunningCall { mut call, response, relay_options } = *called;
+                    let compaction =
+                        relay_options.conversation.clone().filter(|conversation| conversation.is_compaction());
                     if compaction.is_some() {
                         call.keep_request_open();
                     }
                     // The response body settles the call before its last byte.
-                    let relayed = box_in_place(|| relay::relay(&app.client, call, answer, terms));
+                    let relayed = box_in_place(|| relay::relay(&app.client, call, response, relay_options));
                     let outcome = match compaction {
                         Some(conversation) => Box::pin(finish_compaction(conversation, relayed)).await,
                         None => relayed.await,
                     };
-                    context.was_charged |= outcome.is_err();
+                    context.attempt.was_charged |= outcome.is_err();
                     if let Some((key, session)) = tool_use_session {
-                        return outcome.map(|response| app.tool_uses.watch(response, key, *session));
+                        return outcome.map(|response| app.activity.tool_uses.watch(response, key, *session));
                     }
                     return outcome;
                 }
-                CallOutcome::Renew(late) => admission = Box::pin(renew_admission(app, late, context)).await,
+                CallOutcome::Renew(renewal) => admission = Box::pin(renew_admission(app, renewal, context)).await,
                 CallOutcome::Reroute(again) => break again,
                 CallOutcome::Failed(failed) => return respond_with_failure(app, *failed, context),
             }
@@ -305,7 +311,7 @@ fn respond_with_failure(
     failed: FinalFailure,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    context.was_sent = failed.outcome.is_some();
+    context.attempt.was_sent = failed.outcome.is_some();
     if let Some(outcome) = failed.outcome {
         app.metrics.record_outcome(outcome);
     }

@@ -23,12 +23,15 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
     let mut response = outcome.unwrap_or_else(|error| {
         log_error(context, &error);
         let subject = context.error_subject(&app.admission, &error);
-        if !context.is_probe {
-            app.rejected_requests.record(context, &error, &subject);
+        if !context.client.is_probe {
+            app.activity.rejected_requests.record(context, &error, &subject);
             engine::app::request_end::record_error(app, context, &error);
         }
-        let spent =
-            context.is_codex.then(|| envelope::codex_quota_response(&error, &subject, context.arrival.id)).flatten();
+        let spent = context
+            .client
+            .is_codex
+            .then(|| envelope::codex_quota_response(&error, &subject, context.arrival.id))
+            .flatten();
         spent.unwrap_or_else(|| envelope::respond_with_subject(&error, &subject, context.family, context.arrival.id))
     });
     if let Some(deal) = &context.deal {
@@ -64,7 +67,7 @@ fn record_span(trace: &RequestTrace, context: &RequestContext, response: &Respon
     attributes.extend(
         context.caller.as_ref().map(|caller| ("tokligence.key", AttributeValue::Text(caller.key_name.clone()))),
     );
-    let provider_request_id = context.provider_request_id.as_ref().and_then(|id| id.to_str().ok());
+    let provider_request_id = context.attempt.provider_request_id.as_ref().and_then(|id| id.to_str().ok());
     attributes
         .extend(provider_request_id.map(|id| ("tokligence.provider_request_id", AttributeValue::Text(id.into()))));
     trace.annotate(("request", context.pool.clone()), attributes, status >= 500);
@@ -132,7 +135,7 @@ fn log_error(context: &RequestContext, error: &Error) {
         | Error::UpstreamOutOfCredit
         | Error::NodeOverloaded
         | Error::KeysUnavailable => {
-            tracing::warn!(request_id = %id, key, provider = context.provider.as_deref(), %error, "request failed");
+            tracing::warn!(request_id = %id, key, provider = context.attempt.provider.as_deref(), %error, "request failed");
         }
         // Bursts of rejections, including rejections by an open circuit breaker, are summarized in one log line.
         _ => tracing::debug!(request_id = %id, key, %error, "request rejected"),
@@ -144,48 +147,51 @@ fn add_gateway_headers(headers: &mut HeaderMap, context: &RequestContext, overhe
         let tier = HeaderValue::from_static(Tier::as_str(caller.tier));
         headers.insert(const { header_name("x-tokligence-tier") }, tier);
     }
-    if let Some(provider) = context.provider.as_deref().and_then(|name| HeaderValue::try_from(name).ok()) {
+    if let Some(provider) = context.attempt.provider.as_deref().and_then(|name| HeaderValue::try_from(name).ok()) {
         headers.insert(const { header_name("x-tokligence-provider") }, provider);
     }
     if let Some(names) = context.routing.as_ref().and_then(|routing| HeaderValue::try_from(routing.names()?).ok()) {
         headers.insert(const { header_name("x-tokligence-rule") }, names);
     }
-    if let Some(id) = &context.provider_request_id {
+    if let Some(id) = &context.attempt.provider_request_id {
         headers.insert(const { header_name("x-tokligence-provider-request-id") }, id.clone());
     }
-    let dropped = context.unsupported_options.iter().map(String::as_str);
-    let dropped: Vec<&str> = dropped.chain(context.dropped_fields.iter().map(AsRef::as_ref)).collect();
+    let dropped = context.content.unsupported_options.iter().map(String::as_str);
+    let dropped: Vec<&str> = dropped.chain(context.attempt.dropped_fields.iter().map(AsRef::as_ref)).collect();
     if !dropped.is_empty()
         && let Ok(names) = HeaderValue::try_from(dropped.join(", "))
     {
         headers.insert(const { header_name("x-tokligence-left-out") }, names);
     }
-    if !context.changed_fields.is_empty()
-        && let Ok(names) = HeaderValue::try_from(context.changed_fields.join(", "))
+    if !context.attempt.changed_fields.is_empty()
+        && let Ok(names) = HeaderValue::try_from(context.attempt.changed_fields.join(", "))
     {
         headers.insert(const { header_name("x-tokligence-changed") }, names);
     }
-    if let Some(outcome) = context.cache {
+    if let Some(outcome) = context.content.cache {
         headers.insert(const { header_name("x-tokligence-cache") }, HeaderValue::from_static(outcome));
     }
-    if let Some(limit) = context.capped_by {
+    if let Some(limit) = context.admission.capped_by {
         headers.insert(const { header_name("x-tokligence-output-capped-by") }, HeaderValue::from_static(limit));
     }
     if let Some(nano_usd) = context.deal.as_ref().and_then(Deal::commission) {
         headers.insert(const { header_name("x-tokligence-commission") }, display_header_value(Dollars(nano_usd)));
     }
     let mut put = |name, value: Option<u64>| value.map(|value| headers.insert(name, number_header_value(value)));
-    let wait = if context.was_queued { wait_ms(context.wait) } else { 0 };
+    let wait = if context.admission.was_queued { wait_ms(context.admission.wait) } else { 0 };
     put(const { header_name("x-tokligence-queue-wait-ms") }, Some(wait));
-    put(const { header_name("x-tokligence-queue-position") }, context.queue_position.map(u64::from));
-    put(const { header_name("x-tokligence-scheduled-timestamp") }, context.scheduled_wall_us.map(|at| at / 1_000));
-    put(const { header_name("x-tokligence-quota-remaining") }, context.quota_remaining);
-    put(const { header_name("x-tokligence-budget-remaining-nano-usd") }, context.budget_remaining);
-    if let Some([money, tokens]) = context.session_remaining {
+    put(const { header_name("x-tokligence-queue-position") }, context.admission.queue_position.map(u64::from));
+    put(
+        const { header_name("x-tokligence-scheduled-timestamp") },
+        context.admission.scheduled_wall_us.map(|at| at / 1_000),
+    );
+    put(const { header_name("x-tokligence-quota-remaining") }, context.admission.quota_remaining);
+    put(const { header_name("x-tokligence-budget-remaining-nano-usd") }, context.admission.budget_remaining);
+    if let Some([money, tokens]) = context.admission.session_remaining {
         put(const { header_name("x-tokligence-session-remaining-nano-usd") }, money);
         put(const { header_name("x-tokligence-session-remaining-tokens") }, tokens);
     }
-    put(const { header_name("x-tokligence-tool-loop") }, context.tool_loop.map(u64::from));
+    put(const { header_name("x-tokligence-tool-loop") }, context.content.tool_loop.map(u64::from));
     put(const { header_name("x-tokligence-overhead-us") }, Some(overhead_us));
 }
 

@@ -101,12 +101,12 @@ async fn resolve_conversation(
     let read =
         |body: &[u8]| responses::parse_state_options(body).map(|options| (options, items::conversation_id(body)));
     let (options, conversation_id) = off_reactor(&body, read).await??;
-    let config = &app.responses_config;
+    let config = &app.settings.responses;
     // Do not promise to store a response if storing is known to fail.
     let has_room = config.max_total_mb > 0 && body.len() <= config.max_bytes;
     let should_store = options.store && config.store && has_room && !app.identity.database_is_down();
     let store = OwnResponses::new(app, caller);
-    let is_standalone = context.is_compaction;
+    let is_standalone = context.client.is_compaction;
     let previous = options.previous_response_id;
     let (whole, earlier_ids, next_entry) = match (&previous, conversation_id) {
         (None, None) => (body.clone(), Vec::new(), None),

@@ -304,7 +304,7 @@ fn unsupported_error(request: &Request) -> Option<Error> {
 /// Responds with `error` to a request that no handler serves.
 fn reject(app: &App, request: &Request, error: Error) -> Response<Body> {
     let mut context = new_context(app, request, detect_family(request));
-    context.is_probe = request.method().is_safe();
+    context.client.is_probe = request.method().is_safe();
     response_headers::finish(app, &context, Err(error))
 }
 

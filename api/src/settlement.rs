@@ -7,12 +7,13 @@
 mod attempt_log;
 mod charge;
 mod span;
+mod target_health;
+mod void;
 
 pub(crate) use attempt_log::AttemptLog;
 
 use crate::cost::tool_costs::ToolCosts;
 use crate::cost::usage_learner::UsageLearner;
-use attempt_log::EndedCall;
 use dialects::chat::{ResponseSummary, Usage, UsageBasis};
 use dialects::endpoints::{EndpointKind, ReportedUsage, UsageEstimate};
 use engine::admission::AdmissionPermit;
@@ -28,13 +29,11 @@ use engine::routing::{CallEnd, PendingResponse, Target, TrialPermit};
 use engine::screening::CallFindings;
 use engine::upstream::send_gate::{GateStatus, SendGate};
 use gateway_config::prices::{Price, Prices};
-use ledger::model::Spend;
 use memchr::memmem;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::usage::OpenAttempt;
-use store::usage::decisions::{AttemptDetails, AttemptEnd, Decision};
-use tokio::runtime::Handle;
+use store::usage::decisions::{Decision, Outcome};
 use tokio::time::Instant;
 
 /// The way in which a call ended.
@@ -182,25 +181,26 @@ pub(crate) struct Call {
 
 impl Call {
     pub(crate) fn new(
-        admitted: AdmissionPermit,
+        permit: AdmissionPermit,
         open: OpenAttempt,
         app: &App,
-        (target, probe): (&Arc<Target>, Option<Probe>),
+        target: &Arc<Target>,
+        probe: Option<Probe>,
         terms: Box<CallTerms>,
     ) -> Self {
         app.metrics.in_flight.inc();
-        app.running_calls.start(&open.intent().pool, open.intent().key_id);
+        app.activity.running_calls.start(&open.intent().pool, open.intent().key_id);
         let is_call = !terms.uses_batch_service();
         if is_call {
-            target.pacer.consume(admitted.spend.tokens);
+            target.pacer.consume(permit.spend.tokens);
         }
         // Rate limits may reserve fewer input tokens than the prompt has.
-        let reserved = admitted.spend.tokens.max(terms.prompt_tokens.saturating_add(admitted.spend.output_tokens));
-        let wait = admitted.wait;
+        let reserved = permit.spend.tokens.max(terms.prompt_tokens.saturating_add(permit.spend.output_tokens));
+        let wait = permit.wait;
         // A failing replica does not imply that others fail. Replica health checks replace the circuit breaker.
         let circuits =
-            if admitted.replica().is_some() { Circuits::disabled() } else { app.routing_policy.circuits.clone() };
-        let gate = SendGate::new(admitted, (target.clone(), probe), circuits);
+            if permit.replica().is_some() { Circuits::disabled() } else { app.routing_policy.circuits.clone() };
+        let gate = SendGate::new(permit, (target.clone(), probe), circuits);
         Self {
             reserved,
             wait,
@@ -210,7 +210,7 @@ impl Call {
             open: Some(Box::new(open)),
             metrics: app.metrics.clone(),
             prices: app.prices.clone(),
-            running: app.running_calls.clone(),
+            running: app.activity.running_calls.clone(),
             cancel_grace: app.client.cancel_grace,
             is_last: true,
             started_us: base::clock::boot_us(),
@@ -297,9 +297,9 @@ impl Call {
     /// succeeds now instead of at the end of the stream.
     pub(crate) fn mark_first_token(&mut self) {
         self.record_response_start(true);
-        let mut gate_state = self.gate.lock();
-        if let Some(probe) = gate_state.probe.take() {
-            gate_state.circuits.record(&gate_state.target.name, CallEnd::Ok, Some(probe));
+        let mut gate = self.gate.lock();
+        if let Some(probe) = gate.probe.take() {
+            gate.circuits.record(&gate.target.name, CallEnd::Ok, Some(probe));
         }
     }
 
@@ -345,66 +345,50 @@ impl Call {
     }
 
     fn close(&mut self, ending: CallEnding) {
-        let Some(mut open) = self.open.take() else { return };
+        let Some(open) = self.open.take() else { return };
         if let CallEnding::Completed { http_status, .. } = ending {
             self.record_response_start((200..300).contains(&http_status));
         }
         self.pending = None;
+        // The log reports what happened, so its outcome is taken before the marketplace's rules replace the ending.
         let was_preempted = self.terms.deal.as_ref().is_some_and(Deal::was_preempted);
         let outcome = self.outcome(&ending, was_preempted);
-        // A preempted response is free. A buyer also pays nothing if the usage is unknown, because there is no receipt.
-        let is_bought = || self.terms.deal.as_ref().is_some_and(Deal::is_bought);
-        let is_unpaid = self.is_free || matches!(ending, CallEnding::Unknown { .. }) && is_bought();
-        let ending = if was_preempted || is_unpaid { CallEnding::Unread } else { ending };
-        let (admitted, passed, target) = {
-            let mut gate_state = self.gate.lock();
-            let probe = gate_state.probe.take();
-            if let Some(end) = classify_call_end(gate_state.status, &ending, &gate_state.target)
-                .filter(|_| !self.terms.uses_batch_service())
-            {
-                if end == CallEnd::Ok {
-                    gate_state.target.forbidden.clear();
-                }
-                gate_state.target.outcomes.count(end);
-                if probe.is_some() || !(gate_state.is_duplicate_failure && end == CallEnd::Failed) {
-                    gate_state.circuits.record(&gate_state.target.name, end, probe);
-                }
+        let ending = if was_preempted || self.is_unpaid(&ending) { CallEnding::Unread } else { ending };
+        // The target's health is reported before the permit is released, because that admits the next request.
+        let (permit, gate_status, target) = {
+            let mut gate = self.gate.lock();
+            let probe = gate.probe.take();
+            if !self.terms.uses_batch_service() {
+                target_health::report(&gate, &ending, probe);
             }
-            (gate_state.permit.take(), gate_state.status, gate_state.target.clone())
+            (gate.permit.take(), gate.status, gate.target.clone())
         };
         self.metrics.in_flight.dec();
         self.running.end(&open.intent().pool, open.intent().key_id);
-        let decision = self.terms.decision.take();
-        if passed == GateStatus::Passed {
-            self.settle(*open, admitted, (&ending, outcome, &target), decision);
-            return;
-        }
-        let duration_us = base::clock::boot_us().saturating_sub(self.started_us);
-        let details = AttemptDetails { duration_us, ..AttemptDetails::default() };
-        let intent = open.intent();
-        let ended =
-            EndedCall { intent, target: &target, ending: &ending, gate_status: passed, http_status: 0, details };
-        // A call that was not sent never completes its request.
-        self.report_attempt(ended, outcome);
-        // After any other gate status, the request is sent again and its next call records a decision.
-        if let Some(mut decision) = decision.filter(|_| passed == GateStatus::Pending) {
-            let has_disconnected = matches!(
-                ending,
-                CallEnding::Interrupted { by: InterruptSource::Client, .. }
-                    | CallEnding::Unknown { by: InterruptSource::Client }
-            );
-            decision.details.end =
-                if has_disconnected { AttemptEnd::ClientDisconnected } else { AttemptEnd::ConnectFailed };
-            open.set_decision(decision);
-        }
-        // Dropping an admission that was never used refunds it in full.
-        drop(admitted);
-        let call = open.intent().call;
-        if let Err(cause) = open.void() {
-            tracing::error!(request_id = %call.request, %cause, "failed to write to the usage journal; after a restart, this request will be charged although \
-                it was never sent");
+        let closing = Closing { open, permit, decision: self.terms.decision.take(), ending, outcome, target };
+        match gate_status {
+            GateStatus::Passed => self.settle(closing),
+            _ => self.void(closing, gate_status),
         }
     }
+
+    /// Returns whether a marketplace supplier is owed nothing for the call: it reclaimed its capacity, or the usage is
+    /// unknown and therefore has no receipt.
+    fn is_unpaid(&self, ending: &CallEnding) -> bool {
+        let is_bought = || self.terms.deal.as_ref().is_some_and(Deal::is_bought);
+        self.is_free || matches!(ending, CallEnding::Unknown { .. }) && is_bought()
+    }
+}
+
+/// The parts of a call that has ended, which are either settled or voided.
+struct Closing {
+    open: Box<OpenAttempt>,
+    /// The permit, or `None` if the request took it back for a renewal.
+    permit: Option<AdmissionPermit>,
+    decision: Option<Box<Decision>>,
+    ending: CallEnding,
+    outcome: Outcome,
+    target: Arc<Target>,
 }
 
 impl Drop for Call {
@@ -415,48 +399,5 @@ impl Drop for Call {
         } else {
             CallEnding::Unknown { by: InterruptSource::Client }
         });
-    }
-}
-
-/// Classifies a call's outcome for the target's circuit breaker and health statistics. `passed` shows whether the
-/// request was sent upstream. Returns `None` if the outcome implies nothing about the target, e.g. because the
-/// admission permit expired before sending.
-fn classify_call_end(passed: GateStatus, ending: &CallEnding, target: &Target) -> Option<CallEnd> {
-    Some(match (passed, ending) {
-        // The connection could not be established.
-        (GateStatus::Pending, CallEnding::Unknown { by: InterruptSource::Upstream }) => CallEnd::Failed,
-        (GateStatus::Pending | GateStatus::Expired | GateStatus::CircuitOpen | GateStatus::Unprocessed(_), _)
-        | (_, CallEnding::Unread) => {
-            return None;
-        }
-        (_, CallEnding::Completed { http_status: 200..=399, .. }) => CallEnd::Ok,
-        // With a rejected provider API key, the target can serve no requests.
-        (_, CallEnding::Completed { http_status: 401 | 500.., .. }) => CallEnd::Failed,
-        (_, CallEnding::Completed { http_status: 403, .. }) if target.forbidden.is_key_at_fault() => CallEnd::Failed,
-        (_, CallEnding::Completed { .. }) => CallEnd::Rejected,
-        (
-            _,
-            CallEnding::Interrupted { by: InterruptSource::Client | InterruptSource::Memory, .. }
-            | CallEnding::Unknown { by: InterruptSource::Client | InterruptSource::Memory },
-        ) => CallEnd::Canceled,
-        (_, CallEnding::Interrupted { .. } | CallEnding::Unknown { .. }) => CallEnd::Failed,
-    })
-}
-
-/// Settles the admission permit of a canceled call with the known usage `used`, after waiting for `grace`. The delay
-/// keeps the capacity reserved until the upstream has noticed that the gateway disconnected.
-fn settle_after_grace(admitted: AdmissionPermit, used: Spend, grace: Duration) {
-    match Handle::try_current() {
-        Ok(runtime) if !grace.is_zero() => {
-            #[cfg(feature = "sabotage")]
-            if base::faults::is_enabled("leak-on-cancel") {
-                return std::mem::forget(admitted);
-            }
-            runtime.spawn(async move {
-                tokio::time::sleep(grace).await;
-                admitted.settle_canceled(used);
-            });
-        }
-        _ => admitted.settle_canceled(used),
     }
 }

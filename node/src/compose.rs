@@ -132,7 +132,10 @@ impl Node {
         let app = App::new(&api, parts)?;
         app.start_token_renewals();
         engine::app::replica_watch::start(&app, capacity.leader().clone());
-        tokio::join!(app.cache_settings.reload(), app.capture.start(&identity, journal.clone(), app.low_disk_percent));
+        tokio::join!(
+            app.cache_settings.reload(),
+            app.capture.start(&identity, journal.clone(), app.settings.low_disk_percent)
+        );
         let batches = Batches::new(&api, app.clone(), (*group).clone(), data.path()).map_err(anyhow::Error::msg)?;
         let admin_key = reveal_secret("admin_key", &api.identity.admin_key)?;
         let mcp = Mcp::new(&api, app.clone(), (*group).clone(), &admin_key);
@@ -194,7 +197,7 @@ impl Node {
         let database = identity.database();
         Shipper::new(journal, database.clone()).start(jobs);
         app.start_guardrail_count_job();
-        app.rejections.clone().start(jobs, database.clone());
+        app.activity.rejections.clone().start(jobs, database.clone());
         start_retention(jobs, database.clone(), kept.0);
         start_decision_cleanup(jobs, database.clone(), kept.1);
         stats::start_compaction(jobs, database.clone());
@@ -284,7 +287,7 @@ impl RunningNode {
         if tokio::time::timeout(DATABASE_WAIT, self.app.flush_traces()).await.is_err() {
             tracing::warn!("the trace collector is unavailable; the remaining traces were dropped");
         }
-        self.app.decisions.write_rejection_summaries();
+        self.app.activity.decisions.write_rejection_summaries();
         if tokio::time::timeout(DATABASE_WAIT, self.app.jobs().stop()).await.is_err() {
             tracing::warn!(
                 "the database is not accepting usage records; they are saved in the journal and will be written after \

@@ -12,7 +12,7 @@ use crate::cost::usage_learner::UsageLearner;
 use dialects::chat::Usage;
 use dialects::provider_tools::ToolCap;
 use endpoints::EndpointEstimate;
-use engine::admission::{LimitOwner, Rejection};
+use engine::admission::{LimitOwner, Rejection, Session};
 use engine::app::App;
 use engine::error::Error;
 use engine::routing::rules::Rule;
@@ -81,7 +81,7 @@ pub(crate) struct CostEstimate {
 /// The way in which routing rules led a request to the model of its estimate.
 pub(crate) struct RuleRoute {
     /// The first model whose rules were checked, and the name under which it would be charged.
-    pub(crate) entry: (Arc<str>, ResolvedModel),
+    pub(crate) entry: ChargedModel,
     /// The last model that a rule moved the request to.
     pub(crate) destination: Option<Arc<Pool>>,
     /// The rules whose budget threshold the request's cost must stay below.
@@ -333,4 +333,18 @@ fn cap_to_request_limit(caller: &Caller, prompt: u64, output_max: u64, choices: 
         .into()),
         left => Ok(output_max.min(left)),
     }
+}
+
+/// The caller and the session whose limits a request counts toward.
+#[derive(Clone, Copy)]
+pub(crate) struct Payer<'a> {
+    pub(crate) caller: &'a Arc<Caller>,
+    pub(crate) session: Option<&'a Session>,
+}
+
+/// A model, with the name under which a request to it is charged.
+#[derive(Clone, Debug)]
+pub(crate) struct ChargedModel {
+    pub(crate) name: Arc<str>,
+    pub(crate) resolved: ResolvedModel,
 }

@@ -67,17 +67,17 @@ impl FailedCall {
 /// target has recovered gets an earlier time if another target could serve the request.
 pub(super) fn first_token_deadline(
     app: &App,
-    read: &ParsedRequest,
+    request: &ParsedRequest,
     chosen: &ChosenTarget,
     call: &Call,
     deadline: Instant,
 ) -> Instant {
-    let pool = &read.estimate.resolved.pool;
+    let pool = &request.estimate.resolved.pool;
     let circuits = &app.routing_policy.circuits;
-    if !call.is_trial() || !read.attempts.has_spare_target(pool, circuits, chosen) {
+    if !call.is_trial() || !request.attempts.has_spare_target(pool, circuits, chosen) {
         return deadline;
     }
-    deadline.min(Instant::now() + chosen.target.responsiveness.trial_timeout(read.outline.params.stream))
+    deadline.min(Instant::now() + chosen.target.responsiveness.trial_timeout(request.outline.params.stream))
 }
 
 /// Waits for the first token of a stream.
@@ -175,32 +175,34 @@ pub(super) async fn buffer_response(
 /// the components to notify when it completes.
 pub(super) fn call_terms(
     app: &App,
-    read: &ParsedRequest,
+    request: &ParsedRequest,
     chosen: &ChosenTarget,
     cache_write_percent: [u64; 2],
     context: &RequestContext,
 ) -> CallTerms {
-    let head = &read.outline.params;
-    let estimate = &read.estimate;
-    let of_choices = |cap: u64| cap.saturating_mul(head.choices).saturating_add(estimate.prompt_tokens);
-    let is_screened = read.screening.is_some() || !context.findings.is_empty();
-    let findings = || CallFindings::new(context.findings.clone(), app.firewall_counts.clone(), read.caller.team);
+    let params = &request.outline.params;
+    let estimate = &request.estimate;
+    let of_choices = |cap: u64| cap.saturating_mul(params.choices).saturating_add(estimate.prompt_tokens);
+    let is_screened = request.screening.is_some() || !context.content.findings.is_empty();
+    let findings = || {
+        CallFindings::new(context.content.findings.clone(), app.activity.firewall_counts.clone(), request.caller.team)
+    };
     let target = &chosen.target;
     let target_price = estimate.target_prices.for_target(&chosen.target);
     let price = target_price.or(estimate.endpoint.as_ref().map(|endpoint| &endpoint.price)).unwrap_or(&estimate.price);
-    let is_priced = read
+    let is_priced = request
         .outline
         .kind
         .filter(|kind| !kind.has_chat_responses())
         .map_or(price.is_known(), |kind| price.covers_endpoint(kind));
     CallTerms {
-        streamed: head.stream,
+        streamed: params.stream,
         prompt_tokens: estimate.prompt_tokens,
         used_max: estimate.cap.map_or(UNCAPPED_MAX, of_choices),
         price: price.clone(),
         tools: estimate.tools.clone(),
         is_conservative: estimate.is_budgeted && is_priced && !price.is_free() && context.deal.is_none(),
-        kind: read.outline.kind,
+        kind: request.outline.kind,
         usage_estimate: estimate
             .endpoint
             .as_ref()
@@ -209,94 +211,95 @@ pub(super) fn call_terms(
         usage_cell: None,
         in_region: price.region_percent.is_some() && target.is_regional(&estimate.resolved.model),
         cache_write_percent,
-        cached_percent: (app.admission.waits_for_providers() && !read.is_cached())
+        cached_percent: (app.admission.waits_for_providers() && !request.is_cached())
             .then_some(chosen.target.cached_percent),
-        worst_nano_usd: read.session.as_ref().map(|_| estimate.spend.cost_nano_usd),
-        learner: estimate.usage_learner(head.choices),
+        worst_nano_usd: request.session.as_ref().map(|_| estimate.spend.cost_nano_usd),
+        learner: estimate.usage_learner(params.choices),
         trial: chosen.trial.clone(),
         findings: is_screened.then(|| Box::new(findings())),
-        trace: context.trace.as_ref().map(|request| CallTrace::start(request, read.outline.operation())),
+        trace: context.trace.as_ref().map(|trace| CallTrace::start(trace, request.outline.operation())),
         deal: context.deal.clone(),
         decision: None,
         log: None,
-        batch: read.origin.batch_line().cloned(),
+        batch: request.origin.batch_line().cloned(),
     }
 }
 
 pub(super) fn relay_options(
     app: &App,
-    read: &ParsedRequest,
-    (upstream, rewrites): (Wire, Rewrites),
+    request: &ParsedRequest,
+    upstream: Wire,
+    rewrites: Rewrites,
     context: &RequestContext,
     deadline: Instant,
 ) -> RelayOptions {
-    let head = &read.outline.params;
+    let params = &request.outline.params;
     let id = context.arrival.id;
     let EchoedParts { tools: (namespaces, custom), echo, is_base64 } =
-        read.prepared.echoed_parts(read.encoding_input());
+        request.prepared.echoed_parts(request.encoding_input());
     let meta = ResponseMeta {
         id: id.to_string().trim_start_matches("req_").to_owned(),
         created_s: base::clock::wall_us() / 1_000_000,
-        model: head.model.clone(),
-        prompt_tokens: read.estimate.prompt_tokens,
-        wants_usage: head.wants_usage,
-        is_array: read.is_array,
+        model: params.model.clone(),
+        prompt_tokens: request.estimate.prompt_tokens,
+        wants_usage: params.wants_usage,
+        is_array: request.is_array,
         echoed_fields: echo,
         namespaces,
         custom_tools: custom,
     };
     RelayOptions {
         id,
-        client: read.outline.wire,
+        client: request.outline.wire,
         upstream,
         rewrites,
-        usage_injected: read.outline.wire == Wire::Chat && head.stream && !head.wants_usage,
-        conversation: read.conversation.clone(),
+        usage_injected: request.outline.wire == Wire::Chat && params.stream && !params.wants_usage,
+        conversation: request.conversation.clone(),
         is_base64,
         meta,
-        meter: Meter::new(read.estimate.resolved.pool.tokenizer),
-        deadline: deadline.min(Instant::now() + read.estimate.resolved.pool.request_max),
-        limit_status: None,
+        meter: Meter::new(request.estimate.resolved.pool.tokenizer),
+        deadline: deadline.min(Instant::now() + request.estimate.resolved.pool.request_max),
+        limit_status: request.estimate.resolved.pool.allows_long_streams.then(|| app.limit_status.clone()),
         first_chunks: Vec::new(),
         buffered: None,
-        memory: app.body_limits.memory.for_response(read.caller.key_id),
-        request: read.body.clone(),
-        screening: read.screening.clone(),
-        kind: read.outline.kind,
+        memory: app.body_limits.memory.for_response(request.caller.key_id),
+        request: request.body.clone(),
+        screening: request.screening.clone(),
+        kind: request.outline.kind,
         cache: None,
         socket_call: None,
     }
 }
 
 pub(super) fn build_intent(
-    read: &ParsedRequest,
-    admitted: &AdmissionPermit,
+    request: &ParsedRequest,
+    permit: &AdmissionPermit,
     target: &Target,
     context: &RequestContext,
 ) -> Intent {
     Intent {
-        call: CallId { request: context.arrival.id, attempt: read.attempts.calls },
-        incarnation: admitted.incarnation,
-        reservation: admitted.reservation,
-        epoch: admitted.epoch,
-        spent: admitted.lease_tokens_spent,
-        pool: read.estimate.resolved.pool.label.clone(),
-        model: read.estimate.model.clone(),
+        call: CallId { request: context.arrival.id, attempt: request.attempts.calls },
+        incarnation: permit.incarnation,
+        reservation: permit.reservation,
+        epoch: permit.epoch,
+        spent: permit.lease_tokens_spent,
+        pool: request.estimate.resolved.pool.label.clone(),
+        model: request.estimate.model.clone(),
         target: target.name.clone(),
-        key_id: read.caller.key_id,
-        user: read.caller.user,
-        team: read.caller.team,
-        session: read.session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id)),
-        tag: context.tag.clone().unwrap_or_default(),
-        priority: read.priority,
-        tokens_reserved: read.estimate.spend.tokens,
+        key_id: request.caller.key_id,
+        user: request.caller.user,
+        team: request.caller.team,
+        session: request.session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id)),
+        tag: context.content.tag.clone().unwrap_or_default(),
+        priority: request.priority,
+        tokens_reserved: request.estimate.spend.tokens,
         // A call with an unknown outcome is charged its expected cost, not the budget's worst-case reservation. In a
         // session, it is charged the full reservation.
-        cost_reserved_nano_usd: match read.session {
-            Some(_) => admitted.spend.cost_nano_usd,
-            None => admitted.spend.cost_nano_usd.min(read.estimate.expected_spend().cost_nano_usd),
+        cost_reserved_nano_usd: match request.session {
+            Some(_) => permit.spend.cost_nano_usd,
+            None => permit.spend.cost_nano_usd.min(request.estimate.expected_spend().cost_nano_usd),
         },
-        counted: admitted.counted_quotas,
+        counted: permit.counted_quotas,
         started_wall_us: base::clock::wall_us(),
     }
 }

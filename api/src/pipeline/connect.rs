@@ -6,8 +6,8 @@
 //! renewal does not count as a retry.
 
 use super::admit::admit;
-use super::{AdmissionDenial, ParsedRequest, ReadyRequest, RoutedRequest, decision_record};
-use dialects::endpoints::RequestEncoding;
+use super::reserve::spend_to_reserve;
+use super::{AdmissionDenial, ParsedRequest, ReadyRequest, RoutedRequest};
 use engine::admission::{AdmissionPermit, ExpiredAdmission, Rejection};
 use engine::app::App;
 use engine::request::context::RequestContext;
@@ -81,10 +81,9 @@ impl Renewal {
 
 /// Returns whether the request needs a pooled connection. Requests served from the cache, by a batch service or over a
 /// WebSocket do not.
-fn needs_connection(read: &ParsedRequest) -> bool {
-    let is_websocket =
-        read.origin.is_realtime() || read.outline.kind.is_some_and(|kind| kind.encoding == RequestEncoding::Socket);
-    !is_websocket && !read.is_cached() && !read.uses_batch_service()
+fn needs_connection(request: &ParsedRequest) -> bool {
+    let is_websocket = request.origin.is_realtime() || request.is_on_socket();
+    !is_websocket && !request.is_cached() && !request.uses_batch_service()
 }
 
 /// Opens an upstream connection before admission, so that the short-lived admission permit does not expire while
@@ -92,16 +91,19 @@ fn needs_connection(read: &ParsedRequest) -> bool {
 ///
 /// It does so only if no connection is idle and the request needs more than half of a rate limit's burst. Such a permit
 /// would keep the bucket from refilling while the connection opens.
-pub(super) async fn warm_up(app: &App, read: &ParsedRequest, chosen: &ChosenTarget, context: &mut RequestContext) {
+pub(super) async fn warm_up(app: &App, request: &ParsedRequest, chosen: &ChosenTarget, context: &mut RequestContext) {
     let destination = Destination { target: &chosen.target, replica: None };
     // Admission chooses the replica, so its address is not known yet.
-    if !needs_connection(read) || read.attempts.replicas.need.is_some() || !app.client.needs_new_connection(destination)
+    if !needs_connection(request)
+        || request.attempts.replicas.need.is_some()
+        || !app.client.needs_new_connection(destination)
     {
         return;
     }
-    let mut pools = std::iter::once(read.estimate.resolved.pool.label.clone()).chain(chosen.own_pool(&app.admission));
+    let mut pools =
+        std::iter::once(request.estimate.resolved.pool.label.clone()).chain(chosen.own_pool(&app.admission));
     let is_worthwhile = pools.any(|pool| {
-        app.admission.takes_most_of_a_burst(&pool, &read.estimate.tenants, decision_record::spend_to_reserve(app, read))
+        app.admission.takes_most_of_a_burst(&pool, &request.estimate.tenants, spend_to_reserve(app, request))
     });
     if is_worthwhile && app.routing_policy.circuits.status(&chosen.target.name) == CircuitStatus::Closed {
         let started_us = base::clock::boot_us();
@@ -121,26 +123,27 @@ pub(super) struct ConnectOutcome {
 /// before its admission permit was renewed.
 pub(super) async fn connect(
     app: &App,
-    read: &mut ParsedRequest,
+    request: &mut ParsedRequest,
     chosen: &ChosenTarget,
-    (permit, kept): (&mut AdmissionPermit, Option<Checkout>),
+    permit: &mut AdmissionPermit,
+    kept: Option<Checkout>,
     context: &mut RequestContext,
 ) -> ConnectOutcome {
-    let destination = Destination { target: &chosen.target, replica: read.attempts.replicas.current.as_deref() };
-    if !needs_connection(read) || !destination.is_remote() {
+    let destination = Destination { target: &chosen.target, replica: request.attempts.replicas.current.as_deref() };
+    if !needs_connection(request) || !destination.is_remote() {
         return ConnectOutcome { checkout: None, has_waited: false };
     }
     if let Some(checkout) = app.client.try_checkout(destination, kept) {
         return ConnectOutcome { checkout: Some(checkout), has_waited: false };
     }
     let started = Instant::now();
-    let mut pending = PendingDecision { app, decision: context.decision.take() };
+    let mut pending = PendingDecision { app, decision: context.admission.decision.take() };
     let checkout = Box::pin(permit.hold_during(Box::pin(app.client.checkout(destination)))).await;
-    context.decision = pending.decision.take();
+    context.admission.decision = pending.decision.take();
     let elapsed = started.elapsed();
     // This time counts neither as the gateway's overhead nor against the request's maximum queue time.
     context.external_us += u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
-    read.wait_until = read.wait_until.map(|until| until + elapsed);
+    request.wait_until = request.wait_until.map(|until| until + elapsed);
     ConnectOutcome { checkout, has_waited: true }
 }
 
@@ -154,7 +157,7 @@ struct PendingDecision<'a> {
 impl Drop for PendingDecision<'_> {
     fn drop(&mut self) {
         if let Some(decision) = self.decision.take() {
-            self.app.decisions.record_disconnect(*decision);
+            self.app.activity.decisions.record_disconnect(*decision);
         }
     }
 }
@@ -162,26 +165,26 @@ impl Drop for PendingDecision<'_> {
 /// Replaces a request's expired admission permit with a new permit, after waiting for the request's backoff.
 pub(super) async fn renew_admission(
     app: &App,
-    late: Box<RequestToRenew>,
+    to_renew: Box<RequestToRenew>,
     context: &mut RequestContext,
 ) -> Result<ReadyRequest, AdmissionDenial> {
-    let RequestToRenew { mut routed, expired, mut checkout, backoff } = *late;
+    let RequestToRenew { mut routed, expired, mut checkout, backoff } = *to_renew;
     // Encoding must not use up the new admission. An error here occurs again when the request is sent.
-    let _ = routed.read.encode_early(&routed.chosen.target).await;
+    let _ = routed.request.encode_early(&routed.chosen.target).await;
     if !backoff.is_zero() {
         tokio::time::sleep(backoff).await;
     }
-    let age = match routed.read.origin.is_batch() {
+    let age = match routed.request.origin.is_batch() {
         true => {
             Duration::from_micros(base::clock::boot_us().saturating_sub(context.arrival.at_us)) + BATCH_RENEWAL_LEAD
         }
-        false => context.wait + Duration::from_micros(context.external_us),
+        false => context.admission.wait + Duration::from_micros(context.external_us),
     };
-    routed.read.renewal = Some(Box::new(Renewal {
+    routed.request.renewal = Some(Box::new(Renewal {
         earlier_wait: expired.wait,
         expired: ExpiredAdmission::new(expired),
         age,
-        until: Instant::now() + routed.read.max_wait.max(RENEWAL_WAIT_MIN),
+        until: Instant::now() + routed.request.max_wait.max(RENEWAL_WAIT_MIN),
     }));
     let mut renewing = pin!(admit(app, routed, context));
     let renewed = match tokio::time::timeout(CONNECTION_HOLD_TIME, &mut renewing).await {
@@ -192,6 +195,6 @@ pub(super) async fn renew_admission(
         }
     };
     let mut ready = renewed?;
-    ready.routed.read.checkout = checkout;
+    ready.routed.request.checkout = checkout;
     Ok(ready)
 }

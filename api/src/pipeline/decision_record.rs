@@ -1,8 +1,8 @@
 //! Builds the record of an admission decision. The record is started before admission, and is written when the call
 //! completes, the request is rejected, or the client disconnects.
 
+use super::reserve::spend_to_reserve;
 use super::{ParsedRequest, RoutedRequest};
-use crate::cost::rate_limit_tokens;
 use dialects::chat::{BillingTier, Usage};
 use engine::admission::{Admission, AdmissionPath, AdmissionPermit, Rejection};
 use engine::app::App;
@@ -10,7 +10,7 @@ use engine::request::context::RequestContext;
 use engine::request::decisions::caller_ids;
 use engine::routing::typical_output;
 use gateway_config::prices::Price;
-use ledger::model::{QuotaWindow, Spend};
+use ledger::model::QuotaWindow;
 use std::sync::Arc;
 use std::time::Duration;
 use store::usage::decisions::{
@@ -31,30 +31,31 @@ pub(super) struct PendingAdmission<'a> {
 }
 
 impl<'a> PendingAdmission<'a> {
-    pub(super) fn start(app: &'a App, read: &ParsedRequest, context: &RequestContext, started_us: u64) -> Self {
+    pub(super) fn start(app: &'a App, request: &ParsedRequest, context: &RequestContext, started_us: u64) -> Self {
         let decision = app.writes_decisions(started_us).then(|| {
-            let estimate = &read.estimate;
-            let caller = &read.caller;
+            let estimate = &request.estimate;
+            let caller = &request.caller;
             let terms = DecisionParams {
                 model: Some(estimate.model.clone()),
-                pool: Some(match read.uses_batch_service() {
+                pool: Some(match request.uses_batch_service() {
                     true => Admission::batch_service_pool(&estimate.resolved.pool.label),
                     false => estimate.resolved.pool.label.clone(),
                 }),
                 target: None,
-                priority: read.priority.0,
-                chose_priority: read.priority != app.scheduled_priorities.for_caller(caller).unwrap_or(caller.priority),
-                wait_ms_max: micros(read.max_wait) / 1_000,
+                priority: request.priority.0,
+                chose_priority: request.priority
+                    != app.scheduled_priorities.for_caller(caller).unwrap_or(caller.priority),
+                wait_ms_max: micros(request.max_wait) / 1_000,
                 price: token_prices(&estimate.price),
             };
             Box::new(Decision {
                 head: Head { caller: caller_ids(caller), params: terms, limit: None, rejection: None },
                 request: context.arrival.id.0,
-                attempt: read.attempts.calls,
+                attempt: request.attempts.calls,
                 // Filled in at the end of admission, which reads the clock anyway.
                 at_us: 0,
                 details: DecisionDetails {
-                    size: Some(request_size(app, read)),
+                    size: Some(request_size(app, request)),
                     wait: Wait::default(),
                     end: AttemptEnd::ClientDisconnected,
                 },
@@ -103,7 +104,7 @@ impl<'a> PendingAdmission<'a> {
                     cause = WaitCause::Capacity;
                 }
                 if let Some((limit, details)) =
-                    admission.limit_for_rejection(rejection, &pools(), &routed.read.estimate.tenants)
+                    admission.limit_for_rejection(rejection, &pools(), &routed.request.estimate.tenants)
                 {
                     (decision.head.limit, decision.details.end) =
                         (Some(Box::new(limit)), AttemptEnd::Rejected(details));
@@ -123,7 +124,7 @@ impl Drop for PendingAdmission<'_> {
         decision.details.wait = Wait { cause: WaitCause::Capacity, us, position: 0 };
         decision.head.limit =
             self.app.admission.binding_pool_limit(decision.head.params.pool.as_slice(), None).map(Box::new);
-        self.app.decisions.record_disconnect(*decision);
+        self.app.activity.decisions.record_disconnect(*decision);
     }
 }
 
@@ -140,33 +141,20 @@ pub(super) fn reached_limit(
     }
     let rejection = outcome.as_ref().err()?;
     let pools = limited_pools(&app.admission, routed);
-    Some(Box::new(app.admission.limit_for_rejection(rejection, &pools, &routed.read.estimate.tenants)?.0))
+    Some(Box::new(app.admission.limit_for_rejection(rejection, &pools, &routed.request.estimate.tenants)?.0))
 }
 
 /// Returns the names under which the limits of the request's model and target are tracked.
 fn limited_pools(admission: &Admission, routed: &RoutedRequest) -> Vec<Arc<str>> {
-    [routed.read.estimate.resolved.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(admission)).collect()
+    [routed.request.estimate.resolved.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(admission)).collect()
 }
 
-/// Returns the tokens and cost that admission must reserve for the request, based on its current estimate.
-pub(super) fn spend_to_reserve(app: &App, read: &ParsedRequest) -> Spend {
-    if app.admission.waits_for_providers() {
-        rate_limit_tokens::expected_spend(
-            read.estimate.spend,
-            read.estimate.prompt_tokens,
-            &read.estimate.resolved.pool,
-        )
-    } else {
-        read.estimate.spend
-    }
-}
-
-fn request_size(app: &App, read: &ParsedRequest) -> RequestSize {
-    let estimate = &read.estimate;
+fn request_size(app: &App, request: &ParsedRequest) -> RequestSize {
+    let estimate = &request.estimate;
     let minimum = estimate.cap_with_reasoning(typical_output::INITIAL_OUTPUT_TOKENS);
     RequestSize {
         prompt_tokens: estimate.prompt_tokens,
-        reserved: spend_to_reserve(app, read).into(),
+        reserved: spend_to_reserve(app, request).into(),
         expected_nano_usd: estimate.expected_spend().cost_nano_usd,
         min_tokens: estimate.quota_needed(QuotaWindow::Day.tokens(), minimum),
         min_nano_usd: estimate.quota_needed(QuotaWindow::Day.budget(), minimum),

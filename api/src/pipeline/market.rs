@@ -1,19 +1,17 @@
 //! Marketplace support in the pipeline: finding a supplier, attaching a pass (a signed access token) to the call, and
 //! preempting buyers' requests in favor of the gateway's own.
 
-use super::replicas::admit_with_pings;
-use super::{ParsedRequest, RoutedRequest};
+use super::ParsedRequest;
 use dialects::SegmentedBytes;
-use engine::admission::{AdmissionPermit, Rejection};
+use engine::admission::Rejection;
 use engine::app::App;
 use engine::error::Error;
 use engine::error::rejection::FREE_TIER;
 use engine::marketplace::Purchase;
-use engine::request::context::{RequestContext, UpstreamCalledFlag};
+use engine::request::context::RequestContext;
 use engine::resources::blocking_work::off_reactor;
 use engine::routing::Target;
 use engine::routing::circuits::CircuitStatus;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,12 +20,12 @@ use std::time::Duration;
 const PREEMPT_AFTER: Duration = Duration::from_millis(200);
 
 /// Finds a supplier for a request that was routed to a marketplace target.
-pub(super) async fn find_supplier(app: &App, read: &ParsedRequest, target: &Target) -> Result<Arc<Target>, Error> {
-    let model = &target.upstream_model(&read.estimate.resolved.model);
-    let found = app.marketplace.suppliers(model, &read.caller).await?;
+pub(super) async fn find_supplier(app: &App, request: &ParsedRequest, target: &Target) -> Result<Arc<Target>, Error> {
+    let model = &target.upstream_model(&request.estimate.resolved.model);
+    let found = app.marketplace.suppliers(model, &request.caller).await?;
     let is_open = |target: &Target| {
         let circuit_status = app.routing_policy.circuits.status(&target.name);
-        !read.attempts.has_tried(&target.name) && !matches!(circuit_status, CircuitStatus::Open(_))
+        !request.attempts.has_tried(&target.name) && !matches!(circuit_status, CircuitStatus::Open(_))
     };
     let next = found.iter().find(|target| is_open(target)).cloned();
     next.ok_or_else(|| {
@@ -70,20 +68,8 @@ pub(super) async fn renew_supplier_passes(app: &App, target: &Target) {
     }
 }
 
-/// Requests capacity for a request from the gateway's own clients. If none is available within `PREEMPT_AFTER`, frees
-/// capacity by interrupting the most recent response to a marketplace buyer.
-pub(super) async fn admit_with_preemption(
-    app: &App,
-    routed: &mut RoutedRequest,
-    called: &UpstreamCalledFlag,
-) -> Result<Box<AdmissionPermit>, Rejection> {
-    let pool = routed.read.estimate.resolved.pool.label.clone();
-    let mut pending = pin!(admit_with_pings(app, routed, called));
-    match tokio::time::timeout(PREEMPT_AFTER + app.admission.leader_decision_time(), &mut pending).await {
-        Ok(done) => done,
-        Err(_) => {
-            tokio::spawn(app.marketplace.clone().preempt(pool.to_string()));
-            pending.await
-        }
-    }
+/// Frees capacity in `pool` after `PREEMPT_AFTER`, by interrupting the most recent response to a marketplace buyer.
+pub(super) async fn preempt_buyer(app: &App, pool: &str) {
+    tokio::time::sleep(PREEMPT_AFTER + app.admission.leader_decision_time()).await;
+    tokio::spawn(app.marketplace.clone().preempt(pool.to_owned()));
 }

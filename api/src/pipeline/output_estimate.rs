@@ -19,7 +19,7 @@ const LIMIT_DIVISOR: u64 = 8;
 /// too large. Returns `None` if the gateway's output estimate did not cause the rejection.
 pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, rejection: &Rejection) -> Option<Spend> {
     let Rejection::NeverFits { dimension, limit: most, owner: of, .. } = *rejection else { return None };
-    if routed.read.outline.params.output_max.is_some() {
+    if routed.request.outline.params.output_max.is_some() {
         return None;
     }
     fit_into_rate_limit(
@@ -32,28 +32,28 @@ pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, re
 
 /// Adds details for the error message to a rejection of a request that is too large for a token rate limit: the
 /// request's input and output tokens, and the per-minute limit. Other rejections are returned unchanged.
-pub(super) fn with_request_size(app: &App, routed: &RoutedRequest, spend: Spend, rejection: Rejection) -> Rejection {
-    let Rejection::NeverFits { dimension, limit: most, owner: of, .. } = rejection else { return rejection };
+pub(super) fn explain_oversize(app: &App, routed: &RoutedRequest, spend: Spend, rejection: Rejection) -> Rejection {
+    let Rejection::NeverFits { dimension, limit, owner, .. } = rejection else { return rejection };
     let input = spend.tokens.saturating_sub(spend.output_tokens);
     let (input, output) = match dimension {
         // Without `max_tokens`, the output estimate is lowered as needed, so only the input can be too large.
-        Dimension::Tokens if routed.read.outline.params.output_max.is_some() => (input, spend.output_tokens),
+        Dimension::Tokens if routed.request.outline.params.output_max.is_some() => (input, spend.output_tokens),
         Dimension::Tokens | Dimension::InputTokens => (input, 0),
         Dimension::OutputTokens => (0, spend.output_tokens),
         _ => return rejection,
     };
     // The limit may have changed since the request read it.
-    let limit =
-        rate_limit(app, routed, dimension, of).filter(|limit| [limit.request_max(), limit.burst].contains(&most));
-    let per_minute = limit.map(|limit| BucketLimit { burst: 0, ..limit }.request_max());
-    let oversize = (input.saturating_add(output) > most).then_some(Oversize { input, output, per_minute });
-    Rejection::NeverFits { dimension, limit: most, owner: of, oversize }
+    let bucket = rate_limit(app, routed, dimension, owner)
+        .filter(|bucket| [bucket.request_max(), bucket.burst].contains(&limit));
+    let per_minute = bucket.map(|bucket| BucketLimit { burst: 0, ..bucket }.request_max());
+    let oversize = (input.saturating_add(output) > limit).then_some(Oversize { input, output, per_minute });
+    Rejection::NeverFits { dimension, limit, owner, oversize }
 }
 
 /// Returns the rate limit that `owner` has for `dimension`, from this node's in-memory state. For a model, this is the
 /// limit of the model or of its target, whichever has the smaller burst.
 fn rate_limit(app: &App, routed: &RoutedRequest, dimension: Dimension, owner: LimitOwner) -> Option<BucketLimit> {
-    let estimate = &routed.read.estimate;
+    let estimate = &routed.request.estimate;
     let rate = Dimension::RATES.iter().position(|rate| *rate == dimension)?;
     match owner {
         LimitOwner::Caller(scope) => estimate.tenants.iter().find(|limits| limits.scope == scope)?.rates()[rate],

@@ -5,7 +5,7 @@
 mod routing_rules;
 
 use super::{ParsedRequest, attachments};
-use crate::cost::estimate::{CostEstimate, estimate_cost};
+use crate::cost::estimate::{ChargedModel, CostEstimate, Payer, estimate_cost};
 use crate::model_policy::{self, ModelNames};
 use crate::origin::Origin;
 use crate::request_encoding::PreparedRequest;
@@ -17,7 +17,6 @@ use dialects::model_fields::{strip_model_overrides, tool_models};
 use dialects::request_outline::RequestOutline;
 use dialects::tokens::Tokenizer;
 use dialects::{Route, Wire};
-use engine::admission::Session;
 use engine::app::App;
 use engine::error::Error;
 use engine::request::context::RequestContext;
@@ -86,9 +85,10 @@ impl AppliedPolicy {
         original: &OriginalRequest,
         model: ModelNames,
     ) -> Result<Self, Error> {
-        let OriginalRequest { outline: asked, body, .. } = original;
-        let has_tools = asked.tool_lists(body).next().is_some();
-        let is_restricted = (has_tools || asked.has_extra_model_fields) && model_policy::depends_on_model(app, caller);
+        let OriginalRequest { outline, body, .. } = original;
+        let has_tools = outline.tool_lists(body).next().is_some();
+        let is_restricted =
+            (has_tools || outline.has_extra_model_fields) && model_policy::depends_on_model(app, caller);
         let of_tools = match has_tools && is_restricted {
             true => Box::pin(check_tool_models(app, caller, original)).await?,
             false => Vec::new(),
@@ -96,7 +96,7 @@ impl AppliedPolicy {
         let requested = ModelNames::new(original.name.clone(), &original.requested);
         let others = of_tools.iter().chain(&original.transcribers).chain([&requested]);
         let screen = request_rules::rules_for_request(app, caller, &model, others)?;
-        Ok(Self { model, screen, omits_routing: is_restricted && asked.has_extra_model_fields })
+        Ok(Self { model, screen, omits_routing: is_restricted && outline.has_extra_model_fields })
     }
 
     /// Returns whether both policies produce the same request.
@@ -111,7 +111,8 @@ impl AppliedPolicy {
     pub(super) async fn apply(
         self,
         app: &App,
-        (caller, tokenizer): (&Arc<Caller>, Tokenizer),
+        caller: &Arc<Caller>,
+        tokenizer: Tokenizer,
         original: &OriginalRequest,
         context: &mut RequestContext,
     ) -> Result<ScreenedRequest, Error> {
@@ -134,17 +135,18 @@ impl ScreenedRequest {
         app: &App,
         caller: &Arc<Caller>,
         original: &OriginalRequest,
-        (name, found): (Arc<str>, &ResolvedModel),
+        name: Arc<str>,
+        found: &ResolvedModel,
         context: &mut RequestContext,
     ) -> Result<Self, Error> {
         let policy = AppliedPolicy::current(app, caller, original, ModelNames::new(name, found)).await?;
         if policy.has_same_effect(&self.policy) {
             return Ok(Self { policy, ..self });
         }
-        policy.apply(app, (caller, found.pool.tokenizer), original, context).await
+        policy.apply(app, caller, found.pool.tokenizer, original, context).await
     }
 
-    /// Estimates the request's cost at the model `found`, and returns the request together with the estimate. If the
+    /// Estimates the request's cost at `model`, and returns the request together with the estimate. If the
     /// prompt needs a fallback model with a larger context, or a routing rule selects another model, the returned request
     /// has that model's guardrails and restrictions applied.
     ///
@@ -153,30 +155,32 @@ impl ScreenedRequest {
     pub(super) async fn estimate(
         mut self,
         app: &App,
-        (caller, session): (&Arc<Caller>, Option<&Session>),
+        payer: Payer<'_>,
         parts: RequestParts<'_>,
-        (model, mut found): (Arc<str>, ResolvedModel),
+        mut model: ChargedModel,
         context: &mut RequestContext,
     ) -> Result<(Self, CostEstimate), Error> {
         loop {
-            if found.pool.routing.is_some() {
-                let entry = (model, found);
-                return Box::pin(routing_rules::estimate(self, app, (caller, session), parts, entry, context)).await;
+            if model.resolved.pool.routing.is_some() {
+                return Box::pin(routing_rules::estimate(self, app, payer, parts, model, context)).await;
             }
-            let pool = found.pool.clone();
+            let Payer { caller, session } = payer;
+            let pool = model.resolved.pool.clone();
             let body = (&self.body, parts.attached);
-            let estimate = estimate_cost(app, (caller, session), &self.outline, body, found, model.clone()).await?;
+            let estimate =
+                estimate_cost(app, (caller, session), &self.outline, body, model.resolved, model.name.clone()).await?;
             if Arc::ptr_eq(&estimate.resolved.pool, &pool) {
                 return Ok((self, estimate));
             }
             let before = self.outline.clone();
-            let larger = (estimate.resolved.model.clone(), &estimate.resolved);
-            self = Box::pin(self.switch_model(app, caller, parts.original, larger, context)).await?;
+            let larger = &estimate.resolved;
+            self =
+                Box::pin(self.switch_model(app, caller, parts.original, larger.model.clone(), larger, context)).await?;
             if Arc::ptr_eq(&before, &self.outline) && estimate.resolved.pool.routing.is_none() {
                 return Ok((self, estimate));
             }
             // Redaction changed the number of tokens, or the larger model has routing rules.
-            found = estimate.resolved;
+            model.resolved = estimate.resolved;
         }
     }
 }
@@ -186,13 +190,12 @@ impl ParsedRequest {
     /// that its routing rules selected.
     pub(super) fn first_choice(&self) -> &Arc<Pool> {
         let requested = &self.original.requested.pool;
-        let rules = self.estimate.rules.as_ref().filter(|rules| Arc::ptr_eq(&rules.entry.1.pool, requested));
+        let rules = self.estimate.rules.as_ref().filter(|rules| Arc::ptr_eq(&rules.entry.resolved.pool, requested));
         rules.and_then(|rules| rules.destination.as_ref()).unwrap_or(requested)
     }
 
-    /// Switches the request to the model `found`, applying that model's policy and estimating the cost again. `name` is
-    /// the name that the model was looked up by, and `model` is the name to charge. After an error, the request is
-    /// unchanged.
+    /// Switches the request to `model`, applying that model's policy and estimating the cost again. `name` is the name
+    /// that the model was looked up by. After an error, the request is unchanged.
     ///
     /// # Errors
     /// Returns an error if the model's policy or context length does not allow the request.
@@ -200,7 +203,7 @@ impl ParsedRequest {
         &mut self,
         app: &App,
         name: Arc<str>,
-        (model, found): (Arc<str>, ResolvedModel),
+        model: ChargedModel,
         context: &mut RequestContext,
     ) -> Result<(), Error> {
         let current = ScreenedRequest {
@@ -209,11 +212,11 @@ impl ParsedRequest {
             screening: self.screening.clone(),
             policy: self.policy.clone(),
         };
-        let screened = current.switch_model(app, &self.caller, &self.original, (name, &found), context).await?;
-        let payer = (&self.caller, self.session.as_deref());
+        let screened = current.switch_model(app, &self.caller, &self.original, name, &model.resolved, context).await?;
+        let payer = Payer { caller: &self.caller, session: self.session.as_deref() };
         let attached = attachments(self.upload.as_deref(), &self.origin);
-        let request = RequestParts { original: &self.original, attached, origin: &self.origin };
-        let (screened, estimate) = screened.estimate(app, payer, request, (model, found), context).await?;
+        let parts = RequestParts { original: &self.original, attached, origin: &self.origin };
+        let (screened, estimate) = screened.estimate(app, payer, parts, model, context).await?;
         if !Arc::ptr_eq(&screened.outline, &self.outline) {
             self.prepared = PreparedRequest::default();
         }
@@ -257,8 +260,8 @@ async fn remove_model_overrides(
     let stripped = scan_off_reactor(&original.body, move |body| strip_model_overrides(body, omit_routing)).await?;
     let Some((body, omitted)) = stripped else { return Ok((original.outline.clone(), original.body.clone())) };
     for name in omitted {
-        if !context.unsupported_options.iter().any(|known| known == name) {
-            context.unsupported_options.push(name.to_owned());
+        if !context.content.unsupported_options.iter().any(|known| known == name) {
+            context.content.unsupported_options.push(name.to_owned());
         }
     }
     let body = app.body_limits.memory.track_body(caller.key_id, body.into())?;

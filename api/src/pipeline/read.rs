@@ -3,6 +3,7 @@
 use super::policy::{AppliedPolicy, OriginalRequest, RequestParts, ScreenedRequest};
 use super::recheck::PresentedCredentials;
 use super::{IdentifiedRequest, ParsedRequest, attachments, cache, end_user};
+use crate::cost::estimate::{ChargedModel, Payer};
 use crate::model_policy::{self, ModelNames, resolve_allowed_model};
 use crate::origin::Origin;
 use crate::prompt_files::{FileOwner, inline_files};
@@ -44,6 +45,7 @@ pub(super) async fn read(
     // Parsed JSON can be many times larger than its text, so its memory is reserved before anything parses the body.
     let input = Input::from_route(&route);
     let mut parsing = body::reserve_for_parsing(&app.body_limits.memory, caller.key_id, input, &body).await?;
+    // The owner of files is taken before an end user replaces the caller.
     let file_owner = FileOwner::new(&caller);
     let (end_user, user_id) = match caller.end_user_source() {
         Some(_) => Box::pin(end_user::take_identifiers(app, &mut caller, &mut headers, &mut body, context)).await?,
@@ -52,35 +54,37 @@ pub(super) async fn read(
     let (body, conversation) =
         responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
     let (body, files) = inline_files(app, &route, file_owner, body, &mut parsing).await?;
+    // Stored turns and files are part of the body by now, so that guardrails and the estimate cover them.
     let (outline, body) = parse(&route, &headers, &body, context).await?;
     request_rules::check(app, &outline, &body, context).await?;
     let priority = choose_priority(app, &origin, &caller, &headers, &outline)?;
-    let max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
+    let max_wait = priority::max_wait(&headers, app.settings.queue_wait, app.settings.queue_wait_max)?;
 
     let model: Arc<str> = outline.params.model.as_str().into();
-    let ModelResolution { name, requested, resolved: found, receiver } =
-        resolve_model(app, &origin, &caller, &model).await?;
-    context.pool = Some(found.pool.label.clone());
-    context.model = Some(model.clone());
+    let ModelResolution { name, requested, resolved, receiver } = resolve_model(app, &origin, &caller, &model).await?;
+    context.pool = Some(resolved.pool.label.clone());
+    context.content.model = Some(model.clone());
     let unscreened_body = copy_body_for_cache_key(app, &origin, &caller, &body, context);
     let transcribers = check_transcribers(app, &caller, &outline)?;
     let original = OriginalRequest { route, outline, body, files, name, requested, transcribers };
     let policy = AppliedPolicy::current(app, &caller, &original, receiver).await?;
-    let screened = policy.apply(app, (&caller, found.pool.tokenizer), &original, context).await?;
+    let screened = policy.apply(app, &caller, resolved.pool.tokenizer, &original, context).await?;
     trace_content(context, &screened);
 
+    // Starting a session changes the ledger, so it comes after the checks that guardrails and model access can fail.
     let session = find_session(app, &origin, &caller, &headers, &screened, user_id).await?;
-    context.session_id = session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id));
+    context.content.session_id = session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id));
     let attached = attachments(upload.as_deref(), &origin);
     let parts = RequestParts { original: &original, attached, origin: &origin };
-    let payer = (&caller, session.as_deref());
-    let (screened, estimate) = screened.estimate(app, payer, parts, (model, found), context).await?;
+    let payer = Payer { caller: &caller, session: session.as_deref() };
+    let (screened, estimate) =
+        screened.estimate(app, payer, parts, ChargedModel { name: model, resolved }, context).await?;
     let affinity = identify_conversation(&screened, [&original.requested.pool, &estimate.resolved.pool]).await?;
     let ScreenedRequest { outline, body, screening, policy } = screened;
     record_pool(context, &original.requested.pool, &estimate.resolved.pool);
     let max_wait = cold_start_wait(app, &estimate.resolved.pool, &headers)?.unwrap_or(max_wait);
 
-    let mut read = Box::new(ParsedRequest {
+    let mut request = Box::new(ParsedRequest {
         origin,
         caller,
         credentials: PresentedCredentials { headers: HeaderMap::new(), uri, end_user },
@@ -106,16 +110,17 @@ pub(super) async fn read(
         cache: None,
     });
     if let Some(body) = unscreened_body {
-        Box::pin(cache::lookup(app, &mut read, (&headers, &body), context)).await;
+        Box::pin(cache::lookup(app, &mut request, &headers, &body, context)).await;
     }
-    read.attempts = plan_attempts(app, &read, affinity);
-    read.credentials.headers = headers;
-    Ok(read)
+    // A cache hit replaces the targets, so the attempts are planned after the lookup.
+    request.attempts = plan_attempts(app, &request, affinity);
+    request.credentials.headers = headers;
+    Ok(request)
 }
 
 /// Returns the client's headers that are forwarded upstream.
 fn forwarded_headers(app: &App, headers: &HeaderMap, wire: Wire) -> HeaderMap {
-    upstream::forwardable_headers(headers, wire.family(), &app.pools.client_headers(), &app.withheld_headers)
+    upstream::forwardable_headers(headers, wire.family(), &app.pools.client_headers(), &app.activity.withheld_headers)
 }
 
 /// Records `receiver`, the model that will receive the request. It is not the `requested` model if the prompt needs a
@@ -129,24 +134,24 @@ fn record_pool(context: &mut RequestContext, requested: &Arc<Pool>, receiver: &A
 /// time then gets the maximum.
 fn cold_start_wait(app: &App, pool: &Pool, headers: &HeaderMap) -> Result<Option<Duration>, Error> {
     let is_cold = pool.replicas.is_some() && !app.replicas.has_ready(&pool.label, &[]);
-    is_cold.then(|| priority::max_wait(headers, app.queue_wait_max, app.queue_wait_max)).transpose()
+    is_cold.then(|| priority::max_wait(headers, app.settings.queue_wait_max, app.settings.queue_wait_max)).transpose()
 }
 
 /// Creates the request's retry state, which determines the targets and fallback models that may serve the request.
-fn plan_attempts(app: &App, read: &ParsedRequest, conversation: Option<Conversation>) -> Attempts {
-    if read.is_cached() {
+fn plan_attempts(app: &App, request: &ParsedRequest, conversation: Option<Conversation>) -> Attempts {
+    if request.is_cached() {
         return Attempts::for_target(app.cache_settings.target.clone());
     }
     // The requested model's fallbacks apply even if a long prompt has moved the request to a larger model.
-    let with_fallbacks = || Attempts::new(read.first_choice());
-    let mut attempts = match &read.origin {
+    let with_fallbacks = || Attempts::new(request.first_choice());
+    let mut attempts = match &request.origin {
         Origin::Client => with_fallbacks(),
         Origin::Batch(line) => line.service_target().cloned().map_or_else(with_fallbacks, Attempts::for_target),
         Origin::Realtime(line) => Attempts::for_target(line.target.clone()),
         // A buyer gets only the model that it bought, because a fallback may be a vendor's model.
         Origin::Buyer => Attempts::default(),
     };
-    attempts.streamed = read.outline.params.stream;
+    attempts.streamed = request.outline.params.stream;
     attempts.conversation = conversation;
     attempts
 }
@@ -169,16 +174,16 @@ async fn parse(
     .await??;
     let body = match plain {
         None => body.clone(),
-        Some(PlainRequest { body, tag, omitted: left_out }) => {
+        Some(PlainRequest { body, tag, omitted }) => {
             // A tag in the headers takes precedence over a tag in the body.
-            if matches!(context.tag, Ok(None)) {
-                context.tag = Ok(tag.and_then(|tag| read_tag(&tag).ok()?));
+            if matches!(context.content.tag, Ok(None)) {
+                context.content.tag = Ok(tag.and_then(|tag| read_tag(&tag).ok()?));
             }
-            context.unsupported_options.extend(left_out.into_iter().map(str::to_owned));
+            context.content.unsupported_options.extend(omitted.into_iter().map(str::to_owned));
             body.into()
         }
     };
-    context.unsupported_options.extend(unsupported_litellm_headers(headers));
+    context.content.unsupported_options.extend(unsupported_litellm_headers(headers));
     context.log.is_stream = outline.params.stream;
     Ok((Arc::new(outline), body))
 }
@@ -197,7 +202,7 @@ fn choose_priority(
         // A schedule must not raise a buyer above the gateway's own clients.
         Origin::Buyer => None,
     };
-    priority::choose(caller, scheduled, headers, outline.params.service_tier, app.priorities)
+    priority::choose(caller, scheduled, headers, outline.params.service_tier, app.settings.priorities)
 }
 
 /// The model that the client requested and the model that receives the request. They differ only in a realtime session
@@ -256,7 +261,7 @@ fn copy_body_for_cache_key(
         return None;
     }
     // The version is read before screening, so that the cache can detect rules that changed in the meantime.
-    context.firewall_version = app.firewall.version();
+    context.content.firewall_version = app.firewall.version();
     Some(body.clone())
 }
 

@@ -3,6 +3,7 @@
 
 use super::ParsedRequest;
 use super::policy::AppliedPolicy;
+use crate::cost::estimate::ChargedModel;
 use crate::origin::Origin;
 use crate::{credential, model_policy};
 use engine::app::App;
@@ -40,10 +41,10 @@ pub(super) enum RecheckOutcome {
 
 /// Returns whether the request has waited long enough that its caller's permissions must be checked again before it is
 /// sent.
-pub(super) fn is_due(read: &ParsedRequest, context: &RequestContext) -> bool {
+pub(super) fn is_due(request: &ParsedRequest, context: &RequestContext) -> bool {
     let has_waited =
-        context.was_queued || base::clock::boot_us().saturating_sub(context.arrival.at_us) > RECHECK_AFTER_US;
-    has_waited && read.origin.needs_recheck()
+        context.admission.was_queued || base::clock::boot_us().saturating_sub(context.arrival.at_us) > RECHECK_AFTER_US;
+    has_waited && request.origin.needs_recheck()
 }
 
 /// Updates the request to match its caller's current permissions.
@@ -52,78 +53,78 @@ pub(super) fn is_due(read: &ParsedRequest, context: &RequestContext) -> bool {
 /// Returns an error if the same request would be rejected on arrival now.
 pub(super) async fn recheck(
     app: &App,
-    read: &mut ParsedRequest,
+    request: &mut ParsedRequest,
     chosen: &ChosenTarget,
     context: &mut RequestContext,
 ) -> Result<RecheckOutcome, Error> {
-    let caller = current_caller(app, read, context).await?;
+    let caller = current_caller(app, request, context).await?;
     context.caller = Some(caller.clone());
-    let earlier = std::mem::replace(&mut read.caller, caller.clone());
-    let requested = match &read.origin {
+    let earlier = std::mem::replace(&mut request.caller, caller.clone());
+    let requested = match &request.origin {
         Origin::Realtime(line) => model_policy::check_realtime_route(app, &caller, line)?,
         Origin::Client | Origin::Batch(_) | Origin::Buyer => {
-            model_policy::resolve_allowed_model(app, &caller, &read.original.name)?
+            model_policy::resolve_allowed_model(app, &caller, &request.original.name)?
         }
     };
-    if !read.original.transcribers.is_empty() {
-        model_policy::check_secondary_model(app, &caller, &read.outline.params.model)?;
+    if !request.original.transcribers.is_empty() {
+        model_policy::check_secondary_model(app, &caller, &request.outline.params.model)?;
     }
-    if read.origin.is_realtime()
-        || is_requested_or_fallback(read, &requested)
-            && has_same_rules(app, read, &requested, &earlier)
-            && is_target_allowed(app, read, chosen, &earlier)
+    if request.origin.is_realtime()
+        || is_requested_or_fallback(request, &requested)
+            && has_same_rules(app, request, &requested, &earlier)
+            && is_target_allowed(app, request, chosen, &earlier)
     {
-        let policy = AppliedPolicy::current(app, &caller, &read.original, read.policy.model.clone()).await?;
-        let estimate = &read.estimate;
+        let policy = AppliedPolicy::current(app, &caller, &request.original, request.policy.model.clone()).await?;
+        let estimate = &request.estimate;
         let limits =
             caller.limits_for_model(&[&estimate.model, &estimate.resolved.model, &estimate.resolved.pool.label]);
         let has_same_payer = (caller.user, caller.team) == (earlier.user, earlier.team)
             && limits.iter().copied().eq(estimate.tenants.iter().map(TenantLimits::without_threshold));
-        if has_same_payer && policy.has_same_effect(&read.policy) {
+        if has_same_payer && policy.has_same_effect(&request.policy) {
             return Ok(RecheckOutcome::Send);
         }
         // The cost of a cached response or a supplier's response is not estimated from the model alone.
         // Routing rules are checked again from the requested model.
-        let is_by_rules = estimate.rules.is_some() && !read.origin.is_realtime();
-        if !read.is_cached() && chosen.target.supplier.is_none() && !is_by_rules {
+        let is_by_rules = estimate.rules.is_some() && !request.origin.is_realtime();
+        if !request.is_cached() && chosen.target.supplier.is_none() && !is_by_rules {
             let pool = estimate.resolved.pool.clone();
-            let same_model = (estimate.model.clone(), estimate.resolved.clone());
-            bypass_cache(read, context);
-            read.switch_model(app, policy.model.name(), same_model, context).await?;
-            if read.origin.is_realtime() || Arc::ptr_eq(&pool, &read.estimate.resolved.pool) {
+            let same_model = ChargedModel { name: estimate.model.clone(), resolved: estimate.resolved.clone() };
+            bypass_cache(request, context);
+            request.switch_model(app, policy.model.name(), same_model, context).await?;
+            if request.origin.is_realtime() || Arc::ptr_eq(&pool, &request.estimate.resolved.pool) {
                 return Ok(RecheckOutcome::Renew);
             }
         }
     }
-    bypass_cache(read, context);
+    bypass_cache(request, context);
     context.routing = None;
-    read.original.requested = requested.clone();
-    let name = read.original.name.clone();
-    read.switch_model(app, name.clone(), (name, requested), context).await?;
-    let pool = read.first_choice().clone();
-    read.attempts.restart(&pool);
+    request.original.requested = requested.clone();
+    let name = request.original.name.clone();
+    request.switch_model(app, name.clone(), ChargedModel { name, resolved: requested }, context).await?;
+    let pool = request.first_choice().clone();
+    request.attempts.restart(&pool);
     Ok(RecheckOutcome::Reroute)
 }
 
 /// Returns whether the routing rules that a waiting request has passed, and the models that its caller may use, are
 /// unchanged. `requested` is what the client's model name resolves to now.
-fn has_same_rules(app: &App, read: &ParsedRequest, requested: &ResolvedModel, earlier: &Caller) -> bool {
+fn has_same_rules(app: &App, request: &ParsedRequest, requested: &ResolvedModel, earlier: &Caller) -> bool {
     let is_same = |before: &Pool, now: &Pool| {
         let [before, now] = [before, now].map(|pool| pool.routing.as_ref().map_or(&[][..], |routing| &routing.rules));
         before.iter().map(|rule| &rule.settings).eq(now.iter().map(|rule| &rule.settings))
     };
-    let current = &read.estimate.resolved;
-    is_same(&read.original.requested.pool, &requested.pool)
+    let current = &request.estimate.resolved;
+    is_same(&request.original.requested.pool, &requested.pool)
         && app.pools.find(&current.model).is_none_or(|now| is_same(&current.pool, &now.pool))
-        && (read.estimate.rules.is_none() || read.caller.models.iter().eq(earlier.models.iter()))
+        && (request.estimate.rules.is_none() || request.caller.models.iter().eq(earlier.models.iter()))
 }
 
 /// Authenticates the request again and returns its caller with up-to-date permissions. If the stores that contain API
 /// keys are down, returns the caller from the earlier authentication.
-async fn current_caller(app: &App, read: &ParsedRequest, context: &RequestContext) -> Result<Arc<Caller>, Error> {
-    let PresentedCredentials { headers, uri, end_user } = &read.credentials;
-    let group = RouteGroup::for_route(&read.original.route);
-    let found = match &read.origin {
+async fn current_caller(app: &App, request: &ParsedRequest, context: &RequestContext) -> Result<Arc<Caller>, Error> {
+    let PresentedCredentials { headers, uri, end_user } = &request.credentials;
+    let group = RouteGroup::for_route(&request.original.route);
+    let found = match &request.origin {
         Origin::Batch(line) => line.caller().await,
         Origin::Client | Origin::Realtime(_) | Origin::Buyer => {
             credential::authenticate(&app.identity, headers, uri, group, context.arrival.client).await
@@ -131,18 +132,18 @@ async fn current_caller(app: &App, read: &ParsedRequest, context: &RequestContex
     };
     match (found, end_user) {
         // `fail_open` gives a key that cannot be checked another ID.
-        (Ok(caller), _) if caller.key_id != read.caller.key_id => Ok(read.caller.clone()),
+        (Ok(caller), _) if caller.key_id != request.caller.key_id => Ok(request.caller.clone()),
         (Ok(caller), Some(name)) => Ok(app.identity.caller_for_end_user(&caller, name).await?),
-        (Err(Error::KeysUnavailable), _) => Ok(read.caller.clone()),
+        (Err(Error::KeysUnavailable), _) => Ok(request.caller.clone()),
         (found, _) => found,
     }
 }
 
 /// Returns whether the model that a waiting request is about to use is still the requested model or one of its
 /// fallbacks, after any configuration changes. `requested` is what the client's model name resolves to now.
-fn is_requested_or_fallback(read: &ParsedRequest, requested: &ResolvedModel) -> bool {
-    let earlier = &read.original.requested;
-    let is_at_primary = read.estimate.resolved.pool.label == earlier.pool.label;
+fn is_requested_or_fallback(request: &ParsedRequest, requested: &ResolvedModel) -> bool {
+    let earlier = &request.original.requested;
+    let is_at_primary = request.estimate.resolved.pool.label == earlier.pool.label;
     let has_same_alternatives =
         requested.pool.fallback == earlier.pool.fallback && requested.pool.larger_model == earlier.pool.larger_model;
     requested.model == earlier.model
@@ -152,25 +153,26 @@ fn is_requested_or_fallback(read: &ParsedRequest, requested: &ResolvedModel) -> 
 
 /// Returns whether the chosen target is still configured and may still serve the caller. `earlier` is the caller as it
 /// was before its permissions were reloaded.
-fn is_target_allowed(app: &App, read: &ParsedRequest, chosen: &ChosenTarget, earlier: &Caller) -> bool {
-    let ParsedRequest { caller, estimate: fit, .. } = read;
-    if read.is_cached() {
+fn is_target_allowed(app: &App, request: &ParsedRequest, chosen: &ChosenTarget, earlier: &Caller) -> bool {
+    let ParsedRequest { caller, estimate, .. } = request;
+    if request.is_cached() {
         return caller.regions() == earlier.regions();
     }
     if chosen.target.supplier.is_some() {
         return caller.regions() == earlier.regions()
             && app.marketplace.denial_reason(caller).is_none()
-            && app.pools.find(&fit.resolved.model).is_some_and(|found| found.pool.has_marketplace_target);
+            && app.pools.find(&estimate.resolved.model).is_some_and(|found| found.pool.has_marketplace_target);
     }
-    let current = app.pools.current_target(&fit.resolved, &chosen.target);
-    current
-        .is_some_and(|target| caller.regions().is_none_or(|regions| target.is_in_regions(regions, &fit.resolved.model)))
+    let current = app.pools.current_target(&estimate.resolved, &chosen.target);
+    current.is_some_and(|target| {
+        caller.regions().is_none_or(|regions| target.is_in_regions(regions, &estimate.resolved.model))
+    })
 }
 
 /// Stops the request from reading or writing the response cache, because its cache key was computed under a policy that
 /// has since changed.
-pub(super) fn bypass_cache(read: &mut ParsedRequest, context: &mut RequestContext) {
-    if read.cache.take().is_some() {
-        context.cache = Some("bypass");
+pub(super) fn bypass_cache(request: &mut ParsedRequest, context: &mut RequestContext) {
+    if request.cache.take().is_some() {
+        context.content.cache = Some("bypass");
     }
 }

@@ -1,6 +1,7 @@
 //! Pipeline step 3: chooses the target that will serve the request.
 
 use super::{ParsedRequest, RoutedRequest, connect, market, replicas};
+use crate::cost::estimate::ChargedModel;
 use dialects::conversation::RequestReferences;
 use engine::app::App;
 use engine::error::Error;
@@ -15,104 +16,107 @@ use tokio::time::Instant;
 /// the targets of the fallback models.
 pub(super) async fn route(
     app: &App,
-    mut read: Box<ParsedRequest>,
+    mut request: Box<ParsedRequest>,
     context: &mut RequestContext,
 ) -> Result<RoutedRequest, Box<FinalFailure>> {
     loop {
-        let requested = &read.original.requested.pool;
-        if read.outline.kind.is_none() && read.attempts.needs_state_lookup(&read.estimate.resolved.pool, requested) {
-            Box::pin(locate_state(app, &mut read)).await;
+        let requested = &request.original.requested.pool;
+        if request.outline.kind.is_none()
+            && request.attempts.needs_state_lookup(&request.estimate.resolved.pool, requested)
+        {
+            Box::pin(locate_state(app, &mut request)).await;
         }
-        let ParsedRequest { estimate: fit, attempts, outline: asked, caller, wait_until, max_wait, .. } = &mut *read;
-        if let Some(sequence) = fit.rules.as_mut().and_then(|rules| rules.sequence.take()) {
+        let ParsedRequest { estimate, attempts, outline, caller, wait_until, max_wait, .. } = &mut *request;
+        if let Some(sequence) = estimate.rules.as_mut().and_then(|rules| rules.sequence.take()) {
             attempts.set_sequence(sequence);
         }
         if let Some(regions) = caller.regions() {
-            attempts.restrict_to_regions(regions, &fit.resolved, &app.pools);
+            attempts.restrict_to_regions(regions, &estimate.resolved, &app.pools);
         }
         let wait_left = wait_until.map_or(*max_wait, |until| until.saturating_duration_since(Instant::now()));
         let max_gateway_wait = app.admission.waits_for_providers().then_some(wait_left);
-        let supplier_denial = match asked.kind {
-            _ if !fit.resolved.pool.has_marketplace_target => None,
+        let supplier_denial = match outline.kind {
+            _ if !estimate.resolved.pool.has_marketplace_target => None,
             Some(_) => Some("the marketplace does not support this endpoint"),
             None => app.marketplace.denial_reason(caller),
         };
-        let needs =
-            TargetRequirements { wire: asked.wire, tokens: fit.spend.tokens, max_gateway_wait, supplier_denial };
+        let requirements =
+            TargetRequirements { wire: outline.wire, tokens: estimate.spend.tokens, max_gateway_wait, supplier_denial };
         let tried = &mut attempts.replicas;
-        tried.has_another = !tried.failed.is_empty() && app.replicas.has_ready(&fit.resolved.pool.label, &tried.failed);
-        if let Some(mut chosen) = attempts.choose(&fit.resolved.pool, &app.routing_policy, needs) {
+        tried.has_another =
+            !tried.failed.is_empty() && app.replicas.has_ready(&estimate.resolved.pool.label, &tried.failed);
+        if let Some(mut chosen) = attempts.choose(&estimate.resolved.pool, &app.routing_policy, requirements) {
             if chosen.target.is_marketplace() {
-                match Box::pin(market::find_supplier(app, &read, &chosen.target)).await {
+                match Box::pin(market::find_supplier(app, &request, &chosen.target)).await {
                     Ok(supplier) => chosen.target = supplier,
                     Err(error) => {
-                        read.attempts.mark_ineligible(&chosen, error);
+                        request.attempts.mark_ineligible(&chosen, error);
                         continue;
                     }
                 }
             }
-            let pool = &read.estimate.resolved.pool;
+            let pool = &request.estimate.resolved.pool;
             // A cached response needs no replica.
             if pool.replicas.is_some() && pool.targets.iter().any(|target| Arc::ptr_eq(target, &chosen.target)) {
-                match Box::pin(replicas::replica_need(app, &read)).await {
-                    Ok(need) => read.attempts.replicas.need = Some(need),
+                match Box::pin(replicas::replica_need(app, &request)).await {
+                    Ok(need) => request.attempts.replicas.need = Some(need),
                     Err(error) => {
-                        read.attempts.mark_ineligible(&chosen, error);
+                        request.attempts.mark_ineligible(&chosen, error);
                         continue;
                     }
                 }
             }
-            read.estimate.set_supplier_price(chosen.target.supplier.as_ref().map(Supplier::full_price));
-            if read.attempts.has_failed() {
+            request.estimate.set_supplier_price(chosen.target.supplier.as_ref().map(Supplier::full_price));
+            if request.attempts.has_failed() {
                 app.metrics.record_retry(&chosen.target.name);
             }
             if !chosen.wait.is_zero() {
                 tokio::time::sleep(chosen.wait).await;
                 context.external_us += u64::try_from(chosen.wait.as_micros()).unwrap_or(u64::MAX);
             }
-            if read.is_encoded_early()
-                && let Err(error) = Box::pin(read.encode_early(&chosen.target)).await
+            if request.is_encoded_early()
+                && let Err(error) = Box::pin(request.encode_early(&chosen.target)).await
             {
-                read.attempts.mark_ineligible(&chosen, error);
+                request.attempts.mark_ineligible(&chosen, error);
                 continue;
             }
-            connect::warm_up(app, &read, &chosen, context).await;
-            return Ok(RoutedRequest { read, chosen });
+            connect::warm_up(app, &request, &chosen, context).await;
+            return Ok(RoutedRequest { request, chosen });
         }
-        if !Box::pin(fall_back(app, &mut read, context)).await {
-            return Err(Box::new(read.attempts.final_failure(Error::UpstreamUnreachable)));
+        if !Box::pin(fall_back(app, &mut request, context)).await {
+            return Err(Box::new(request.attempts.final_failure(Error::UpstreamUnreachable)));
         }
-        tracing::debug!(request_id = %context.arrival.id, model = %read.estimate.model, "switching to a fallback model");
+        tracing::debug!(request_id = %context.arrival.id, model = %request.estimate.model, "switching to a fallback model");
     }
 }
 
 /// Looks up the targets that created the provider-side state to which the request refers.
-async fn locate_state(app: &App, read: &mut ParsedRequest) {
-    let wire = read.outline.wire;
-    let Ok(references) = scan_off_reactor(&read.body, move |body| RequestReferences::find(wire, body)).await else {
+async fn locate_state(app: &App, request: &mut ParsedRequest) {
+    let wire = request.outline.wire;
+    let Ok(references) = scan_off_reactor(&request.body, move |body| RequestReferences::find(wire, body)).await else {
         return;
     };
     let fingerprints = [&references.resources[..], &references.history].concat();
-    let origins = app.state_origins.find(read.caller.key_id, &fingerprints).await;
-    read.attempts.set_provider_state(references, origins);
+    let origins = app.state_origins.find(request.caller.key_id, &fingerprints).await;
+    request.attempts.set_provider_state(references, origins);
 }
 
 /// Moves the request to the next fallback model whose policy and context length allow the request. Returns false if no
 /// such model is left.
 ///
 /// The fallback need not be in the API key's list of allowed models, because an administrator configured it.
-async fn fall_back(app: &App, read: &mut ParsedRequest, context: &mut RequestContext) -> bool {
-    while let Some(model) = read.attempts.next_fallback_model() {
-        let Some(found) = app.pools.find(&model) else { continue };
-        let findings = context.findings.clone();
+async fn fall_back(app: &App, request: &mut ParsedRequest, context: &mut RequestContext) -> bool {
+    while let Some(model) = request.attempts.next_fallback_model() {
+        let Some(resolved) = app.pools.find(&model) else { continue };
+        let findings = context.content.findings.clone();
         let progress = context.routing.get_or_insert_default();
-        progress.failed.push(read.estimate.resolved.pool.label.clone());
+        progress.failed.push(request.estimate.resolved.pool.label.clone());
         progress.settled_count = progress.applied.len();
-        match read.switch_model(app, model.clone(), (model.clone(), found), context).await {
+        match request.switch_model(app, model.clone(), ChargedModel { name: model.clone(), resolved }, context).await {
             Ok(()) => return true,
             Err(error) => tracing::debug!(request_id = %context.arrival.id, %model, %error, "skipping a fallback"),
         }
-        context.findings = findings;
+        context.content.findings = findings;
         context.routing.iter_mut().for_each(|progress| progress.applied.truncate(progress.settled_count));
     }
     false

@@ -39,7 +39,7 @@ pub(crate) fn rules_for_request<'a>(
 /// Runs the guardrail rules in `screen` on a request. Returns the outline and body to forward, which may be redacted,
 /// and the rules to apply to the response.
 ///
-/// The matches replace any earlier matches in `context.findings`, so that screening a request again does not count them
+/// The matches replace any earlier matches in `context.content.findings`, so that screening a request again does not count them
 /// twice.
 ///
 /// # Errors
@@ -53,7 +53,7 @@ pub(crate) async fn screen_request(
     body: Bytes,
     context: &mut RequestContext,
 ) -> Result<(Arc<RequestOutline>, Bytes, Option<Arc<ResponseRules>>), Error> {
-    let earlier = std::mem::take(&mut context.findings);
+    let earlier = std::mem::take(&mut context.content.findings);
     let Some(screen) = screen else { return Ok((outline, body, None)) };
     // Token IDs are decoded to text for screening, and are forwarded unchanged if nothing matches.
     let numbers = match outline.wire == Wire::Embeddings && outline.kind.is_none() {
@@ -74,14 +74,14 @@ pub(crate) async fn screen_request(
     let services = app.firewall_services.clone();
     let request = context.arrival.id;
     let external = || ExternalFilters { services, caller: caller.clone(), request };
-    let findings = &mut context.findings;
+    let findings = &mut context.content.findings;
     let outcome = Box::pin(screening::screen(screen, outline.wire, &readable, external, findings)).await;
-    app.firewall_counts.record(&findings.without(&earlier));
+    app.activity.firewall_counts.record(&findings.without(&earlier));
     if let (Err(Error::Rule { .. }), Some((rule, ..))) =
         (&outcome, findings.iter().find(|(_, mode, _)| *mode == Mode::Enforce))
     {
         tracing::debug!(request_id = %request, rule = %rule, found = %findings, "a guardrail blocked a request");
-        app.firewall_counts.record_block(rule, caller.team);
+        app.activity.firewall_counts.record_block(rule, caller.team);
     }
     let (changed, response_rules) = outcome?;
     let Some(changed) = changed else { return Ok((outline, body, response_rules)) };

@@ -27,7 +27,7 @@ pub(super) fn validate(context: &RequestContext) -> Result<(), Error> {
             format!("The X-Tokligence-Tag header must be printable UTF-8 text of at most {TAG_CHARS_MAX} characters.");
         Error::invalid("X-Tokligence-Tag", text)
     };
-    context.tag.as_ref().map(drop).map_err(|_| problem())
+    context.content.tag.as_ref().map(drop).map_err(|_| problem())
 }
 
 #[cfg(test)]

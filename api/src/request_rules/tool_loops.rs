@@ -30,7 +30,7 @@ pub(super) async fn check_request(
     body: &Bytes,
     context: &mut RequestContext,
 ) -> Result<(), Error> {
-    if !app.tool_loops.enabled {
+    if !app.settings.tool_loops.enabled {
         return Ok(());
     }
     Box::pin(detect_loop(app, outline.clone(), body, context)).await
@@ -42,12 +42,12 @@ async fn detect_loop(
     body: &Bytes,
     context: &mut RequestContext,
 ) -> Result<(), Error> {
-    let config = app.tool_loops.clone();
+    let config = app.settings.tool_loops.clone();
     let found = off_reactor(body, move |body| check(&config, &outline, body)).await?;
     if let Err(Error::Rule { .. }) | Ok(Some(_)) = &found {
         app.metrics.record_tool_loop(found.is_err());
     }
-    context.tool_loop = found?.map(|found| found.times);
+    context.content.tool_loop = found?.map(|found| found.times);
     Ok(())
 }
 

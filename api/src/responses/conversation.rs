@@ -118,7 +118,7 @@ fn checked_id(id: &str) -> Result<&str, Error> {
 
 /// Checks that `added_bytes` can be added to a conversation of `stored_bytes`. Returns the size limit of the store.
 fn check_size(app: &App, stored_bytes: usize, added_bytes: usize) -> Result<u64, Error> {
-    let config = &app.responses_config;
+    let config = &app.settings.responses;
     let count = |bytes: usize| base::format::count(bytes as u64);
     let total_max = config.max_total_mb.saturating_mul(1 << 20);
     // One API key can use at most half of the store.

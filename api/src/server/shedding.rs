@@ -81,7 +81,7 @@ fn body_bytes(request: &Request) -> u64 {
 /// the body has not been read yet.
 fn request_priority(app: &App, caller: &Caller, request: &Request) -> Priority {
     let by_time = app.scheduled_priorities.for_caller(caller);
-    priority::choose(caller, by_time, request.headers(), RequestedTier::Standard, app.priorities)
+    priority::choose(caller, by_time, request.headers(), RequestedTier::Standard, app.settings.priorities)
         .unwrap_or(Class::ANONYMOUS.priority)
 }
 

@@ -1,7 +1,7 @@
 //! Charges a call that was sent upstream: computes its cost, writes its usage record and settles its reservation.
 
 use super::attempt_log::EndedCall;
-use super::{Call, CallEnding, CallTerms, InterruptSource, settle_after_grace};
+use super::{Call, CallEnding, CallTerms, Closing, InterruptSource};
 use crate::cost::billing::Biller;
 use crate::cost::rate_limit_tokens;
 use dialects::chat::{BillingTier, HostedCalls, Units, Usage, UsageBasis};
@@ -14,19 +14,16 @@ use engine::routing::Target;
 use engine::upstream::send_gate::GateStatus;
 use gateway_config::prices::{BillingTerms, Charge};
 use ledger::model::Spend;
-use store::usage::decisions::{AttemptDetails, AttemptEnd, CallDetails, Decision, LogUsage, Outcome};
-use store::usage::{BillingDetails, IncompleteReason, Intent, OpenAttempt, SettledAttempt, Status};
+use std::time::Duration;
+use store::usage::decisions::{AttemptDetails, AttemptEnd, CallDetails, LogUsage};
+use store::usage::{BillingDetails, IncompleteReason, Intent, SettledAttempt, Status};
+use tokio::runtime::Handle;
 
 impl Call {
     /// Charges a call that was sent upstream. Writes its usage record, settles its reservation, and updates the metrics
     /// and any batch or marketplace deal that it belongs to.
-    pub(super) fn settle(
-        &mut self,
-        mut open: OpenAttempt,
-        admitted: Option<AdmissionPermit>,
-        (ending, outcome, target): (&CallEnding, Outcome, &Target),
-        decision: Option<Box<Decision>>,
-    ) {
+    pub(super) fn settle(&mut self, closing: Closing) {
+        let Closing { mut open, permit, decision, ref ending, outcome, ref target } = closing;
         let terms = &self.terms;
         let (status, http_status, usage) = self.final_usage(ending);
         // A response from the cache uses no model's tokens.
@@ -84,9 +81,10 @@ impl Call {
             tracing::error!(request_id = %call.request, %cause, "failed to write to the usage journal; after a restart, this request will be charged its full \
                 reservation");
         }
-        match admitted {
-            Some(admitted) if self.was_canceled(ending) => settle_after_grace(admitted, used, self.cancel_grace),
-            Some(admitted) => admitted.settle(used),
+        // The usage is in the journal before the ledger learns of it, so that a crash in between loses no charge.
+        match permit {
+            Some(permit) if self.was_canceled(ending) => settle_after_grace(permit, used, self.cancel_grace),
+            Some(permit) => permit.settle(used),
             None => {}
         }
         self.record_metrics(&usage, status, http_status);
@@ -213,4 +211,22 @@ fn decision_outcome(settled: &SettledAttempt, used: Spend, intent: &Intent) -> A
         duration_us: settled.latency_us,
         quotas: intent.counted.quotas,
     })
+}
+
+/// Settles the admission permit of a canceled call with the known usage `used`, after waiting for `grace`. The delay
+/// keeps the capacity reserved until the upstream has noticed that the gateway disconnected.
+fn settle_after_grace(permit: AdmissionPermit, used: Spend, grace: Duration) {
+    match Handle::try_current() {
+        Ok(runtime) if !grace.is_zero() => {
+            #[cfg(feature = "sabotage")]
+            if base::faults::is_enabled("leak-on-cancel") {
+                return std::mem::forget(permit);
+            }
+            runtime.spawn(async move {
+                tokio::time::sleep(grace).await;
+                permit.settle_canceled(used);
+            });
+        }
+        _ => permit.settle_canceled(used),
+    }
 }

@@ -267,7 +267,7 @@ impl ResponseTask {
         };
         let Some((id, output)) = end else { return Ok(None) };
         // A response that the gateway stores does not need to be remembered.
-        if create.generates && create.store && app.responses_config.store {
+        if create.generates && create.store && app.settings.responses.store {
             return Ok(Some(TurnOutcome::Completed(None)));
         }
         // A turn in a conversation lacks the earlier items, so it can be continued only through that conversation.

@@ -66,7 +66,7 @@ async fn begin(gateway: &Gateway, number: u8, terms: CallTerms) -> Call {
     let open = app.journal.record_intent(intent(number)).unwrap();
     let terms =
         CallTerms { prompt_tokens: 10, used_max: RESERVED, price: price(), cache_write_percent: [100; 2], ..terms };
-    let call = Call::new(admitted, open, app, (&pool.targets[0], None), Box::new(terms));
+    let call = Call::new(admitted, open, app, &pool.targets[0], None, Box::new(terms));
     assert!(call.gate().try_pass());
     call
 }

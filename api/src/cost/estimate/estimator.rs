@@ -206,7 +206,7 @@ impl Estimator<'_> {
         let capped_tools = tools.as_ref().filter(|_| has_hard_quota(limits(), QuotaKind::is_budget));
         Ok(CostEstimate {
             is_budgeted: !self.has_pass() && limits().any(has_money_quota),
-            tool_cap: capped_tools.and_then(|tools| tools.initial_cap(app.budgets.max_tool_calls)),
+            tool_cap: capped_tools.and_then(|tools| tools.initial_cap(app.settings.budgets.max_tool_calls)),
             spend: price.spend_for_tokens(prompt_tokens, expected_output.saturating_mul(head.choices)),
             tools,
             tenants,
@@ -286,7 +286,7 @@ impl Estimator<'_> {
             None => None,
         };
         let is_charged = price.is_known() && !price.is_free() && !self.has_pass();
-        let default = (uncapped.is_some() && is_charged).then_some(self.app.budgets.tool_reserve_nano_usd);
+        let default = (uncapped.is_some() && is_charged).then_some(self.app.settings.budgets.tool_reserve_nano_usd);
         Ok(configured.or(default).max(uncapped).unwrap_or(0))
     }
 

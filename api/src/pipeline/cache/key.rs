@@ -52,7 +52,7 @@ struct KeyFields<'a> {
 /// Returns a hasher that has been fed every part of the response cache key except the request body. The calling code
 /// adds the body.
 pub(super) fn hasher(
-    read: &ParsedRequest,
+    request: &ParsedRequest,
     terms: &TenantCacheSettings,
     firewall_version: u64,
     has_key_rules: bool,
@@ -60,9 +60,9 @@ pub(super) fn hasher(
     let ParsedRequest {
         caller,
         headers,
-        outline: asked,
+        outline,
         is_array,
-        estimate: fit,
+        estimate,
         upload,
         policy,
         // The body is hashed as the client sent it, before guardrails changed it.
@@ -85,29 +85,29 @@ pub(super) fn hasher(
         checkout: _,
         origin: _,
         cache: _,
-    } = read;
+    } = request;
     // Gemini has the model and the stream flag in the path. The other fields always come from the body.
     let RequestParams { model, stream, wants_usage: _, output_max: _, choices: _, thinking_tokens: _, service_tier: _ } =
-        &asked.params;
-    let TenantCacheSettings { scope, reset_at: begun_at, ttl_s: _, price_percent: _, models: _ } = terms;
+        &outline.params;
+    let TenantCacheSettings { scope, reset_at, ttl_s: _, price_percent: _, models: _ } = terms;
     let fields = KeyFields {
         gateway_version: env!("CARGO_PKG_VERSION"),
         cache_owner: scope.id,
-        cache_cleared_at: *begun_at,
+        cache_cleared_at: *reset_at,
         team: caller.team,
         key_with_rules: has_key_rules.then_some(caller.key_id),
         allowed_models: caller.models.iter().collect(),
         scopes: caller.scopes.names().collect(),
         regions: caller.regions().map(|regions| &regions[..]),
         firewall_version,
-        format: format_name(asked.wire),
-        endpoint: asked.kind.map(|kind| kind.name),
+        format: format_name(outline.wire),
+        endpoint: outline.kind.map(|kind| kind.name),
         is_stream: *stream,
         is_array: *is_array,
         omits_routing_fields: policy.omits_routing,
         requested_model: model,
-        resolved_model: &fit.resolved.model,
-        model_settings: fit.resolved.pool.fingerprint,
+        resolved_model: &estimate.resolved.model,
+        model_settings: estimate.resolved.pool.fingerprint,
         headers: effective_headers(headers),
         files: upload.as_ref().map(|upload| upload.digest),
     };

@@ -40,7 +40,8 @@ struct RecordingStream {
 pub(super) async fn record_origin(
     app: &App,
     key_id: [u8; 16],
-    (origin, accepted): (StateOrigin, Vec<Fingerprint>),
+    origin: StateOrigin,
+    accepted: Vec<Fingerprint>,
     response: &mut UpstreamResponse,
     terms: &RelayOptions,
 ) {

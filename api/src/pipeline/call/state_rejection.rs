@@ -28,21 +28,21 @@ pub(super) fn find_rejection(outcome: &Result<UpstreamResponse, FailedCall>) -> 
 /// the error is to be treated like any other, e.g. because the request has no such state.
 pub(super) async fn choose_recovery(
     app: &App,
-    read: &mut ParsedRequest,
+    request: &mut ParsedRequest,
     rejection: StateRejection,
     upstream: Wire,
 ) -> Option<StateRecovery> {
-    if read.outline.kind.is_some() {
+    if request.outline.kind.is_some() {
         return None;
     }
-    if read.attempts.state_references().is_none() {
-        let wire = read.outline.wire;
-        let references = scan_off_reactor(&read.body, move |body| RequestReferences::find(wire, body)).await.ok()?;
+    if request.attempts.state_references().is_none() {
+        let wire = request.outline.wire;
+        let references = scan_off_reactor(&request.body, move |body| RequestReferences::find(wire, body)).await.ok()?;
         // A fallback model may have created the resources.
-        let origins = app.state_origins.find(read.caller.key_id, &references.resources).await;
-        read.attempts.set_provider_state(references, origins);
+        let origins = app.state_origins.find(request.caller.key_id, &references.resources).await;
+        request.attempts.set_provider_state(references, origins);
     }
-    let references = read.attempts.state_references()?;
+    let references = request.attempts.state_references()?;
     let has_history = !references.history.is_empty();
     let has_resources = !references.resources.is_empty();
     let is_removable = has_history && upstream != Wire::Chat;
@@ -59,16 +59,18 @@ pub(super) async fn record_rejection(
     app: &App,
     routed: &mut RoutedRequest,
     recovery: StateRecovery,
-    (mut call, response, terms): (Call, UpstreamResponse, Box<RelayOptions>),
+    mut call: Call,
+    response: UpstreamResponse,
+    terms: Box<RelayOptions>,
 ) {
     call.mark_not_final();
     let family = terms.client.family();
     let id = terms.id;
-    let read = &mut *routed.read;
+    let request = &mut *routed.request;
     let response = relay::relay_error(&app.client, call, response, terms).await;
-    let response = response.map(|response| explain(response, &read.outline.params.model, family, id));
+    let response = response.map(|response| explain(response, &request.outline.params.model, family, id));
     let failure = FinalFailure { response, outcome: Some(RequestOutcome::Rejected) };
-    read.attempts.record_state_rejection((&read.estimate.resolved.pool, &routed.chosen), recovery, failure);
+    request.attempts.record_state_rejection((&request.estimate.resolved.pool, &routed.chosen), recovery, failure);
 }
 
 /// Adds the cause and the remedy to the provider's error. The status and the code are kept, because clients use them to

@@ -2,7 +2,7 @@
 //! thresholds to the request's limits (decision 0063).
 
 use super::{OriginalRequest, RequestParts, ScreenedRequest};
-use crate::cost::estimate::{CostEstimate, RuleRoute, estimate_cost};
+use crate::cost::estimate::{ChargedModel, CostEstimate, Payer, RuleRoute, estimate_cost};
 use crate::cost::prompt_tokens;
 use dialects::conversation::RequestReferences;
 use dialects::endpoints::{REALTIME_TRANSCRIPTION, UsageEstimate};
@@ -40,11 +40,12 @@ struct Walk<'a> {
 pub(super) async fn estimate(
     mut request: ScreenedRequest,
     app: &App,
-    (caller, session): (&Arc<Caller>, Option<&Session>),
+    payer: Payer<'_>,
     parts: RequestParts<'_>,
-    entry: (Arc<str>, ResolvedModel),
+    entry: ChargedModel,
     context: &mut RequestContext,
 ) -> Result<(ScreenedRequest, CostEstimate), Error> {
+    let Payer { caller, session } = payer;
     let entry_name = request.policy.model.name();
     // Each pass marks another threshold as reached, so the loop ends.
     loop {
@@ -61,7 +62,8 @@ pub(super) async fn estimate(
             return Ok((screened, estimate));
         };
         context.routing.get_or_insert_default().reached.push(rule.clone());
-        request = screened.switch_model(app, caller, parts.original, (entry_name.clone(), &entry.1), context).await?;
+        request =
+            screened.switch_model(app, caller, parts.original, entry_name.clone(), &entry.resolved, context).await?;
     }
 }
 
@@ -72,7 +74,7 @@ impl Walk<'_> {
         mut request: ScreenedRequest,
         context: &mut RequestContext,
     ) -> Result<(ScreenedRequest, CostEstimate), Error> {
-        let (mut model, mut found) = self.route.entry.clone();
+        let ChargedModel { name: mut model, resolved: mut found } = self.route.entry.clone();
         loop {
             self.preference = None;
             self.excluded.push(found.pool.label.clone());
@@ -96,7 +98,7 @@ impl Walk<'_> {
                     found.model.clone()
                 }
             };
-            request = request.switch_model(self.app, self.caller, self.parts.original, (name, &found), context).await?;
+            request = request.switch_model(self.app, self.caller, self.parts.original, name, &found, context).await?;
         }
     }
 
@@ -110,7 +112,7 @@ impl Walk<'_> {
         // A buyer gets the model that it bought, and a provider starts a transcription without asking.
         let is_exempt = self.parts.origin.is_buyer() || request.outline.kind == Some(&REALTIME_TRANSCRIPTION);
         let Some(routing) = pool.routing.as_deref().filter(|_| !is_exempt) else { return Ok(None) };
-        let verdicts = self.check(request, (pool, routing), context).await?;
+        let verdicts = self.check(request, pool, routing, context).await?;
         let applied = &mut context.routing.get_or_insert_default().applied;
         for (rule, verdict) in verdicts {
             match verdict {
@@ -134,7 +136,8 @@ impl Walk<'_> {
     async fn check(
         &self,
         request: &ScreenedRequest,
-        (pool, routing): (&Pool, &ModelRouting),
+        pool: &Pool,
+        routing: &ModelRouting,
         context: &RequestContext,
     ) -> Result<Vec<(Arc<Rule>, Verdict)>, Error> {
         let Self { app, caller, parts: RequestParts { original, origin, .. }, .. } = *self;
@@ -147,7 +150,7 @@ impl Walk<'_> {
             team: caller.team.map(|id| (id, team_name.as_deref().unwrap_or_default())),
             models: &caller.models,
             regions: caller.regions().map(|regions| &regions[..]),
-            tag: context.tag.as_ref().ok().and_then(Option::as_deref),
+            tag: context.content.tag.as_ref().ok().and_then(Option::as_deref),
             endpoint: request.outline.kind.map_or(text_endpoint, |kind| kind.name),
             input_tokens,
             state: state.as_ref(),

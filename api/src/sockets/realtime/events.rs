@@ -261,7 +261,7 @@ impl Conversation {
             true => Ok(Vec::new()),
             false => self.transcripts.screen((event_type, item), text, &mut findings),
         };
-        let counts = &self.context.app.firewall_counts;
+        let counts = &self.context.app.activity.firewall_counts;
         if let Some((rule, ..)) = findings.iter().find(|(_, mode, _)| screened.is_err() && *mode == Mode::Enforce) {
             counts.record_block(rule, self.transcripts.team);
         }

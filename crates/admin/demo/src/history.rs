@@ -83,7 +83,7 @@ impl History {
     fn write_request(&mut self, request: &SampleRequest, captured_from_us: u64) -> std::io::Result<()> {
         let Some(caller) = self.caller(request) else { return Ok(()) };
         if let Some(guardrail) = request.guardrail {
-            self.app.firewall_counts.record_past(request.at_us, guardrail.rule, guardrail.mode);
+            self.app.activity.firewall_counts.record_past(request.at_us, guardrail.rule, guardrail.mode);
             if guardrail.mode == Mode::Enforce {
                 let error = Error::Rule { code: "firewall_blocked", problem: String::new() };
                 return PastRequest::new(&self.app, request, &caller, false).reject(400, &error, None);

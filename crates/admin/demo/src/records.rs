@@ -98,7 +98,7 @@ impl<'a> PastRequest<'a> {
             provider: None,
             tag: self.entry.tag.clone(),
         };
-        self.app.rejections.count(unsent, UnsentReason::Rejected, self.request.at_us);
+        self.app.activity.rejections.count(unsent, UnsentReason::Rejected, self.request.at_us);
         self.app.journal.record_request(Some(decision), Some(LogWrite::new(&mut self.entry, true)))
     }
 
@@ -217,7 +217,7 @@ impl<'a> PastRequest<'a> {
             target: None,
             priority: self.caller.priority.0,
             chose_priority: false,
-            wait_ms_max: self.app.queue_wait.as_millis() as u64,
+            wait_ms_max: self.app.settings.queue_wait.as_millis() as u64,
             price: Some([price.input_nano_usd_per_1k, price.output_nano_usd_per_1k]),
         };
         let size = RequestSize {

@@ -95,7 +95,7 @@ async fn retry_until_result(slot: &Arc<LineSlot>, submitter: &Arc<BatchSubmitter
             return Outcome::NoResponse;
         }
         let next = match &outcome {
-            _ if context.was_charged => NextAction::Keep,
+            _ if context.attempt.was_charged => NextAction::Keep,
             Ok(response) => action_for_response(response),
             Err(error) => action_for_error(error),
         };

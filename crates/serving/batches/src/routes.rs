@@ -81,7 +81,7 @@ async fn serve(
     let family = family.unwrap_or_else(|| api::batches::detect_family(&request));
     let mut context = api::batches::new_context(&app, &request, family);
     // These requests call no model, so exclude them from the rejections that operators investigate.
-    context.is_probe = true;
+    context.client.is_probe = true;
     let (head, body) = request.into_parts();
     let caller = api::batches::authenticate(&app, &head, context.arrival.client).await;
     context.caller = caller.as_ref().ok().cloned();
@@ -102,7 +102,7 @@ async fn serve_upload(shared: Arc<BatchContext>, request: Request) -> Response<B
         return serve(shared, (Some(Family::Gemini), start), String::new(), request).await;
     };
     let mut context = api::batches::new_context(&shared.app, &request, Family::Gemini);
-    context.is_probe = true;
+    context.client.is_probe = true;
     let (head, body) = request.into_parts();
     let started_us = base::clock::boot_us();
     let outcome = files::continue_upload(&shared, &upload_id, &head, body).await;

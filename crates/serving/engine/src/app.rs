@@ -111,69 +111,96 @@ pub type ModelLoader = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The gateway state of one node.
 pub struct App {
+    // Fixed at startup.
     /// The node's ID as a header value.
     pub node: HeaderValue,
-    pub admission: Admission,
-    pub response_store: ResponseStoreHandle,
-    /// The response cache settings of API keys and teams.
-    pub cache_settings: Arc<CacheSettings>,
-    /// The recording of prompts and responses.
-    pub capture: Capture,
-    /// The service that looks up API keys and authenticates callers.
-    pub identity: Identity,
-    /// The journal in which usage is recorded.
-    pub journal: Journal,
-    /// The percentage of free space on the journal's disk below which `doctor` warns.
-    pub low_disk_percent: u64,
-    /// The read-only view of rate limits, queues and cluster health.
-    pub limit_status: Arc<dyn LimitStatus>,
-    pub metrics: Arc<Metrics>,
-    /// The tracker for duplicate instances, i.e. cases in which a second copy of this cluster or of one of its nodes is
-    /// detected to be running.
-    pub duplicates: DuplicateInstances,
-    /// The webhook that receives alerts.
-    pub webhook: Option<Webhook>,
+    /// The time at which this process started.
+    pub started_at: Instant,
+    pub settings: StartupConfig,
+    /// The policy that controls which targets are called and how often a request is retried.
+    pub routing_policy: RoutingPolicy,
+    pub body_limits: BodyLimits,
+
+    // Published by admin operations and background jobs, and read by requests.
     /// The models and the targets that serve them.
     pub pools: Pools,
     /// The replicas (server instances) of each model that is served by replicas.
     pub replicas: Replicas,
     pub prices: Arc<dyn Prices>,
-    /// The HTTP client for providers.
-    pub client: Client,
-    /// The names of client headers that were not forwarded to a provider, remembered so that each name is logged only
-    /// once.
-    pub withheld_headers: WithheldHeaders,
-    /// The marketplace for buying and selling capacity.
-    pub marketplace: Marketplace,
+    /// The active guardrail rules.
+    pub firewall: Arc<Firewall>,
     /// The MCP servers and their grants.
     pub mcp_servers: McpServers,
+    /// The response cache settings of API keys and teams.
+    pub cache_settings: Arc<CacheSettings>,
+    /// The request priorities that time-based schedules currently assign to API keys and tiers.
+    pub scheduled_priorities: ScheduledPriorities,
+
+    // Services that requests call.
+    /// The service that looks up API keys and authenticates callers.
+    pub identity: Identity,
+    pub admission: Admission,
+    /// The read-only view of rate limits, queues and cluster health.
+    pub limit_status: Arc<dyn LimitStatus>,
+    /// The overload protection, which rejects requests when the node is short of CPU.
+    pub overload: Overload,
+    /// The HTTP client for providers.
+    pub client: Client,
+    /// The marketplace for buying and selling capacity.
+    pub marketplace: Marketplace,
+    pub firewall_services: Arc<Services>,
+    /// The journal in which usage is recorded.
+    pub journal: Journal,
+    pub response_store: ResponseStoreHandle,
     pub conversations: EncryptedConversations,
     /// The records of which target created each piece of provider-side state.
     pub state_origins: StateOrigins,
-    pub responses_config: gateway_config::Responses,
+    /// The recording of prompts and responses.
+    pub capture: Capture,
+    pub traces: Traces,
+    pub request_ids: RequestIds,
+
+    // Written by requests.
+    pub activity: Activity,
+    pub metrics: Arc<Metrics>,
+
+    // Written by the jobs that watch the node's health.
+    /// The operational issues that are currently active on this node.
+    pub findings: ActiveFindings,
+    /// The tracker for duplicate instances, i.e. cases in which a second copy of this cluster or of one of its nodes is
+    /// detected to be running.
+    pub duplicates: DuplicateInstances,
+    /// The webhook that receives alerts.
+    pub webhook: Option<Webhook>,
+    /// Notices that need an operator's attention but are not component failures, by kind.
+    notices: RwLock<BTreeMap<&'static str, Vec<String>>>,
+    draining: AtomicBool,
+
+    // Set once by the crates above this crate.
+    /// The callback that fetches the cluster's latest model list, for when this node's list may be out of date.
+    model_loader: OnceLock<ModelLoader>,
+    /// The handler for other nodes' requests about files and batches. It is set once at startup.
+    pub batch_peer: OnceLock<Arc<dyn raft::Settings>>,
+    /// The store of the uploaded files that prompts refer to. It is set once at startup.
+    pub prompt_files: OnceLock<Box<dyn PromptFiles>>,
+}
+
+/// The settings that only the configuration file sets, and that never change while the node runs.
+#[derive(Debug)]
+pub struct StartupConfig {
+    /// The percentage of free space on the journal's disk below which `doctor` warns.
+    pub low_disk_percent: u64,
+    pub responses: gateway_config::Responses,
     pub tool_loops: gateway_config::ToolLoops,
     /// The settings for budget reservations.
     pub budgets: gateway_config::Budgets,
-    /// The policy that controls which targets are called and how often a request is retried.
-    pub routing_policy: RoutingPolicy,
-    pub request_ids: RequestIds,
     pub priorities: Priorities,
-    /// The request priorities that time-based schedules currently assign to API keys and tiers.
-    pub scheduled_priorities: ScheduledPriorities,
     pub queue_wait: Duration,
     pub queue_wait_max: Duration,
-    pub body_limits: BodyLimits,
-    /// The overload protection, which rejects requests when the node is short of CPU.
-    pub overload: Overload,
-    /// The active guardrail rules.
-    pub firewall: Arc<Firewall>,
-    pub firewall_counts: Arc<Counts>,
-    pub firewall_services: Arc<Services>,
-    pub traces: Traces,
-    /// The sessions in which models requested recent MCP tool calls.
-    pub tool_uses: ToolUses,
-    /// The running MCP requests that a notification can cancel.
-    pub tool_cancellations: Arc<ToolCancellations>,
+}
+
+/// The records of running and recent requests, which the request path writes.
+pub struct Activity {
     /// The recently rejected requests.
     pub rejected_requests: RejectedRequests,
     /// Counts of the requests that were rejected or could not reach a provider, for usage reports.
@@ -184,19 +211,14 @@ pub struct App {
     pub request_log: Arc<RequestLogger>,
     /// The upstream requests that are in flight.
     pub running_calls: RunningCalls,
-    /// The operational issues that are currently active on this node.
-    pub findings: ActiveFindings,
-    /// Notices that need an operator's attention but are not component failures, by kind.
-    notices: RwLock<BTreeMap<&'static str, Vec<String>>>,
-    /// The callback that fetches the cluster's latest model list, for when this node's list may be out of date.
-    model_loader: OnceLock<ModelLoader>,
-    /// The handler for other nodes' requests about files and batches. It is set once at startup.
-    pub batch_peer: OnceLock<Arc<dyn raft::Settings>>,
-    /// The store of the uploaded files that prompts refer to. It is set once at startup.
-    pub prompt_files: OnceLock<Box<dyn PromptFiles>>,
-    /// The time at which this process started.
-    pub started_at: Instant,
-    draining: AtomicBool,
+    pub firewall_counts: Arc<Counts>,
+    /// The names of client headers that were not forwarded to a provider, remembered so that each name is logged only
+    /// once.
+    pub withheld_headers: WithheldHeaders,
+    /// The sessions in which models requested recent MCP tool calls.
+    pub tool_uses: ToolUses,
+    /// The running MCP requests that a notification can cancel.
+    pub tool_cancellations: Arc<ToolCancellations>,
 }
 
 impl App {
@@ -214,7 +236,29 @@ impl App {
         let client = client.map_err(StartError::Client)?;
         let place = (parts.node.0, parts.capture_dir);
         let traces = Traces::start(&config.traces, &parts.identity).map_err(StartError::Client)?;
+        let settings = StartupConfig {
+            low_disk_percent: config.usage.low_disk_percent,
+            responses: config.responses.clone(),
+            tool_loops: config.tool_loops.clone(),
+            budgets: config.budgets,
+            priorities: Priorities::from_config(&config.scheduling),
+            queue_wait: Duration::from_millis(config.scheduling.queue_timeout_ms),
+            queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
+        };
+        let activity = Activity {
+            rejected_requests: RejectedRequests::default(),
+            rejections: store::usage::Rejections::default(),
+            decisions: DecisionRecorder::new(parts.journal.clone(), config.usage.decisions_days > 0),
+            request_log: Arc::new(RequestLogger::new(parts.metrics.clone())),
+            running_calls: RunningCalls::default(),
+            firewall_counts: Arc::new(Counts::new(parts.metrics.registry())?),
+            withheld_headers: WithheldHeaders::default(),
+            tool_uses: ToolUses::new(parts.circuits.leader().cloned()),
+            tool_cancellations: Arc::default(),
+        };
         Ok(Arc::new(Self {
+            settings,
+            activity,
             node: HeaderValue::from(parts.node.0),
             admission: parts.admission,
             response_store: parts.response_store,
@@ -222,21 +266,13 @@ impl App {
             capture: Capture::new(config, place, &parts.identity, &client, parts.metrics.registry())?,
             conversations: EncryptedConversations::new(parts.identity.clone(), firewall.clone()),
             state_origins: StateOrigins::new(parts.identity.clone()),
-            responses_config: config.responses.clone(),
-            tool_loops: config.tool_loops.clone(),
-            budgets: config.budgets,
             identity: parts.identity,
-            decisions: DecisionRecorder::new(parts.journal.clone(), config.usage.decisions_days > 0),
-            request_log: Arc::new(RequestLogger::new(parts.metrics.clone())),
             journal: parts.journal,
-            low_disk_percent: config.usage.low_disk_percent,
             limit_status: parts.limit_status,
-            firewall_counts: Arc::new(Counts::new(parts.metrics.registry())?),
             overload: Overload::new(config.http.max_connections, parts.metrics.registry())?,
             metrics: parts.metrics,
             pools,
             replicas: Replicas::default(),
-            tool_uses: ToolUses::new(parts.circuits.leader().cloned()),
             mcp_servers: McpServers::default(),
             prices: parts.prices,
             routing_policy: RoutingPolicy {
@@ -246,22 +282,14 @@ impl App {
             },
             firewall_services: Arc::new(Services::new(client.clone(), config.cloud_variables.clone())),
             client,
-            withheld_headers: WithheldHeaders::default(),
             marketplace: parts.marketplace,
             duplicates: parts.duplicates,
             webhook: parts.webhook,
             request_ids: RequestIds::new().map_err(StartError::Random)?,
-            priorities: Priorities::from_config(&config.scheduling),
             scheduled_priorities: ScheduledPriorities::default(),
-            queue_wait: Duration::from_millis(config.scheduling.queue_timeout_ms),
-            queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
             body_limits,
             firewall,
             traces,
-            tool_cancellations: Arc::default(),
-            rejected_requests: RejectedRequests::default(),
-            rejections: store::usage::Rejections::default(),
-            running_calls: RunningCalls::default(),
             findings: ActiveFindings::default(),
             notices: RwLock::default(),
             model_loader: OnceLock::new(),
@@ -302,7 +330,7 @@ impl App {
     /// are written only after the cluster's upgrade to gateway release 3 has been finalized, because older builds
     /// cannot read a journal that contains them.
     pub fn writes_decisions(&self, now_us: u64) -> bool {
-        self.decisions.is_recording(now_us) && self.admission.has_release(3)
+        self.activity.decisions.is_recording(now_us) && self.admission.has_release(3)
     }
 
     /// Exports the queued trace spans to the trace collector. They are not delivered if the collector does not respond.
@@ -313,7 +341,7 @@ impl App {
     /// Starts the job that writes this node's guardrail match counts to the database.
     pub fn start_guardrail_count_job(&self) {
         let database = self.identity.database().clone();
-        CountWriter::new(self.firewall_counts.clone(), database, self.request_ids.next().0).start(self.jobs());
+        CountWriter::new(self.activity.firewall_counts.clone(), database, self.request_ids.next().0).start(self.jobs());
     }
 
     /// Sets the callback that fetches the cluster's latest model list. It runs before a request is rejected for an

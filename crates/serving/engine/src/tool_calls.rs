@@ -167,7 +167,7 @@ impl ToolCall {
         };
         let pool: Arc<str> = pool_name(&server.name).into();
         let name: Arc<str> = call_name(&server.name, tool.unwrap_or(method)).into();
-        (self.context.pool, self.context.model) = (Some(pool.clone()), Some(name.clone()));
+        (self.context.pool, self.context.content.model) = (Some(pool.clone()), Some(name.clone()));
         let app = &self.app;
         let scheduled = app.scheduled_priorities.for_caller(&self.caller);
         self.target = Some(Target {
@@ -177,10 +177,16 @@ impl ToolCall {
             pool: pool.clone(),
             name,
             price_nano_usd: tool.map_or(0, |tool| server.price_nano_usd(tool)),
-            priority: priority::choose(&self.caller, scheduled, headers, RequestedTier::Standard, app.priorities)?,
-            max_wait: priority::max_wait(headers, app.queue_wait.min(WAIT_MAX), app.queue_wait_max)?,
+            priority: priority::choose(
+                &self.caller,
+                scheduled,
+                headers,
+                RequestedTier::Standard,
+                app.settings.priorities,
+            )?,
+            max_wait: priority::max_wait(headers, app.settings.queue_wait.min(WAIT_MAX), app.settings.queue_wait_max)?,
         });
-        if self.context.tag.is_err() {
+        if self.context.content.tag.is_err() {
             return Err(messages::invalid_tag());
         }
         self.find_session(headers, hints).await?;
@@ -205,13 +211,14 @@ impl ToolCall {
         let mut requested =
             RequestedSession::read_with_default(headers, || RequestedSession::agent_name(hints.session_id?))?;
         if let (None, Some(id)) = (&requested.name, hints.tool_use_id)
-            && let Some(found) = self.app.tool_uses.find(key, id).await
+            && let Some(found) = self.app.activity.tool_uses.find(key, id).await
         {
             requested = Arc::unwrap_or_clone(found);
         }
         self.name_trace_session(requested.name.clone());
         self.session = self.app.admission.resolve_session(key, terms, &requested).await?;
-        self.context.session_id = self.session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id));
+        self.context.content.session_id =
+            self.session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id));
         Ok(())
     }
 

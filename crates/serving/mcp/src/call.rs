@@ -35,7 +35,7 @@ impl Forwarding {
         let client = &self.client;
         // Without a session, the request IDs of different clients could be equal.
         let key = client.session.as_ref().map(|session| CallKey::new(&session.id, &request.id));
-        let registration = key.map(|key| client.node.app.tool_cancellations.register(key));
+        let registration = key.map(|key| client.node.app.activity.tool_cancellations.register(key));
         let can_stream = delivery::accepts_stream(&client.head.headers);
         let response = delivery::deliver(can_stream, KEEPALIVE_INTERVAL, |interim| {
             Box::pin(async move {
@@ -86,7 +86,7 @@ impl Forwarding {
         self.restore_request_state(target, &binding, &mut request)?;
         self.select(target, call, &request).await?;
         let (upstream, mut context) =
-            target.connect(client, self.revision, call.context().session_id).map_err(Stop::Denied)?;
+            target.connect(client, self.revision, call.context().content.session_id).map_err(Stop::Denied)?;
         if interim.is_none() {
             // A server's request could not reach a client that reads no stream.
             context.capabilities.remove("elicitation");
@@ -94,7 +94,7 @@ impl Forwarding {
         let tool_name = target.tool.map_or("", |tool| &tool.qualified_name);
         let mut guardrails = Guardrails::find(client, tool_name).map_err(Stop::Rejected)?;
         let screened = screen(&mut guardrails, target, &mut request, &client.head.headers).await;
-        call.context().findings = std::mem::take(&mut guardrails.findings);
+        call.context().content.findings = std::mem::take(&mut guardrails.findings);
         context.headers = screened.map_err(Stop::Rejected)?;
         let captured = match request.arguments().filter(|_| call.will_be_captured()) {
             Some(arguments) => guardrails.redact_for_capture(ToolData::Arguments, arguments.get().to_owned()).await,

@@ -127,7 +127,7 @@ fn is_modern(head: &Parts) -> bool {
 fn reject(node: &NodeState, head: &Parts, context: &mut RequestContext, error: Error) -> EarlyResponse {
     // Clients send a request without a credential to find out how to sign in.
     let has_credential = error != Error::NoKey;
-    context.is_probe = !has_credential;
+    context.client.is_probe = !has_credential;
     let failure = envelope::to_failure(&error);
     let (mut response, _) = api::batches::finish_response(&node.app, context, Err(error)).into_parts();
     if response.status == StatusCode::UNAUTHORIZED {

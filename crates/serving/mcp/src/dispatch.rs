@@ -105,7 +105,7 @@ async fn handle_notification(client: &ClientRequest, notification: &Notification
         // A node of the previous release would mistake the peer request for another message.
         && client.node.app.mcp_servers.has_servers()
     {
-        client.node.app.tool_cancellations.cancel(&client.node.group, CallKey::new(&session.id, &id)).await;
+        client.node.app.activity.tool_cancellations.cancel(&client.node.group, CallKey::new(&session.id, &id)).await;
     }
 }
 

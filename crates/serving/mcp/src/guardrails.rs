@@ -19,7 +19,7 @@ impl Guardrails {
     /// Finds the rules for a request. `tool` is the name under which `/mcp` lists the tool, or an empty string.
     pub(crate) fn find(client: &ClientRequest, tool: &str) -> Result<Self, Error> {
         let app = &client.node.app;
-        let parts = (&*app.firewall, &app.firewall_services, &app.firewall_counts);
+        let parts = (&*app.firewall, &app.firewall_services, &app.activity.firewall_counts);
         let screen = ToolScreen::find(parts, &client.caller, tool, client.arrival.id)?;
         Ok(Self { screen, findings: Findings::default() })
     }

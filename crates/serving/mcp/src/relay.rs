@@ -42,7 +42,7 @@ impl Relay<'_> {
     /// Relays the messages of `exchange` until the response arrives.
     pub(crate) async fn run(mut self, mut exchange: Exchange, call: &mut ToolCall) -> Result<Outcome, Stop> {
         let response = self.read_response(&mut exchange).await;
-        call.context().findings.extend(std::mem::take(&mut self.guardrails.findings));
+        call.context().content.findings.extend(std::mem::take(&mut self.guardrails.findings));
         let mut response = response?;
         let end = match &response.outcome {
             Err(_) => ToolCallEnd::Refused { http_status: 400 },

@@ -19,7 +19,7 @@ const RECENT_WINDOW_US: u64 = 300_000_000;
 
 /// Returns the API keys with the most running, queued and recently rejected requests on this node.
 pub(crate) async fn collect_local(app: &App) -> Activity {
-    let mut running = app.running_calls.counts_descending();
+    let mut running = app.activity.running_calls.counts_descending();
     let mut waiting = app.admission.waiting_keys();
     running.truncate(ROWS_MAX);
     waiting.truncate(ROWS_MAX);
@@ -40,7 +40,7 @@ pub(crate) async fn collect_local(app: &App) -> Activity {
         waiting: queue.requests,
         longest_us: queue.longest_us,
     });
-    let rejected = app.rejected_requests.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
+    let rejected = app.activity.rejected_requests.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
     let rejected = rejected.iter().take(ROWS_MAX).map(|(count, rejected)| RejectionActivity {
         key: rejected.key.as_ref().map(|(_, name)| name.to_string()),
         client: rejected.client.map(|address| address.to_string()),

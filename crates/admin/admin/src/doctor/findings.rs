@@ -125,7 +125,7 @@ fn check_node(app: &App) -> Vec<KeyedFinding> {
         ];
         all.push(new_finding("disk_full", &node, true, text(texts)));
     } else if let Some((free, size)) = app.journal.disk_free_and_total()
-        && free < size / 100 * app.low_disk_percent
+        && free < size / 100 * app.settings.low_disk_percent
     {
         let summary = format!("{node} has only {} MiB of free space on the disk that contains `data_dir`", free >> 20);
         let texts = [
@@ -367,7 +367,7 @@ fn check_requests(app: &App) -> Vec<KeyedFinding> {
     if app.limit_status.is_confirmed() {
         all.extend(check_queues(app));
     }
-    let rejected = app.rejected_requests.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
+    let rejected = app.activity.rejected_requests.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
     let mut by_limit: BTreeMap<Scope, u64> = BTreeMap::new();
     for (count, rejected) in &rejected {
         if let Some(scope) = rejected.limit_owner {
@@ -393,7 +393,7 @@ fn check_queues(app: &App) -> Vec<KeyedFinding> {
     let mut pools: BTreeMap<_, _> =
         app.limit_status.pools().into_iter().map(|pool| (pool.pool.clone(), pool)).collect();
     let mut heaviest = BTreeMap::new();
-    for (model, key, requests) in app.running_calls.counts_descending() {
+    for (model, key, requests) in app.activity.running_calls.counts_descending() {
         heaviest.entry(model).or_insert((key, requests));
     }
     let check = |queue: &Queue| {

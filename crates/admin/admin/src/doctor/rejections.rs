@@ -51,7 +51,7 @@ impl RejectionFilter {
 
 /// Returns the matching rejections in this node's memory, newest first.
 pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Rejection> {
-    let requests = app.rejected_requests.latest(filter.most, |request| filter.matches(request));
+    let requests = app.activity.rejected_requests.latest(filter.most, |request| filter.matches(request));
     let scope_for_key = |id: &[u8; 16]| Scope { kind: ScopeKind::Key, id: *id };
     let keys = requests.iter().filter_map(|request| request.key.as_ref().map(|(id, _)| scope_for_key(id)));
     let scopes: BTreeSet<Scope> = requests.iter().filter_map(|request| request.limit_owner).chain(keys).collect();
@@ -77,7 +77,7 @@ pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Re
 
 /// Removes a user's rejections from the memory of all nodes. Returns a note for each node that did not confirm.
 pub(crate) async fn erase_user(app: &App, leader: &Leader, user: [u8; 16]) -> Vec<String> {
-    app.rejected_requests.erase_user(user);
+    app.activity.rejected_requests.erase_user(user);
     // Nodes of earlier releases do not support the call.
     if !app.admission.has_release(4) {
         return Vec::new();

@@ -81,7 +81,7 @@ pub(crate) fn read_range(
     range: &admin_api::TimeRange,
     days: Option<u64>,
 ) -> Result<Range<u64>, AdminError> {
-    if !admin.app.decisions.is_enabled() {
+    if !admin.app.activity.decisions.is_enabled() {
         let problem = "Request history is turned off, because `usage.decisions_days` is 0. To turn it on, set it to \
             14 in the configuration file of every node."
             .to_owned();

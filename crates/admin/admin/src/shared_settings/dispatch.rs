@@ -75,11 +75,11 @@ impl raft::Settings for SharedSettings {
                 }
                 MessageKind::MarketplaceAgreement => Ok(self.marketplace.handle_reload_request(AgreementCall).await),
                 MessageKind::MarketplacePreemption(call) => Ok(self.marketplace.handle_preempt_request(&call)),
-                MessageKind::ToolCancellation => Ok(self.app.tool_cancellations.respond(message)),
+                MessageKind::ToolCancellation => Ok(self.app.activity.tool_cancellations.respond(message)),
                 MessageKind::Rules => self.rules.documents().handle_message(message).await.map_err(MergeError),
                 MessageKind::Models => self.models.documents().handle_message(message).await.map_err(MergeError),
                 MessageKind::TargetKeys => self.target_keys.merge(message).await,
-                MessageKind::ToolUses => Ok(self.app.tool_uses.respond(message)),
+                MessageKind::ToolUses => Ok(self.app.activity.tool_uses.respond(message)),
             }
         })
     }
@@ -98,7 +98,7 @@ impl SharedSettings {
             IncomingCall::McpVersions(call) => call.response(&self.mcp.stored_versions().await.ok()),
             IncomingCall::McpServer(call) => call.response(&app.identity.mcp_server(&call.server).await.ok().flatten()),
             IncomingCall::EraseRejections(call) => {
-                app.rejected_requests.erase_user(call.user);
+                app.activity.rejected_requests.erase_user(call.user);
                 call.response(&())
             }
             IncomingCall::ConfigChecksum(call) => {

@@ -16,11 +16,11 @@ use store::usage::decisions::{
 pub fn start_attempt(app: &App, context: &mut RequestContext) -> Arc<RequestTracker> {
     let tracker = context.log.tracker.take().unwrap_or_else(|| {
         let recipients = Recipients {
-            logger: app.request_log.clone(),
+            logger: app.activity.request_log.clone(),
             caller: context.caller.clone(),
             trace: context.trace.clone(),
             is_journaled: writes_entries(app),
-            is_stored: app.decisions.is_enabled(),
+            is_stored: app.activity.decisions.is_enabled(),
         };
         Arc::new(RequestTracker::new(recipients, context.arrival.at_us, new_record(context)))
     });
@@ -122,21 +122,21 @@ fn report(
 ) {
     if let Some(record) = &record {
         let caller = context.caller.as_deref();
-        app.request_log.observe(&FinishedRequest { record, caller, trace: context.trace.as_deref() });
+        app.activity.request_log.observe(&FinishedRequest { record, caller, trace: context.trace.as_deref() });
     }
-    app.decisions.record_rejection(decision, record.filter(|_| writes_entries(app)), error);
+    app.activity.decisions.record_rejection(decision, record.filter(|_| writes_entries(app)), error);
 }
 
 /// Returns whether entries are written to the journal. The previous release cannot read them, so they are written only
 /// after the cluster's upgrade has been finalized.
 fn writes_entries(app: &App) -> bool {
-    app.decisions.has_disk_space(boot_us()) && app.admission.has_release(4)
+    app.activity.decisions.has_disk_space(boot_us()) && app.admission.has_release(4)
 }
 
 /// Builds an entry from the fields that do not change between attempts.
 fn new_record(context: &RequestContext) -> LogRecord {
     let log = &context.log;
-    let cache = match context.cache {
+    let cache = match context.content.cache {
         None => CacheStatus::Off,
         Some("hit") => CacheStatus::Hit,
         Some("miss") => CacheStatus::Miss,
@@ -145,24 +145,24 @@ fn new_record(context: &RequestContext) -> LogRecord {
     LogRecord {
         request: context.arrival.id.0,
         caller: context.caller.as_deref().map(caller_ids).unwrap_or_default(),
-        tag: context.tag.as_ref().ok().cloned().flatten(),
+        tag: context.content.tag.as_ref().ok().cloned().flatten(),
         head: LogHead {
             endpoint: ShortText::new(log.endpoint),
             client: log.client,
-            model: context.model.clone(),
+            model: context.content.model.clone(),
             pool: log.requested_pool.as_ref().or(context.pool.as_ref()).cloned(),
             is_stream: log.is_stream,
             is_batch: log.is_batch,
             cache,
             ..LogHead::default()
         },
-        details: LogDetails { session: context.session_id, ..LogDetails::default() },
+        details: LogDetails { session: context.content.session_id, ..LogDetails::default() },
     }
 }
 
 fn update_record(record: &mut LogRecord, context: &RequestContext) {
     record.head.limit.clone_from(&context.log.limit);
     record.head.rule = context.routing.as_ref().and_then(|routing| routing.names()).map(Arc::from);
-    record.details.queue_us = u64::try_from(context.wait.as_micros()).unwrap_or(u64::MAX);
+    record.details.queue_us = u64::try_from(context.admission.wait.as_micros()).unwrap_or(u64::MAX);
     record.details.is_captured = context.log.is_captured;
 }

@@ -8,7 +8,7 @@ use store::usage::{UnsentReason, UnsentRequest};
 /// Counts a failed model request for the usage reports if it was never sent to a provider. Requests that were sent have
 /// a usage record instead, and capability probes are ignored.
 pub fn count(app: &App, context: &RequestContext, error: &Error) {
-    if context.was_sent || context.is_probe {
+    if context.attempt.was_sent || context.client.is_probe {
         return;
     }
     let reason = match error {
@@ -18,20 +18,20 @@ pub fn count(app: &App, context: &RequestContext, error: &Error) {
         _ => UnsentReason::Rejected,
     };
     let model = match error {
-        Error::ModelNotAllowed { model } if context.model.is_none() => {
+        Error::ModelNotAllowed { model } if context.content.model.is_none() => {
             app.pools.find(model).map(|_| model.as_str().into())
         }
-        _ => context.model.clone(),
+        _ => context.content.model.clone(),
     };
     let caller = context.caller.as_deref();
     let request = UnsentRequest {
         key: caller.map(|caller| caller.key_id),
         user: caller.and_then(|caller| caller.user),
         team: caller.and_then(|caller| caller.team),
-        session: context.session_id,
+        session: context.content.session_id,
         model,
-        provider: context.provider.clone().filter(|_| reason == UnsentReason::Unreachable),
-        tag: context.tag.as_ref().ok().cloned().flatten(),
+        provider: context.attempt.provider.clone().filter(|_| reason == UnsentReason::Unreachable),
+        tag: context.content.tag.as_ref().ok().cloned().flatten(),
     };
-    app.rejections.count(request, reason, base::clock::wall_us());
+    app.activity.rejections.count(request, reason, base::clock::wall_us());
 }

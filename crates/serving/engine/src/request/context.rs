@@ -36,9 +36,40 @@ pub struct Arrival {
 /// The information collected about a request so far.
 #[derive(Debug)]
 pub struct RequestContext {
+    // Set before the pipeline starts.
     pub arrival: Arrival,
     pub family: Family,
+    /// The request body, if it was read before the pipeline started.
+    pub body: Option<Bytes>,
+    /// The request's trace, if it is traced.
+    pub trace: Option<Arc<RequestTrace>>,
+    pub client: ClientHints,
+
+    // Each written by one step.
+    pub content: ContentReport,
+    pub admission: AdmissionReport,
+    pub attempt: AttemptReport,
+    /// The recording of the request's content, if a capture policy selected it.
+    pub recording: Option<Box<Recording>>,
+
+    // Updated by several steps, because a request can change its payer, its model or its supplier.
     pub caller: Option<Arc<Caller>>,
+    pub pool: Option<Arc<str>>,
+    /// The effects of routing rules. It is `None` until the request reaches a model with rules or a fallback.
+    pub routing: Option<Box<RuleProgress>>,
+    /// The price and usage reporting state for a response that is bought or sold on the marketplace. It is `None` for
+    /// all other responses.
+    pub deal: Option<Deal>,
+    /// The time spent waiting for the client's body and for upstream providers, in microseconds. This time does not
+    /// count as gateway overhead.
+    pub external_us: u64,
+    /// The state of the request's log entry.
+    pub log: LogFields,
+}
+
+/// What the route handler knows about the client and its intent.
+#[derive(Debug, Default)]
+pub struct ClientHints {
     /// Whether the request only tests which features the gateway supports, as coding agents do at startup. Rejecting
     /// such a request is normal.
     pub is_probe: bool,
@@ -46,21 +77,49 @@ pub struct RequestContext {
     pub is_codex: bool,
     /// Whether the request was sent to `/responses/compact`.
     pub is_compaction: bool,
-    /// The request body, if it was read before the pipeline started.
-    pub body: Option<Bytes>,
+}
+
+/// What the read step found in the request's content.
+#[derive(Debug)]
+pub struct ContentReport {
     /// The optional tag that the client supplied to label the request in usage reports. An invalid tag is stored as
     /// `Err`, and a later check rejects the request.
     pub tag: Result<Option<Arc<str>>, InvalidTag>,
     /// The name of the requested model. It is `None` until the gateway has confirmed that the model exists.
     pub model: Option<Arc<str>>,
     pub session_id: Option<[u8; 16]>,
-    pub pool: Option<Arc<str>>,
-    pub provider: Option<Arc<str>>,
-    /// The effects of routing rules. It is `None` until the request reaches a model with rules or a fallback.
-    pub routing: Option<Box<RuleProgress>>,
-    /// The ID that the provider assigned to the latest upstream attempt. The provider's support team needs it to
-    /// investigate a request.
-    pub provider_request_id: Option<HeaderValue>,
+    /// The options in the request that are specific to another LLM gateway product and have no equivalent in this
+    /// gateway.
+    pub unsupported_options: Vec<String>,
+    /// The guardrail matches in the request.
+    pub findings: Findings,
+    /// The version of the guardrail rules when the request arrived.
+    pub firewall_version: u64,
+    /// The response cache outcome, if caching is enabled for the caller.
+    pub cache: Option<&'static str>,
+    /// The number of times that the conversation's last tool call has been repeated. It is set only if the count is
+    /// high enough to warn about a tool call loop.
+    pub tool_loop: Option<u32>,
+}
+
+impl Default for ContentReport {
+    fn default() -> Self {
+        Self {
+            tag: Ok(None),
+            model: None,
+            session_id: None,
+            unsupported_options: Vec::new(),
+            findings: Findings::default(),
+            firewall_version: 0,
+            cache: None,
+            tool_loop: None,
+        }
+    }
+}
+
+/// What the admit step decided.
+#[derive(Debug, Default)]
+pub struct AdmissionReport {
     /// The time from requesting capacity to the admission decision.
     pub wait: Duration,
     /// Whether the request had to queue because no capacity was available. Waiting only for the admission decision
@@ -70,8 +129,6 @@ pub struct RequestContext {
     /// The latest admission decision. It is kept here until it is written to the journal together with an upstream
     /// attempt or a rejection.
     pub decision: Option<Box<Decision>>,
-    /// The state of the request's log entry.
-    pub log: LogFields,
     pub quota_remaining: Option<u64>,
     /// The smallest remaining amount among the budgets that apply to the request, in nano-USD.
     pub budget_remaining: Option<u64>,
@@ -83,37 +140,24 @@ pub struct RequestContext {
     pub capped_by: Option<&'static str>,
     /// The wall-clock time of admission, in microseconds since the Unix epoch.
     pub scheduled_wall_us: Option<u64>,
+}
+
+/// What the call step did in the latest attempt.
+#[derive(Debug, Default)]
+pub struct AttemptReport {
+    pub provider: Option<Arc<str>>,
+    /// The ID that the provider assigned to the latest upstream attempt. The provider's support team needs it to
+    /// investigate a request.
+    pub provider_request_id: Option<HeaderValue>,
     /// The request fields that were dropped because the model does not support them.
     pub dropped_fields: Vec<Cow<'static, str>>,
-    /// The options in the request that are specific to another LLM gateway product and have no equivalent in this
-    /// gateway.
-    pub unsupported_options: Vec<String>,
     /// The names of the request fields that had to be changed so that the model accepts the request.
     pub changed_fields: Vec<&'static str>,
-    /// The guardrail matches in the request.
-    pub findings: Findings,
-    /// The version of the guardrail rules when the request arrived.
-    pub firewall_version: u64,
-    /// The response cache outcome, if caching is enabled for the caller.
-    pub cache: Option<&'static str>,
-    /// The number of times that the conversation's last tool call has been repeated. It is set only if the count is
-    /// high enough to warn about a tool call loop.
-    pub tool_loop: Option<u32>,
-    /// The time spent waiting for the client's body and for upstream providers, in microseconds. This time does not
-    /// count as gateway overhead.
-    pub external_us: u64,
     /// Whether the request was sent upstream. If it was, the end of the request is recorded when the upstream attempt
     /// ends.
     pub was_sent: bool,
     /// Whether the caller was charged for an attempt that produced no response for the client.
     pub was_charged: bool,
-    /// The request's trace, if it is traced.
-    pub trace: Option<Arc<RequestTrace>>,
-    /// The recording of the request's content, if a capture policy selected it.
-    pub recording: Option<Box<Recording>>,
-    /// The price and usage reporting state for a response that is bought or sold on the marketplace. It is `None` for
-    /// all other responses.
-    pub deal: Option<Deal>,
     /// A flag that is set once a streaming request has been sent upstream. From then on, the gateway can send response
     /// headers and keepalive pings to the client while it waits for the upstream response.
     pub called: UpstreamCalledFlag,
@@ -124,42 +168,19 @@ impl RequestContext {
         Self {
             arrival,
             family,
-            caller: None,
-            is_probe: false,
-            is_codex: false,
-            is_compaction: false,
             body: None,
-            tag: Ok(None),
-            model: None,
-            session_id: None,
-            pool: None,
-            provider: None,
-            routing: None,
-            provider_request_id: None,
-            wait: Duration::ZERO,
-            was_queued: false,
-            queue_position: None,
-            decision: None,
-            log: LogFields::default(),
-            quota_remaining: None,
-            budget_remaining: None,
-            session_remaining: None,
-            capped_by: None,
-            scheduled_wall_us: None,
-            dropped_fields: Vec::new(),
-            unsupported_options: Vec::new(),
-            changed_fields: Vec::new(),
-            findings: Findings::default(),
-            firewall_version: 0,
-            cache: None,
-            tool_loop: None,
-            external_us: 0,
-            was_sent: false,
-            was_charged: false,
             trace: None,
+            client: ClientHints::default(),
+            content: ContentReport::default(),
+            admission: AdmissionReport::default(),
+            attempt: AttemptReport::default(),
             recording: None,
+            caller: None,
+            pool: None,
+            routing: None,
             deal: None,
-            called: UpstreamCalledFlag::default(),
+            external_us: 0,
+            log: LogFields::default(),
         }
     }
 
@@ -171,7 +192,7 @@ impl RequestContext {
 
     /// Returns the gateway overhead, which is [`Self::gateway_time_us`] minus the wait for capacity.
     pub fn overhead_us(&self) -> u64 {
-        self.gateway_time_us().saturating_sub(u64::try_from(self.wait.as_micros()).unwrap_or(u64::MAX))
+        self.gateway_time_us().saturating_sub(u64::try_from(self.admission.wait.as_micros()).unwrap_or(u64::MAX))
     }
 
     /// Returns the details that the message for `error` can show: the names of the API key, user, team and model, and
@@ -190,7 +211,7 @@ impl RequestContext {
         let key = named.map(|caller| &*caller.key_name).filter(|name| !name.is_empty());
         let user = named.and_then(Caller::user_name);
         let team = named.and_then(Caller::team_name);
-        Subject { key, user, team, model: self.model.as_deref(), limits }
+        Subject { key, user, team, model: self.content.model.as_deref(), limits }
     }
 }
 

@@ -191,7 +191,8 @@ pub fn caller_ids(caller: &Caller) -> CallerIds {
 
 /// Builds the final decision for a request that failed with `error`, whose stored text is `message`.
 pub(crate) fn error_decision(context: &RequestContext, error: &Error, message: Arc<str>) -> Decision {
-    let mut decision = context.decision.as_deref().cloned().unwrap_or_else(|| pre_admission_decision(context, error));
+    let mut decision =
+        context.admission.decision.as_deref().cloned().unwrap_or_else(|| pre_admission_decision(context, error));
     let (status, reason) = envelope::status_and_reason(error);
     decision.head.rejection = Some(Box::new(decisions::RecordedError { status, reason: reason.into(), message }));
     // The request might have waited for a limit and then been rejected for another reason.

@@ -108,8 +108,8 @@ impl ToolCall {
             key_id: caller.key_id,
             user: caller.user,
             team: caller.team,
-            session: context.session_id,
-            tag: context.tag.clone().unwrap_or_default(),
+            session: context.content.session_id,
+            tag: context.content.tag.clone().unwrap_or_default(),
             priority: target.priority,
             tokens_reserved: 0,
             cost_reserved_nano_usd: target.price_nano_usd,
@@ -121,12 +121,12 @@ impl ToolCall {
             permit.mark_unprocessed();
             Error::JournalUnavailable
         })?;
-        if let Some(decision) = &mut context.decision {
+        if let Some(decision) = &mut context.admission.decision {
             decision.head.params.target = Some(target.pool.clone());
         }
         let recording = app.capture.record_tool_call(context.arrival.id, caller, &target.name, arguments);
         context.log.is_captured = recording.is_some();
-        app.running_calls.start(&target.pool, caller.key_id);
+        app.activity.running_calls.start(&target.pool, caller.key_id);
         let trace = context.trace.as_ref().map(|trace| CallTrace::start(trace, "execute_tool"));
         self.running = Some(Box::new(RunningCall { permit, open, started_us: boot_us(), trace, recording }));
         Ok(())
@@ -160,7 +160,7 @@ impl ToolCall {
             }
             _ => None,
         };
-        self.app.rejected_requests.push(RejectedRequest {
+        self.app.activity.rejected_requests.push(RejectedRequest {
             at_us: wall_us(),
             id: self.context.arrival.id,
             status,
@@ -207,7 +207,7 @@ impl ToolCall {
         };
         let RunningCall { mut permit, open, started_us, trace, recording } = *running;
         let intent = open.intent();
-        self.app.running_calls.end(&intent.pool, intent.key_id);
+        self.app.activity.running_calls.end(&intent.pool, intent.key_id);
         if let Some(recording) = recording {
             let status = (ending.outcome != Outcome::Canceled).then_some(ending.status);
             recording.finish_tool_call(status, result, ending.error.as_ref().map(|error| &*error.message));
@@ -261,7 +261,7 @@ impl ToolCall {
         let usage = LogUsage { cost_nano_usd, ..LogUsage::default() };
         let start_us = started_us.saturating_sub(self.context.arrival.at_us);
         record.push_attempt(self.attempt_head(ending), AttemptDetails { start_us, duration_us, usage });
-        if let Some(mut decision) = self.context.decision.take() {
+        if let Some(mut decision) = self.context.admission.decision.take() {
             decision.details.end = AttemptEnd::Sent(CallDetails {
                 http_status: ending.server_status,
                 is_interrupted,
@@ -283,13 +283,13 @@ impl ToolCall {
             streamed: false,
             latency_us: duration_us,
             wait_us: record.details.queue_us,
-            guardrail_matches: self.context.findings.text(),
+            guardrail_matches: self.context.content.findings.text(),
             provider_request_id: None,
             billing_details: None,
         };
         self.app.metrics.models.record_usage(&open.intent().pool, self.caller.team, usage);
         self.observe(&record);
-        let entry = self.writes_entries().then(|| LogWrite::new(&mut record, self.app.decisions.is_enabled()));
+        let entry = self.writes_entries().then(|| LogWrite::new(&mut record, self.app.activity.decisions.is_enabled()));
         open.settle_request(&settled, entry)
     }
 
@@ -320,7 +320,7 @@ impl ToolCall {
     /// Takes the decision of a call that has no usage record. Returns `None` if decisions are not recorded.
     fn final_decision(&mut self) -> Option<Decision> {
         let before_admission = || {
-            let model = self.context.model.clone();
+            let model = self.context.content.model.clone();
             let params = DecisionParams { model, pool: self.context.pool.clone(), ..DecisionParams::default() };
             Decision {
                 head: Head { caller: caller_ids(&self.caller), params, ..Head::default() },
@@ -330,7 +330,7 @@ impl ToolCall {
                 details: DecisionDetails { size: None, wait: Wait::default(), end: AttemptEnd::ClientDisconnected },
             }
         };
-        let known = self.context.decision.as_deref().cloned();
+        let known = self.context.admission.decision.as_deref().cloned();
         let decision = known.or_else(|| self.app.writes_decisions(boot_us()).then(before_admission))?;
         Some(Decision { attempt: FINAL_ATTEMPT, ..decision })
     }
@@ -340,12 +340,12 @@ impl ToolCall {
             key: Some(self.caller.key_id),
             user: self.caller.user,
             team: self.caller.team,
-            session: self.context.session_id,
-            model: self.context.model.clone(),
+            session: self.context.content.session_id,
+            model: self.context.content.model.clone(),
             provider: self.context.pool.clone().filter(|_| reason == UnsentReason::Unreachable),
-            tag: self.context.tag.clone().unwrap_or_default(),
+            tag: self.context.content.tag.clone().unwrap_or_default(),
         };
-        self.app.rejections.count(request, reason, wall_us());
+        self.app.activity.rejections.count(request, reason, wall_us());
     }
 
     fn log_record(&self, outcome: Outcome, status: u16, error: Option<Box<LogError>>) -> LogRecord {
@@ -353,7 +353,7 @@ impl ToolCall {
         LogRecord {
             request: context.arrival.id.0,
             caller: caller_ids(&self.caller),
-            tag: context.tag.clone().unwrap_or_default(),
+            tag: context.content.tag.clone().unwrap_or_default(),
             head: LogHead {
                 outcome,
                 status,
@@ -361,14 +361,14 @@ impl ToolCall {
                 limit: context.log.limit.clone(),
                 endpoint: ShortText::new(context.log.endpoint),
                 client: context.log.client,
-                model: context.model.clone(),
+                model: context.content.model.clone(),
                 pool: context.pool.clone(),
                 ..LogHead::default()
             },
             details: LogDetails {
                 latency_us: boot_us().saturating_sub(context.arrival.at_us),
-                queue_us: u64::try_from(context.wait.as_micros()).unwrap_or(u64::MAX),
-                session: context.session_id,
+                queue_us: u64::try_from(context.admission.wait.as_micros()).unwrap_or(u64::MAX),
+                session: context.content.session_id,
                 is_captured: context.log.is_captured,
                 ..LogDetails::default()
             },
@@ -377,7 +377,7 @@ impl ToolCall {
 
     fn attempt_head(&self, ending: &Ending) -> AttemptHead {
         AttemptHead {
-            model: self.context.model.clone().unwrap_or_default(),
+            model: self.context.content.model.clone().unwrap_or_default(),
             target: self.context.pool.clone().unwrap_or_default(),
             outcome: ending.outcome,
             status: ending.server_status,
@@ -388,12 +388,12 @@ impl ToolCall {
     }
 
     fn writes_entries(&self) -> bool {
-        self.app.decisions.has_disk_space(boot_us()) && self.app.admission.has_release(4)
+        self.app.activity.decisions.has_disk_space(boot_us()) && self.app.admission.has_release(4)
     }
 
     fn report(&self, decision: Option<Decision>, record: LogRecord, error: Option<&Error>) {
         self.observe(&record);
-        self.app.decisions.record_rejection(decision, self.writes_entries().then_some(record), error);
+        self.app.activity.decisions.record_rejection(decision, self.writes_entries().then_some(record), error);
     }
 
     /// Shows the finished call to the metrics and the trace.
@@ -405,7 +405,7 @@ impl ToolCall {
             attributes.push(("tokligence.key", AttributeValue::Text(self.caller.key_name.clone())));
             trace.annotate(("request", self.context.pool.clone()), attributes, false);
         }
-        self.app.request_log.observe(&FinishedRequest { record, caller: Some(&self.caller), trace });
+        self.app.activity.request_log.observe(&FinishedRequest { record, caller: Some(&self.caller), trace });
     }
 
     /// Returns the attributes that OpenTelemetry's conventions define for MCP requests, and the server's name.
@@ -426,7 +426,7 @@ impl ToolCall {
         let error = ending.error.as_ref().filter(|_| ending.outcome == Outcome::UpstreamError);
         let code = error.and_then(|error| error.code.non_empty());
         attributes.extend(code.map(|code| ("error.type", AttributeValue::Text(code.into()))));
-        trace.end(self.context.model.clone().unwrap_or_default(), attributes, false, error.is_some());
+        trace.end(self.context.content.model.clone().unwrap_or_default(), attributes, false, error.is_some());
     }
 }
 

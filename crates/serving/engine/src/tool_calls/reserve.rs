@@ -40,11 +40,12 @@ impl ToolCall {
         let limits = server.limits.to_tenant_limits(server_scope(server.id), server.settings_version);
         let quotas = self.app.admission.open_tool_pool(&target.pool, limits, server.timeout).await?;
         let tenants = self.tenants(target, quotas);
-        self.context.decision = self.app.writes_decisions(started_us).then(|| Box::new(self.new_decision(target)));
+        self.context.admission.decision =
+            self.app.writes_decisions(started_us).then(|| Box::new(self.new_decision(target)));
         self.context.log.queued_since_us = Some(started_us);
         let (outcome, has_paused) = self.wait_for_permit(target, &tenants).await;
         self.context.log.queued_since_us = None;
-        self.context.wait = Duration::from_micros(boot_us().saturating_sub(started_us));
+        self.context.admission.wait = Duration::from_micros(boot_us().saturating_sub(started_us));
         if let Some(trace) = &self.context.trace {
             trace.record_span("queue", started_us);
         }
@@ -231,13 +232,13 @@ impl ToolCall {
             Err(rejection) => admission.limit_for_rejection(rejection, pools, tenants).unzip(),
         };
         self.context.log.limit = limit.map(|limit| Box::new(self.with_known_owner(target, limit)));
-        let Some(decision) = &mut self.context.decision else { return };
+        let Some(decision) = &mut self.context.admission.decision else { return };
         decision.head.limit.clone_from(&self.context.log.limit);
         decision.details.end = details.map_or(decision.details.end, AttemptEnd::Rejected);
         if path != Some(AdmissionPath::Local) || has_paused {
             decision.details.wait = Wait {
                 cause: if is_queued || has_paused { WaitCause::Capacity } else { WaitCause::Leader },
-                us: u64::try_from(self.context.wait.as_micros()).unwrap_or(u64::MAX),
+                us: u64::try_from(self.context.admission.wait.as_micros()).unwrap_or(u64::MAX),
                 position: outcome.as_ref().ok().and_then(|permit| permit.queue_position).unwrap_or(0),
             };
         }

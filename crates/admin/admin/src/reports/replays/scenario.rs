@@ -71,7 +71,7 @@ impl CurrentLimits {
         }
         let options = Options::from_config(&app.pools.served_config().served);
         let has_limits = options.enabled;
-        let has_priorities = app.priorities.are_enabled();
+        let has_priorities = app.settings.priorities.are_enabled();
         let with_replicas =
             models.iter().filter(|pool| pool.replicas.is_some()).map(|pool| pool.label.clone()).collect();
         Self {

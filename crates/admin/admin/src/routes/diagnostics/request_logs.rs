@@ -133,7 +133,7 @@ async fn run(admin: &Admin, search: LogSearch) -> Result<SearchResult, AdminErro
 
 /// Returns an error if the cluster does not write the request log, so that an empty result never hides that.
 fn require_log(admin: &Admin) -> Result<(), AdminError> {
-    if !admin.app.decisions.is_enabled() {
+    if !admin.app.activity.decisions.is_enabled() {
         let problem = "The request log is turned off, because `usage.decisions_days` is 0. To turn it on, set it to \
                        14 in the configuration file of every node.";
         return Err(AdminError::Conflict { field: "usage.decisions_days".to_owned(), problem: problem.to_owned() });
