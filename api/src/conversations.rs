@@ -161,7 +161,7 @@ async fn read_request(
     }
     let mut body = body::collect(&app.body_limits, &head.headers, body, context).await?;
     let _parsing =
-        body::reserve_for_parsing(&app.body_limits.memory, caller.key_id, Input::Conversation, &body).await?;
+        body::reserve_for_parsing(&app.body_limits.memory, caller.key_id(), Input::Conversation, &body).await?;
     let end_user = pipeline::take_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;
     // In OpenAI's API, only the request that creates a conversation has a field for the end user.
     let store = match operation == Operation::Create || end_user.is_some() {

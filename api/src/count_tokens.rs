@@ -41,7 +41,7 @@ pub(crate) async fn count(
     context.caller = Some(caller.clone());
     let mut body = body::collect(&app.body_limits, &head.headers, body, context).await?;
     let mut parsing =
-        body::reserve_for_parsing(&app.body_limits.memory, caller.key_id, Input::from_route(&route), &body).await?;
+        body::reserve_for_parsing(&app.body_limits.memory, caller.key_id(), Input::from_route(&route), &body).await?;
     let file_owner = FileOwner::new(&caller);
     // The stored responses that the request continues belong to its end user.
     pipeline::take_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;

@@ -81,7 +81,7 @@ pub(crate) async fn resolve_payer(
     {
         return Ok(Box::pin(identity.caller_for_end_user(&caller, &name)).await?);
     }
-    if caller.user.is_some()
+    if caller.user().is_some()
         && let Some(team) = payer_name(headers, TEAM_HEADER)?
     {
         return Ok(Box::pin(identity.caller_for_team(&caller, &team)).await?);

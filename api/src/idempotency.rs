@@ -61,8 +61,8 @@ pub(crate) async fn serve_idempotent(
         ));
     }
     // End users who share an API key must not receive each other's responses.
-    let end_user = caller.end_user_source().and(caller.user);
-    let key = short_hash(&[&caller.key_id, end_user.as_ref().map_or(&[], |id| &id[..]), key]);
+    let end_user = caller.end_user_source().and(caller.user());
+    let key = short_hash(&[&caller.key_id().0, end_user.as_ref().map_or(&[], AsRef::as_ref), key]);
     let (body, upload) = body::collect_body_or_form(&app.body_limits, (&route, &head.headers), body, context).await?;
     // Gemini streams have two formats under the same path.
     let place = format!("{} {}\n", azure::client_path(&head.extensions, &head.uri), route.is_array);
@@ -71,16 +71,17 @@ pub(crate) async fn serve_idempotent(
     if let Some(upload) = upload {
         head.extensions.insert(upload);
     }
-    let claim = match claim_key(&app.response_store, KeyedRequest { owner: caller.key_id, key, request_hash }, context)
-        .await?
-    {
-        KeyClaim::Replay(stored) => {
-            let response = stored.into_response();
-            engine::app::request_end::record_replay(app, context, response.status().as_u16());
-            return Ok(response);
-        }
-        KeyClaim::Acquired(claim) => claim,
-    };
+    let claim =
+        match claim_key(&app.response_store, KeyedRequest { owner: caller.key_id().0, key, request_hash }, context)
+            .await?
+        {
+            KeyClaim::Replay(stored) => {
+                let response = stored.into_response();
+                engine::app::request_end::record_replay(app, context, response.status().as_u16());
+                return Ok(response);
+            }
+            KeyClaim::Acquired(claim) => claim,
+        };
     context.body = Some(body);
     let request = Box::new(Request::from_parts(head, Body::empty()));
     let outcome = pipeline::infer(app, route, Origin::Client, request, context).await;

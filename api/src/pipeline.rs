@@ -58,7 +58,7 @@ use engine::upstream::attempts::{Attempts, ChosenTarget, FinalFailure, ResendRea
 use engine::upstream::{Checkout, UpstreamResponse};
 use http::{HeaderMap, Request, Response, Uri};
 use identify::identify;
-use ledger::model::Priority;
+use ledger::model::{KeyId, Priority};
 use policy::{AppliedPolicy, OriginalRequest};
 use read::read;
 use recheck::PresentedCredentials;
@@ -143,11 +143,11 @@ impl ParsedRequest {
 
     /// Returns the API key and the session under which the MCP tool calls in the response must be remembered, if any.
     /// Only Claude Code needs this, because its tool calls do not name their session.
-    fn tool_use_session(&self, app: &App) -> Option<([u8; 16], Box<RequestedSession>)> {
+    fn tool_use_session(&self, app: &App) -> Option<(KeyId, Box<RequestedSession>)> {
         let session = self.session.as_ref().filter(|session| session.requested.is_named())?;
         let is_needed =
             self.outline.wire == Wire::Anthropic && !self.origin.is_batch() && app.mcp_servers.has_servers();
-        is_needed.then(|| (self.caller.key_id, Box::new(session.requested.clone())))
+        is_needed.then(|| (self.caller.key_id(), Box::new(session.requested.clone())))
     }
 
     /// Returns whether the request opens a WebSocket to its target.

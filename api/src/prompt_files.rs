@@ -13,22 +13,23 @@ use engine::error::Error;
 use engine::request::body::{ParsingMemory, reserve_for_parsing};
 use engine::resources::blocking_work::{is_large, off_reactor, run_sized};
 use engine::storage::prompt_files::{FILES_MAX, PromptFiles};
+use ledger::model::{KeyId, UserId};
 use std::collections::{BTreeMap, BTreeSet};
-use store::batches::{File, Id, owner_id};
+use store::batches::{File, owner_id};
 use store::identity::Caller;
 
 /// The API key and the end user whose files a request can use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FileOwner {
-    key_id: Id,
-    end_user: Option<Id>,
+    key_id: KeyId,
+    end_user: Option<UserId>,
 }
 
 impl FileOwner {
     /// Returns the owner of the files that `caller` uploads. Call this before an end user is taken from the request's
     /// body. An upload has no such field, so its file belongs to the whole key.
     pub(crate) fn new(caller: &Caller) -> Self {
-        Self { key_id: caller.key_id, end_user: caller.end_user_source().and(caller.user) }
+        Self { key_id: caller.key_id(), end_user: caller.end_user_source().and(caller.user()) }
     }
 }
 

@@ -130,7 +130,7 @@ async fn resolve_conversation(
     if whole.as_ptr() != body.as_ptr() {
         // The limits apply to the whole conversation. The first reservation is released before the second is made.
         *parsing = ParsingMemory::default();
-        *parsing = reserve_for_parsing(&app.body_limits.memory, caller.key_id, Input::Conversation, &whole).await?;
+        *parsing = reserve_for_parsing(&app.body_limits.memory, caller.key_id(), Input::Conversation, &whole).await?;
     }
     let writer = (should_store || next_entry.is_some()).then(|| ConversationWriter {
         store: should_store.then_some(store),

@@ -29,6 +29,7 @@ use http::header::{
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use ledger::model::KeyId;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -178,7 +179,7 @@ impl Handshake {
                 .read_buffer_size(16 << 10)
                 .max_message_size(message_bytes_max)
                 .max_frame_size(message_bytes_max);
-            let key_id = asker.authenticate(group).await.map_or([0; 16], |caller| caller.key_id);
+            let key_id = asker.authenticate(group).await.map(|caller| caller.key_id()).unwrap_or_default();
             let memory = asker.app.body_limits.memory.buffer_reservation(key_id);
             let stream = MeteredConnection::new(TokioIo::new(stream), memory);
             let stream = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
@@ -243,7 +244,7 @@ impl SocketContext {
 /// The gateway's end of a WebSocket connection to a client.
 struct ClientSocket {
     stream: WebSocketStream<MeteredConnection<TokioIo<hyper::upgrade::Upgraded>>>,
-    key_id: [u8; 16],
+    key_id: KeyId,
     stopping: CancellationToken,
     check_interval: Interval,
     opened: Instant,

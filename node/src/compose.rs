@@ -130,12 +130,7 @@ impl Node {
             webhook,
         };
         let app = App::new(&api, parts)?;
-        app.start_token_renewals();
-        engine::app::replica_watch::start(&app, capacity.leader().clone());
-        tokio::join!(
-            app.cache_settings.reload(),
-            app.capture.start(&identity, journal.clone(), app.settings.low_disk_percent)
-        );
+        start_serving_jobs(&app, &capacity).await;
         let batches = Batches::new(&api, app.clone(), (*group).clone(), data.path()).map_err(anyhow::Error::msg)?;
         let admin_key = reveal_secret("admin_key", &api.identity.admin_key)?;
         let mcp = Mcp::new(&api, app.clone(), (*group).clone(), &admin_key);
@@ -378,6 +373,14 @@ fn start_limit_jobs(capacity: &Capacity, identity: &Identity) {
     capacity.keys().start_invalidation(identity);
     capacity.keys().start_outbox_relay(identity);
     capacity.quotas().start_jobs(identity);
+}
+
+/// Starts the jobs that keep targets and settings ready for requests, and waits for the first load of the settings.
+async fn start_serving_jobs(app: &Arc<App>, capacity: &Capacity) {
+    app.start_token_renewals();
+    engine::app::replica_watch::start(app, capacity.leader().clone());
+    let capture = app.capture.start(&app.identity, app.journal.clone(), app.settings.low_disk_percent);
+    tokio::join!(app.cache_settings.reload(), capture);
 }
 
 /// Creates the node's metrics, including the metrics of its jobs and the histograms of the Raft log's disk.

@@ -1,11 +1,13 @@
 //! Protobuf conversions for entries and their operations.
 
 use crate::limits::{decode_degraded_mode, decode_quota_kind};
-use crate::pb::{self, op::Kind};
+use crate::pb::op::Kind;
 use crate::report::{decode_caller_amounts, encode_caller_amounts};
-use crate::{DecodeError, malformed, required};
+use crate::{DecodeError, malformed, pb, required};
 use ledger::entry::{Entry, LeaseId, Op, ProbeId, ProviderReport, ReplicaId, SessionStart};
-use ledger::model::{CircuitLimits, Credential, FirewallRules, Incarnation, ModelList, NodeId, PoolId, Spend, Tenants};
+use ledger::model::{
+    CircuitLimits, Credential, FirewallRules, Incarnation, KeyId, ModelList, NodeId, PoolId, Spend, Tenants,
+};
 use ledger::time::Stamp;
 use std::sync::Arc;
 
@@ -149,7 +151,7 @@ impl From<&Op> for pb::Op {
                 cost_nano_usd: start.cost_nano_usd,
                 per_day: start.per_day,
                 wall_us: start.wall_us,
-                key: start.key.to_vec(),
+                key: start.key.0.to_vec(),
             }),
             Op::ChangeSession { scope, stop, tokens, cost_nano_usd, by } => Kind::ChangeSession(pb::ChangeSession {
                 scope: Some(scope.into()),
@@ -317,7 +319,7 @@ impl TryFrom<pb::Op> for Op {
                     cost_nano_usd: op.cost_nano_usd,
                     per_day: op.per_day,
                     wall_us: op.wall_us,
-                    key: decode_id(op.key)?,
+                    key: KeyId(decode_id(op.key)?),
                 },
             },
             Kind::ChangeSession(op) => Op::ChangeSession {

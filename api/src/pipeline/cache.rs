@@ -84,7 +84,7 @@ fn hash_context(app: &App, request: &ParsedRequest, terms: &TenantCacheSettings,
     if active.document.as_ref().map_or(0, |document| document.number) != screened_by {
         return None;
     }
-    let key_scope = RuleScope::Key(request.caller.key_id);
+    let key_scope = RuleScope::Tenant(request.caller.key_id().scope());
     let mut rules = active.document.iter().flat_map(|document| document.rules.rules.values());
     let is_coding_agent = active.document.iter().any(|document| document.rules.coding_agents.contains(&key_scope));
     let has_own_rules = is_coding_agent

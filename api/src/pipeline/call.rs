@@ -145,7 +145,7 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
             if upstream_response.status().is_success()
                 && let Some((origin, accepted)) = request.attempts.response_origin(&chosen.target)
             {
-                Box::pin(record_origin(app, request.caller.key_id, origin, accepted, &mut upstream_response, &terms))
+                Box::pin(record_origin(app, request.caller.key_id(), origin, accepted, &mut upstream_response, &terms))
                     .await;
             }
             terms.cache = take_cache_step(&mut request, &chosen);
@@ -343,7 +343,7 @@ fn call_facts(
         Ok(response) => {
             let status = response.status();
             let may_retry = response.headers().get("x-should-retry").is_none_or(|value| value != "false");
-            let is_key_rejected = !is_supplier && chosen.target.is_key_rejection(status, request.caller.key_id);
+            let is_key_rejected = !is_supplier && chosen.target.is_key_rejection(status, request.caller.key_id());
             (UpstreamResult::Response { status, may_retry }, is_key_rejected)
         }
         Err(broken) => (broken.result, false),

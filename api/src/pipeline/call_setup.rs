@@ -185,7 +185,7 @@ pub(super) fn call_terms(
     let of_choices = |cap: u64| cap.saturating_mul(params.choices).saturating_add(estimate.prompt_tokens);
     let is_screened = request.screening.is_some() || !context.content.findings.is_empty();
     let findings = || {
-        CallFindings::new(context.content.findings.clone(), app.activity.firewall_counts.clone(), request.caller.team)
+        CallFindings::new(context.content.findings.clone(), app.activity.firewall_counts.clone(), request.caller.team())
     };
     let target = &chosen.target;
     let target_price = estimate.target_prices.for_target(&chosen.target);
@@ -262,7 +262,7 @@ pub(super) fn relay_options(
         limit_status: request.estimate.resolved.pool.allows_long_streams.then(|| app.limit_status.clone()),
         first_chunks: Vec::new(),
         buffered: None,
-        memory: app.body_limits.memory.for_response(request.caller.key_id),
+        memory: app.body_limits.memory.for_response(request.caller.key_id()),
         request: request.body.clone(),
         screening: request.screening.clone(),
         kind: request.outline.kind,
@@ -286,9 +286,9 @@ pub(super) fn build_intent(
         pool: request.estimate.resolved.pool.label.clone(),
         model: request.estimate.model.clone(),
         target: target.name.clone(),
-        key_id: request.caller.key_id,
-        user: request.caller.user,
-        team: request.caller.team,
+        key_id: request.caller.key_id(),
+        user: request.caller.user(),
+        team: request.caller.team(),
         session: request.session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id)),
         tag: context.content.tag.clone().unwrap_or_default(),
         priority: request.priority,

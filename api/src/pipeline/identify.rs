@@ -50,7 +50,7 @@ async fn apply_deployment(
     context: &mut RequestContext,
 ) -> Result<(), Error> {
     let limits = &app.body_limits;
-    let key_id = request.caller.key_id;
+    let key_id = request.caller.key_id();
     let unread = std::mem::take(&mut request.body);
     let (body, form) = body::collect_body_or_form(limits, (&request.route, &request.headers), unread, context).await?;
     request.upload = request.upload.take().or(form);

@@ -264,7 +264,7 @@ async fn remove_model_overrides(
             context.content.unsupported_options.push(name.to_owned());
         }
     }
-    let body = app.body_limits.memory.track_body(caller.key_id, body.into())?;
+    let body = app.body_limits.memory.track_body(caller.key_id(), body.into())?;
     let route = original.route.clone();
     let outline = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
     Ok((Arc::new(outline), body))

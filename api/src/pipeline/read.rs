@@ -44,7 +44,7 @@ pub(super) async fn read(
     let upload = upload.or(form);
     // Parsed JSON can be many times larger than its text, so its memory is reserved before anything parses the body.
     let input = Input::from_route(&route);
-    let mut parsing = body::reserve_for_parsing(&app.body_limits.memory, caller.key_id, input, &body).await?;
+    let mut parsing = body::reserve_for_parsing(&app.body_limits.memory, caller.key_id(), input, &body).await?;
     // The owner of files is taken before an end user replaces the caller.
     let file_owner = FileOwner::new(&caller);
     let (end_user, user_id) = match caller.end_user_source() {
@@ -311,7 +311,7 @@ async fn find_session(
     }
     let Some(terms) = caller.session else { return Ok(None) };
     let named = RequestedSession::read(headers, || removed_user_id.or_else(|| request.outline.user_id(&request.body)))?;
-    Ok(Box::pin(app.admission.resolve_session(caller.key_id, terms, &named)).await?.map(Box::new))
+    Ok(Box::pin(app.admission.resolve_session(caller.key_id(), terms, &named)).await?.map(Box::new))
 }
 
 /// Returns the names of the request's LiteLLM headers that have no equivalent in this gateway.

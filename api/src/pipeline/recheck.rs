@@ -78,7 +78,7 @@ pub(super) async fn recheck(
         let estimate = &request.estimate;
         let limits =
             caller.limits_for_model(&[&estimate.model, &estimate.resolved.model, &estimate.resolved.pool.label]);
-        let has_same_payer = (caller.user, caller.team) == (earlier.user, earlier.team)
+        let has_same_payer = (caller.user(), caller.team()) == (earlier.user(), earlier.team())
             && limits.iter().copied().eq(estimate.tenants.iter().map(TenantLimits::without_threshold));
         if has_same_payer && policy.has_same_effect(&request.policy) {
             return Ok(RecheckOutcome::Send);
@@ -132,7 +132,7 @@ async fn current_caller(app: &App, request: &ParsedRequest, context: &RequestCon
     };
     match (found, end_user) {
         // `fail_open` gives a key that cannot be checked another ID.
-        (Ok(caller), _) if caller.key_id != request.caller.key_id => Ok(request.caller.clone()),
+        (Ok(caller), _) if caller.key_id() != request.caller.key_id() => Ok(request.caller.clone()),
         (Ok(caller), Some(name)) => Ok(app.identity.caller_for_end_user(&caller, name).await?),
         (Err(Error::KeysUnavailable), _) => Ok(request.caller.clone()),
         (found, _) => found,

@@ -9,7 +9,6 @@ use engine::error::Error;
 use engine::request::context::UpstreamCalledFlag;
 use engine::resources::blocking_work::off_reactor;
 use ledger::entry::{Prefix, ReplicaNeed};
-use ledger::model::{Scope, ScopeKind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,7 +43,7 @@ pub(super) async fn replica_need(app: &App, request: &ParsedRequest) -> Result<A
         prefixes: hashes.into_iter().map(prefix).collect(),
         continues: is_continuation,
         // Batch lines have the lowest priority, so they neither get nor consume a team's share.
-        team: request.caller.team.filter(|_| !request.origin.is_batch()).map(|id| Scope { kind: ScopeKind::Team, id }),
+        team: request.caller.team().filter(|_| !request.origin.is_batch()).map(|id| id.scope()),
         avoided: request.attempts.replicas.failed.clone(),
     }))
 }

@@ -9,7 +9,7 @@ use engine::request::context::UpstreamCalledFlag;
 use engine::upstream::attempts::{ResendReason, TargetRequirements, Targets};
 use futures_util::future::{BoxFuture, Either, OptionFuture, join, select};
 use ledger::holder::Request;
-use ledger::model::{PoolId, Priority, Scope, ScopeKind, Spend, Tenants};
+use ledger::model::{PoolId, Priority, Spend, Tenants};
 use std::pin::pin;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -111,7 +111,7 @@ fn admission_request(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Adm
         waited,
         request: Request {
             pool: PoolId::default(),
-            tenant: Some(Scope { kind: ScopeKind::Key, id: request.caller.key_id }),
+            tenant: Some(request.caller.key_id().scope()),
             tenants,
             // A renewal has already had its turn, so it goes first. Batch lines still use only spare capacity.
             priority: if renewal.is_some() && !request.origin.is_batch() { Priority(0) } else { request.priority },

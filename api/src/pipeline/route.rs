@@ -97,7 +97,7 @@ async fn locate_state(app: &App, request: &mut ParsedRequest) {
         return;
     };
     let fingerprints = [&references.resources[..], &references.history].concat();
-    let origins = app.state_origins.find(request.caller.key_id, &fingerprints).await;
+    let origins = app.state_origins.find(request.caller.key_id(), &fingerprints).await;
     request.attempts.set_provider_state(references, origins);
 }
 

@@ -29,8 +29,8 @@ pub(crate) fn rules_for_request<'a>(
 ) -> Result<Option<RequestScreen>, Error> {
     let others: Vec<_> = others.into_iter().filter(|other| *other != model).map(ModelNames::as_strs).collect();
     app.firewall.rules_for(RuleSubject {
-        key: caller.key_id,
-        team: caller.team,
+        key: caller.key_id(),
+        team: caller.team(),
         model: model.as_strs(),
         other_models: &others,
     })
@@ -61,7 +61,7 @@ pub(crate) async fn screen_request(
         false => None,
     };
     let (readable, is_unreadable) = match numbers {
-        Some(DecodedInput::Readable(text)) => (app.body_limits.memory.track_body(caller.key_id, text.into())?, false),
+        Some(DecodedInput::Readable(text)) => (app.body_limits.memory.track_body(caller.key_id(), text.into())?, false),
         Some(DecodedInput::TooMany) => {
             let message = "The request has more than 1,000,000 token IDs, which is more than guardrails can scan. Split \
                 it into smaller requests.";
@@ -81,11 +81,11 @@ pub(crate) async fn screen_request(
         (&outcome, findings.iter().find(|(_, mode, _)| *mode == Mode::Enforce))
     {
         tracing::debug!(request_id = %request, rule = %rule, found = %findings, "a guardrail blocked a request");
-        app.activity.firewall_counts.record_block(rule, caller.team);
+        app.activity.firewall_counts.record_block(rule, caller.team());
     }
     let (changed, response_rules) = outcome?;
     let Some(changed) = changed else { return Ok((outline, body, response_rules)) };
-    let body = app.body_limits.memory.track_body(caller.key_id, changed.into())?;
+    let body = app.body_limits.memory.track_body(caller.key_id(), changed.into())?;
     let route = route.clone();
     let outline = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
     Ok((Arc::new(outline), body, response_rules))

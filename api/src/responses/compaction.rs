@@ -58,8 +58,8 @@ pub(super) async fn prepare(
         seed: seed.to_owned(),
     };
     // A summary belongs to the user if there is one, so that an agent's session survives the replacement of a key.
-    let owner = caller.user.unwrap_or(caller.key_id);
-    let ciphers = [owner, caller.key_id].map(summary_cipher);
+    let owner = caller.user().map_or(caller.key_id().0, |user| user.0);
+    let ciphers = [owner, caller.key_id().0].map(summary_cipher);
     let decrypt = move |ciphertext: &str| ciphers.iter().find_map(|cipher| cipher.decrypt(ciphertext));
     let prepared = off_reactor(&body, move |body| compaction::prepare(body, &options, decrypt)).await??;
     let compaction = (is_standalone || prepared.requests_summary).then(|| Compaction {
@@ -69,7 +69,7 @@ pub(super) async fn prepare(
         seed: seed.to_owned(),
     });
     let body = match prepared.body {
-        Some(changed) => app.body_limits.memory.track_body(caller.key_id, changed.into())?,
+        Some(changed) => app.body_limits.memory.track_body(caller.key_id(), changed.into())?,
         None => body,
     };
     Ok((body, compaction))

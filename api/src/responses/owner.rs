@@ -12,6 +12,7 @@ use engine::error::Error;
 use engine::resources::blocking_work::run_sized;
 use engine::resources::memory::{BodyMemory, MemoryReservation};
 use engine::storage::encrypted_conversations::{END_USER_FIELD, EncryptedConversations};
+use ledger::model::KeyId;
 use store::conversations::{Selection, StoredResponse};
 use store::identity::Caller;
 
@@ -22,7 +23,7 @@ const FIELD_END: &str = r#"","#;
 pub(crate) struct OwnResponses {
     store: EncryptedConversations,
     memory: BodyMemory,
-    pub(super) key_id: [u8; 16],
+    pub(super) key_id: KeyId,
     access: Access,
 }
 
@@ -78,10 +79,15 @@ impl OwnResponses {
     /// Creates a view of the stored responses that `caller` may access, for a request that has a body.
     pub(crate) fn new(app: &App, caller: &Caller) -> Self {
         let access = match caller.end_user_source() {
-            Some(_) => Access::EndUser(caller.user.map(hex::encode).unwrap_or_default()),
+            Some(_) => Access::EndUser(caller.user().map(hex::encode).unwrap_or_default()),
             None => Access::Key,
         };
-        Self { store: app.conversations.clone(), memory: app.body_limits.memory.clone(), key_id: caller.key_id, access }
+        Self {
+            store: app.conversations.clone(),
+            memory: app.body_limits.memory.clone(),
+            key_id: caller.key_id(),
+            access,
+        }
     }
 
     /// Creates a view of the stored responses that `caller` may access, for a `GET` or `DELETE` request. Such a request

@@ -51,7 +51,7 @@ pub(super) async fn wait(
     let mut request = Request::from_parts(head, body);
     let class = caller.as_ref().map_or(Class::ANONYMOUS, |caller| Class {
         priority: request_priority(app, caller, &request),
-        key: Some(caller.key_id),
+        key: Some(caller.key_id()),
     });
     if app.overload.wait(class, body_bytes, stage).await == Verdict::Start {
         return Ok(request);

@@ -19,6 +19,7 @@ use engine::request::body::reserve_for_parsing;
 use engine::resources::blocking_work::scan_off_reactor;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::BodyExt;
+use ledger::model::KeyId;
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use store::identity::RouteGroup;
@@ -96,7 +97,7 @@ struct Connection {
     waiting: VecDeque<(CreateEvent, Bytes)>,
     remembered: VecDeque<LastResponse>,
     sender: mpsc::Sender<LaneMessage>,
-    key_id: [u8; 16],
+    key_id: KeyId,
 }
 
 async fn serve(context: SocketContext, mut client: ClientSocket) {
@@ -216,7 +217,7 @@ struct ResponseTask {
     context: SocketContext,
     sender: mpsc::Sender<LaneMessage>,
     lane: Lane,
-    key_id: [u8; 16],
+    key_id: KeyId,
 }
 
 impl ResponseTask {

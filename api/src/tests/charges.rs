@@ -8,7 +8,7 @@ use dialects::chat::{BillingTier, HostedCalls, Usage, UsageBasis};
 use engine::admission::AdmissionRequest;
 use gateway_config::prices::Price;
 use ledger::holder::Request;
-use ledger::model::{Epoch, Incarnation, PoolId, Priority, Spend};
+use ledger::model::{Epoch, Incarnation, KeyId, PoolId, Priority, Spend};
 use std::time::Duration;
 use store::usage::{CallId, Intent, RequestId};
 
@@ -30,7 +30,7 @@ fn intent(number: u8) -> Intent {
         pool: "pool".into(),
         model: "model".into(),
         target: "target".into(),
-        key_id: [1; 16],
+        key_id: KeyId([1; 16]),
         user: None,
         team: None,
         session: None,

@@ -5,9 +5,9 @@ use ledger::entry::{
     SessionStart, SliceReduction,
 };
 use ledger::model::{
-    BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, LocalClock,
-    ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, Quotas, Rate, Scope, ScopeKind, Spend, TenantLimits,
-    TimeRule, TimeRuleChange, TimedSubject, TimedValue, VotePeriod,
+    BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, KeyId,
+    LocalClock, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, Quotas, Rate, Scope, ScopeKind, Spend,
+    TenantLimits, TimeRule, TimeRuleChange, TimedSubject, TimedValue, VotePeriod,
 };
 use ledger::time::Stamp;
 use proptest::collection::vec;
@@ -157,7 +157,7 @@ fn timed_value() -> impl Strategy<Value = TimedValue> {
 fn session_start() -> impl Strategy<Value = SessionStart> {
     (any::<[u8; 16]>(), name(), option::of(scope()), option::of(number()), option::of(number()), number(), number())
         .prop_map(|(key, name, parent, tokens, cost_nano_usd, per_day, wall_us)| SessionStart {
-            key,
+            key: KeyId(key),
             name,
             parent,
             tokens,

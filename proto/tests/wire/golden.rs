@@ -5,9 +5,9 @@ use ledger::entry::{
     SessionStart, SliceReduction,
 };
 use ledger::model::{
-    BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, LocalClock,
-    ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend,
-    TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue,
+    BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, KeyId,
+    LocalClock, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, QuotaWindow, Quotas, Rate, Scope,
+    ScopeKind, Spend, TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue,
 };
 use ledger::time::Stamp;
 
@@ -207,7 +207,7 @@ fn later() -> Vec<Entry> {
             Op::BeginSession {
                 limits: run,
                 start: SessionStart {
-                    key: [0x11; 16],
+                    key: KeyId([0x11; 16]),
                     name: "nightly/größer".into(),
                     parent: Some(tenant(ScopeKind::Session, 0x90).scope),
                     tokens: Some(5_000_000),

@@ -43,7 +43,7 @@ fn the_modules_of_a_crate_have_no_dependency_cycles() {
 #[test]
 fn only_listed_folders_have_cycles_between_their_modules() {
     let graphs = dependencies_within_folders();
-    assert!(graphs["crates/serving/engine/src/overload"]["throttle"].contains("fair_queue"));
+    assert!(graphs["crates/serving/engine/src/resources/overload"]["throttle"].contains("fair_queue"));
     let mut problems = Vec::new();
     for (folder, dependencies) in &graphs {
         match (find_cycle(dependencies), FOLDERS_WITH_CYCLES.contains(&folder.as_str())) {

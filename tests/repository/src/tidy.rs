@@ -17,7 +17,7 @@ const LAYERS: [(&str, &[&str]); 34] = [
     ("tokenizer", &[]),
     ("json_string", &[]),
     ("dialects", &["json_string", "tokenizer"]),
-    ("firewall", &[]),
+    ("firewall", &["ledger"]),
     ("proto", &["ledger"]),
     ("raft", &["base", "jobs", "ledger", "proto"]),
     ("market_protocol", &[]),
@@ -73,7 +73,7 @@ const LAYERS: [(&str, &[&str]); 34] = [
         "demo",
         &["admin_api", "base", "dialects", "engine", "firewall", "gateway_config", "jobs", "ledger", "raft", "store"],
     ),
-    ("console", &["admin_api", "admin_shared", "gateway_config", "base", "store"]),
+    ("console", &["admin_api", "admin_shared", "gateway_config", "base", "ledger", "store"]),
     ("config_loader", &["base", "gateway_config", "raft", "store"]),
     (
         "cli",

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::holder::LeaseHolder;
+use crate::model::KeyId;
 
 impl World {
     pub(super) fn arrive(&mut self, node: usize) {
@@ -212,7 +213,7 @@ pub(super) const SESSION_BUDGET: u64 = 4_000;
 /// Returns a session whose budget is exhausted before the quotas of its tenant.
 pub(super) fn session() -> TenantLimits {
     let quotas = Quotas::default().with(QuotaWindow::Total.budget(), Some(QuotaLimit::hard(SESSION_BUDGET)));
-    let scope = Scope::session([1; 16], [0x80; 8]);
+    let scope = Scope::session(KeyId([1; 16]), [0x80; 8]);
     TenantLimits { concurrent: Some(4), quotas, ..TenantLimits::unlimited(scope, 1) }
 }
 

@@ -7,6 +7,7 @@ use crate::pipeline::ParsedRequest;
 use dialects::Wire;
 use dialects::chat::RequestParams;
 use http::HeaderMap;
+use ledger::model::{KeyId, TeamId};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use store::cache_settings::TenantCacheSettings;
@@ -29,10 +30,10 @@ struct KeyFields<'a> {
     gateway_version: &'static str,
     cache_owner: [u8; 16],
     cache_cleared_at: u64,
-    team: Option<[u8; 16]>,
+    team: Option<TeamId>,
     /// The API key's ID, if guardrail rules exist for that specific key. Including it keeps the key from sharing cached
     /// responses with keys that have other rules.
-    key_with_rules: Option<[u8; 16]>,
+    key_with_rules: Option<KeyId>,
     allowed_models: Vec<&'a str>,
     scopes: Vec<&'static str>,
     regions: Option<&'a [String]>,
@@ -94,8 +95,8 @@ pub(super) fn hasher(
         gateway_version: env!("CARGO_PKG_VERSION"),
         cache_owner: scope.id,
         cache_cleared_at: *reset_at,
-        team: caller.team,
-        key_with_rules: has_key_rules.then_some(caller.key_id),
+        team: caller.team(),
+        key_with_rules: has_key_rules.then_some(caller.key_id()),
         allowed_models: caller.models.iter().collect(),
         scopes: caller.scopes.names().collect(),
         regions: caller.regions().map(|regions| &regions[..]),

@@ -14,12 +14,13 @@ use engine::resources::memory::EventScanner;
 use engine::upstream::UpstreamResponse;
 use futures_util::StreamExt;
 use http_body_util::BodyExt;
+use ledger::model::KeyId;
 use store::state_origins::{StateOrigin, StateOrigins};
 
 /// Collects the references in one response and writes their records.
 struct Recorder {
     store: StateOrigins,
-    key_id: [u8; 16],
+    key_id: KeyId,
     origin: StateOrigin,
     wire: Wire,
     references: ResponseReferences,
@@ -39,7 +40,7 @@ struct RecordingStream {
 /// of a stream is replaced by a body that writes the records when the stream ends.
 pub(super) async fn record_origin(
     app: &App,
-    key_id: [u8; 16],
+    key_id: KeyId,
     origin: StateOrigin,
     accepted: Vec<Fingerprint>,
     response: &mut UpstreamResponse,

@@ -167,7 +167,7 @@ async fn transmit(
 ) -> Result<UpstreamResponse, Error> {
     let Message { path, mut headers, body, checkout } = message;
     if request.is_on_socket() {
-        let memory = app.body_limits.memory.response_buffer_reservation(request.caller.key_id);
+        let memory = app.body_limits.memory.response_buffer_reservation(request.caller.key_id());
         return Box::pin(app.client.open_socket((target, &path), headers, call.gate(), until, memory)).await;
     }
     let payload = match request.upload.as_ref().filter(|_| request.outline.kind.is_some()) {

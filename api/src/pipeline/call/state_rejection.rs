@@ -39,7 +39,7 @@ pub(super) async fn choose_recovery(
         let wire = request.outline.wire;
         let references = scan_off_reactor(&request.body, move |body| RequestReferences::find(wire, body)).await.ok()?;
         // A fallback model may have created the resources.
-        let origins = app.state_origins.find(request.caller.key_id, &references.resources).await;
+        let origins = app.state_origins.find(request.caller.key_id(), &references.resources).await;
         request.attempts.set_provider_state(references, origins);
     }
     let references = request.attempts.state_references()?;

@@ -146,8 +146,8 @@ impl Walk<'_> {
         let state = if routing.can_switch() { self.newest_state(original).await? } else { None };
         let text_endpoint = if request.outline.wire.is_embedding() { "embeddings" } else { "chat" };
         let input = RuleInput {
-            key: Some((caller.key_id, &caller.key_name)),
-            team: caller.team.map(|id| (id, team_name.as_deref().unwrap_or_default())),
+            key: Some((caller.key_id(), &caller.key_name)),
+            team: caller.team().map(|id| (id, team_name.as_deref().unwrap_or_default())),
             models: &caller.models,
             regions: caller.regions().map(|regions| &regions[..]),
             tag: context.content.tag.as_ref().ok().and_then(Option::as_deref),
@@ -181,7 +181,7 @@ impl Walk<'_> {
         let wire = original.outline.wire;
         let references = scan_off_reactor(&original.body, move |body| RequestReferences::find(wire, body)).await?;
         let fingerprints = [references.resources, references.history].concat();
-        let origins = self.app.state_origins.find(self.caller.key_id, &fingerprints).await;
+        let origins = self.app.state_origins.find(self.caller.key_id(), &fingerprints).await;
         Ok(origins.into_iter().next().map(|(_, origin)| origin))
     }
 

@@ -4,6 +4,7 @@
 use dialects::json_limits::{Input, Shape};
 use engine::error::Error;
 use engine::resources::memory::{BodyMemory, MemoryReservation};
+use ledger::model::KeyId;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -68,7 +69,7 @@ pub(super) fn string_length(audio: Option<&RawValue>) -> u64 {
 }
 
 impl ClientEvent {
-    pub(super) fn read(event: &[u8], memory: &BodyMemory, key: [u8; 16]) -> Result<Self, EventRejection> {
+    pub(super) fn read(event: &[u8], memory: &BodyMemory, key: KeyId) -> Result<Self, EventRejection> {
         let text = str::from_utf8(event).ok().filter(|text| text.trim_start().starts_with('{'));
         let Some((text, head)) =
             text.and_then(|text| Some((text, serde_json::from_str::<ClientEventHead<'_>>(text).ok()?)))
@@ -87,7 +88,7 @@ impl ClientEvent {
             .map_err(|error| EventRejection::new(error, serde_json::from_str(event_id).unwrap_or_default()))
     }
 
-    fn parse(text: &str, head: &ClientEventHead<'_>, memory: &BodyMemory, key: [u8; 16]) -> Result<Self, Error> {
+    fn parse(text: &str, head: &ClientEventHead<'_>, memory: &BodyMemory, key: KeyId) -> Result<Self, Error> {
         if head.r#type == "input_audio_buffer.append" {
             let reserved = memory.reserve(key, text.len())?;
             return Ok(Self::Audio { text: text.to_owned(), base64_chars: string_length(head.audio), reserved });

@@ -56,7 +56,7 @@ impl Conversation {
     pub(super) async fn refresh_policy(&mut self) -> Result<(), Error> {
         match self.current_policy(&BTreeSet::new()).await {
             Ok((caller, screen)) => {
-                self.transcripts.team = caller.team;
+                self.transcripts.team = caller.team();
                 self.transcripts.rules = screen.map(RequestScreen::check_live_audio).transpose()?.flatten();
             }
             Err(error) if error.retry_after().is_some() || error == Error::RulesUnavailable => {}

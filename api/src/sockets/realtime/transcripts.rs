@@ -6,6 +6,7 @@ use dialects::Wire;
 use dialects::endpoints::{restore_base64, strip_base64};
 use engine::error::Error;
 use engine::screening::{Findings, ResponseRules, StreamScreener};
+use ledger::model::TeamId;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ pub(super) struct Transcripts {
     /// The guardrail rules to apply to transcripts, or `None` if no response rule is active for the session's models.
     pub(super) rules: Option<Arc<ResponseRules>>,
     /// The ID of the caller's team, under which blocked transcripts are counted in the guardrail statistics.
-    pub(super) team: Option<[u8; 16]>,
+    pub(super) team: Option<TeamId>,
     /// The guardrail screener of each unfinished transcript, by item ID. It is kept between events because a match can
     /// span several deltas.
     open: HashMap<String, StreamScreener>,

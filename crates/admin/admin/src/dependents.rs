@@ -14,7 +14,7 @@ use crate::settings::rule_edits;
 use crate::state::Admin;
 use firewall::rules::RuleScope;
 use ledger::entry::Guarantee;
-use ledger::model::{Scope, ScopeKind, TimedSubject};
+use ledger::model::{Scope, TimedSubject};
 use ledger::state::State;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -100,7 +100,7 @@ fn cluster_references(admin: &Admin) -> References {
         }
     }
     for (name, rule) in &admin.alerts.settings().active().rules {
-        let team = rule.team.map(|id| Subject::Tenant(Scope { kind: ScopeKind::Team, id }));
+        let team = rule.team.map(|id| Subject::Tenant(id.scope()));
         let subjects = rule.settings.models.iter().cloned().map(Subject::ModelName).chain(team);
         references.extend(subjects.map(|subject| (subject, Dependent::AlertRule(name.clone()))));
     }
@@ -137,19 +137,9 @@ fn guardrail_references(admin: &Admin) -> References {
     let agents = document.rules.coding_agents.iter().map(|scope| (scope, Dependent::CodingAgent));
     let reference = |(scope, dependent): (&RuleScope, Dependent)| match scope {
         RuleScope::Model(name) => Some((Subject::ModelName(name.clone()), dependent)),
-        _ => Some((Subject::Tenant(tenant_scope(scope)?), dependent)),
+        _ => Some((Subject::Tenant(scope.tenant()?), dependent)),
     };
     overrides.chain(agents).filter_map(reference).collect()
-}
-
-/// Returns the team or API key that a guardrail scope refers to, so that its name can be looked up. Returns `None` for
-/// cluster and model scopes.
-pub(crate) fn tenant_scope(scope: &RuleScope) -> Option<Scope> {
-    match *scope {
-        RuleScope::Team(id) => Some(Scope { kind: ScopeKind::Team, id }),
-        RuleScope::Key(id) => Some(Scope { kind: ScopeKind::Key, id }),
-        RuleScope::Cluster | RuleScope::Model(_) => None,
-    }
 }
 
 /// Returns whether any guardrail setting refers to the model name `model`.

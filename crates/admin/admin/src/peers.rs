@@ -9,6 +9,7 @@ use engine::observability::active_findings::Finding;
 use engine::screening::examples::Example;
 use engine::storage::capture::CaptureCounts;
 use futures_util::future::join_all;
+use ledger::model::UserId;
 use raft::{Leader, SettingsMessage};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -169,7 +170,7 @@ impl PeerCall for McpServerCall {
 /// A peer call that removes a user's rejected requests from the receiving node's memory.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct EraseRejectionsCall {
-    pub(crate) user: [u8; 16],
+    pub(crate) user: UserId,
 }
 
 impl PeerCall for EraseRejectionsCall {
@@ -226,7 +227,7 @@ impl IncomingCall {
             _ => match name.split_once('/')? {
                 ("caches", id) => Self::InvalidateCache(InvalidateCacheCall { id: parse_id(id)? }),
                 ("capture", id) => Self::CaptureContent(CaptureContentCall { request: parse_id(id)? }),
-                ("erase-rejections", id) => Self::EraseRejections(EraseRejectionsCall { user: parse_id(id)? }),
+                ("erase-rejections", id) => Self::EraseRejections(EraseRejectionsCall { user: UserId(parse_id(id)?) }),
                 ("mcp-server", server) => Self::McpServer(McpServerCall { server: server.to_owned() }),
                 ("refusals", filter) => Self::Rejections(RejectionsCall { filter_json: filter.to_owned() }),
                 _ => return None,

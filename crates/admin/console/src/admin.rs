@@ -2,9 +2,8 @@
 
 use crate::Caller;
 use crate::fallback_cache::{CacheKey, FallbackCache};
-use crate::form_action::FormCall;
 use admin_api::spend::{usage_summary, usage_trend};
-use admin_api::{ADMIN_PREFIX, ErrorResponse, JsonObject, Request};
+use admin_api::{ADMIN_PREFIX, ErrorResponse, Request};
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::response::{IntoResponse, Response};
@@ -63,7 +62,7 @@ pub(crate) async fn read_error(response: Response) -> ConsoleError {
     ConsoleError { status, message, field: response.error.field }
 }
 
-fn parse<R: DeserializeOwned>(body: &[u8]) -> Result<R, ConsoleError> {
+pub(crate) fn parse<R: DeserializeOwned>(body: &[u8]) -> Result<R, ConsoleError> {
     serde_json::from_slice(body)
         .map_err(|error| ConsoleError::invalid(format!("The response is not valid JSON: {error}.")))
 }
@@ -142,18 +141,7 @@ impl Admin {
         parse(&self.fetch_bytes(method, &uri, body).await?)
     }
 
-    /// Sends the JSON `body` of a submitted form, and parses the response.
-    pub(crate) async fn forward_form<R: DeserializeOwned>(
-        &self,
-        call: &FormCall,
-        body: &JsonObject,
-    ) -> Result<R, ConsoleError> {
-        let method = call.http_method()?;
-        let body = if method == Method::DELETE { Body::empty() } else { Value::from(body.clone()).to_string().into() };
-        parse(&self.fetch_bytes(method, &call.uri(), body).await?)
-    }
-
-    async fn fetch_bytes(&self, method: Method, uri: &str, body: Body) -> Result<Bytes, ConsoleError> {
+    pub(crate) async fn fetch_bytes(&self, method: Method, uri: &str, body: Body) -> Result<Bytes, ConsoleError> {
         let response = self.send(method, uri, body).await;
         if !response.status().is_success() {
             return Err(read_error(response).await);

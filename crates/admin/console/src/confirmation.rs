@@ -5,7 +5,6 @@ use crate::admin::Admin;
 use crate::form::Fields;
 use crate::form_action::FormCall;
 use crate::formatting::{count, money, or_dash, plural, text};
-use crate::tenant::TenantKind;
 use crate::{layout, preview, tenant};
 use admin_api::access::{me, profiles, users};
 use admin_api::cluster::members;
@@ -19,6 +18,7 @@ use admin_api::spend::{corrections, prices};
 use admin_api::{Limits, Period};
 use axum::response::Html;
 use base::clock::wall_us;
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 use serde_json::{Map, Value, json};
 use store::format::rfc3339;
@@ -191,7 +191,7 @@ async fn for_own_key(admin: &Admin, id: &str) -> Confirmation {
 
 /// Returns the name of a key, user or team, or `reference` if it cannot be fetched.
 async fn tenant_name(admin: &Admin, kind: TenantKind, reference: &str) -> String {
-    kind.fetch(admin, reference).await.map_or_else(|_| reference.to_owned(), |tenant| tenant.name().to_owned())
+    tenant::fetch(kind, admin, reference).await.map_or_else(|_| reference.to_owned(), |tenant| tenant.name().to_owned())
 }
 
 async fn for_erasure(admin: &Admin, id: &str) -> Confirmation {
@@ -232,7 +232,7 @@ async fn for_tenant(
     let lists_keys = kind != TenantKind::Key;
     let traffic = RecentTraffic::fetch(admin, tenant_filter(kind, reference));
     if !is_delete && body.get("suspended") != Some(&Value::Bool(true)) {
-        let tenant = kind.fetch(admin, reference).await.ok()?;
+        let tenant = tenant::fetch(kind, admin, reference).await.ok()?;
         let details = match preview {
             Some(preview) => preview,
             None if !is_lowered(tenant.limits(), body) => return None,
@@ -296,7 +296,7 @@ async fn describe_model_limits(admin: &Admin, model: &str, body: &Body) -> Optio
 async fn describe_price(admin: &Admin, call: &FormCall, body: &Body) -> Option<String> {
     let mut body = body.clone();
     body.insert("dry_run".to_owned(), true.into());
-    let preview = match admin.forward_form::<SetPriceResult>(call, &body).await {
+    let preview = match call.send::<SetPriceResult>(admin, &body).await {
         Ok(result) => result.preview?,
         Err(error) => {
             return error

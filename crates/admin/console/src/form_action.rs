@@ -3,12 +3,16 @@
 //! A page builds a [`FormAction`] from an [`Endpoint`], and renders it as the form's `_call` field. When the form comes
 //! back, [`FormCall`] matches that field against endpoints.
 
-use crate::admin::{ConsoleError, url_segment};
+use crate::admin::{Admin, ConsoleError, parse, query_string, url_segment};
 use crate::form::Fields;
 use admin_api::access::me;
-use admin_api::{ADMIN_PREFIX, API_PREFIX, Endpoint, Operation};
+use admin_api::{ADMIN_PREFIX, API_PREFIX, Endpoint, JsonObject, Operation};
+use axum::body::Body;
+use http::Method;
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::fmt;
 
 /// An endpoint with the path parameter and the query that a form sends.
@@ -39,7 +43,7 @@ impl FormAction {
 
     /// Returns the action for the object `name`, with a query.
     pub(crate) fn with_query<Q: Serialize, B, R>(endpoint: &Endpoint<Q, B, R>, name: &str, query: &Q) -> Self {
-        Self { query: crate::admin::query_string(&admin_api::query_pairs(query)), ..Self::at(endpoint, name) }
+        Self { query: query_string(&admin_api::query_pairs(query)), ..Self::at(endpoint, name) }
     }
 
     pub(crate) fn is_deletion(&self) -> bool {
@@ -78,12 +82,15 @@ impl FormCall {
         Self { method: method.to_lowercase(), path }
     }
 
-    pub(crate) fn http_method(&self) -> Result<http::Method, ConsoleError> {
-        self.method.to_uppercase().parse().map_err(|_| ConsoleError::invalid("The form has no action.".to_owned()))
+    /// Sends the request with the JSON `body`, and parses the response.
+    pub(crate) async fn send<R: DeserializeOwned>(&self, admin: &Admin, body: &JsonObject) -> Result<R, ConsoleError> {
+        let method: Method = self.method.to_uppercase().parse().unwrap_or_default();
+        let body = if method == Method::DELETE { Body::empty() } else { Value::from(body.clone()).to_string().into() };
+        parse(&admin.fetch_bytes(method, &self.uri(), body).await?)
     }
 
     /// Returns the absolute path and the query.
-    pub(crate) fn uri(&self) -> String {
+    fn uri(&self) -> String {
         let is_own = self.path.split('/').nth(1) == segments(&me::GET.operation).next();
         format!("{}{}", if is_own { API_PREFIX } else { ADMIN_PREFIX }, self.path)
     }

@@ -43,7 +43,7 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
     {
         return confirmation.page(&fields, back).into_response();
     }
-    let response: Value = match admin.forward_form(&call, &body).await {
+    let response: Value = match call.send(&admin, &body).await {
         Ok(response) => response,
         Err(error) => return error.into_response(),
     };

@@ -50,7 +50,6 @@ mod view;
 use crate::admin::{Admin, ConsoleError};
 use crate::fallback_cache::FallbackCache;
 use crate::layout::Page;
-use crate::tenant::TenantKind;
 use crate::view::{Account, View};
 use admin_api::cluster::members;
 use axum::Router;
@@ -65,6 +64,7 @@ use http::header::{
     X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Extensions, HeaderName, HeaderValue, Method};
+use ledger::model::TenantKind;
 use std::sync::Arc;
 
 pub use cookie_auth::{CookieAuth, link, link_for_root_admin};

@@ -7,7 +7,7 @@ use crate::admin::{Admin, ConsoleError};
 use crate::form_action::FormCall;
 use crate::form_body::to_request_body;
 use crate::formatting::{count, money, plural, time, took, with_code_spans};
-use crate::tenant::{self, TenantKind};
+use crate::tenant;
 use crate::ui::{Tone, Unit, badge, icon};
 use crate::{Console, form};
 use admin_api::access::profiles;
@@ -18,6 +18,7 @@ use axum::extract::{Request, State};
 use axum::response::Html;
 use http::StatusCode;
 use icondata_lu::{LuCircleCheck, LuHistory, LuTriangleAlert};
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 

@@ -8,14 +8,7 @@ use admin_api::access::owners::ListOwnersQuery;
 use admin_api::access::teams::{self, Team};
 use admin_api::access::users::{self, User};
 use admin_api::limits::quotas::QuotaStatus;
-
-/// The type of a [`Tenant`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TenantKind {
-    Key,
-    User,
-    Team,
-}
+use ledger::model::TenantKind;
 
 /// A key, user or team.
 #[derive(Debug)]
@@ -36,58 +29,6 @@ pub(crate) struct TenantList {
 impl TenantList {
     fn new<T>(items: Vec<T>, total: Option<u64>, variant: fn(Box<T>) -> Tenant) -> Self {
         Self { tenants: items.into_iter().map(Box::new).map(variant).collect(), total }
-    }
-}
-
-impl TenantKind {
-    pub(crate) const ALL: [Self; 3] = [Self::Key, Self::User, Self::Team];
-
-    /// Parses the prefix of a scope, such as `key` in `key:NAME`.
-    pub(crate) fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name)
-    }
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Key => "key",
-            Self::User => "user",
-            Self::Team => "team",
-        }
-    }
-
-    /// Fetches a key, user or team by name or ID.
-    pub(crate) async fn fetch(self, admin: &Admin, name: &str) -> Result<Tenant, ConsoleError> {
-        Ok(match self {
-            Self::Key => Tenant::Key(admin.fetch(keys::GET.request().at(name)).await?.into()),
-            Self::User => Tenant::User(admin.fetch(users::GET.request().at(name)).await?.into()),
-            Self::Team => Tenant::Team(admin.fetch(teams::GET.request().at(name)).await?.into()),
-        })
-    }
-
-    /// Fetches one page of keys, users or teams, depending on `self`. Returns `None` if the data is unavailable.
-    pub(crate) async fn list(self, admin: &Admin, query: &ListOwnersQuery) -> Option<TenantList> {
-        let ListOwnersQuery { after, find, used, sort, limit, spend, team } = query.clone();
-        self.list_with(admin, ListKeysQuery { after, find, used, sort, limit, spend, team, ..Default::default() }).await
-    }
-
-    /// Like [`Self::list`], but also accepts the filters that apply only to keys.
-    pub(crate) async fn list_with(self, admin: &Admin, query: ListKeysQuery) -> Option<TenantList> {
-        let ListKeysQuery { after, find, used, sort, limit, spend, team, revoked: _, user: _ } = query.clone();
-        let owners = ListOwnersQuery { after, find, used, sort, limit, spend, team };
-        match self {
-            Self::Key => {
-                let list = admin.fetch_optional(keys::LIST.with_query(&query)).await;
-                list.map(|list| TenantList::new(list.keys, list.total, Tenant::Key))
-            }
-            Self::User => {
-                let list = admin.fetch_optional(users::LIST.with_query(&owners)).await;
-                list.map(|list| TenantList::new(list.users, list.total, Tenant::User))
-            }
-            Self::Team => {
-                let list = admin.fetch_optional(teams::LIST.with_query(&owners)).await;
-                list.map(|list| TenantList::new(list.teams, list.total, Tenant::Team))
-            }
-        }
     }
 }
 
@@ -204,5 +145,40 @@ pub(crate) fn delete_target(kind: TenantKind, call: &FormCall) -> Option<String>
         TenantKind::Key => call.parameter(&keys::REVOKE),
         TenantKind::User => call.parameter(&users::DELETE),
         TenantKind::Team => call.parameter(&teams::DELETE),
+    }
+}
+
+/// Fetches a key, user or team by name or ID.
+pub(crate) async fn fetch(kind: TenantKind, admin: &Admin, name: &str) -> Result<Tenant, ConsoleError> {
+    Ok(match kind {
+        TenantKind::Key => Tenant::Key(admin.fetch(keys::GET.request().at(name)).await?.into()),
+        TenantKind::User => Tenant::User(admin.fetch(users::GET.request().at(name)).await?.into()),
+        TenantKind::Team => Tenant::Team(admin.fetch(teams::GET.request().at(name)).await?.into()),
+    })
+}
+
+/// Fetches one page of keys, users or teams, depending on `kind`. Returns `None` if the data is unavailable.
+pub(crate) async fn list(kind: TenantKind, admin: &Admin, query: &ListOwnersQuery) -> Option<TenantList> {
+    let ListOwnersQuery { after, find, used, sort, limit, spend, team } = query.clone();
+    list_with(kind, admin, ListKeysQuery { after, find, used, sort, limit, spend, team, ..Default::default() }).await
+}
+
+/// Like [`list`], but also accepts the filters that apply only to keys.
+pub(crate) async fn list_with(kind: TenantKind, admin: &Admin, query: ListKeysQuery) -> Option<TenantList> {
+    let ListKeysQuery { after, find, used, sort, limit, spend, team, revoked: _, user: _ } = query.clone();
+    let owners = ListOwnersQuery { after, find, used, sort, limit, spend, team };
+    match kind {
+        TenantKind::Key => {
+            let list = admin.fetch_optional(keys::LIST.with_query(&query)).await;
+            list.map(|list| TenantList::new(list.keys, list.total, Tenant::Key))
+        }
+        TenantKind::User => {
+            let list = admin.fetch_optional(users::LIST.with_query(&owners)).await;
+            list.map(|list| TenantList::new(list.users, list.total, Tenant::User))
+        }
+        TenantKind::Team => {
+            let list = admin.fetch_optional(teams::LIST.with_query(&owners)).await;
+            list.map(|list| TenantList::new(list.teams, list.total, Tenant::Team))
+        }
     }
 }

@@ -48,7 +48,7 @@ impl<'a> PastRequest<'a> {
         let workload = request.workload();
         let session = request.session.filter(|_| caller.session.is_some()).map(|number| {
             // A session's ID starts like the ID of its API key.
-            let mut id = caller.key_id;
+            let mut id = caller.key_id().0;
             id[8..].copy_from_slice(&Random::new(("session", number)).number().to_be_bytes());
             id
         });
@@ -90,9 +90,9 @@ impl<'a> PastRequest<'a> {
         self.entry.head = LogHead { outcome: Outcome::Rejected, status, error: Some(logged), limit, ..self.entry.head };
         self.entry.details.latency_us = OVERHEAD_US;
         let unsent = UnsentRequest {
-            key: Some(self.caller.key_id),
-            user: self.caller.user,
-            team: self.caller.team,
+            key: Some(self.caller.key_id()),
+            user: self.caller.user(),
+            team: self.caller.team(),
             session: self.entry.details.session,
             model: self.entry.head.model.clone(),
             provider: None,
@@ -195,9 +195,9 @@ impl<'a> PastRequest<'a> {
             pool: attempt.model.name.into(),
             model: attempt.model.name.into(),
             target: attempt.target.into(),
-            key_id: self.caller.key_id,
-            user: self.caller.user,
-            team: self.caller.team,
+            key_id: self.caller.key_id(),
+            user: self.caller.user(),
+            team: self.caller.team(),
             session: self.entry.details.session,
             tag: self.entry.tag.clone(),
             priority: self.caller.priority,

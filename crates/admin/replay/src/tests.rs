@@ -4,8 +4,8 @@ use super::*;
 use gateway_config::calendar::Calendar;
 use gateway_config::calendar::hours::Hours;
 use ledger::model::{
-    BucketLimit, Dimension, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend, TenantLimits,
-    TimeRule, TimedSubject, TimedValue,
+    BucketLimit, Dimension, KeyId, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend,
+    TenantLimits, TimeRule, TimedSubject, TimedValue,
 };
 use ledger::policy::{Config, Discipline};
 use store::identity::Tier;
@@ -188,7 +188,7 @@ fn schedules_apply_during_their_hours() {
 
 #[test]
 fn only_requests_rejected_by_a_limit_are_resubmitted() {
-    let who = CallerIds { key: Some([1; 16]), ..CallerIds::default() };
+    let who = CallerIds { key: Some(KeyId([1; 16])), ..CallerIds::default() };
     let terms = DecisionParams {
         model: Some("m".into()),
         pool: Some("m".into()),
@@ -251,7 +251,7 @@ fn a_long_rejected_key_is_estimated_from_other_keys_in_the_same_period() {
         ..DecisionParams::default()
     };
     let head = |key| Head {
-        caller: CallerIds { key: Some([key; 16]), ..CallerIds::default() },
+        caller: CallerIds { key: Some(KeyId([key; 16])), ..CallerIds::default() },
         params: terms.clone(),
         ..Head::default()
     };

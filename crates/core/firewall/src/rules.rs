@@ -2,7 +2,9 @@
 //! all nodes share.
 
 use crate::builtin;
+use ledger::model::{KeyId, Scope, ScopeKind, TeamId};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
@@ -297,17 +299,15 @@ pub enum UnreadablePolicy {
 
 /// The set of requests that a guardrail setting applies to. The variants are ordered from widest to narrowest, and are
 /// written as `cluster`, `model:NAME`, `team:ID` and `key:ID`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleScope {
     /// All requests.
     Cluster,
     /// Requests for the model with the given name. The name is compared with the name that the client requested, the
     /// name after alias resolution, and the configured name (see [`ModelNames`]).
     Model(String),
-    /// Requests with any of a team's API keys.
-    Team([u8; 16]),
-    /// Requests with one API key.
-    Key([u8; 16]),
+    /// Requests with one API key, or with any of a team's API keys.
+    Tenant(Scope),
 }
 
 impl RuleScope {
@@ -316,9 +316,37 @@ impl RuleScope {
         match self {
             Self::Cluster => true,
             Self::Model(model) => subject.model.contains(&model.as_str()),
-            Self::Team(team) => subject.team == Some(*team),
-            Self::Key(key) => *key == subject.key,
+            Self::Tenant(scope) => scope.key() == Some(subject.key) || subject.team.map(TeamId::scope) == Some(*scope),
         }
+    }
+
+    /// Returns the key or team, or `None` for the cluster or a model.
+    pub fn tenant(&self) -> Option<Scope> {
+        match *self {
+            Self::Tenant(scope) => Some(scope),
+            Self::Cluster | Self::Model(_) => None,
+        }
+    }
+
+    fn sort_key(&self) -> (u8, &str, Option<Scope>) {
+        match self {
+            Self::Cluster => (0, "", None),
+            Self::Model(name) => (1, name, None),
+            Self::Tenant(scope) => (if scope.kind == ScopeKind::Key { 3 } else { 2 }, "", Some(*scope)),
+        }
+    }
+}
+
+/// Orders scopes from the widest to the narrowest.
+impl Ord for RuleScope {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.sort_key().cmp(&other.sort_key())
+    }
+}
+
+impl PartialOrd for RuleScope {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
@@ -327,8 +355,8 @@ impl fmt::Display for RuleScope {
         let (kind, id) = match self {
             Self::Cluster => return f.write_str("cluster"),
             Self::Model(name) => return write!(f, "model:{name}"),
-            Self::Team(id) => ("team", id),
-            Self::Key(id) => ("key", id),
+            Self::Tenant(Scope { kind: ScopeKind::Key, id }) => ("key", id),
+            Self::Tenant(Scope { id, .. }) => ("team", id),
         };
         write!(f, "{kind}:{:032x}", u128::from_be_bytes(*id))
     }
@@ -346,8 +374,8 @@ impl FromStr for RuleScope {
         match text.split_once(':') {
             None if text == "cluster" => Ok(Self::Cluster),
             Some(("model", name)) if !name.is_empty() => Ok(Self::Model(name.to_owned())),
-            Some(("team", hex)) => id(hex).map(Self::Team),
-            Some(("key", hex)) => id(hex).map(Self::Key),
+            Some(("team", hex)) => id(hex).map(|id| Self::Tenant(TeamId(id).scope())),
+            Some(("key", hex)) => id(hex).map(|id| Self::Tenant(KeyId(id).scope())),
             _ => Err(format!("`{text}` is not a valid scope; use cluster, team:ID, key:ID or model:NAME")),
         }
     }
@@ -373,9 +401,9 @@ pub type ModelNames<'a> = [&'a str; 3];
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RuleSubject<'a> {
     /// The ID of the request's API key.
-    pub key: [u8; 16],
+    pub key: KeyId,
     /// The ID of the API key's team, or `None` if the key has no team.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The model that the request is sent to. Model-scoped exceptions (`allow_for`) are looked up for this model only,
     /// and not for `other_models`.
     pub model: ModelNames<'a>,
@@ -530,15 +558,15 @@ mod tests {
         let modes = [
             (RuleScope::Cluster, Mode::Monitor),
             (RuleScope::Model("m".to_owned()), Mode::Disabled),
-            (RuleScope::Team(team), Mode::Redact),
-            (RuleScope::Key(key), Mode::Enforce),
+            (RuleScope::Tenant(TeamId(team).scope()), Mode::Redact),
+            (RuleScope::Tenant(KeyId(key).scope()), Mode::Enforce),
         ];
         let rule = Rule { modes: modes.into(), ..Rule::default() };
         let mode = |key, team, model| rule.mode(RuleSubject { key, team, model: [model; 3], other_models: &[] });
-        assert_eq!(mode(key, Some(team), "m"), Mode::Enforce);
-        assert_eq!(mode([3; 16], Some(team), "m"), Mode::Redact);
-        assert_eq!(mode([3; 16], None, "m"), Mode::Disabled);
-        assert_eq!(mode([3; 16], None, "n"), Mode::Monitor);
+        assert_eq!(mode(KeyId(key), Some(TeamId(team)), "m"), Mode::Enforce);
+        assert_eq!(mode(KeyId([3; 16]), Some(TeamId(team)), "m"), Mode::Redact);
+        assert_eq!(mode(KeyId([3; 16]), None, "m"), Mode::Disabled);
+        assert_eq!(mode(KeyId([3; 16]), None, "n"), Mode::Monitor);
     }
 
     #[test]
@@ -563,8 +591,8 @@ mod tests {
         for of in [
             RuleScope::Cluster,
             RuleScope::Model("a:b".to_owned()),
-            RuleScope::Team([0xab; 16]),
-            RuleScope::Key([1; 16]),
+            RuleScope::Tenant(TeamId([0xab; 16]).scope()),
+            RuleScope::Tenant(KeyId([1; 16]).scope()),
         ] {
             assert_eq!(of.to_string().parse(), Ok(of));
         }

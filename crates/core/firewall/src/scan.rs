@@ -332,6 +332,7 @@ impl Scanner {
 mod tests {
     use super::*;
     use crate::rules::RuleScope;
+    use ledger::model::TeamId;
 
     fn scanner(rules: &[(&str, Rule)]) -> Scanner {
         let everywhere = |mut rule: Rule| {
@@ -476,11 +477,12 @@ mod tests {
 
     #[test]
     fn a_scoped_exception_applies_only_to_its_scope() {
-        let allow_for = [(RuleScope::Team([2; 16]), vec!["*@partner.de".to_owned()])].into();
+        let allow_for = [(RuleScope::Tenant(TeamId([2; 16]).scope()), vec!["*@partner.de".to_owned()])].into();
         let scanner = scanner(&[("email", Rule { allow: vec!["a@b.de".to_owned()], allow_for, ..Rule::default() })]);
         let text = "a@b.de x@partner.de c@d.de";
         for (team, expected) in [(None, 2), (Some([2; 16]), 1), (Some([3; 16]), 2)] {
-            let modes = scanner.modes(RuleSubject { team, ..RuleSubject::default() }, Direction::Request);
+            let modes =
+                scanner.modes(RuleSubject { team: team.map(TeamId), ..RuleSubject::default() }, Direction::Request);
             assert_eq!(scanner.find(&modes, text, "").len(), expected, "{team:?}");
         }
     }

@@ -10,6 +10,7 @@ mod quota_kind;
 mod quotas;
 mod rates;
 mod spend;
+mod tenant_ids;
 mod time_rules;
 mod windows;
 
@@ -21,6 +22,7 @@ pub use quotas::{QuotaLimit, Quotas};
 pub use rates::{ByRate, PoolTerms, RateKind};
 pub(crate) use spend::SinceFormat;
 pub use spend::Spend;
+pub use tenant_ids::{KeyId, TeamId, TenantKind, UserId};
 pub use time_rules::{TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue, VotePeriod};
 pub use windows::{LocalClock, Windows};
 

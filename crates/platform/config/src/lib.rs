@@ -82,7 +82,7 @@ pub use quotas::{AlertFormat, Quotas};
 pub use redis_servers::{RedisServers, TlsFiles};
 pub use regions::{DeploymentType, Location};
 pub use replicas::{ReplicaDiscovery, Replicas, replica_address};
-pub use routing_rules::{BudgetOwner, RoutingRule, TargetOrder};
+pub use routing_rules::{RoutingRule, TargetOrder};
 pub use secret::{Secret, SecretError};
 pub use suggestions::nearest;
 pub use time_rule::pool_limits;

@@ -5,7 +5,7 @@ use super::check::serves_model;
 use super::{Config, Pool};
 use crate::nearest;
 use dialects::endpoints::{KINDS, REALTIME_TRANSCRIPTION};
-use ledger::model::ScopeKind;
+use ledger::model::TenantKind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -41,39 +41,6 @@ impl TargetOrder {
     }
 }
 
-/// The owner of the budget that a rule's threshold refers to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum BudgetOwner {
-    /// The team that the request is billed to.
-    #[default]
-    Team,
-    /// The user that the request is billed to.
-    User,
-    /// The request's API key.
-    Key,
-}
-
-impl BudgetOwner {
-    /// Returns the owner's type in the ledger.
-    pub fn scope_kind(self) -> ScopeKind {
-        match self {
-            Self::Team => ScopeKind::Team,
-            Self::User => ScopeKind::User,
-            Self::Key => ScopeKind::Key,
-        }
-    }
-
-    /// Returns the word for the owner in messages.
-    pub fn noun(self) -> &'static str {
-        match self {
-            Self::Team => "team",
-            Self::User => "user",
-            Self::Key => "API key",
-        }
-    }
-}
-
 /// A `[[provider.local."MODEL".rules]]` entry. The rule matches a request that meets all conditions that are set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -95,7 +62,7 @@ pub struct RoutingRule {
     /// The budget threshold. A request matches if it could take spend past this percentage of a budget.
     pub budget_percent: u8,
     /// The owner of the budgets that `budget_percent` refers to.
-    pub budget_of: BudgetOwner,
+    pub budget_of: TenantKind,
     /// The targets to try first, in order.
     pub prefer_targets: Vec<String>,
     /// The model that serves the request instead.
@@ -191,7 +158,7 @@ fn check_conditions(rule: &RoutingRule, problem: &mut impl FnMut(&str, String)) 
     if rule.budget_percent > 100 {
         problem("budget_percent", "must be a percentage from 1 to 100".to_owned());
     }
-    if rule.budget_percent == 0 && rule.budget_of != BudgetOwner::default() {
+    if rule.budget_percent == 0 && rule.budget_of != TenantKind::default() {
         problem("budget_of", "requires `budget_percent`".to_owned());
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::db::Database;
 use crate::db::sql::sql;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{Scope, ScopeKind, TeamId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -157,9 +157,9 @@ impl Database {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn tenant_team(&self, scope: Scope) -> Result<Option<[u8; 16]>, sqlx::Error> {
+    pub async fn tenant_team(&self, scope: Scope) -> Result<Option<TeamId>, sqlx::Error> {
         let text = match scope.kind {
-            ScopeKind::Team => return Ok(Some(scope.id)),
+            ScopeKind::Team => return Ok(Some(TeamId(scope.id))),
             ScopeKind::User => "SELECT team_id FROM users WHERE id = $1",
             ScopeKind::Key => {
                 "SELECT coalesce(k.team_id, u.team_id) AS team_id FROM api_keys AS k \
@@ -167,7 +167,7 @@ impl Database {
             }
             _ => return Ok(None),
         };
-        self.fetch_optional(sql(text).bind(scope.id)).await?.map_or(Ok(None), |row| row.optional_bytes("team_id"))
+        self.fetch_optional(sql(text).bind(scope.id)).await?.map_or(Ok(None), |row| row.optional_id("team_id"))
     }
 }
 

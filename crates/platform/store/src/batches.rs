@@ -26,6 +26,7 @@ use crate::db::{Database, DbTransaction};
 use crate::identity::Identity;
 use futures_util::future::BoxFuture;
 use gateway_config::encryption;
+use ledger::model::{KeyId, UserId};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -44,8 +45,8 @@ const CONNECTIONS: usize = 2;
 
 /// Returns the owner ID of the files and batches that an API key creates for `end_user`, or for itself. End users who
 /// share a key must not see each other's files and batches.
-pub fn owner_id(key: Id, end_user: Option<Id>) -> Id {
-    end_user.map_or(key, |end_user| {
+pub fn owner_id(key: KeyId, end_user: Option<UserId>) -> Id {
+    end_user.map_or(key.0, |end_user| {
         let hash = Sha256::new().chain_update(key).chain_update(end_user).finalize();
         std::array::from_fn(|at| hash[at])
     })
@@ -150,7 +151,7 @@ impl BatchStore {
     }
 
     /// Returns the number of a key's batches that have not ended.
-    pub fn count_open(&self, key_id: Id) -> DbFuture<'_, u64> {
+    pub fn count_open(&self, key_id: KeyId) -> DbFuture<'_, u64> {
         let query =
             sql("SELECT count(*) AS batches FROM batches WHERE kept_until IS NULL AND key_id = $1").bind(key_id);
         Box::pin(async move { Ok(self.fetch_all(query, |row| row.unsigned("batches")).await?.pop().unwrap_or(0)) })
@@ -276,7 +277,7 @@ fn read_batch(row: &Row) -> Result<Batch, sqlx::Error> {
     Ok(Batch {
         id,
         owner: row.bytes("owner")?,
-        key_id: row.bytes("key_id")?,
+        key_id: row.id("key_id")?,
         dialect: if row.text("dialect")? == Dialect::Anthropic.name() { Dialect::Anthropic } else { Dialect::Openai },
         session: row.optional_bytes("session_id")?,
         model: row.text("model")?,

@@ -8,6 +8,7 @@ use crate::db::sql::{Query, Row, sql, sql_with_list};
 use crate::identity::Identity;
 use dialects::responses::items;
 use jobs::{Job, Jobs, Schedule};
+use ledger::model::KeyId;
 use space::{HOUR_US, Owner, StorageUsage};
 use std::sync::Arc;
 use std::time::Duration;
@@ -199,7 +200,7 @@ impl Conversations {
     fn count_removed(&self, rows: &[Row]) -> Result<(), sqlx::Error> {
         for row in rows {
             let bytes = (row.unsigned("bytes")? + ROW_BYTES).cast_signed();
-            if self.space.record_change(row.bytes("key_id")?, row.unsigned("created_at")?, -bytes) {
+            if self.space.record_change(row.id("key_id")?, row.unsigned("created_at")?, -bytes) {
                 self.schedule_flush();
             }
         }
@@ -214,7 +215,7 @@ impl Conversations {
     }
 
     /// Returns the response with this ID if it belongs to the key.
-    pub async fn get(&self, key_id: [u8; 16], id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
+    pub async fn get(&self, key_id: KeyId, id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
         let query = sql("SELECT id, previous_id, input, response FROM responses WHERE id = $1 AND key_id = $2");
         let query = query.bind(id).bind(key_id);
         let row = self.with_database(|database| async move { database.fetch_optional(query).await }).await?;
@@ -223,7 +224,7 @@ impl Conversations {
 
     /// Returns a key's response and all its predecessors, oldest first. The list is empty if part of the conversation
     /// is missing.
-    pub async fn conversation(&self, key_id: [u8; 16], id: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
+    pub async fn conversation(&self, key_id: KeyId, id: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
         let query = conversation_query(key_id, id);
         let rows = self.with_database(|database| async move { database.fetch_all(query).await }).await?;
         let found = rows.iter().map(read).collect::<Result<Vec<_>, _>>()?;
@@ -287,7 +288,7 @@ impl Conversations {
     }
 
     /// Deletes a key's response, and returns whether the response existed.
-    pub async fn remove(&self, key_id: [u8; 16], id: &str) -> Result<bool, sqlx::Error> {
+    pub async fn remove(&self, key_id: KeyId, id: &str) -> Result<bool, sqlx::Error> {
         let query = sql("DELETE FROM responses WHERE id = $1 AND key_id = $2 RETURNING key_id, created_at, \
                          CAST(octet_length(input) AS BIGINT) + CAST(octet_length(response) AS BIGINT) AS bytes");
         let query = query.bind(id).bind(key_id);
@@ -303,7 +304,7 @@ fn read(row: &Row) -> Result<StoredResponse, sqlx::Error> {
     Ok(StoredResponse { id, previous, input: row.text("input")?, response: row.text("response")? })
 }
 
-fn conversation_query(key_id: [u8; 16], id: &str) -> Query {
+fn conversation_query(key_id: KeyId, id: &str) -> Query {
     sql("WITH RECURSIVE talk (id, previous_id, input, response, depth) AS ( \
              SELECT id, previous_id, input, response, 1 FROM responses WHERE id = $1 AND key_id = $2 \
              UNION ALL \
@@ -416,19 +417,19 @@ mod tests {
         let mine = [1; 16];
         let other = [2; 16];
         for (id, previous) in [("a", None), ("b", Some("a")), ("c", Some("b")), ("d", Some("b"))] {
-            assert!(store.store(mine, &kept(id, previous), &[], 1 << 30).await.unwrap());
+            assert!(store.store(KeyId(mine), &kept(id, previous), &[], 1 << 30).await.unwrap());
         }
         let ids = |talk: Vec<StoredResponse>| talk.into_iter().map(|kept| kept.id).collect::<Vec<_>>();
-        assert_eq!(ids(store.conversation(mine, "d").await.unwrap()), ["a", "b", "d"]);
-        assert_eq!(store.conversation(other, "d").await.unwrap(), []);
-        assert_eq!(store.get(other, "a").await.unwrap(), None);
-        let one = store.get(mine, "b").await.unwrap().unwrap();
+        assert_eq!(ids(store.conversation(KeyId(mine), "d").await.unwrap()), ["a", "b", "d"]);
+        assert_eq!(store.conversation(KeyId(other), "d").await.unwrap(), []);
+        assert_eq!(store.get(KeyId(other), "a").await.unwrap(), None);
+        let one = store.get(KeyId(mine), "b").await.unwrap().unwrap();
         assert_eq!(one.items(), [r#"{"said":"b"}"#, r#"{"told":"b"}"#]);
-        assert!(!store.remove(other, "a").await.unwrap());
-        assert!(store.remove(mine, "a").await.unwrap());
-        assert_eq!(store.conversation(mine, "d").await.unwrap(), []);
+        assert!(!store.remove(KeyId(other), "a").await.unwrap());
+        assert!(store.remove(KeyId(mine), "a").await.unwrap());
+        assert_eq!(store.conversation(KeyId(mine), "d").await.unwrap(), []);
         remove_before(identity.database(), base::clock::wall_us() + 1).await.unwrap();
-        assert_eq!(store.get(mine, "d").await.unwrap(), None);
+        assert_eq!(store.get(KeyId(mine), "d").await.unwrap(), None);
     }
 
     /// Returns the actual total size of the stored responses, and the total recorded in `responses_held`.
@@ -445,17 +446,17 @@ mod tests {
     async fn check_prefixes_and_replacement(store: &Conversations) {
         let key = [3; 16];
         for id in ["conv_ai1", "conv_a", "conv_b"] {
-            assert!(store.store(key, &kept(id, None), &[], 1 << 30).await.unwrap());
+            assert!(store.store(KeyId(key), &kept(id, None), &[], 1 << 30).await.unwrap());
         }
         let old = kept("conv_ai1", None);
         let new = StoredResponse { input: "[]".into(), ..old.clone() };
-        assert!(!store.replace([4; 16], &old, &new).await.unwrap());
-        assert!(store.replace(key, &old, &new).await.unwrap());
-        assert!(!store.replace(key, &old, &old).await.unwrap());
-        assert_eq!(store.with_prefix(key, "conv_a").await.unwrap(), [kept("conv_a", None), new]);
-        assert_eq!(store.with_prefix([4; 16], "conv_a").await.unwrap(), []);
-        store.remove_with_prefix(key, "conv_a").await.unwrap();
-        assert!(store.remove(key, "conv_b").await.unwrap());
+        assert!(!store.replace(KeyId([4; 16]), &old, &new).await.unwrap());
+        assert!(store.replace(KeyId(key), &old, &new).await.unwrap());
+        assert!(!store.replace(KeyId(key), &old, &old).await.unwrap());
+        assert_eq!(store.with_prefix(KeyId(key), "conv_a").await.unwrap(), [kept("conv_a", None), new]);
+        assert_eq!(store.with_prefix(KeyId([4; 16]), "conv_a").await.unwrap(), []);
+        store.remove_with_prefix(KeyId(key), "conv_a").await.unwrap();
+        assert!(store.remove(KeyId(key), "conv_b").await.unwrap());
     }
 
     #[tokio::test]
@@ -480,40 +481,51 @@ mod tests {
             for number in 0..80 {
                 // Each response continues the first response, which must therefore survive eviction.
                 assert!(
-                    store.store(greedy, &of(number.to_string()), std::slice::from_ref(&first), most).await.unwrap()
+                    store
+                        .store(KeyId(greedy), &of(number.to_string()), std::slice::from_ref(&first), most)
+                        .await
+                        .unwrap()
                 );
             }
             assert_eq!(held(&store).await.0, most / 2, "alone it has half");
-            let is_there = async |number: u32| store.get(greedy, &number.to_string()).await.unwrap().is_some();
+            let is_there = async |number: u32| store.get(KeyId(greedy), &number.to_string()).await.unwrap().is_some();
             assert_eq!([is_there(0).await, is_there(1).await, is_there(79).await], [true, false, true]);
             // Other keys still have space, and a new node reads the current sizes from the database.
             store.space.flush(identity.database()).await.unwrap();
             assert_eq!(held(&store).await, (50_000, 50_000));
             let store = Conversations::new(identity.clone());
             for number in 0..40 {
-                assert!(store.store(other, &of(format!("other {number}")), &[], most).await.unwrap());
+                assert!(store.store(KeyId(other), &of(format!("other {number}")), &[], most).await.unwrap());
             }
             assert_eq!(held(&store).await.0, 50_000 + 25_000);
             assert!(
                 !store
-                    .store(other, &StoredResponse { response: "x".repeat(60_000), ..of("large".into()) }, &[], most)
+                    .store(
+                        KeyId(other),
+                        &StoredResponse { response: "x".repeat(60_000), ..of("large".into()) },
+                        &[],
+                        most
+                    )
                     .await
                     .unwrap()
             );
             // Many new keys also get space, because the oldest responses of any key are evicted.
             for number in 0..40u8 {
-                assert!(store.store([100 + number; 16], &of(format!("new {number}")), &[], most).await.unwrap());
+                assert!(store.store(KeyId([100 + number; 16]), &of(format!("new {number}")), &[], most).await.unwrap());
             }
             assert_eq!(held(&store).await.0, most - most / 10);
-            assert!(store.remove(other, "other 39").await.unwrap() && !store.remove(other, "other 39").await.unwrap());
+            assert!(
+                store.remove(KeyId(other), "other 39").await.unwrap()
+                    && !store.remove(KeyId(other), "other 39").await.unwrap()
+            );
             check_prefixes_and_replacement(&store).await;
             store.space.flush(identity.database()).await.unwrap();
             let (rows, counted) = held(&store).await;
             assert_eq!((rows, counted), (most - most / 10 - 1_000, rows));
-            store.conversation(other, "other 38").await.unwrap();
+            store.conversation(KeyId(other), "other 38").await.unwrap();
             for select in [Selection::One, Selection::WithPredecessors, Selection::WithPrefix] {
-                assert_eq!(store.stored_bytes(other, select("other 38")).await.unwrap(), 700);
-                assert_eq!(store.stored_bytes(greedy, select("other 38")).await.unwrap(), 0);
+                assert_eq!(store.stored_bytes(KeyId(other), select("other 38")).await.unwrap(), 700);
+                assert_eq!(store.stored_bytes(KeyId(greedy), select("other 38")).await.unwrap(), 0);
             }
             remove_before(identity.database(), 1).await.unwrap();
             crate::db::query_plans::assert_no_scans(identity.database()).await;

@@ -5,6 +5,7 @@ use crate::db::sql::{Row, sql};
 use crate::error::StoreError;
 use crate::mcp_subject::McpSubject;
 use base::clock::wall_us;
+use ledger::model::UserId;
 
 /// Increases a server's version, which also locks its row. The version follows the clock, so that a restored database
 /// does not repeat a version that a node has cached.
@@ -42,7 +43,7 @@ pub(crate) async fn remove_grants(tx: &mut DbTransaction, subject: &str) -> Resu
 }
 
 /// Deletes all tokens of a user.
-pub(crate) async fn remove_user_tokens(tx: &mut DbTransaction, user: [u8; 16]) -> Result<(), StoreError> {
+pub(crate) async fn remove_user_tokens(tx: &mut DbTransaction, user: UserId) -> Result<(), StoreError> {
     let servers = sql("SELECT server_id FROM mcp_tokens WHERE user_id = $1 ORDER BY server_id");
     let servers = tx.fetch_all(servers.bind(user)).await?;
     touch_all(tx, &servers).await?;

@@ -7,6 +7,7 @@
 use crate::db::sql::{Row, Value, dynamic_sql, sql_with_list};
 use crate::identity::Identity;
 use dialects::conversation::Fingerprint;
+use ledger::model::KeyId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,11 +46,11 @@ impl StateOrigins {
     }
 
     /// Returns the origins of the `fingerprints` that have a record for the API key `key_id`, in the same order.
-    pub async fn find(&self, key_id: [u8; 16], fingerprints: &[Fingerprint]) -> Vec<(Fingerprint, StateOrigin)> {
+    pub async fn find(&self, key_id: KeyId, fingerprints: &[Fingerprint]) -> Vec<(Fingerprint, StateOrigin)> {
         if fingerprints.is_empty() {
             return Vec::new();
         }
-        let slots = fingerprints.iter().map(|fingerprint| fingerprint.for_key(key_id).0 % SLOTS);
+        let slots = fingerprints.iter().map(|fingerprint| fingerprint.for_key(key_id.0).0 % SLOTS);
         let text = "SELECT fingerprint, target, account, removed_through FROM state_origins WHERE slot IN ({})";
         let query = sql_with_list(text, slots);
         let reading = async {
@@ -57,14 +58,14 @@ impl StateOrigins {
             rows.iter().map(read_origin).collect::<Result<BTreeMap<_, _>, _>>()
         };
         let mut origins = self.run(reading).await.unwrap_or_default();
-        let found = |fingerprint: &Fingerprint| Some((*fingerprint, origins.remove(&fingerprint.for_key(key_id).0)?));
+        let found = |fingerprint: &Fingerprint| Some((*fingerprint, origins.remove(&fingerprint.for_key(key_id.0).0)?));
         fingerprints.iter().filter_map(found).collect()
     }
 
     /// Records that `origin` has the state with these `fingerprints`, for the API key `key_id`.
-    pub async fn record(&self, key_id: [u8; 16], fingerprints: &[Fingerprint], origin: &StateOrigin) {
+    pub async fn record(&self, key_id: KeyId, fingerprints: &[Fingerprint], origin: &StateOrigin) {
         // One statement cannot update a row twice, and writing the slots in order prevents deadlocks.
-        let scoped = fingerprints.iter().map(|fingerprint| fingerprint.for_key(key_id).0);
+        let scoped = fingerprints.iter().map(|fingerprint| fingerprint.for_key(key_id.0).0);
         let slots: BTreeMap<u64, u64> = scoped.map(|fingerprint| (fingerprint % SLOTS, fingerprint)).collect();
         if slots.is_empty() {
             return;

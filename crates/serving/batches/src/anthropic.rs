@@ -36,9 +36,9 @@ pub(crate) async fn create(request: &BatchApiRequest, body: Body) -> Result<Resp
     let batch =
         create::prepare_batch(request, Dialect::Anthropic, &Route::from_wire(Wire::Anthropic), terms, DAY_US).await?;
     let mut reader = InputReader::new(Dialect::Anthropic, ENDPOINT, shared.app.body_limits.bytes_max);
-    let mut writer = Writer::create(shared, request.owner, request.caller.key_id).await?;
+    let mut writer = Writer::create(shared, request.owner, request.caller.key_id()).await?;
     let mut chunks = Box::pin(chunks);
-    let mut buffer = shared.app.body_limits.memory.buffer_reservation(request.caller.key_id);
+    let mut buffer = shared.app.body_limits.memory.buffer_reservation(request.caller.key_id());
     while !reader.is_stopped()
         && let Some(chunk) = chunks.try_next().await?
     {

@@ -39,7 +39,7 @@ impl BatchApiRequest {
         {
             return Err(Error::RouteNotAllowed { group: RouteGroup::Chat.as_str() });
         }
-        let owner = owner_id(caller.key_id, caller.end_user_source().and(caller.user));
+        let owner = owner_id(caller.key_id(), caller.end_user_source().and(caller.user()));
         Ok(Self { shared, caller, owner, family, head, id })
     }
 
@@ -110,7 +110,7 @@ impl BatchApiRequest {
     pub(crate) async fn check_storage_limit(&self) -> Result<(), Error> {
         let BatchContext { config, store, .. } = &*self.shared;
         self.require_release(3)?;
-        if store.bytes_used_by(self.caller.key_id, now()).await.map_err(database_error)?
+        if store.bytes_used_by(self.caller.key_id(), now()).await.map_err(database_error)?
             < config.max_key_mb.saturating_mul(1 << 20)
         {
             return Ok(());

@@ -9,6 +9,7 @@ use engine::error::Error;
 use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Response};
+use ledger::model::KeyId;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use store::batches::{File, Id};
@@ -32,7 +33,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(crate) async fn create(shared: &Arc<BatchContext>, owner: Id, key_id: Id) -> Result<Self, Error> {
+    pub(crate) async fn create(shared: &Arc<BatchContext>, owner: Id, key_id: KeyId) -> Result<Self, Error> {
         let id = shared.app.request_ids.next().0;
         let created_at = now();
         let file = File { id, owner, key_id, created_at, expires_at: created_at + DAY_US, ..File::default() };

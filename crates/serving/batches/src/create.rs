@@ -49,7 +49,7 @@ pub(crate) async fn prepare_batch(
     }
     let BatchParams { parent_session, budget_nano_usd, tokens, .. } = RequestedSession::read_batch_terms(headers)?;
     request.check_storage_limit().await?;
-    if request.shared.store.count_open(caller.key_id).await.map_err(database_error)? >= OPEN_MAX {
+    if request.shared.store.count_open(caller.key_id()).await.map_err(database_error)? >= OPEN_MAX {
         let problem = format!(
             "This API key already has {OPEN_MAX} batches in progress, and cannot start more. Wait for a batch to \
              finish, or cancel one."
@@ -57,7 +57,7 @@ pub(crate) async fn prepare_batch(
         return Err(Error::Rule { code: "batch_limit_reached", problem });
     }
     let inherited = INHERITED_HEADERS.into_iter().chain(caller.end_user_source());
-    let inherited_value = |name: &str| match caller.team {
+    let inherited_value = |name: &str| match caller.team() {
         // The team can be renamed while the batch runs, and another team can then get its name.
         Some(team) if name == TEAM_HEADER => text(name).map(|_| hex::encode(team)),
         _ => text(name),
@@ -76,7 +76,7 @@ pub(crate) async fn prepare_batch(
     Ok(Batch {
         id,
         owner: request.owner,
-        key_id: caller.key_id,
+        key_id: caller.key_id(),
         dialect,
         created_at,
         params: terms,

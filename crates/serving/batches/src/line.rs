@@ -173,7 +173,7 @@ async fn run_attempt(
         app.admission.open_service_pool(&found.pool.label).await;
     }
     let reserved =
-        app.body_limits.memory.reserve(caller.key_id, usize::try_from(slot.line.bytes).unwrap_or(usize::MAX))?;
+        app.body_limits.memory.reserve(caller.key_id(), usize::try_from(slot.line.bytes).unwrap_or(usize::MAX))?;
     let mut text = work.input.read(slot.line.offset, slot.line.bytes).await?;
     if let Some(reserved) = reserved {
         text = reserved.attach_to(text);

@@ -81,7 +81,7 @@ pub(crate) async fn create(request: &BatchApiRequest, body: Body) -> Result<Resp
     let mut reader = InputReader::new(Dialect::Openai, &endpoint, shared.app.body_limits.bytes_max);
     let terms = BatchParams { endpoint, window, metadata: params.metadata, results_kept_us, ..BatchParams::default() };
     let batch = create::prepare_batch(request, Dialect::Openai, &route, terms, window_us).await?;
-    let mut buffer = shared.app.body_limits.memory.buffer_reservation(request.caller.key_id);
+    let mut buffer = shared.app.body_limits.memory.buffer_reservation(request.caller.key_id());
     for number in 0..file.bytes.div_ceil(CHUNK_BYTES as u64) {
         if !reader.is_stopped() {
             reader = create::parse_chunk(reader, shared.chunks.get(file.id, number).await?).await?;

@@ -25,7 +25,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use store::batches::{Batch, SAMPLE_LINES};
-use store::identity::Caller;
+use store::identity::{Caller, OwnerVersion};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -124,14 +124,12 @@ impl fmt::Debug for BatchSubmitter {
     }
 }
 
-/// A snapshot of the policy that a batch request was checked against: the caller's team, and the versions of the
-/// limits, guardrails and models. A request can wait a long time before it is submitted to the provider, so it is
+/// A snapshot of the policy that a batch request was checked against: the caller's owners, and the versions of
+/// their limits, the guardrails and the models. A request can wait a long time before it is submitted to the provider, so it is
 /// checked again if the snapshot is outdated by then.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CheckedPolicy {
-    team: Option<[u8; 16]>,
-    /// The version numbers of the limits of the API key, its user and its team.
-    versions: [u64; 3],
+    owners: Vec<OwnerVersion>,
     firewall_version: u64,
     models_version: u64,
 }
@@ -139,8 +137,7 @@ pub(crate) struct CheckedPolicy {
 impl CheckedPolicy {
     pub(crate) fn current(app: &App, caller: &Caller) -> Self {
         Self {
-            team: caller.team,
-            versions: caller.versions,
+            owners: caller.owners.as_slice().to_vec(),
             firewall_version: app.firewall.version(),
             models_version: *app.pools.subscribe().borrow(),
         }

@@ -199,6 +199,20 @@ pub struct StartupConfig {
     pub queue_wait_max: Duration,
 }
 
+impl StartupConfig {
+    fn new(config: &Config) -> Self {
+        Self {
+            low_disk_percent: config.usage.low_disk_percent,
+            responses: config.responses.clone(),
+            tool_loops: config.tool_loops.clone(),
+            budgets: config.budgets,
+            priorities: Priorities::from_config(&config.scheduling),
+            queue_wait: Duration::from_millis(config.scheduling.queue_timeout_ms),
+            queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
+        }
+    }
+}
+
 /// The records of running and recent requests, which the request path writes.
 pub struct Activity {
     /// The recently rejected requests.
@@ -236,15 +250,6 @@ impl App {
         let client = client.map_err(StartError::Client)?;
         let place = (parts.node.0, parts.capture_dir);
         let traces = Traces::start(&config.traces, &parts.identity).map_err(StartError::Client)?;
-        let settings = StartupConfig {
-            low_disk_percent: config.usage.low_disk_percent,
-            responses: config.responses.clone(),
-            tool_loops: config.tool_loops.clone(),
-            budgets: config.budgets,
-            priorities: Priorities::from_config(&config.scheduling),
-            queue_wait: Duration::from_millis(config.scheduling.queue_timeout_ms),
-            queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
-        };
         let activity = Activity {
             rejected_requests: RejectedRequests::default(),
             rejections: store::usage::Rejections::default(),
@@ -257,7 +262,7 @@ impl App {
             tool_cancellations: Arc::default(),
         };
         Ok(Arc::new(Self {
-            settings,
+            settings: StartupConfig::new(config),
             activity,
             node: HeaderValue::from(parts.node.0),
             admission: parts.admission,

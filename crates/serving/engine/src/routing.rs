@@ -47,6 +47,7 @@ pub use forbidden_cause::ForbiddenCallers;
 use gateway_config::list_prices::Seller;
 use gateway_config::{Api, Dialect, HeaderPattern, Location, Tokenizer};
 use http::StatusCode;
+use ledger::model::KeyId;
 pub use outcome_counters::{CallEnd, OutcomeCounters};
 pub use pacing::Pacer;
 pub use pools::{BadPool, Pools, ServedConfig};
@@ -452,7 +453,7 @@ impl Target {
     /// Returns whether an upstream HTTP `status` means that the provider rejects the gateway's own API key. A 401
     /// always means that. A 403 can also be caused by a single request, so it is recorded for `caller`, and the key is
     /// blamed only after several different callers have received a 403.
-    pub fn is_key_rejection(&self, status: StatusCode, caller: [u8; 16]) -> bool {
+    pub fn is_key_rejection(&self, status: StatusCode, caller: KeyId) -> bool {
         match status {
             StatusCode::UNAUTHORIZED => true,
             StatusCode::FORBIDDEN => self.forbidden.record(caller, Instant::now()),

@@ -203,7 +203,7 @@ impl ToolCall {
     }
 
     async fn find_session(&mut self, headers: &HeaderMap, hints: SessionHints<'_>) -> Result<(), Error> {
-        let key = self.caller.key_id;
+        let key = self.caller.key_id();
         let Some(terms) = self.caller.session else {
             self.name_trace_session(hints.session_id.and_then(RequestedSession::agent_name));
             return Ok(());

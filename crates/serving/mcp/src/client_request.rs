@@ -95,7 +95,7 @@ impl UnreadRequest {
     pub(crate) async fn read(self) -> Result<(ClientRequest, Box<RequestContext>, Message), EarlyResponse> {
         let Self { mut client, mut context, body } = self;
         let limits = &client.node.app.body_limits;
-        let key = client.caller.key_id;
+        let key = client.caller.key_id();
         let read = async {
             let body = body::collect(limits, &client.head.headers, body, &mut context).await?;
             let parsing = body::reserve_for_parsing(&limits.memory, key, Input::Texts, &body).await?;

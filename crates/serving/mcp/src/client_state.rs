@@ -70,8 +70,8 @@ impl ClientState for ReturnRoute {
 
 /// Returns the text that identifies a caller. The end users of one API key are different callers.
 pub(crate) fn caller_id(caller: &Caller) -> String {
-    let user = caller.user.map(hex::encode).unwrap_or_default();
-    format!("{}{user}", hex::encode(caller.key_id))
+    let user = caller.user().map(hex::encode).unwrap_or_default();
+    format!("{}{user}", hex::encode(caller.key_id()))
 }
 
 /// The key for [`ClientState`], which all nodes derive from the admin key.

@@ -142,6 +142,6 @@ impl Relay<'_> {
 
     /// Counts a message against the memory budget until the client has received it.
     fn encode(&self, json: String) -> Result<Bytes, Error> {
-        self.client.node.app.body_limits.memory.track_body(self.client.caller.key_id, single_line(json))
+        self.client.node.app.body_limits.memory.track_body(self.client.caller.key_id(), single_line(json))
     }
 }

@@ -79,7 +79,7 @@ impl<'a> Target<'a> {
         let problem = |error| self.credential_problem(client, error);
         let upstream = self.server.upstream().map_err(problem)?;
         let mut context = Context::new(client.upstream_caller(run), revision, self.server.timeout);
-        context.account = client.caller.key_id;
+        context.account = client.caller.key_id().0;
         context.personal_token = self.server.personal_token(&client.caller).map_err(problem)?;
         if self.server.is_stateful {
             context.session_store = Some(client.node.sessions.clone());

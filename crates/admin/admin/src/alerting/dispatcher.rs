@@ -3,7 +3,7 @@
 use super::delivery::{self, QUEUED_MAX, Queues};
 use super::settings::SettingsCache;
 use jobs::{Job, Outcome, Schedule};
-use ledger::model::Scope;
+use ledger::model::{Scope, TeamId};
 use parking_lot::Mutex;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -21,7 +21,7 @@ pub(crate) struct Alert {
     /// The key, user or team whose name is added to the alert.
     pub(crate) scope: Option<Scope>,
     /// The team that the alert is about. If `None`, it is the team of `scope`.
-    pub(crate) team: Option<[u8; 16]>,
+    pub(crate) team: Option<TeamId>,
     pub(crate) body: Value,
 }
 
@@ -120,7 +120,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    async fn find_team(&self, mut scope: Scope) -> Result<Option<[u8; 16]>, StoreError> {
+    async fn find_team(&self, mut scope: Scope) -> Result<Option<TeamId>, StoreError> {
         let identity = self.identity();
         if scope.is_per_model() {
             let Some(owner) = identity.model_quota_owner(scope).await? else { return Ok(None) };

@@ -2,6 +2,7 @@
 
 use crate::error::AdminError;
 use admin_api::diagnostics::alert_rules::AlertRuleSettings;
+use ledger::model::TeamId;
 use serde_json::Value;
 use store::format::parse_id;
 
@@ -50,7 +51,7 @@ impl Event {
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
     pub(crate) settings: AlertRuleSettings,
-    pub(crate) team: Option<[u8; 16]>,
+    pub(crate) team: Option<TeamId>,
 }
 
 impl Rule {
@@ -61,7 +62,7 @@ impl Rule {
             Some(id) => Some(parse_id(id)?),
             None => None,
         };
-        Some(Self { settings, team })
+        Some(Self { settings, team: team.map(TeamId) })
     }
 
     pub(crate) fn has_event(&self, event: Event) -> bool {

@@ -8,6 +8,7 @@ use admin_api::diagnostics::alert_rules::AlertRuleSettings;
 use engine::observability::webhook::{DestinationClient, PayloadFormat, Webhook};
 use gateway_config::encryption;
 use jobs::Outcome;
+use ledger::model::TeamId;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -42,7 +43,7 @@ pub(crate) struct ActiveSettings {
 
 impl ActiveSettings {
     /// Returns the destinations of the alert `body`, which is about `team`.
-    pub(crate) fn route(&self, body: &Value, team: Option<[u8; 16]>) -> BTreeSet<String> {
+    pub(crate) fn route(&self, body: &Value, team: Option<TeamId>) -> BTreeSet<String> {
         let rules = self.rules.values().filter(|rule| (rule.team.is_none() || rule.team == team) && rule.matches(body));
         rules.flat_map(|rule| rule.settings.destinations.iter().cloned()).collect()
     }

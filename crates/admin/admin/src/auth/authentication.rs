@@ -104,7 +104,7 @@ async fn authenticate(
     let has_role = !is_personal && is_admin_network && caller.scopes.allows(RouteGroup::Admin);
     let role = caller.role.filter(|_| has_role).unwrap_or(Role::GatewayUser);
     let key = match is_personal && caller.scopes.allows(RouteGroup::SelfService) {
-        true => Some(Arc::new(admin.identity.key(&KeyRef::Id(caller.key_id)).await?)),
+        true => Some(Arc::new(admin.identity.key(&KeyRef::Id(caller.key_id())).await?)),
         false => None,
     };
     let actor = Actor::user(&caller.key_name, &caller.key_prefix).with_role(role);

@@ -4,7 +4,7 @@
 use super::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
-use ledger::model::ScopeKind;
+use ledger::model::{ScopeKind, TeamId, UserId};
 use store::identity::{Key, Owner, OwnerChange, UserMemberships};
 use store::role::Role;
 
@@ -18,7 +18,7 @@ pub(crate) async fn check_owner_change(
     owner: &Owner,
 ) -> Result<UserMemberships, AdminError> {
     let ties = match principal.role == Role::TeamLead && owner.scope.kind == ScopeKind::User {
-        true => admin.identity.user_memberships(owner.scope.id).await?,
+        true => admin.identity.user_memberships(UserId(owner.scope.id)).await?,
         false => UserMemberships::default(),
     };
     principal.authorize(Action::ChangeOwner(owner, &ties))?;
@@ -28,7 +28,7 @@ pub(crate) async fn check_owner_change(
 /// Checks that the caller is allowed to modify `key` at all, regardless of which fields change.
 pub(crate) async fn check_key_change(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
     principal.authorize(Action::ChangeKey(&key.caller))?;
-    match key.caller.user.filter(|_| principal.role == Role::TeamLead && key.is_sign_in()) {
+    match key.caller.user().filter(|_| principal.role == Role::TeamLead && key.is_sign_in()) {
         Some(user) => principal.authorize(Action::ChangeSignInKey(&admin.identity.user_memberships(user).await?)),
         None => Ok(()),
     }
@@ -51,7 +51,7 @@ pub(crate) async fn check_team_access(
         let profile = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name.trim());
         changes_access |= profile.map(|profile| profile.allowed_ips).unwrap_or_default() != team.profile_allowed_ips;
     }
-    if changes_access && admin.identity.team_has_admin(team.scope.id).await? {
+    if changes_access && admin.identity.team_has_admin(TeamId(team.scope.id)).await? {
         return principal.require_root(ADMINS_AFFECTED);
     }
     Ok(())

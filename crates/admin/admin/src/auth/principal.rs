@@ -3,7 +3,7 @@
 use super::access_rule::AccessRule;
 use crate::error::AdminError;
 use engine::mcp::servers::CredentialError;
-use ledger::model::{Priority, ScopeKind};
+use ledger::model::{Priority, ScopeKind, TeamId};
 use std::sync::Arc;
 use store::audit::Actor;
 use store::identity::{Caller, IdempotentRequest, Key, Owner, RouteGroup, UserMemberships};
@@ -43,7 +43,7 @@ pub(crate) enum Action<'a> {
     RootOnly(&'a str),
     /// Read or use a key, user or team. The value is the ID of the team that the object belongs to, or `None` if it has
     /// no team.
-    View(Option<[u8; 16]>),
+    View(Option<TeamId>),
     /// Create a key for a user.
     IssueKeyFor(&'a Owner),
     /// Change the settings of a user or team. For a user, `UserMemberships` lists the user's teams, which determine
@@ -188,8 +188,9 @@ impl AdminPrincipal {
     }
 
     fn check_route(&self, access: &AccessRule) -> Result<(), AdminError> {
-        let has_own_scope =
-            || self.caller.as_ref().is_some_and(|key| key.user.is_some() && key.scopes.allows(RouteGroup::SelfService));
+        let has_own_scope = || {
+            self.caller.as_ref().is_some_and(|key| key.user().is_some() && key.scopes.allows(RouteGroup::SelfService))
+        };
         match access {
             AccessRule::Public | AccessRule::AnyKey => Ok(()),
             AccessRule::OwnScope => require(
@@ -243,7 +244,7 @@ impl AdminPrincipal {
     /// Checks that the caller can change a key. Only a root admin can change an admin's key. A team lead cannot change
     /// a key that has access to the admin routes.
     fn check_key(&self, key: &Caller) -> Result<(), AdminError> {
-        self.require_view(key.team)?;
+        self.require_view(key.team())?;
         let opens_admin_routes = key.scopes.allows(RouteGroup::Admin);
         let needs_root = match key.role {
             Some(Role::TeamLead | Role::Auditor | Role::Finance) => opens_admin_routes && self.role == Role::TeamLead,
@@ -262,9 +263,9 @@ impl AdminPrincipal {
         let is_reachable = if is_sign_in_or_same(credential, key) {
             !opens_admin_routes || credential.caller.scopes.allows(RouteGroup::Admin)
         } else {
-            !opens_admin_routes && key.caller.team == credential.caller.team
+            !opens_admin_routes && key.caller.team() == credential.caller.team()
         };
-        let is_own = key.caller.user == credential.caller.user && !key.is_sign_in() && is_reachable;
+        let is_own = key.caller.user() == credential.caller.user() && !key.is_sign_in() && is_reachable;
         is_own.then_some(()).ok_or_else(AdminError::own_key_not_found)
     }
 
@@ -276,11 +277,11 @@ impl AdminPrincipal {
 
     /// Returns the ID of the only team that the caller may see, or `None` if the caller's role may see all teams. Fails
     /// if the role is restricted to one team but the caller has no team.
-    pub(crate) fn restricted_team(&self) -> Result<Option<[u8; 16]>, AdminError> {
+    pub(crate) fn restricted_team(&self) -> Result<Option<TeamId>, AdminError> {
         if !matches!(self.role, Role::TeamLead | Role::GatewayUser) {
             return Ok(None);
         }
-        let team = self.caller.as_ref().and_then(|caller| caller.team);
+        let team = self.caller.as_ref().and_then(|caller| caller.team());
         team.map(Some).ok_or_else(|| {
             AdminError::Forbidden(
                 "You do not belong to a team, so you have no team to manage. Ask an admin to add you to one."
@@ -296,14 +297,14 @@ impl AdminPrincipal {
 
     /// Checks that the caller is allowed to view objects that belong to `team`. Team leads can view only their own
     /// team.
-    pub(crate) fn require_view(&self, team: Option<[u8; 16]>) -> Result<(), AdminError> {
+    pub(crate) fn require_view(&self, team: Option<TeamId>) -> Result<(), AdminError> {
         self.authorize(Action::View(team))
     }
 
     /// Checks that the caller is allowed to view the user or team `owner`. Team leads can view only their own team and
     /// its users.
     pub(crate) fn require_view_owner(&self, owner: &Owner) -> Result<(), AdminError> {
-        self.require_view(if owner.scope.kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team })
+        self.require_view(if owner.scope.kind == ScopeKind::Team { Some(TeamId(owner.scope.id)) } else { owner.team })
     }
 
     /// Returns the value by which a retry of this request is recognized, built from the caller, the `Idempotency-Key`
@@ -330,7 +331,7 @@ impl AdminPrincipal {
 /// Returns whether `credential` is an interactive SSO session, which acts with its user's full rights, or is the same
 /// API key as `key`.
 pub(crate) fn is_sign_in_or_same(credential: &Key, key: &Key) -> bool {
-    credential.is_interactive_sign_in() || credential.caller.key_id == key.caller.key_id
+    credential.is_interactive_sign_in() || credential.caller.key_id() == key.caller.key_id()
 }
 
 /// Returns whether `key` has no more access than a new key that `credential` could create. This requires that

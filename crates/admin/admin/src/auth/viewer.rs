@@ -3,7 +3,7 @@
 use super::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::state::Admin;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::TeamId;
 use store::identity::RouteGroup;
 use store::usage::decisions;
 
@@ -12,7 +12,7 @@ use store::usage::decisions;
 #[derive(Clone, Copy)]
 pub(crate) enum Viewer {
     Admin,
-    Lead([u8; 16]),
+    Lead(TeamId),
     /// An ordinary caller without an admin or team lead role, who can see only their own requests.
     Caller(decisions::CallerIds),
 }
@@ -45,7 +45,7 @@ impl Viewer {
         headers: &http::HeaderMap,
     ) -> Result<Self, AdminError> {
         let key = principal.caller.as_ref().filter(|caller| !caller.scopes.allows(RouteGroup::SelfService));
-        let hidden_user = key.and_then(|caller| caller.user);
+        let hidden_user = key.and_then(|caller| caller.user());
         Ok(match Self::caller(admin, principal, headers).await? {
             Self::Caller(ids) if ids.user == hidden_user => Self::Caller(decisions::CallerIds { user: None, ..ids }),
             viewer => viewer,
@@ -58,7 +58,7 @@ impl Viewer {
             Self::Admin => None,
             Self::Lead(team) => Some(decisions::CallerIds { team: Some(team), key: None, user: None }),
             // End users share a key, and see only their own requests.
-            Self::Caller(viewer) if viewer.user.is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_end_user()) => {
+            Self::Caller(viewer) if viewer.user.is_some_and(|id| id.scope().is_end_user()) => {
                 Some(decisions::CallerIds { key: None, team: None, ..viewer })
             }
             Self::Caller(viewer) => Some(decisions::CallerIds { team: None, ..viewer }),

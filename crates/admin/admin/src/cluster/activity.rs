@@ -4,7 +4,7 @@ use crate::peers::{self, ActivityCall};
 use admin_api::diagnostics::activity::{Activity, QueueActivity, RejectionActivity, RunningActivity};
 use engine::App;
 use futures_util::future::BoxFuture;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::KeyId;
 use raft::Leader;
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub(crate) async fn collect_local(app: &App) -> Activity {
     let mut waiting = app.admission.waiting_keys();
     running.truncate(ROWS_MAX);
     waiting.truncate(ROWS_MAX);
-    let scope = |id: [u8; 16]| Scope { kind: ScopeKind::Key, id };
+    let scope = |id: KeyId| id.scope();
     let ids = running.iter().map(|(_, id, _)| *id).chain(waiting.iter().map(|queue| queue.key));
     let names = app.identity.names(&ids.map(scope).collect::<Vec<_>>()).await;
     let name = |id| names.get(&scope(id)).cloned();

@@ -15,7 +15,7 @@ use firewall::rules::RuleScope;
 use futures_util::future::join_all;
 use jobs::{Job, Schedule};
 use ledger::entry::{Guarantee, Op, ReplicaChange};
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,8 +82,8 @@ pub(crate) async fn reject_deleted(admin: &Admin, field: &str, scope: Scope) -> 
 
 /// Fails if the key `id` was revoked, or deleted with its user or team. Such a key has lost its guardrail settings and
 /// scheduled limits, so it must not return to service under another owner.
-pub(crate) async fn reject_reassignment(admin: &Admin, id: [u8; 16]) -> Result<(), AdminError> {
-    let scope = Scope { kind: ScopeKind::Key, id };
+pub(crate) async fn reject_reassignment(admin: &Admin, id: KeyId) -> Result<(), AdminError> {
+    let scope = id.scope();
     // A restored database can show a key as active although the ledger has revoked it.
     if !admin.keys.is_scope_revoked(scope) && deleted_tenants(admin, &[scope]).await?.is_empty() {
         return Ok(());
@@ -168,10 +168,7 @@ async fn remove_leftovers(
                 Dependent::AlertRule(name) => _ = crate::alert_settings::delete_alert_rule(admin, name).await?,
                 Dependent::CapturePolicy => _ = query(admin, database.delete_capture_policy(*scope)).await?,
                 Dependent::CaptureReader => _ = query(admin, database.delete_capture_reader(*scope)).await?,
-                Dependent::Guardrail(_) | Dependent::CodingAgent => {
-                    let is_team = scope.kind == ScopeKind::Team;
-                    guarded.insert(if is_team { RuleScope::Team(scope.id) } else { RuleScope::Key(scope.id) });
-                }
+                Dependent::Guardrail(_) | Dependent::CodingAgent => _ = guarded.insert(RuleScope::Tenant(*scope)),
                 Dependent::MarketplaceAccess => _ = buyers.insert(format::scope(*scope)),
             }
         }

@@ -13,7 +13,7 @@ use base::clock;
 use engine::App;
 use engine::observability::active_findings::Finding;
 use jobs::{Job, Outcome, Schedule};
-use ledger::model::ScopeKind;
+use ledger::model::{ScopeKind, TeamId};
 use raft::Leader;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,10 +142,10 @@ impl FindingAlerts {
 }
 
 /// Returns the team whose budget forecast `finding` is. Other findings belong to no team.
-async fn forecast_team(dispatcher: &Dispatcher, finding: &Finding) -> Option<[u8; 16]> {
+async fn forecast_team(dispatcher: &Dispatcher, finding: &Finding) -> Option<TeamId> {
     let name = burn_rate::team_name(&finding.what).filter(|_| finding.kind == burn_rate::FINDING)?;
     let team = dispatcher.identity().owner(ScopeKind::Team, &OwnerRef::Name(name.to_owned())).await;
-    team.ok().map(|team| team.scope.id)
+    team.ok().map(|team| TeamId(team.scope.id))
 }
 
 /// The state of the job that sends alerts about findings.

@@ -11,7 +11,7 @@ use engine::admission::limit_status::{Health, PoolGauge, Queue};
 use engine::observability::active_findings::Finding;
 use engine::observability::duplicate_instances::DuplicateInstances;
 use engine::request::rejected_requests::RejectedRequest;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
@@ -405,7 +405,7 @@ fn check_queues(app: &App) -> Vec<KeyedFinding> {
 
 /// Builds the finding for a model whose requests are queued, naming the limit that was reached and the API key with the
 /// most running requests (`holder`). Returns `None` if the wait is short and no limit is close to being reached.
-fn check_queue(app: &App, queue: &Queue, pool: &PoolGauge, holder: Option<([u8; 16], u64)>) -> Option<KeyedFinding> {
+fn check_queue(app: &App, queue: &Queue, pool: &PoolGauge, holder: Option<(KeyId, u64)>) -> Option<KeyedFinding> {
     let Queue { pool: model, requests: waiting, longest } = queue;
     let [tokens, requests, input_tokens, output_tokens] =
         pool.limits.rates().map(|limit| limit.map(|limit| limit.burst));
@@ -455,7 +455,7 @@ fn check_queue(app: &App, queue: &Queue, pool: &PoolGauge, holder: Option<([u8; 
     };
     let subject = server.map_or_else(|| format!("model \"{model}\""), |name| format!("MCP server \"{name}\""));
     let summary = format!("{subject} has {} in its queue: {cause}", plural(*waiting, "request"));
-    let of = holder.map(|(id, _)| Scope { kind: ScopeKind::Key, id });
+    let of = holder.map(|(id, _)| id.scope());
     let impact = match holder {
         Some((_, calls)) => {
             format!("Requests for {subject} are delayed. The heaviest user is {{}} (running requests: {calls})")
@@ -506,13 +506,13 @@ fn check_rejections(count: u64, rejected: &RejectedRequest) -> Option<KeyedFindi
     let next = "Run `gateway rejections` to see the requests and their error messages, then ask the client's owner to \
         fix them";
     let (about, caller) = match (key, client) {
-        (Some((id, _)), _) => (format::scope(Scope { kind: ScopeKind::Key, id: *id }), "{}".to_owned()),
+        (Some((id, _)), _) => (format::scope(id.scope()), "{}".to_owned()),
         (None, Some(client)) => (client.to_string(), format!("a client at {client}")),
         (None, None) => return None,
     };
     let summary = format!("{caller} keeps sending requests that are rejected with status {status} ({reason})");
     let impact = format!("{} rejected in the last minute", plural(count, "request"));
     let (about, finding) = new_finding("client_loops", &about, false, [summary, impact, next.to_owned()]);
-    let key_scope = key.as_ref().map(|(id, _)| Scope { kind: ScopeKind::Key, id: *id });
+    let key_scope = key.as_ref().map(|(id, _)| id.scope());
     Some((about, Finding { of: key_scope, ..finding }))
 }

@@ -10,7 +10,7 @@ use admin_api::diagnostics::rejections::{Rejection, RejectionList};
 use engine::App;
 use engine::request::rejected_requests::RejectedRequest;
 use futures_util::future::BoxFuture;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, UserId};
 use raft::Leader;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ pub(crate) struct RejectionFilter {
     /// The API key to filter by, as its name or as any other identifier that the admin request used for it.
     pub(crate) key: Option<String>,
     /// The API key's ID, if known.
-    pub(crate) key_id: Option<[u8; 16]>,
+    pub(crate) key_id: Option<KeyId>,
     pub(crate) reason: Option<String>,
     pub(crate) most: usize,
 }
@@ -52,7 +52,7 @@ impl RejectionFilter {
 /// Returns the matching rejections in this node's memory, newest first.
 pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Rejection> {
     let requests = app.activity.rejected_requests.latest(filter.most, |request| filter.matches(request));
-    let scope_for_key = |id: &[u8; 16]| Scope { kind: ScopeKind::Key, id: *id };
+    let scope_for_key = |id: &KeyId| id.scope();
     let keys = requests.iter().filter_map(|request| request.key.as_ref().map(|(id, _)| scope_for_key(id)));
     let scopes: BTreeSet<Scope> = requests.iter().filter_map(|request| request.limit_owner).chain(keys).collect();
     let names = app.identity.names(&scopes.into_iter().collect::<Vec<_>>()).await;
@@ -76,7 +76,7 @@ pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Re
 }
 
 /// Removes a user's rejections from the memory of all nodes. Returns a note for each node that did not confirm.
-pub(crate) async fn erase_user(app: &App, leader: &Leader, user: [u8; 16]) -> Vec<String> {
+pub(crate) async fn erase_user(app: &App, leader: &Leader, user: UserId) -> Vec<String> {
     app.activity.rejected_requests.erase_user(user);
     // Nodes of earlier releases do not support the call.
     if !app.admission.has_release(4) {
@@ -170,7 +170,7 @@ async fn search_log(app: &App, filter: &RejectionFilter, node: Option<u64>) -> O
 }
 
 fn key_scope(request: &LoggedRequest) -> Option<Scope> {
-    request.entry.caller.key.map(|id| Scope { kind: ScopeKind::Key, id })
+    request.entry.caller.key.map(|id| id.scope())
 }
 
 fn limit_owner(request: &LoggedRequest) -> Option<Scope> {

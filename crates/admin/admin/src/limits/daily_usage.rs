@@ -5,7 +5,7 @@ use crate::limits::quotas::QuotaLedger;
 use base::clock;
 use jobs::{Job, Schedule};
 use ledger::entry::Retry;
-use ledger::model::{QuotaWindow, Scope, ScopeKind};
+use ledger::model::{KeyId, QuotaWindow, Scope, ScopeKind};
 use std::time::Duration;
 use store::error::StoreError;
 use store::identity::{DailyUsage, Identity};
@@ -71,7 +71,7 @@ impl QuotaLedger {
                 .time_until_reset(quota.resets_at, now)
                 .filter(|_| quota.resets_at != Retry::NextDay || quota.window == today)?;
             let resets_at = now.saturating_add(u64::try_from(left.as_micros()).unwrap_or(0));
-            Some(DailyUsage { key: scope.id, used: quota.used, resets_at })
+            Some(DailyUsage { key: KeyId(scope.id), used: quota.used, resets_at })
         });
         (all.collect(), last)
     }

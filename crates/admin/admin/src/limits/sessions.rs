@@ -3,7 +3,7 @@
 use crate::error::AdminError;
 use admin_api::limits::sessions::ExtendSessionRequest;
 use ledger::entry::{Op, Outcome};
-use ledger::model::Scope;
+use ledger::model::{KeyId, Scope};
 use ledger::state::SessionView;
 use raft::{Leader, ProposeError};
 
@@ -29,7 +29,7 @@ impl SessionLedger {
 
     /// Returns up to `count_max` sessions in order, starting after `after`. If `key` is given, only that key's
     /// sessions are returned.
-    pub(crate) fn list(&self, key: Option<[u8; 16]>, after: Option<Scope>, count_max: usize) -> Vec<SessionView> {
+    pub(crate) fn list(&self, key: Option<KeyId>, after: Option<Scope>, count_max: usize) -> Vec<SessionView> {
         self.0.with_state(|state| state.sessions_after(key, after, count_max))
     }
 

@@ -5,7 +5,7 @@ use base::clock::boot_us;
 use engine::App;
 use engine::observability::metrics::teams::{TeamBudget, TeamNames};
 use jobs::{Job, Schedule};
-use ledger::model::{QuotaWindow, ScopeKind, TenantLimits};
+use ledger::model::{QuotaWindow, ScopeKind, TeamId, TenantLimits};
 use std::sync::Arc;
 use std::time::Duration;
 use store::error::StoreError;
@@ -63,7 +63,7 @@ impl TeamReader {
             for owner in &page {
                 let name: Arc<str> = owner.name.as_str().into();
                 limits.extend(limits_with_budgets(owner, &name));
-                names.by_id.insert(owner.scope.id, name);
+                names.by_id.insert(TeamId(owner.scope.id), name);
             }
             after = page.last().map(|owner| owner.scope.id);
             if page.len() < PAGE_SIZE as usize {

@@ -2,7 +2,7 @@
 //! tenant is read once.
 
 use crate::error::AdminError;
-use ledger::model::{Scope, ScopeKind, TenantLimits};
+use ledger::model::{KeyId, Scope, ScopeKind, TenantLimits};
 use replay::KeyPriority;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl TenantCache {
             return Ok(known.clone());
         }
         let found = match scope.kind {
-            ScopeKind::Key => self.identity.key(&KeyRef::Id(scope.id)).await.map(|key| {
+            ScopeKind::Key => self.identity.key(&KeyRef::Id(KeyId(scope.id))).await.map(|key| {
                 let key_priority = key.caller.priority.0;
                 let ceiling = key.caller.ceiling.0;
                 let tier = key.caller.tier;

@@ -283,7 +283,7 @@ impl TimeRules {
         let identity = &self.0.identity;
         let id = match kind {
             ScopeKind::User | ScopeKind::Team => identity.owner(kind, &OwnerRef::parse(named)).await?.scope.id,
-            ScopeKind::Key | ScopeKind::Session => identity.key(&KeyRef::parse(named)?).await?.caller.key_id,
+            ScopeKind::Key | ScopeKind::Session => identity.key(&KeyRef::parse(named)?).await?.caller.key_id().0,
         };
         let scope = Scope { kind, id };
         let deleted = identity.run_while_up(identity.database().deleted_tenants(&[scope])).await;

@@ -6,6 +6,7 @@ use super::limits;
 use super::secrets::ServerCipher;
 use crate::alerting::SecretCipher;
 use engine::mcp::servers::{McpServer, McpTool, PersonalTokens};
+use ledger::model::UserId;
 use mcp_client::Server;
 use mcp_protocol::{Tool, aggregate_name};
 use std::collections::HashMap;
@@ -91,7 +92,7 @@ impl ServerEntry {
     }
 
     /// Returns the time at which `user` stored a token, if this node can use the token.
-    pub(crate) fn token_stored_at(&self, user: [u8; 16]) -> Option<u64> {
+    pub(crate) fn token_stored_at(&self, user: UserId) -> Option<u64> {
         self.server.personal_tokens.as_ref()?.values.get(&user)?;
         let index = self.stored.tokens.binary_search_by_key(&user, |token| token.user).ok()?;
         Some(self.stored.tokens[index].stored_at)

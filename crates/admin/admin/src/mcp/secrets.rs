@@ -3,6 +3,7 @@
 //! Each ciphertext is bound to its server and to the origin of the server's URL, so it is never sent anywhere else.
 
 use crate::alerting::SecretCipher;
+use ledger::model::UserId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -39,12 +40,12 @@ impl<'a> ServerCipher<'a> {
         if stored.is_empty() { Some(Secrets::default()) } else { self.decrypt("secrets", stored) }
     }
 
-    pub(crate) fn encrypt_token(&self, user: [u8; 16], token: &str) -> String {
+    pub(crate) fn encrypt_token(&self, user: UserId, token: &str) -> String {
         self.encrypt(&hex::encode(user), &token)
     }
 
     /// Returns a user's token, or `None` if this node lacks its key.
-    pub(crate) fn decrypt_token(&self, user: [u8; 16], stored: &str) -> Option<String> {
+    pub(crate) fn decrypt_token(&self, user: UserId, stored: &str) -> Option<String> {
         self.decrypt(&hex::encode(user), stored)
     }
 
@@ -70,10 +71,10 @@ mod tests {
     fn a_token_can_be_decrypted_only_for_its_user_server_and_origin() {
         let key = SecretCipher::new("admin key");
         let cipher = |server, origin| ServerCipher::new(&key, [server; 16], origin);
-        let stored = cipher(1, "https://a.test").encrypt_token([7; 16], "secret");
-        assert_eq!(cipher(1, "https://a.test").decrypt_token([7; 16], &stored).as_deref(), Some("secret"));
+        let stored = cipher(1, "https://a.test").encrypt_token(UserId([7; 16]), "secret");
+        assert_eq!(cipher(1, "https://a.test").decrypt_token(UserId([7; 16]), &stored).as_deref(), Some("secret"));
         for (server, origin, user) in [(2, "https://a.test", 7), (1, "https://b.test", 7), (1, "https://a.test", 8)] {
-            assert_eq!(cipher(server, origin).decrypt_token([user; 16], &stored), None);
+            assert_eq!(cipher(server, origin).decrypt_token(UserId([user; 16]), &stored), None);
         }
     }
 }

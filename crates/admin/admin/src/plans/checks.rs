@@ -6,7 +6,7 @@ use crate::input::validation::parse;
 use crate::limits::time_rule_views::apply_edit;
 use admin_api::JsonObject;
 use gateway_config::{Config, TimeRule};
-use ledger::model::{Priority, ScopeKind};
+use ledger::model::{Priority, ScopeKind, UserId};
 use serde_json::Value;
 use std::collections::HashMap;
 use store::identity::{MemberKeys, NewKey, NewOwner};
@@ -61,7 +61,7 @@ fn check_key(step: &Step, fields: &JsonObject) -> Result<(), AdminError> {
         priority: priority("priority"),
         ceiling: priority("priority_ceiling"),
         // The validation depends only on whether the key has a user.
-        user: fields.contains_key("user").then_some([0; 16]),
+        user: fields.contains_key("user").then_some(UserId([0; 16])),
         models: texts(fields, "models"),
         tag: text(fields, "tag").unwrap_or_default(),
         end_user_source: text(fields, "people_by").unwrap_or_default(),

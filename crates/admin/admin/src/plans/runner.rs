@@ -91,7 +91,7 @@ async fn store_and_run(api: &LocalApi, plan: Plan) -> Result<Completion, AdminEr
         id: cluster_wall_us(),
         kind: plan.kind.to_owned(),
         status: PlanStatus::Applying,
-        actor_key: api.principal.caller.as_ref().map(|caller| caller.key_id),
+        actor_key: api.principal.caller.as_ref().map(|caller| caller.key_id()),
         previous_version: plan.previous_version,
         summary: json!(counts).to_string(),
         epoch: 0,

@@ -223,8 +223,10 @@ impl Draft {
     }
 
     fn check(&self, api: &LocalApi, steps: &[Step]) -> Result<(), AdminError> {
-        let own_key = api.principal.caller.as_ref().map(|caller| caller.key_id);
-        if let Some(step) = steps.iter().find(|step| step.after.is_none() && own_key.is_some() && step.id == own_key) {
+        let own_key = api.principal.caller.as_ref().map(|caller| caller.key_id());
+        if let Some(step) =
+            steps.iter().find(|step| step.after.is_none() && own_key.is_some() && step.id == own_key.map(|id| id.0))
+        {
             let problem =
                 format!("The plan would revoke \"{}\", the API key that you are using. Use another key.", step.name);
             return Err(AdminError::invalid("keys", problem));

@@ -12,7 +12,7 @@ use crate::limits::quotas::QuotaLedger;
 use crate::limits::tenant_cache::TenantCache;
 use crate::reports::decision_reader::DecisionReader;
 use engine::App;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::Scope;
 use prior_usage::PriorUsageCache;
 use replay::{ArrivalReader, Batch, RecordedOutcomes, ReplayResult, Run, STEPS_MAX, Stream, StreamLimits};
 use std::collections::HashSet;
@@ -163,7 +163,7 @@ impl<'a> ReplayWorker<'a> {
         let mut result = StreamLimits {
             pool: stream.pool.clone(),
             pool_limits: current.pool_limits(self.scenario, &stream.pool),
-            key: Scope { kind: ScopeKind::Key, id: stream.caller.key.unwrap_or_default() },
+            key: stream.caller.key.unwrap_or_default().scope(),
             tenants: Vec::new(),
             priority: None,
             prior_usage: Vec::new(),

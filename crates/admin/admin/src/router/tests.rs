@@ -10,7 +10,7 @@ use engine::observability::metrics::Metrics;
 use engine::{App, Parts, ResponseStoreHandle};
 use gateway_config::Config;
 use gateway_config::{Dialect, Pool, Secret, Target};
-use ledger::model::{Epoch, Incarnation, NodeId, Priority};
+use ledger::model::{Epoch, Incarnation, KeyId, NodeId, Priority};
 use raft::Replica;
 use raft::group::{Group, Settings};
 use serde_json::{Value, json};
@@ -121,7 +121,7 @@ impl Fixture {
                 pool: "p".into(),
                 model: "m".into(),
                 target: "a,b".into(),
-                key_id: [1; 16],
+                key_id: KeyId([1; 16]),
                 user: None,
                 team: None,
                 session: None,

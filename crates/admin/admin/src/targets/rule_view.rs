@@ -6,7 +6,7 @@ use engine::routing::price_lookup::comparison_cost;
 use engine::routing::rules::{Rule, RuleInput, Verdict};
 use engine::routing::{OrderInput, Pool, ResolvedModel, Target};
 use gateway_config::TargetOrder;
-use ledger::model::TenantLimits;
+use ledger::model::{TeamId, TenantLimits};
 use std::sync::Arc;
 use store::identity::{Caller, Owner};
 use store::model_patterns::ModelPatterns;
@@ -72,8 +72,8 @@ impl SampleRequest {
             let Some(routing) = &found.pool.routing else { return RuleOutcome { found: Some(found), applied } };
             excluded.push(found.pool.label.clone());
             let input = RuleInput {
-                key: self.key.as_ref().map(|key| (key.key_id, &*key.key_name)),
-                team: self.team.as_ref().map(|team| (team.scope.id, team.name.as_str())),
+                key: self.key.as_ref().map(|key| (key.key_id(), &*key.key_name)),
+                team: self.team.as_ref().map(|team| (TeamId(team.scope.id), team.name.as_str())),
                 models: self.key.as_ref().map_or(&all_models, |key| &key.models),
                 regions: self.regions(),
                 tag: self.tag.as_deref(),

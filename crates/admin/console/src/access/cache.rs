@@ -5,10 +5,11 @@ use super::parts::{can_change, card, dialog_button, list_or};
 use crate::form_action::FormAction;
 use crate::formatting::{count, time};
 use crate::layout::button;
-use crate::tenant::{Tenant, TenantKind};
+use crate::tenant::Tenant;
 use crate::ui::{Dialog, Field, Tone, badge};
 use crate::view::View;
 use admin_api::limits::caches::{self, ResponseCache};
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 
 /// Returns `Some(None)` if caching is off. Returns `None` for a user, who has no cache, for a team lead, who cannot

@@ -7,7 +7,8 @@ use crate::form_action::FormAction;
 use crate::formatting::{money, rate_limits, time};
 use crate::layout::Page;
 use crate::shell::role_title;
-use crate::tenant::{Tenant, TenantKind};
+use crate::tenant;
+use crate::tenant::Tenant;
 use crate::traffic::{Filter, LimitCharts, Traffic};
 use crate::ui::{Dialog, RangePreset, Tabs, TimeRange, dialog_link};
 use crate::view::View;
@@ -15,6 +16,7 @@ use admin_api::access::keys;
 use admin_api::diagnostics::stats::StatsGrouping;
 use base::clock::wall_us;
 use icondata_lu::LuSlidersHorizontal;
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 
 const USAGE: (&str, &str) = ("usage", "Usage");
@@ -23,7 +25,7 @@ const KEYS: (&str, &str) = ("keys", "API keys");
 const SETTINGS: (&str, &str) = ("settings", "Settings");
 
 pub(crate) async fn page(view: &View, kind: TenantKind, name: &str) -> Result<Page, ConsoleError> {
-    let tenant = kind.fetch(&view.admin, name).await?;
+    let tenant = tenant::fetch(kind, &view.admin, name).await?;
     let tabs: &[(&str, &str)] = match kind {
         TenantKind::Key => &[USAGE, LIMITS, SETTINGS],
         TenantKind::User => &[USAGE, LIMITS, KEYS, SETTINGS],

@@ -5,12 +5,13 @@ use super::parts::date;
 use crate::form_action::FormAction;
 use crate::navigation::scope_url;
 use crate::shell::role_title;
-use crate::tenant::{Tenant, TenantKind, create_action};
+use crate::tenant::{Tenant, create_action};
 use crate::ui::{Dialog, Field};
 use crate::view::View;
 use admin_api::access::keys::ApiKey;
 use admin_api::access::teams::Team;
 use admin_api::access::users::User;
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 use store::role::Role;
 

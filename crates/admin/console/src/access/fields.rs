@@ -1,13 +1,14 @@
 //! The form fields that several dialogs of keys, users and teams share.
 
 use super::limit_names::{is_in_dollars, label};
-use crate::tenant::TenantKind;
+use crate::tenant;
 use crate::ui::Field;
 use crate::view::View;
 use admin_api::Limits;
 use admin_api::access::owners::ListOwnersQuery;
 use admin_api::access::{me, profiles};
 use admin_api::models::definitions;
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 use store::identity::Dollars;
 
@@ -33,7 +34,7 @@ pub(super) fn limit(name: &str, current: Option<&Limits>) -> Field {
 pub(super) async fn owner(view: &View, kind: TenantKind) -> Field {
     let label = if kind == TenantKind::Team { "Team" } else { "User" };
     let query = ListOwnersQuery { sort: Some("name".to_owned()), limit: Some(SUGGESTIONS_MAX), ..Default::default() };
-    let list = kind.list(&view.admin, &query).await;
+    let list = tenant::list(kind, &view.admin, &query).await;
     let names = list.iter().flat_map(|list| &list.tenants).map(|tenant| tenant.name().to_owned());
     Field::picker(label, kind.name(), names.collect()).placeholder("None")
 }

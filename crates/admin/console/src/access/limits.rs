@@ -6,7 +6,8 @@ use super::parts::{can_change, dialog_button, owner_link, section_heading};
 use crate::form_action::FormAction;
 use crate::formatting::{quota_amount, rate_limits, text, time};
 use crate::layout::button;
-use crate::tenant::{Tenant, TenantKind};
+use crate::tenant;
+use crate::tenant::Tenant;
 use crate::ui::{Cell, Column, EmptyState, Table, Tone, badge};
 use crate::view::View;
 use admin_api::TimeRange;
@@ -15,6 +16,7 @@ use admin_api::limits::quotas;
 use admin_api::limits::schedules::{self, Schedule, ScheduledSettings};
 use futures_util::future::join_all;
 use icondata_lu::LuCalendarClock;
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 
 const SCHEDULE_COLUMNS: [Column; 5] = [
@@ -57,7 +59,7 @@ pub(super) async fn tab(view: &View, tenant: &Tenant) -> Markup {
 
 async fn inherited_rows(view: &View, kind: TenantKind, id: &str) -> Result<Vec<Vec<Cell>>, String> {
     let noun = kind.name();
-    let owner = kind.fetch(&view.admin, id).await;
+    let owner = tenant::fetch(kind, &view.admin, id).await;
     let owner =
         owner.map_err(|error| format!("The {noun}'s limits also apply, but cannot be shown. {}", error.message))?;
     let title = if kind == TenantKind::Team { "Team" } else { "User" };

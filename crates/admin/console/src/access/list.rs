@@ -8,12 +8,14 @@ use crate::formatting::{cost, count, money, quota_amount, rate_limits};
 use crate::layout::Page;
 use crate::navigation::scope_url;
 use crate::shell::role_title;
-use crate::tenant::{Tenant, TenantKind, TenantList};
+use crate::tenant;
+use crate::tenant::{Tenant, TenantList};
 use crate::ui::{Cell, Column, EmptyState, Table, dialog_link};
 use crate::view::View;
 use admin_api::access::keys::{ApiKey, ListKeysQuery};
 use admin_api::access::users::User;
 use icondata_lu::{LuKeyRound, LuPlus, LuUser, LuUsers};
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 
 const NAME: Column = Column::text("Name").sortable("name");
@@ -66,11 +68,11 @@ pub(super) async fn table(view: &View, kind: TenantKind, owner: Option<&Tenant>)
         used: true,
         spend: true,
     };
-    let mut found = kind.list_with(&view.admin, query).await;
+    let mut found = tenant::list_with(kind, &view.admin, query).await;
     // The name filter does not match IDs, key prefixes or email addresses, so try a direct lookup.
     if let Some(name) = view.param("find").filter(|_| owner.is_none())
         && found.as_ref().is_some_and(|found| found.total == Some(0))
-        && let Ok(tenant) = kind.fetch(&view.admin, name).await
+        && let Ok(tenant) = tenant::fetch(kind, &view.admin, name).await
     {
         found = Some(TenantList { tenants: vec![tenant], total: Some(1) });
     }

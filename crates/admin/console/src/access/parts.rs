@@ -1,13 +1,14 @@
 //! Small pieces of markup that several of the access pages use.
 
 use crate::navigation::scope_url;
-use crate::tenant::{Tenant, TenantKind};
+use crate::tenant::Tenant;
 pub(super) use crate::ui::dialog_button;
 use crate::ui::{Tone, badge};
 use crate::view::View;
 use admin_api::access::keys::ApiKey;
 use base::clock::wall_us;
 use jiff::Timestamp;
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 
 /// Returns whether the user's role can change keys, users or teams of this kind.

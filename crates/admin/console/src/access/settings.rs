@@ -7,11 +7,12 @@ use crate::form_action::FormAction;
 use crate::formatting::time;
 use crate::layout::button;
 use crate::shell::role_title;
-use crate::tenant::{Tenant, TenantKind};
+use crate::tenant::Tenant;
 use crate::ui::{DangerZone, Tone, badge, copy_button};
 use crate::view::View;
 use admin_api::access::users;
 use admin_api::capture;
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 
 pub(super) async fn tab(view: &View, tenant: &Tenant) -> Markup {

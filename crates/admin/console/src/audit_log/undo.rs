@@ -2,13 +2,14 @@
 
 use crate::form_action::FormAction;
 use crate::layout;
-use crate::tenant::{TenantKind, update_action};
+use crate::tenant::update_action;
 use crate::view::View;
 use admin_api::access::audit::AuditEntry;
 use admin_api::access::profiles;
 use admin_api::guardrails::changes;
 use admin_api::limits::{pools, quotas, schedules};
 use admin_api::spend::prices;
+use ledger::model::TenantKind;
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -38,14 +39,14 @@ pub(super) fn button(view: &View, event: &AuditEntry, guardrail_version: Option<
             );
         }
         "time-rule" if was_created => {
-            return layout::button(view, &FormAction::at(&schedules::DELETE, &id), &[], "Undo");
+            return layout::button(view, &FormAction::at(&schedules::DELETE, id), &[], "Undo");
         }
         _ if fields.is_empty() => return html! {},
-        "profile" => FormAction::at(&profiles::SET, &id),
-        "pool" => FormAction::at(&pools::UPDATE, &id),
-        "quota" => FormAction::at(&quotas::SET, &id),
-        "price" => FormAction::at(&prices::SET, &id),
-        "time-rule" => FormAction::at(&schedules::SET, &id),
+        "profile" => FormAction::at(&profiles::SET, id),
+        "pool" => FormAction::at(&pools::UPDATE, id),
+        "quota" => FormAction::at(&quotas::SET, id),
+        "price" => FormAction::at(&prices::SET, id),
+        "time-rule" => FormAction::at(&schedules::SET, id),
         other => match TenantKind::parse(other) {
             Some(kind) => update_action(kind, id),
             None => return html! {},

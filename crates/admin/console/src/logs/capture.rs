@@ -90,7 +90,7 @@ fn policies(view: &View, status: Option<&CaptureStatus>) -> Markup {
             Cell::markup(policy.until.as_deref().map_or_else(|| html! { "When stopped" }, time)),
             Cell::markup(html! { div.log-actions {
                 a.button href={ "/console/logs?" (scope.replacen(':', "=", 1)) } { "View logs" }
-                (button(view, &FormAction::at(&capture::DELETE_POLICY, &scope), &[], "Stop capture"))
+                (button(view, &FormAction::at(&capture::DELETE_POLICY, scope), &[], "Stop capture"))
             } }),
         ]);
         cells

@@ -80,8 +80,8 @@ fn row(view: &View, session: &AgentSession) -> Vec<Cell> {
         @if has_limit && view.can_call(&FormAction::new(&sessions::EXTEND)) {
             a.button href=(view.url_with(&[("dialog", id)])) data-opens=(id) { "Extend" }
         }
-        @if session.state == "stopped" { (button(view, &FormAction::at(&sessions::EXTEND, &id), &[], "Resume")) }
-        @else { (button(view, &FormAction::at(&sessions::STOP, &id), &[], "Stop")) }
+        @if session.state == "stopped" { (button(view, &FormAction::at(&sessions::EXTEND, id), &[], "Resume")) }
+        @else { (button(view, &FormAction::at(&sessions::STOP, id), &[], "Stop")) }
     } };
     vec![
         Cell::text(name).display(html! { a href={ "/console/logs?tab=sessions&session=" (id) } { (name) } }),

@@ -80,5 +80,5 @@ fn increase_button(view: &View, scope: &str, quota: &QuotaStatus) -> Markup {
         return html! {};
     }
     let fields = [("quota", name), ("amount:count", &more.to_string()), ("until", "monday"), ("on_top:flag", "yes")];
-    button(view, &FormAction::at(&quotas::INCREASE, &scope), &fields, &format!("Add {} until Monday", money(more)))
+    button(view, &FormAction::at(&quotas::INCREASE, scope), &fields, &format!("Add {} until Monday", money(more)))
 }

@@ -1,13 +1,13 @@
 //! The parameters for starting an agent session.
 
-use crate::model::Scope;
+use crate::model::{KeyId, Scope};
 use std::sync::Arc;
 
 /// The attributes that a session receives when it starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct SessionStart {
     /// The ID of the session's API key.
-    pub key: [u8; 16],
+    pub key: KeyId,
     /// The session name that the client provided.
     pub name: Arc<str>,
     /// The parent session, whose limits also apply to this session.

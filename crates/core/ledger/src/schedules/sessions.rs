@@ -3,7 +3,7 @@
 use super::test_cluster::{Rig, tenant_request};
 use super::{BURST, LIMIT, SECOND, token_limits};
 use crate::entry::{Op, SessionStart};
-use crate::model::{NodeId, QuotaLimit, QuotaWindow, Quotas, Scope, Spend, TenantLimits};
+use crate::model::{KeyId, NodeId, QuotaLimit, QuotaWindow, Quotas, Scope, Spend, TenantLimits};
 use crate::rules::Rules;
 
 const BUDGET: u64 = 500;
@@ -21,7 +21,7 @@ struct Run {
 impl Run {
     fn new(rules: Rules) -> Self {
         let quotas = Quotas::default().with(QuotaWindow::Total.budget(), Some(QuotaLimit::hard(BUDGET)));
-        let scope = Scope::session([7; 16], [0x80; 8]);
+        let scope = Scope::session(KeyId([7; 16]), [0x80; 8]);
         let session = TenantLimits { quotas, ..TenantLimits::unlimited(scope, 1) };
         let mut rig = Rig::new(3, rules, token_limits(LIMIT));
         let start = SessionStart { per_day: 1, ..SessionStart::default() };

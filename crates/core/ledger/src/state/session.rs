@@ -9,7 +9,7 @@
 use super::State;
 use super::tenant::Tenant;
 use crate::entry::{Outcome, Retry, SessionStart};
-use crate::model::{Dimension, QuotaKind, QuotaLimit, QuotaWindow, Scope, ScopeKind, TenantLimits, Windows};
+use crate::model::{Dimension, KeyId, QuotaKind, QuotaLimit, QuotaWindow, Scope, ScopeKind, TenantLimits, Windows};
 use crate::rules::Rules;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ const TOOL_CALL_COUNTER_BITS: u8 = 0x10;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Session {
     /// The ID of the session's API key.
-    key: [u8; 16],
+    key: KeyId,
     name: Arc<str>,
     parent: Option<Scope>,
     /// The session's start time in microseconds since the Unix epoch, according to the wall clock of the node that
@@ -91,7 +91,7 @@ pub struct SessionView {
     /// The scope in which the session's usage is counted.
     pub scope: Scope,
     /// The ID of the session's API key.
-    pub key: [u8; 16],
+    pub key: KeyId,
     /// The name of the session. Empty for an API key's shared session, which collects one day's requests that belong to
     /// no named session.
     pub name: Arc<str>,
@@ -160,7 +160,7 @@ impl State {
 
     /// Returns a page of up to `max_sessions` sessions that follow the cursor `after`, restricted to one API key if
     /// `key` is set. Daily shared sessions without any usage are omitted.
-    pub fn sessions_after(&self, key: Option<[u8; 16]>, after: Option<Scope>, max_sessions: usize) -> Vec<SessionView> {
+    pub fn sessions_after(&self, key: Option<KeyId>, after: Option<Scope>, max_sessions: usize) -> Vec<SessionView> {
         let first = key.map_or([0; 16], |key| Scope::session(key, [0; 8]).id);
         let last = key.map_or([u8::MAX; 16], |key| Scope::session(key, [u8::MAX; 8]).id);
         let scope = |id| Scope { kind: ScopeKind::Session, id };
@@ -283,8 +283,8 @@ impl State {
 
 impl Scope {
     /// Returns the scope of a session of the API key with ID `key`. `name` is a hash of the session name.
-    pub fn session(key: [u8; 16], name: [u8; 8]) -> Self {
-        let mut id = key;
+    pub fn session(key: KeyId, name: [u8; 8]) -> Self {
+        let mut id = key.0;
         id[8..].copy_from_slice(&name);
         Self { kind: ScopeKind::Session, id }
     }

@@ -3,6 +3,7 @@
 
 use super::Id;
 use crate::format::rfc3339;
+use ledger::model::KeyId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ pub struct Batch {
     /// Only the owner can access the batch.
     pub owner: Id,
     /// The ID of the API key that the batch's requests use.
-    pub key_id: Id,
+    pub key_id: KeyId,
     /// The API format through which the batch was created.
     pub dialect: Dialect,
     /// The ID of the ledger session that tracks the batch's usage and budget, or `None` if scheduling is disabled.

@@ -4,6 +4,7 @@ use super::{BatchStore, DbFuture, EndReason, File, Id, commit, encrypt_params, l
 use crate::db::sql::{dynamic_sql, sql};
 use crate::db::{Database, DbTransaction};
 use crate::identity::Owner;
+use ledger::model::KeyId;
 
 /// Matches the rows of the API keys of user `$1`, and the rows whose owner ID is `$2`.
 const BELONGS_TO_USER: &str = "(key_id IN (SELECT id FROM api_keys WHERE user_id = $1) OR owner = $2)";
@@ -12,7 +13,7 @@ impl BatchStore {
     /// Deletes a user's finished batches and expires the user's files, which the cleanup job then purges. Running
     /// batches are canceled, and are deleted when they end. Returns the number of running batches.
     pub fn erase_user<'a>(&'a self, user: &'a Owner, now: u64) -> DbFuture<'a, usize> {
-        let owner = user.end_user_key().map(|key| owner_id(key, Some(user.scope.id)));
+        let owner = user.end_user_key().map(|key| owner_id(key, user.scope.user()));
         let query =
             move |start: &str| dynamic_sql(format!("{start} {BELONGS_TO_USER}")).bind(user.scope.id).bind(owner);
         self.with_database(move |database| async move {
@@ -32,7 +33,7 @@ impl BatchStore {
     }
 
     /// Returns the number of an API key's files that were stored without an end user. Erasing an end user keeps them.
-    pub fn count_unattributed_files(&self, key_id: Id, now: u64) -> DbFuture<'_, u64> {
+    pub fn count_unattributed_files(&self, key_id: KeyId, now: u64) -> DbFuture<'_, u64> {
         let query = sql("SELECT count(*) AS files FROM batch_files WHERE owner = $1 AND expires_at > $2");
         let counts = self.fetch_all(query.bind(owner_id(key_id, None)).bind(now), |row| row.unsigned("files"));
         Box::pin(async move { Ok(counts.await?.into_iter().sum()) })

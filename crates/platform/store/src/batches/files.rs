@@ -2,6 +2,7 @@
 
 use super::{BatchStore, DbFuture, Id, Page};
 use crate::db::sql::{Query, Row, dynamic_sql, sql, sql_with_list};
+use ledger::model::KeyId;
 
 pub(super) const COLUMNS: &str = "id, owner, key_id, purpose, filename, bytes, created_at, expires_at, media_type";
 
@@ -17,7 +18,7 @@ pub struct File {
     /// the file.
     pub owner: Id,
     /// The ID of the API key whose storage quota the file counts against.
-    pub key_id: Id,
+    pub key_id: KeyId,
     /// The file's `purpose` in the Files API, e.g. `batch` for an input file or `batch_output` for a result file.
     pub purpose: String,
     /// The file name that the owner sees.
@@ -94,7 +95,7 @@ impl BatchStore {
     ///
     /// Each file counts as at least 64 KiB. A file that is still being written counts as its declared size, or as the
     /// maximum file size if it has none.
-    pub fn bytes_used_by(&self, key_id: Id, now: u64) -> DbFuture<'_, u64> {
+    pub fn bytes_used_by(&self, key_id: KeyId, now: u64) -> DbFuture<'_, u64> {
         let query = sql("SELECT CAST(coalesce(sum(CASE WHEN coalesce(bytes, upload_size) < 65536 THEN 65536 \
              ELSE coalesce(bytes, upload_size, $3) END), 0) AS BIGINT) AS bytes \
              FROM batch_files WHERE key_id = $1 \
@@ -150,7 +151,7 @@ pub(super) fn read_file_row(row: &Row) -> Result<File, sqlx::Error> {
     Ok(File {
         id: row.bytes("id")?,
         owner: row.bytes("owner")?,
-        key_id: row.bytes("key_id")?,
+        key_id: row.id("key_id")?,
         purpose: row.text("purpose")?,
         filename: row.text("filename")?,
         bytes: row.unsigned("bytes")?,

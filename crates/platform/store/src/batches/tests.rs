@@ -128,7 +128,7 @@ async fn a_file_belongs_to_its_owner_until_expiry_and_is_purged_when_unused() {
         store.complete_file(&file).await.unwrap();
         let page = Page { limit: 5, ..Page::default() };
         assert_eq!(store.files(file.owner, &["batch", "vision"], page, 99).await.unwrap(), std::slice::from_ref(&file));
-        assert_eq!(store.bytes_used_by(file.key_id, 99).await.unwrap(), 65_536);
+        assert_eq!(store.bytes_used_by(KeyId(file.key_id.0), 99).await.unwrap(), 65_536);
         assert_eq!(store.file([3; 16], file.id, 0).await.unwrap(), None);
         assert_eq!(store.file(file.owner, file.id, 100).await.unwrap(), None);
         begin(store, 1).await;
@@ -163,12 +163,12 @@ async fn open_batches_are_counted_limited_and_paged_and_keys_take_turns() {
     on_both(async |store| {
         // Key 1 has an ended batch and five open ones. Key 2 has the newest batch.
         for (id, key) in (1..=6).map(|id| (id, 1)).chain([(7, 2)]) {
-            let batch = Batch { id: [id; 16], key_id: [key; 16], ..Batch::default() };
+            let batch = Batch { id: [id; 16], key_id: KeyId([key; 16]), ..Batch::default() };
             store.create(&batch, &[], (id == 1).then_some(9)).await.unwrap();
         }
         let ids = |batches: &[Batch]| batches.iter().map(|batch| batch.id[0]).collect::<Vec<_>>();
-        assert_eq!(store.count_open([1; 16]).await.unwrap(), 5);
-        assert_eq!(store.count_open([3; 16]).await.unwrap(), 0);
+        assert_eq!(store.count_open(KeyId([1; 16])).await.unwrap(), 5);
+        assert_eq!(store.count_open(KeyId([3; 16])).await.unwrap(), 0);
         assert_eq!(ids(&store.next_batches(3, 64).await.unwrap()), [2, 3, 4, 7]);
         assert_eq!(ids(&store.next_batches(3, 2).await.unwrap()), [2, 7]);
         let (first, next) = store.open_batches(Id::default(), 4).await.unwrap();
@@ -186,10 +186,10 @@ async fn a_resumable_upload_needs_its_token_and_is_hidden_until_it_is_complete()
     on_both(async |store| {
         let file = File { id: [1; 16], owner: [2; 16], purpose: "vision".into(), expires_at: 100, ..File::default() };
         store.start_upload(&file, None, [9; 16]).await.unwrap();
-        assert_eq!(store.bytes_used_by(file.key_id, 0).await.unwrap(), File::BYTES_MAX);
+        assert_eq!(store.bytes_used_by(KeyId(file.key_id.0), 0).await.unwrap(), File::BYTES_MAX);
         assert_eq!(store.declare_upload_size(file.id, 70_000).await.unwrap(), 1);
         assert_eq!(store.declare_upload_size(file.id, 5).await.unwrap(), 0, "the size cannot change");
-        assert_eq!(store.bytes_used_by(file.key_id, 0).await.unwrap(), 70_000);
+        assert_eq!(store.bytes_used_by(KeyId(file.key_id.0), 0).await.unwrap(), 70_000);
         assert_eq!(store.upload(file.id, [8; 16], 0).await.unwrap(), None);
         assert_eq!(store.upload(file.id, [9; 16], 100).await.unwrap(), None);
         let mut upload = Upload { file: File { bytes: 70_000, ..file }, size: Some(70_000), is_complete: false };

@@ -6,6 +6,8 @@
 use crate::db::sql::{Query, Row, Value, dynamic_sql, sql, sql_with_list};
 use crate::identity::Identity;
 use crate::usage::RequestId;
+use crate::usage::decisions::CallerIds;
+use ledger::model::{KeyId, TeamId, UserId};
 use std::ops::Range;
 
 const COLUMNS: &str = "request_id, node, in_bucket, key_id, user_id, team_id, model, http_status, bytes";
@@ -20,11 +22,11 @@ pub struct CaptureRecord {
     /// Whether the content is in the bucket instead of on the node's disk.
     pub in_bucket: bool,
     /// The API key that sent the request.
-    pub key: [u8; 16],
+    pub key: KeyId,
     /// The user or end user who sent the request.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The team that was billed.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The model of the last attempt.
     pub model: String,
     /// The HTTP status of the response, or `None` if the client disconnected before the response started.
@@ -39,11 +41,11 @@ pub struct CaptureFilter {
     /// The range of request IDs.
     pub requests: Range<RequestId>,
     /// The API key, or `None` for all keys.
-    pub key: Option<[u8; 16]>,
+    pub key: Option<KeyId>,
     /// The user, or `None` for all users.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The team, or `None` for all teams.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
 }
 
 /// Returns the lowest ID that a request which arrives at the wall-clock time `wall_us` can have.
@@ -102,7 +104,7 @@ impl CaptureIndex {
     }
 
     /// Makes all requests of a user unreadable, and schedules the deletion of their content.
-    pub async fn erase_user(&self, user: [u8; 16], now_us: u64) -> Result<(), sqlx::Error> {
+    pub async fn erase_user(&self, user: UserId, now_us: u64) -> Result<(), sqlx::Error> {
         let query = sql("UPDATE capture_records SET erased_at = $2 WHERE user_id = $1 AND erased_at IS NULL");
         self.run(query.bind(user).bind(now_us)).await
     }
@@ -116,7 +118,8 @@ impl CaptureIndex {
     pub async fn list(&self, filter: &CaptureFilter, limit: u64) -> Result<Vec<CaptureRecord>, sqlx::Error> {
         let mut condition = "request_id >= $1 AND request_id < $2 AND is_stored = 1 AND erased_at IS NULL".to_owned();
         let mut values = vec![filter.requests.start.0.into(), filter.requests.end.0.into(), limit.into()];
-        for (column, id) in [("key_id", filter.key), ("user_id", filter.user), ("team_id", filter.team)] {
+        let ids = CallerIds { key: filter.key, user: filter.user, team: filter.team }.to_bytes();
+        for (column, id) in ["key_id", "user_id", "team_id"].into_iter().zip(ids) {
             if id.is_some() {
                 values.push(id.into());
                 condition = format!("{column} = ${} AND {condition}", values.len());
@@ -194,9 +197,9 @@ fn read(row: &Row) -> Result<CaptureRecord, sqlx::Error> {
         request: RequestId(row.bytes("request_id")?),
         node: row.unsigned("node")?,
         in_bucket: row.unsigned("in_bucket")? > 0,
-        key: row.bytes("key_id")?,
-        user: row.optional_bytes("user_id")?,
-        team: row.optional_bytes("team_id")?,
+        key: row.id("key_id")?,
+        user: row.optional_id("user_id")?,
+        team: row.optional_id("team_id")?,
         model: row.text("model")?,
         http_status: row.optional_unsigned("http_status")?.and_then(|status| u16::try_from(status).ok()),
         bytes: row.unsigned("bytes")?,

@@ -7,13 +7,14 @@
 use crate::db::Database;
 use crate::db::sql::{Query, sql};
 use crate::disk_share::{bytes_to_free, reserved_bytes};
+use ledger::model::KeyId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 
 pub(super) const HOUR_US: u64 = 3_600_000_000;
 
 /// The ID of the API key that owns a stored response.
-pub(super) type Owner = [u8; 16];
+pub(super) type Owner = KeyId;
 
 /// The change in the size of stored responses, in bytes, keyed by `(API key ID, hour in which the responses were
 /// created)`.
@@ -86,7 +87,7 @@ impl StorageUsage {
         }
         let sums = sql("SELECT key_id, CAST(sum(bytes) AS BIGINT) AS bytes FROM responses_held GROUP BY key_id");
         let sums = database.fetch_all(sums).await?;
-        let sums = sums.iter().map(|row| Ok((row.bytes("key_id")?, row.unsigned("bytes")?)));
+        let sums = sums.iter().map(|row| Ok((row.id("key_id")?, row.unsigned("bytes")?)));
         let held = sums.collect::<Result<HashMap<Owner, u64>, sqlx::Error>>()?;
         let mut sizes = self.sizes.lock();
         let unwritten = std::mem::take(&mut sizes.unwritten);

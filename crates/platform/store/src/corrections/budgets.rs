@@ -3,7 +3,7 @@
 use super::plan::Call;
 use crate::error::StoreError;
 use crate::identity::{Identity, KeyRef, ModelQuotas, OwnerRef};
-use ledger::model::{CountedQuotas, QuotaKind, Scope, ScopeKind, TenantLimits, Windows};
+use ledger::model::{CountedQuotas, KeyId, QuotaKind, Scope, ScopeKind, TenantLimits, Windows};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
@@ -96,9 +96,11 @@ impl<'a> Budgets<'a> {
             Entry::Vacant(vacant) => vacant,
         };
         let found = match owner.kind {
-            ScopeKind::Key => {
-                self.identity.key(&KeyRef::Id(owner.id)).await.map(|key| (key.limits, key.version, key.model_quotas))
-            }
+            ScopeKind::Key => self
+                .identity
+                .key(&KeyRef::Id(KeyId(owner.id)))
+                .await
+                .map(|key| (key.limits, key.version, key.model_quotas)),
             kind => self
                 .identity
                 .owner(kind, &OwnerRef::Id(owner.id))

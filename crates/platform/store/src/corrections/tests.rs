@@ -9,6 +9,7 @@ use crate::usage::{
     UsageRow, close_month, usage_page, usage_report, usage_sums,
 };
 use gateway_config::prices::Price;
+use ledger::model::TeamId;
 
 const CALLS: u64 = 900;
 const STEP_US: u64 = 9_000_000_000;
@@ -33,7 +34,8 @@ fn call(number: u64, at: u64) -> (Intent, SettledAttempt) {
     let mut of =
         Intent { model: model.into(), pool: "*".into(), started_wall_us: at, counted: Default::default(), ..intent(0) };
     of.call.request.0[..8].copy_from_slice(&number.to_be_bytes());
-    (of.team, of.session) = (number.is_multiple_of(2).then_some([1; 16]), number.is_multiple_of(7).then_some([2; 16]));
+    (of.team, of.session) =
+        (number.is_multiple_of(2).then_some(TeamId([1; 16])), number.is_multiple_of(7).then_some([2; 16]));
     let billed = billed.and_then(BillingDetails::parse);
     let incomplete = (cost == 0).then_some(IncompleteReason::Unpriced);
     (

@@ -7,6 +7,7 @@
 use super::database::Database;
 use super::sql::{Query, Row, Value, decode_error, dynamic_sql, sql};
 use super::transaction::DbTransaction;
+use ledger::model::{KeyId, UserId};
 
 /// The number of plans that are kept, which equals the length of the model history.
 const PLANS_MAX: u64 = 100;
@@ -58,7 +59,7 @@ pub struct StoredPlan {
     /// The plan's progress.
     pub status: PlanStatus,
     /// The API key that started the plan, or `None` for the admin key.
-    pub actor_key: Option<[u8; 16]>,
+    pub actor_key: Option<KeyId>,
     /// The configuration version before the plan.
     pub previous_version: u64,
     /// The number of steps in each section, as a JSON object.
@@ -179,7 +180,7 @@ impl Database {
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
-pub async fn erase_user(tx: &mut DbTransaction, user: [u8; 16]) -> sqlx::Result<()> {
+pub async fn erase_user(tx: &mut DbTransaction, user: UserId) -> sqlx::Result<()> {
     // A rollback creates a deleted user again with a new ID, so earlier steps share only the name.
     for text in [
         "DELETE FROM config_plan_steps WHERE section = 'users' \
@@ -219,7 +220,7 @@ fn read_plan(row: &Row) -> sqlx::Result<StoredPlan> {
         id: row.unsigned("id")?,
         kind: row.text("kind")?,
         status: status.ok_or_else(|| decode_error("status", "is not a known status"))?,
-        actor_key: row.optional_bytes("actor_key")?,
+        actor_key: row.optional_id("actor_key")?,
         previous_version: row.unsigned("previous_version")?,
         summary: row.text("summary")?,
         epoch: row.unsigned("epoch")?,

@@ -4,6 +4,7 @@
 //! Both databases support `$1`. This module binds and reads the few types that the schema uses: integers, text and
 //! bytes. Statement text is always built from constants, and user input is only ever passed as a bound value.
 
+use ledger::model::{KeyId, TeamId, UserId};
 use sqlx::postgres::PgRow;
 use sqlx::sqlite::SqliteRow;
 use sqlx::{Arguments, AssertSqlSafe, ColumnIndex, Database, Decode, Encode, Postgres, Row as _, Sqlite, Type};
@@ -211,6 +212,25 @@ impl From<&[u8]> for Value {
     }
 }
 
+/// Stores each of these ID types as its bytes.
+macro_rules! value_from_id {
+    ($($id:ty),*) => {$(
+        impl From<$id> for Value {
+            fn from(id: $id) -> Self {
+                id.0.into()
+            }
+        }
+
+        impl From<Option<$id>> for Value {
+            fn from(id: Option<$id>) -> Self {
+                id.map(|id| id.0).into()
+            }
+        }
+    )*};
+}
+
+value_from_id!(KeyId, UserId, TeamId);
+
 impl<const N: usize> From<[u8; N]> for Value {
     fn from(value: [u8; N]) -> Self {
         Self::Bytes(Some(value.to_vec()))
@@ -282,6 +302,16 @@ impl Row {
     pub fn optional_bytes<const N: usize>(&self, column: &str) -> Result<Option<[u8; N]>, sqlx::Error> {
         let Some(bytes) = self.get::<Option<Vec<u8>>>(column)? else { return Ok(None) };
         bytes.try_into().map(Some).map_err(|_| decode_error(column, "has an unexpected length"))
+    }
+
+    /// Reads a column that contains an ID.
+    pub fn id<I: From<[u8; 16]>>(&self, column: &str) -> Result<I, sqlx::Error> {
+        self.bytes(column).map(I::from)
+    }
+
+    /// Reads a column that contains an ID or NULL.
+    pub fn optional_id<I: From<[u8; 16]>>(&self, column: &str) -> Result<Option<I>, sqlx::Error> {
+        Ok(self.optional_bytes(column)?.map(I::from))
     }
 
     /// Reads a signed integer.

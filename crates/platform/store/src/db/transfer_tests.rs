@@ -5,7 +5,7 @@ use super::*;
 use crate::audit::Actor;
 use crate::identity::{Identity, KeyChange, KeyRef, Limits, LimitsChange, NewKey, NewOwner, OwnerRef};
 use crate::usage::{Rejections, UnsentReason, UnsentRequest};
-use ledger::model::{QuotaWindow, ScopeKind};
+use ledger::model::{QuotaWindow, ScopeKind, TeamId, UserId};
 use support::PostgresServer;
 
 async fn opened(url: &str) -> Identity {
@@ -55,8 +55,10 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
     let first = opened(&file("first.db")).await;
     let actor = Actor::node();
     let user = first.create_owner(NewOwner::named(ScopeKind::User, "O'Neil Łódź"), None, &actor).await.unwrap();
-    let (key, secret) =
-        first.create_key(&NewKey { user: Some(user.scope.id), ..NewKey::named("app") }, None, &actor).await.unwrap();
+    let (key, secret) = first
+        .create_key(&NewKey { user: Some(UserId(user.scope.id)), ..NewKey::named("app") }, None, &actor)
+        .await
+        .unwrap();
     usage(first.database(), 0, 40).await;
     // A total is copied even if its usage records have been deleted.
     first.database().run(sql("DELETE FROM usage_entries WHERE started_at = 0")).await.unwrap();
@@ -75,7 +77,7 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
         assert_eq!(sums(to.database()).await, sums(from.database()).await);
         to.lookup(secret.expose()).await.unwrap();
         // Simulate the writes that nodes make during the move.
-        let id = KeyRef::Id(key.caller.key_id);
+        let id = KeyRef::Id(key.caller.key_id());
         let mut limits = LimitsChange::default();
         limits.set("rpm", Some(from.key(&id).await.unwrap().limits.rpm + 9));
         let change = KeyChange { limits, ..KeyChange::default() };
@@ -147,7 +149,7 @@ async fn an_interrupted_move_resumes_and_skips_no_table() {
 }
 
 /// Tags a team and records the audit event, in a transaction that has not committed yet.
-async fn begin_tagging(database: &Database, team: [u8; 16]) -> DbTransaction {
+async fn begin_tagging(database: &Database, team: TeamId) -> DbTransaction {
     let mut tx = database.begin().await.unwrap();
     tx.run(sql("UPDATE teams SET tag = 'late', version = version + 1 WHERE id = $1").bind(team)).await.unwrap();
     let event = sql("INSERT INTO audit_events (at, actor, action, target_kind, target_id, target_name, detail) \
@@ -167,11 +169,11 @@ async fn a_change_that_commits_after_later_changes_is_copied() {
     let create = async |name| from.create_owner(NewOwner::named(ScopeKind::Team, name), None, &actor).await.unwrap();
     let teams = [create("red").await.scope.id, create("blue").await.scope.id];
     let mover = DatabaseTransfer::start(from.database().clone(), to.database().clone()).await.unwrap();
-    let before_copy = begin_tagging(from.database(), teams[0]).await;
+    let before_copy = begin_tagging(from.database(), TeamId(teams[0])).await;
     create("green").await;
     let mut moved = mover.copy(|_| ()).await.unwrap();
     before_copy.commit().await.unwrap();
-    let before_sync = begin_tagging(from.database(), teams[1]).await;
+    let before_sync = begin_tagging(from.database(), TeamId(teams[1])).await;
     // These events leave a gap after every ID.
     let many = sql("INSERT INTO audit_events (id, at, actor, action, target_kind, target_id, target_name, detail) \
                     SELECT 100 + 2 * n, 1, 'node', 'pool.set', 'pool', 'm', 'm', '{}' FROM generate_series(1, 1500) AS n");

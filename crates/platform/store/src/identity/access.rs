@@ -3,7 +3,7 @@
 use super::{Identity, Key, KeyHash, Owner};
 use crate::audit::Actor;
 use crate::error::StoreError;
-use ledger::model::ScopeKind;
+use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use std::collections::{BTreeSet, HashSet};
 
 /// The sign-in session of a browser that uses the web console. The console attaches it to its in-process calls to the
@@ -21,7 +21,7 @@ pub struct ConsoleSession {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserMemberships {
     /// The teams that the user belongs to or has an active key in.
-    pub teams: BTreeSet<[u8; 16]>,
+    pub teams: BTreeSet<TeamId>,
     /// Whether the user has an active API key that was created by an admin, or by an earlier gateway release that did
     /// not record the creator.
     pub has_admin_keys: bool,
@@ -31,7 +31,7 @@ pub struct UserMemberships {
 #[derive(Clone, Debug)]
 pub struct SignInSecret {
     /// The user who signed in.
-    pub user: [u8; 16],
+    pub user: UserId,
     /// The signed-in user, in the form that audit events record as their actor.
     pub actor: Actor,
     /// The time at which the secret expires, in microseconds since the Unix epoch.
@@ -52,7 +52,7 @@ impl Identity {
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn user_memberships(&self, user: [u8; 16]) -> Result<UserMemberships, StoreError> {
+    pub async fn user_memberships(&self, user: UserId) -> Result<UserMemberships, StoreError> {
         self.read(self.store().user_ties(user)).await
     }
 
@@ -60,7 +60,7 @@ impl Identity {
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn team_has_admin(&self, team: [u8; 16]) -> Result<bool, StoreError> {
+    pub async fn team_has_admin(&self, team: TeamId) -> Result<bool, StoreError> {
         self.read(self.store().team_has_admin(team)).await
     }
 
@@ -76,7 +76,7 @@ impl Identity {
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn revoked_keys(&self, user: [u8; 16], profile: &str) -> Result<Vec<[u8; 16]>, StoreError> {
+    pub async fn revoked_keys(&self, user: UserId, profile: &str) -> Result<Vec<KeyId>, StoreError> {
         self.read(self.store().revoked_keys(user, profile)).await
     }
 
@@ -111,7 +111,7 @@ impl Identity {
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn sign_in_keys(&self, user: [u8; 16]) -> Result<Vec<[u8; 16]>, StoreError> {
+    pub async fn sign_in_keys(&self, user: UserId) -> Result<Vec<KeyId>, StoreError> {
         self.read(self.store().sign_in_keys(user)).await
     }
 
@@ -132,7 +132,7 @@ impl Identity {
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn cancel_device_logins(&self, user: [u8; 16], ends_at: u64) -> Result<Vec<KeyHash>, StoreError> {
+    pub async fn cancel_device_logins(&self, user: UserId, ends_at: u64) -> Result<Vec<KeyHash>, StoreError> {
         self.write(self.store().cancel_device_logins(user, ends_at)).await
     }
 }

@@ -8,11 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 fn caller(expires_at: Option<u64>) -> Arc<Caller> {
     Arc::new(Caller {
-        key_id: [1; 16],
+        owners: crate::identity::OwnerList::for_key(ledger::model::KeyId([1; 16]), 0),
         key_name: "app".into(),
         key_prefix: "tok_aaaaaaaa".into(),
-        user: None,
-        team: None,
         tier: Tier::Standard,
         priority: Priority(5),
         ceiling: Priority(5),
@@ -26,7 +24,6 @@ fn caller(expires_at: Option<u64>) -> Arc<Caller> {
         request_tokens_max: None,
         degraded: None,
         pass: None,
-        versions: [0; 3],
     })
 }
 

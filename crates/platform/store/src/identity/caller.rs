@@ -1,5 +1,6 @@
 //! Describes an authenticated API key to the request pipeline. These types contain neither secrets nor hashes.
 
+use super::owner_list::OwnerList;
 use super::record::{OwnerLimits, Record};
 use super::scopes::Scopes;
 use super::session_limits::SessionTerms;
@@ -8,8 +9,7 @@ use crate::mcp_subject::McpSubject;
 use crate::model_patterns::ModelPatterns;
 use crate::role::Role;
 use gateway_config::AllowedIps;
-use ledger::model::{Priority, TenantLimits, Tenants};
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Priority, Scope, ScopeKind, TeamId, TenantLimits, Tenants, UserId};
 use market_protocol::pass::Pass;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,16 +17,12 @@ use std::sync::Arc;
 /// The identity, permissions and limits of an authenticated API key.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// The key's ID, under which the cluster's limit counters track the key's usage.
-    pub key_id: [u8; 16],
+    /// The key, and its user and team if it has them.
+    pub owners: OwnerList,
     /// The key's display name.
     pub key_name: Arc<str>,
     /// The first characters of the key, for display and logs.
     pub key_prefix: Arc<str>,
-    /// The user who owns the key.
-    pub user: Option<[u8; 16]>,
-    /// The team that the key belongs to.
-    pub team: Option<[u8; 16]>,
     /// The key's service tier, which determines its default priority.
     pub tier: Tier,
     /// The priority of requests that do not specify one.
@@ -45,8 +41,6 @@ pub struct Caller {
     pub role: Option<Role>,
     /// The time at which the key expires, in microseconds since the Unix epoch, or `None` if it never expires.
     pub expires_at: Option<u64>,
-    /// The version numbers of the records from which the caller's limits were read, as `[key, user, team]`.
-    pub versions: [u64; 3],
     /// The maximum number of tokens per request. Set only if the key could not be verified during a key store outage
     /// and is served under the strict `fail_open` limits.
     pub request_tokens_max: Option<u64>,
@@ -83,6 +77,21 @@ pub struct CallerDetails {
 }
 
 impl Caller {
+    /// Returns the ID of the API key.
+    pub fn key_id(&self) -> KeyId {
+        self.owners.key()
+    }
+
+    /// Returns the user who owns the key.
+    pub fn user(&self) -> Option<UserId> {
+        self.owners.find(ScopeKind::User)?.scope.user()
+    }
+
+    /// Returns the team that the key belongs to.
+    pub fn team(&self) -> Option<TeamId> {
+        self.owners.find(ScopeKind::Team)?.scope.team()
+    }
+
     /// Returns the name of the caller's user, if this node knows it.
     pub fn user_name(&self) -> Option<&str> {
         self.details.user_name.as_deref()
@@ -112,23 +121,19 @@ impl Caller {
 
     /// Returns the user whose MCP grants and personal tokens the caller can use. A key whose secret a team lead can
     /// know has no such user, because the lead could otherwise act as any member.
-    pub fn mcp_user(&self) -> Option<[u8; 16]> {
-        self.user.filter(|_| !self.details.is_secret_shared)
+    pub fn mcp_user(&self) -> Option<UserId> {
+        self.user().filter(|_| !self.details.is_secret_shared)
     }
 
     /// Returns whether the key has a user, but cannot act as that user because a team lead can know its secret.
     pub fn is_secret_shared(&self) -> bool {
-        self.user.is_some() && self.details.is_secret_shared
+        self.user().is_some() && self.details.is_secret_shared
     }
 
     /// Returns everything whose MCP grants apply to the caller: its key, user and team, and their profiles.
     pub fn mcp_subjects(&self) -> impl Iterator<Item = McpSubject> {
-        let tenants = [
-            Some(McpSubject::Key(self.key_id)),
-            self.mcp_user().map(McpSubject::User),
-            self.team.map(McpSubject::Team),
-        ];
-        tenants.into_iter().flatten().chain(self.details.mcp_profiles.iter().cloned().map(McpSubject::Profile))
+        let owners = self.owners.scopes().filter(|scope| scope.kind != ScopeKind::User || self.mcp_user().is_some());
+        owners.map(McpSubject::Tenant).chain(self.details.mcp_profiles.iter().cloned().map(McpSubject::Profile))
     }
 
     /// Returns whether a budget applies to any of the caller's requests.
@@ -159,12 +164,12 @@ impl Record {
     /// Builds the authenticated `Caller` for this key record. `degraded` names the fallback mode that supplied the
     /// record during a store outage, and is `None` in normal operation.
     pub(super) fn to_caller(&self, degraded: Option<&'static str>) -> Caller {
+        let mut owners = OwnerList::for_key(self.id, self.version);
+        self.user_and_team().for_each(|(scope, owner)| owners.push(scope, owner.version));
         Caller {
-            key_id: self.id,
+            owners,
             key_name: self.name.as_str().into(),
             key_prefix: self.prefix.as_str().into(),
-            user: self.user.as_ref().map(|user| user.id),
-            team: self.team.as_ref().map(|team| team.id),
             tier: self.tier,
             priority: Priority(self.priority),
             ceiling: Priority(self.ceiling),
@@ -187,15 +192,16 @@ impl Record {
             scopes: self.scopes,
             role: self.role,
             expires_at: self.expires_at,
-            versions: [
-                self.version,
-                self.user.as_ref().map_or(0, |user| user.version),
-                self.team.as_ref().map_or(0, |team| team.version),
-            ],
             request_tokens_max: None,
             degraded,
             pass: None,
         }
+    }
+
+    /// Returns the key's user and team, if it has them.
+    fn user_and_team(&self) -> impl Iterator<Item = (Scope, &OwnerLimits)> {
+        let owners = [(ScopeKind::User, &self.user), (ScopeKind::Team, &self.team)].into_iter();
+        owners.filter_map(|(kind, owner)| owner.as_ref().map(|owner| (Scope { kind, id: owner.id }, owner)))
     }
 
     fn mcp_profiles(&self) -> Vec<String> {
@@ -206,27 +212,16 @@ impl Record {
 
     /// Returns the limits of the key, its user and its team. Scopes without any limits are omitted.
     pub(super) fn tenant_limits(&self) -> Tenants {
-        let key = Some((ScopeKind::Key, self.id, self.version, self.limits));
-        let owner = |kind, owner: &Option<OwnerLimits>| {
-            owner.as_ref().map(|owner| (kind, owner.id, owner.version, owner.limits))
-        };
-        let all = [key, owner(ScopeKind::User, &self.user), owner(ScopeKind::Team, &self.team)];
-        let limited = all
-            .into_iter()
-            .flatten()
-            .map(|(kind, id, version, limits)| limits.to_tenant_limits(Scope { kind, id }, version));
+        let owners = self.user_and_team().map(|(scope, owner)| owner.limits.to_tenant_limits(scope, owner.version));
+        let limited = [self.limits.to_tenant_limits(self.id.scope(), self.version)].into_iter().chain(owners);
         let limited: Vec<_> = limited.filter(|tenant| !tenant.is_unlimited()).collect();
         if limited.is_empty() { Arc::default() } else { limited.into() }
     }
 
     fn model_quota_limits(&self) -> Vec<(ModelPatterns, TenantLimits)> {
-        let key = (Scope { kind: ScopeKind::Key, id: self.id }, self.version, &self.limits, &self.model_quotas);
+        let key = (self.id.scope(), self.version, &self.limits, &self.model_quotas);
         let owners =
-            [(ScopeKind::User, &self.user), (ScopeKind::Team, &self.team)].into_iter().filter_map(|(kind, owner)| {
-                owner
-                    .as_ref()
-                    .map(|owner| (Scope { kind, id: owner.id }, owner.version, &owner.limits, &owner.model_quotas))
-            });
+            self.user_and_team().map(|(scope, owner)| (scope, owner.version, &owner.limits, &owner.model_quotas));
         let groups = owners.chain([key]).flat_map(|(scope, version, limits, groups)| {
             groups
                 .iter()

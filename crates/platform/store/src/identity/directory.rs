@@ -16,7 +16,7 @@ use crate::error::StoreError;
 use crate::identity::Caller;
 use futures_util::future::BoxFuture;
 use jobs::{Job, Schedule};
-use ledger::model::{Scope, ScopeKind, TenantLimits};
+use ledger::model::{KeyId, Scope, ScopeKind, TeamId, TenantLimits, UserId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -131,7 +131,7 @@ impl Identity {
     pub fn revoke_key<'a>(&'a self, which: &'a KeyRef, actor: &'a Actor) -> BoxFuture<'a, Result<Key, StoreError>> {
         Box::pin(async move {
             let (key, hashes) = self.read(self.store().key_with_hashes(which)).await?;
-            let key = self.write(self.store().revoke_key(key.caller.key_id, actor)).await?;
+            let key = self.write(self.store().revoke_key(key.caller.key_id(), actor)).await?;
             self.evict_from_caches(&hashes).await;
             Ok(key)
         })
@@ -149,7 +149,7 @@ impl Identity {
             Err(error) => return Err(error),
         };
         let is_match = |caller: &Caller| match which {
-            KeyRef::Id(id) => caller.key_id == *id,
+            KeyRef::Id(id) => caller.key_id() == *id,
             KeyRef::Prefix(prefix) => *caller.key_prefix == **prefix,
             KeyRef::Name(name) => *caller.key_name == **name,
         };
@@ -163,7 +163,7 @@ impl Identity {
 
     /// Starts a background job that revokes the key `id` in the database, retrying until the database responds. Use it
     /// for a revocation that the ledger has already recorded.
-    pub fn revoke_later(&self, id: [u8; 16], actor: Actor) {
+    pub fn revoke_later(&self, id: KeyId, actor: Actor) {
         let job = Job::new("pending-revocations").uses_database();
         self.jobs().schedule(
             job,
@@ -243,7 +243,7 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn user_teams(&self, user: [u8; 16]) -> Result<Vec<([u8; 16], String)>, StoreError> {
+    pub async fn user_teams(&self, user: UserId) -> Result<Vec<(TeamId, String)>, StoreError> {
         self.read(self.store().user_teams(user)).await
     }
 
@@ -379,13 +379,7 @@ impl Identity {
     pub(super) fn mark_stale(&self, scope: Scope) {
         self.inner.payers.mark_stale(scope);
         self.inner.cache.invalidate_with(|_, caller| {
-            let tenant_id = match scope.kind {
-                ScopeKind::Key => Some(caller.key_id),
-                ScopeKind::User => caller.user,
-                ScopeKind::Team => caller.team,
-                ScopeKind::Session => None,
-            };
-            if tenant_id == Some(scope.id) {
+            if caller.owners.scopes().any(|owner| owner == scope) {
                 super::cache::CacheVerdict::MarkStale
             } else {
                 super::cache::CacheVerdict::Keep

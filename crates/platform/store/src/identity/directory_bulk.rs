@@ -9,14 +9,14 @@ use crate::audit::Actor;
 use crate::error::StoreError;
 use futures_util::future::BoxFuture;
 use gateway_config::AllowedIps;
-use ledger::model::{QuotaKind, Scope, ScopeKind};
+use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind};
 
 impl Identity {
     /// Returns the keys with these IDs, in any order. Pass at most one page of IDs.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn keys_by_id(&self, ids: &[[u8; 16]]) -> Result<Vec<Key>, StoreError> {
+    pub async fn keys_by_id(&self, ids: &[KeyId]) -> Result<Vec<Key>, StoreError> {
         if ids.is_empty() {
             return Ok(Vec::new());
         }

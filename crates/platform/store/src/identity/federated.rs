@@ -11,7 +11,7 @@ use crate::error::StoreError;
 use crate::role::Role;
 use base::clock::cluster_wall_us;
 use futures_util::future::BoxFuture;
-use ledger::model::Priority;
+use ledger::model::{Priority, UserId};
 use lru::LruCache;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -257,7 +257,7 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn approve_device_login(&self, code: &str, user: [u8; 16], ends_at: u64) -> Result<(), StoreError> {
+    pub async fn approve_device_login(&self, code: &str, user: UserId, ends_at: u64) -> Result<(), StoreError> {
         self.write(self.store().approve_device_login(code, user, ends_at)).await
     }
 
@@ -309,8 +309,10 @@ mod tests {
             let now = cluster_wall_us();
             let company = ann("company", true);
             let (person, first) = identity.sign_in(&company, now + HOUR_US, Some(now - 1)).await.unwrap();
-            let new =
-                crate::identity::NewKey { user: Some(person.scope.id), ..crate::identity::NewKey::named("laptop") };
+            let new = crate::identity::NewKey {
+                user: Some(UserId(person.scope.id)),
+                ..crate::identity::NewKey::named("laptop")
+            };
             let (_, own) = identity.create_key(&new, None, &Actor::root()).await.unwrap();
             assert_eq!(identity.lookup(own.expose()).await.unwrap_err(), LookupError::Expired);
             let mut secrets = vec![(first, 1), (own, 100)];

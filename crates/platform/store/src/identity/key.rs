@@ -15,7 +15,7 @@ use crate::error::StoreError;
 use crate::format::parse_id;
 use crate::model_patterns::ModelPatterns;
 use gateway_config::AllowedIps;
-use ledger::model::Priority;
+use ledger::model::{KeyId, Priority, TeamId, UserId};
 use std::sync::Arc;
 
 /// The settings of a key to be created.
@@ -33,9 +33,9 @@ pub struct NewKey {
     /// The key's limits.
     pub limits: Limits,
     /// The user who owns the key.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The key's team, if it overrides the user's team.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The groups of API routes, such as chat or embeddings, that the key can use.
     pub scopes: Scopes,
     /// The models that the key can use, as names or as patterns with one `*`. An empty list allows all models.
@@ -177,9 +177,9 @@ pub struct KeyChange {
     /// The changes to the key's limits.
     pub limits: LimitsChange,
     /// The new user. `Some(None)` removes the user.
-    pub user: Option<Option<[u8; 16]>>,
+    pub user: Option<Option<UserId>>,
     /// The new team. `Some(None)` removes the team that was set on the key itself.
-    pub team: Option<Option<[u8; 16]>>,
+    pub team: Option<Option<TeamId>>,
     /// The new groups of API routes, such as chat or embeddings, that the key can use.
     pub scopes: Option<Scopes>,
     /// The models that the key can use.
@@ -220,7 +220,7 @@ impl KeyChange {
             priority: Some(priority),
             ceiling: Some(ceiling),
             limits: self.limits.apply_to(now.limits),
-            user: self.user.unwrap_or(caller.user),
+            user: self.user.unwrap_or(caller.user()),
             team: self.team.unwrap_or(now.own_team),
             scopes: self.scopes.unwrap_or(caller.scopes),
             models: self.models.clone().unwrap_or_else(|| caller.models.iter().map(str::to_owned).collect()),
@@ -264,7 +264,7 @@ pub struct Key {
     /// The key's limits as they were configured.
     pub limits: Limits,
     /// The team that is assigned directly to the key, as opposed to inherited from the key's user.
-    pub own_team: Option<[u8; 16]>,
+    pub own_team: Option<TeamId>,
     /// The name of the key's user.
     pub user_name: Option<String>,
     /// The name of the key's team.
@@ -353,7 +353,7 @@ impl Key {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyRef {
     /// The key's ID, written as 32 hexadecimal digits.
-    Id([u8; 16]),
+    Id(KeyId),
     /// The first twelve characters of the key.
     Prefix(String),
     /// The key's name.
@@ -367,7 +367,7 @@ impl KeyRef {
     /// Returns [`StoreError::Invalid`] if the text looks like a complete key, which must not appear in a URL.
     pub fn parse(text: &str) -> Result<Self, StoreError> {
         if let Some(id) = parse_id(text) {
-            return Ok(Self::Id(id));
+            return Ok(Self::Id(KeyId(id)));
         }
         if !text.starts_with("tok_") {
             return Ok(Self::Name(text.to_owned()));

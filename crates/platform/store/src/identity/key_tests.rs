@@ -45,7 +45,7 @@ fn priority_comes_from_the_tier_unless_the_key_has_its_own() {
 
 #[test]
 fn a_key_is_referenced_by_id_prefix_or_name_but_never_by_its_secret() {
-    assert_eq!(KeyRef::parse(&"ab".repeat(16)).unwrap(), KeyRef::Id([0xab; 16]));
+    assert_eq!(KeyRef::parse(&"ab".repeat(16)).unwrap(), KeyRef::Id(KeyId([0xab; 16])));
     assert_eq!(KeyRef::parse("tok_12345678").unwrap(), KeyRef::Prefix("tok_12345678".into()));
     assert_eq!(KeyRef::parse("batch").unwrap(), KeyRef::Name("batch".into()));
     let whole = crate::identity::Secret::generate().unwrap();

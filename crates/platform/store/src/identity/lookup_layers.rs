@@ -7,6 +7,7 @@
 use super::breaker::{Breaker, StoreDown};
 use super::cache::{Cache, CacheEpoch};
 use super::lookup_coalescing::QueryBatcher;
+use super::owner_list::OwnerVersion;
 use super::owner_names::OwnerNames;
 use super::record::Record;
 use super::redis::{CachedRecord, Redis};
@@ -153,7 +154,8 @@ impl Layers {
     /// it was read. This is a precaution, because the change might be a demotion or a suspension.
     fn without_outdated_role(&self, caller: Arc<Caller>) -> Arc<Caller> {
         let has_role = caller.role.is_some_and(|role| role != Role::GatewayUser);
-        if !has_role || self.are_current(&caller.versioned_scopes()[..2]) {
+        let key_and_user = caller.owners.as_slice().iter().filter(|owner| owner.scope.kind != ScopeKind::Team);
+        if !has_role || self.are_current(key_and_user) {
             return caller;
         }
         Arc::new(Caller { role: Some(Role::GatewayUser), ..Caller::clone(&caller) })
@@ -220,11 +222,10 @@ impl Layers {
     /// any.
     fn apply_ledger(&self, hash: &KeyHash, caller: Arc<Caller>) -> Lookup {
         let Some(ledger) = self.ledger.get() else { return Ok(caller) };
-        let scopes = caller.versioned_scopes();
-        if ledger.is_revoked(&hash.0, &scopes.map(|(scope, _)| scope)) {
+        if ledger.is_revoked(&hash.0, &caller.owners.scopes().collect::<Vec<_>>()) {
             return Err(LookupError::Revoked);
         }
-        let newer = scopes.iter().filter_map(|(scope, version)| ledger.newer_limits(*scope, *version));
+        let newer = caller.owners.as_slice().iter().filter_map(|owner| ledger.newer_limits(owner.scope, owner.version));
         let newer: Vec<TenantLimits> = newer.collect();
         if newer.is_empty() {
             return Ok(caller);
@@ -232,28 +233,24 @@ impl Layers {
         let mut caller = Caller::clone(&caller);
         let kept = caller.tenants.iter().filter(|tenant| newer.iter().all(|newer| newer.scope != tenant.scope));
         let mut all: Vec<_> = kept.copied().chain(newer.iter().copied().filter(|new| !new.is_unlimited())).collect();
-        // `versioned_scopes` repeats the key in place of a missing user or team, but the key must count as only one tenant.
         all.sort_unstable();
-        all.dedup_by_key(|tenant| tenant.scope);
         caller.tenants = all.into();
         for limits in newer {
-            let kinds = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team];
-            let index = kinds.iter().position(|kind| *kind == limits.scope.kind);
-            index.into_iter().for_each(|index| caller.versions[index] = limits.version);
+            caller.owners.set_version(limits.scope, limits.version);
         }
         Ok(Arc::new(caller))
     }
 
     fn is_current(&self, record: &Record) -> bool {
-        self.are_current(&record.to_caller(None).versioned_scopes())
+        self.are_current(record.to_caller(None).owners.as_slice().iter())
     }
 
-    fn are_current(&self, scopes: &[(Scope, u64)]) -> bool {
+    fn are_current<'a>(&self, mut owners: impl Iterator<Item = &'a OwnerVersion>) -> bool {
         let Some(ledger) = self.ledger.get() else { return true };
         // Compare store versions only. The ledger applies scheduled limits itself, so they do not make the record
         // outdated.
         let is_newer = |limits: TenantLimits, version| limits.store_version() > version;
-        scopes.iter().all(|&(scope, version)| {
+        owners.all(|&OwnerVersion { scope, version }| {
             ledger.newer_limits(scope, version).is_none_or(|limits| !is_newer(limits, version))
         })
     }
@@ -263,10 +260,10 @@ impl Layers {
     }
 
     pub(super) fn is_outdated(&self, caller: &Caller) -> bool {
-        let newer = |(scope, version): &(Scope, u64)| {
+        let newer = |OwnerVersion { scope, version }: &OwnerVersion| {
             self.ledger.get().is_some_and(|ledger| ledger.newer_limits(*scope, *version).is_some())
         };
-        caller.versioned_scopes().iter().any(newer)
+        caller.owners.as_slice().iter().any(newer)
     }
 
     /// Writes a key's record to Redis on a best-effort basis.
@@ -303,16 +300,6 @@ impl Layers {
             // A record that is not deleted expires after a minute, and the ledger takes precedence over it.
             let _ = breaker.query(redis.delete(hash)).await;
         }
-    }
-}
-
-impl Caller {
-    /// Returns `(scope, version of its limits)` for the key, the user and the team, in that order. If the key has no
-    /// user or no team, the key's own pair is repeated in that position.
-    fn versioned_scopes(&self) -> [(Scope, u64); 3] {
-        let key = (Scope { kind: ScopeKind::Key, id: self.key_id }, self.versions[0]);
-        let owner = |kind, id: Option<[u8; 16]>, version| id.map_or(key, |id| (Scope { kind, id }, version));
-        [key, owner(ScopeKind::User, self.user, self.versions[1]), owner(ScopeKind::Team, self.team, self.versions[2])]
     }
 }
 

@@ -24,6 +24,7 @@ mod lookup_layers;
 mod maintenance;
 mod model_quotas;
 mod money;
+mod owner_list;
 mod owner_names;
 mod owners;
 mod payers;
@@ -56,6 +57,7 @@ pub use lookup_layers::LedgerView;
 pub use model_quotas::ModelQuotas;
 pub use money::Dollars;
 pub use money::parse_nano_usd;
+pub use owner_list::{OwnerList, OwnerVersion};
 pub use owners::{MemberKeys, MemberKeysChange, NewOwner, Owner, OwnerChange, OwnerRef};
 pub use payers::{PayerError, TEAM_HEADER};
 pub use scopes::{RouteGroup, Scopes};
@@ -78,7 +80,9 @@ use federated::TokenCache;
 use futures_util::future::BoxFuture;
 use gateway_config::{KeyMode, RedisServers};
 use jobs::Jobs;
-use ledger::model::{BucketLimit, Priority, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, TenantLimits};
+use ledger::model::{
+    BucketLimit, KeyId, Priority, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, TenantLimits,
+};
 use lookup_layers::{LayerResult, Layers, jittered};
 use parking_lot::RwLock;
 use redis::Redis;
@@ -287,12 +291,7 @@ impl Identity {
     pub fn invalidate_outdated(&self) {
         let layers = &self.inner.layers;
         self.inner.cache.invalidate_with(|hash, caller| {
-            let scopes = [
-                Some(Scope { kind: ScopeKind::Key, id: caller.key_id }),
-                caller.user.map(|id| Scope { kind: ScopeKind::User, id }),
-                caller.team.map(|id| Scope { kind: ScopeKind::Team, id }),
-            ];
-            let scopes: Vec<Scope> = scopes.into_iter().flatten().collect();
+            let scopes: Vec<Scope> = caller.owners.scopes().collect();
             if layers.is_revoked(hash, &scopes) {
                 CacheVerdict::Evict
             } else if layers.is_outdated(caller) {
@@ -388,11 +387,9 @@ impl Identity {
         let address = client.map_or_else(|| "unknown".to_owned(), |client| client.to_string());
         let rate = BucketLimit { rate: Rate::per_sec(FAIL_OPEN_ADDRESS_RPS), burst: FAIL_OPEN_ADDRESS_RPS };
         Some(Arc::new(Caller {
-            key_id,
+            owners: OwnerList::for_key(KeyId(key_id), 1),
             key_name: "unchecked".into(),
             key_prefix: "unchecked".into(),
-            user: None,
-            team: None,
             tier: FAIL_OPEN_TIER,
             priority: FAIL_OPEN_TIER.priority(),
             ceiling: Priority(9),
@@ -405,7 +402,6 @@ impl Identity {
             scopes: Scopes::default(),
             role: None,
             expires_at: None,
-            versions: [1, 0, 0],
             details: Default::default(),
             request_tokens_max: Some(FAIL_OPEN_REQUEST_TOKENS),
             degraded: Some(FAIL_OPEN),

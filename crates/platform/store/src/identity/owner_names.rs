@@ -3,6 +3,7 @@
 //! Key records in Redis and in the snapshot contain no such names. A node learns a name whenever it reads one of the
 //! owner's keys from the database. It queries the database for a name alone only if a routing rule needs the name.
 
+use super::owner_list::OwnerVersion;
 use super::record::Record;
 use super::{Caller, Identity};
 use ledger::model::{Scope, ScopeKind};
@@ -32,8 +33,7 @@ impl Identity {
         if let Some(name) = &caller.details.team_name {
             return Some(name.clone());
         }
-        let scope = Scope { kind: ScopeKind::Team, id: caller.team? };
-        let [.., version] = caller.versions;
+        let OwnerVersion { scope, version } = caller.owners.find(ScopeKind::Team)?;
         let cache = &self.inner.layers.names.0;
         if let Some((_, name)) = cache.lock().get(&scope).filter(|(known, _)| *known >= version) {
             return Some(name.clone());

@@ -11,7 +11,7 @@ use crate::error::StoreError;
 use crate::format::parse_id;
 use crate::role::Role;
 use gateway_config::{AllowedIps, is_host_label};
-use ledger::model::{Priority, Scope, ScopeKind};
+use ledger::model::{Priority, Scope, ScopeKind, TeamId};
 
 /// The maximum length of an email address (RFC 5321, 4.5.3.1.3).
 const EMAIL_CHARS_MAX: usize = 254;
@@ -72,7 +72,7 @@ pub struct Owner {
     /// A user's role on the admin routes.
     pub role: Role,
     /// The ID of the user's primary team. `None` for a team, or for a user without a team.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The name of the team that the user belongs to.
     pub team_name: Option<String>,
     /// The rate limits, quotas and budgets that all API keys of this user or team share.
@@ -129,7 +129,7 @@ pub struct NewOwner {
     /// A user's role on the admin routes.
     pub role: Role,
     /// A user's team.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The limits that apply to all of the owner's keys combined.
     pub limits: Limits,
     /// The reporting tag for the owner's requests. An empty string means no tag.
@@ -158,7 +158,7 @@ pub struct OwnerChange {
     /// A user's role.
     pub role: Option<Role>,
     /// A user's new team. `Some(None)` removes the team.
-    pub team: Option<Option<[u8; 16]>>,
+    pub team: Option<Option<TeamId>>,
     /// Whether to keep the user's additional team memberships, which an identity provider assigned, when this update
     /// changes the primary `team`.
     pub keeps_teams: bool,

@@ -12,7 +12,7 @@ use super::store::end_user_identity;
 use super::{Caller, Identity, Owner};
 use crate::error::StoreError;
 use base::clock::boot_us;
-use ledger::model::{Priority, Scope, ScopeKind};
+use ledger::model::{Priority, Scope, ScopeKind, TeamId};
 use lru::LruCache;
 use parking_lot::Mutex;
 use std::num::NonZeroUsize;
@@ -165,18 +165,19 @@ impl Identity {
     /// # Errors
     /// Returns a [`PayerError`] if the key cannot bill this team.
     pub async fn caller_for_team(&self, caller: &Arc<Caller>, team: &str) -> Result<Arc<Caller>, PayerError> {
-        let (Some(record), Some(user)) = (caller.details.record.as_deref(), caller.user) else {
+        let (Some(record), Some(user)) = (caller.details.record.as_deref(), caller.user()) else {
             return Err(PayerError::NotMember);
         };
         if team.len() > NAME_BYTES_MAX {
             return Err(PayerError::NameTooLong);
         }
         // The cache key includes the versions, so that membership is checked again after the user leaves a team.
-        let hash = KeyHash::from_secret(&format!("team {} {:?} {team}", hex::encode(record.id), &caller.versions[..2]));
+        let versions = [ScopeKind::Key, ScopeKind::User].map(|kind| Some(caller.owners.find(kind)?.version));
+        let hash = KeyHash::from_secret(&format!("team {} {versions:?} {team}", hex::encode(record.id)));
         let query = self.store().billing_team(record.id, user, team.trim());
         let found = self.lookup_payer(std::array::from_fn(|at| hash.0[at]), ScopeKind::Team, query).await;
         let payer = match found.payer {
-            Some(payer) if Some(payer.limits.id) == caller.team => return Ok(caller.clone()),
+            Some(payer) if Some(TeamId(payer.limits.id)) == caller.team() => return Ok(caller.clone()),
             Some(payer) if !payer.is_rejected => payer,
             None if found.is_unconfirmed => return Err(PayerError::StoresDown),
             _ => return Err(PayerError::NotMember),

@@ -12,6 +12,7 @@ use super::secret::KeyHash;
 use super::tier::Tier;
 use crate::role::Role;
 use gateway_config::AllowedIps;
+use ledger::model::KeyId;
 use std::sync::Arc;
 
 /// The format version in which API key records are encoded, unless they need the additional fields of a later version.
@@ -34,7 +35,7 @@ const ZONE_INDEX: usize = 29;
 /// The stored data of an active API key, including the limits of its user and team.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
-    pub(super) id: [u8; 16],
+    pub(super) id: KeyId,
     pub(super) name: String,
     pub(super) prefix: String,
     pub(super) tier: Tier,
@@ -120,7 +121,7 @@ impl Record {
         let mut out = Vec::with_capacity(128);
         out.push(VERSION);
         out.extend_from_slice(&hash.0);
-        out.extend_from_slice(&self.id);
+        out.extend_from_slice(&self.id.0);
         put_text(&mut out, &self.name);
         put_text(&mut out, &self.prefix);
         let tier = Tier::ALL.iter().position(|tier| *tier == self.tier).unwrap_or_default() as u8;
@@ -216,7 +217,7 @@ impl Record {
         let tier = *Tier::ALL.get(usize::from(tier))?;
         let scopes = Scopes::from_bits(scopes);
         let mut record = Self {
-            id,
+            id: KeyId(id),
             name,
             prefix,
             tier,
@@ -356,7 +357,7 @@ mod tests {
             .with_quota(QuotaWindow::Day.tokens(), 1 << 40)
             .with_quota(QuotaWindow::Day.budget(), 7);
         Record {
-            id: [1; 16],
+            id: KeyId([1; 16]),
             name: "größe".into(),
             prefix: "tok_12345678".into(),
             tier: Tier::Partner,

@@ -1,6 +1,7 @@
 //! The limits for each session of a key. A session is one run of an agent, including its sub-agents.
 
 use super::limits::Limits;
+use super::owner_list::OwnerList;
 use ledger::model::{QuotaLimit, QuotaWindow, Quotas, Scope, TenantLimits};
 
 /// The default number of sessions that a key can start per day.
@@ -50,8 +51,8 @@ impl SessionTerms {
 
     /// Returns the default session limits for a batch job whose API key has no session limits. The defaults only cap
     /// the number of batch jobs per day. `versions` holds the versions of the key, its user and its team.
-    pub fn for_batch(versions: [u64; 3]) -> Self {
-        let version = versions.into_iter().sum();
+    pub fn for_batch(owners: &OwnerList) -> Self {
+        let version = owners.as_slice().iter().map(|owner| owner.version).sum();
         Self {
             cost_nano_usd: None,
             tokens: None,

@@ -155,6 +155,7 @@ mod tests {
     use crate::identity::limits::Limits;
     use crate::identity::scopes::Scopes;
     use crate::identity::tier::Tier;
+    use ledger::model::KeyId;
     use std::collections::BTreeSet;
 
     fn record(name: &str) -> Record {
@@ -164,7 +165,7 @@ mod tests {
             mcp_profile: None,
             is_secret_shared: false,
             allowed_ips: Vec::new(),
-            id: [1; 16],
+            id: KeyId([1; 16]),
             name: name.into(),
             prefix: "tok_12345678".into(),
             tier: Tier::Standard,

@@ -3,6 +3,7 @@
 use super::*;
 use crate::audit::Actor;
 use crate::error::StoreError;
+use ledger::model::KeyId;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -24,10 +25,10 @@ async fn a_new_key_is_found_with_all_its_settings() {
     let (key, secret) = identity.create_key(&new, None, &Actor::node()).await.unwrap();
     assert!(identity.lookup_cached(secret.expose()).is_none());
     let caller = identity.lookup(secret.expose()).await.unwrap();
-    assert_eq!(caller.key_id, key.caller.key_id);
+    assert_eq!(caller.key_id(), key.caller.key_id());
     assert_eq!((&*caller.key_name, &*caller.key_prefix), ("app", secret.prefix()));
     assert_eq!((caller.tier, caller.priority, caller.ceiling), (Tier::Partner, Priority(3), Priority(1)));
-    assert_eq!(&*caller.tenants, &[new.limits.to_tenant_limits(Scope { kind: ScopeKind::Key, id: caller.key_id }, 1)]);
+    assert_eq!(&*caller.tenants, &[new.limits.to_tenant_limits(caller.key_id().scope(), 1)]);
     assert!(caller.models.allows("gpt-4") && !caller.models.allows("claude"));
     assert_eq!((caller.expires_at, caller.role, key.limits), (new.expires_at, None, new.limits));
     let cached = identity.lookup_cached(secret.expose()).unwrap().unwrap();
@@ -96,18 +97,18 @@ async fn a_revoked_key_is_rejected_immediately_and_its_name_is_reusable() {
     let revoked = identity.revoke_key(&KeyRef::Name("app".into()), &Actor::node()).await.unwrap();
     assert!(identity.lookup_cached(secret.expose()).is_none());
     assert_eq!(identity.lookup(secret.expose()).await.unwrap_err(), LookupError::Revoked);
-    let again = identity.revoke_key(&KeyRef::Id(key.caller.key_id), &Actor::node()).await.unwrap();
+    let again = identity.revoke_key(&KeyRef::Id(key.caller.key_id()), &Actor::node()).await.unwrap();
     assert_eq!(again.revoked_at, revoked.revoked_at);
     let (other, _) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
     let named = identity.key(&KeyRef::Name("app".into())).await.unwrap();
-    assert_eq!(named.caller.key_id, other.caller.key_id);
+    assert_eq!(named.caller.key_id(), other.caller.key_id());
 }
 
 #[tokio::test]
 async fn revocation_wins_over_concurrent_lookups() {
     let (_dir, identity) = fresh().await;
     let (key, secret) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
-    let id = key.caller.key_id;
+    let id = key.caller.key_id();
     let lookups: Vec<_> = (0..64)
         .map(|n| {
             let identity = identity.clone();
@@ -154,24 +155,24 @@ async fn names_are_unique_and_keys_are_listed_in_pages() {
                 .unwrap()
                 .0
                 .caller
-                .key_id,
+                .key_id(),
         );
     }
     let taken = identity.create_key(&NewKey::named("key 1"), None, &Actor::node()).await.unwrap_err();
     assert!(matches!(taken, StoreError::Conflict { field: "name", .. }), "{taken}");
     identity.revoke_key(&KeyRef::Id(ids[0]), &Actor::node()).await.unwrap();
-    let listed = async |revoked, after| -> Vec<[u8; 16]> {
+    let listed = async |revoked, after| -> Vec<KeyId> {
         identity
             .list_keys(revoked, ListPage::starting_after(after))
             .await
             .unwrap()
             .iter()
-            .map(|key| key.caller.key_id)
+            .map(|key| key.caller.key_id())
             .collect()
     };
     assert_eq!(listed(true, None).await, ids);
     assert_eq!(listed(false, None).await, ids[1..]);
-    assert_eq!(listed(true, Some(ids[1])).await, ids[2..]);
+    assert_eq!(listed(true, Some((ids[1]).0)).await, ids[2..]);
     let missing = identity.key(&KeyRef::Name("none".into())).await.unwrap_err();
     assert!(matches!(missing, StoreError::NotFound("key")));
 }

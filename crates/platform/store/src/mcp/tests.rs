@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::identity::{KeyRef, LimitsChange, NewKey, NewOwner};
-use ledger::model::ScopeKind;
+use ledger::model::{ScopeKind, UserId};
 use std::collections::BTreeSet;
 
 async fn stored(identity: &Identity) -> StoredMcpServer {
@@ -41,7 +41,7 @@ async fn check_profile_grant(identity: &Identity, server: &McpDefinition) {
     let change = GrantChange { subject: &subject, label: "", verb: "grant", before: &BTreeSet::new(), after: &after };
     identity.change_mcp_grant(server, change, &actor).await.unwrap();
     assert_eq!(stored(identity).await.grants, [(subject.clone(), "echo".to_owned())]);
-    let key_ref = KeyRef::Id(key.caller.key_id);
+    let key_ref = KeyRef::Id(key.caller.key_id());
     let granted = identity.key(&key_ref).await.unwrap();
     assert!(!key.caller.mcp_subjects().any(|known| known == subject));
     assert!(granted.caller.mcp_subjects().any(|known| known == subject));
@@ -56,8 +56,8 @@ async fn check_tokens(identity: &Identity, server: &McpDefinition) {
     let actor = Actor::root();
     let new = NewOwner::named(ScopeKind::User, "ann");
     let user = identity.create_owner(new, None, &actor).await.unwrap();
-    assert!(!identity.set_mcp_token(server, user.scope.id, None, &actor).await.unwrap());
-    assert!(identity.set_mcp_token(server, user.scope.id, Some("a"), &actor).await.unwrap());
+    assert!(!identity.set_mcp_token(server, UserId(user.scope.id), None, &actor).await.unwrap());
+    assert!(identity.set_mcp_token(server, UserId(user.scope.id), Some("a"), &actor).await.unwrap());
     let old = stored(identity).await;
     let mut new = old.clone();
     new.tokens[0].token = "b".to_owned();
@@ -67,7 +67,7 @@ async fn check_tokens(identity: &Identity, server: &McpDefinition) {
     identity.remove_owner(&user, &actor).await.unwrap();
     let after = stored(identity).await;
     assert!(after.tokens.is_empty() && after.version > before.version);
-    assert!(identity.set_mcp_token(server, user.scope.id, Some("c"), &actor).await.is_err());
+    assert!(identity.set_mcp_token(server, UserId(user.scope.id), Some("c"), &actor).await.is_err());
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ use crate::identity::Identity;
 use crate::identity::store::commit;
 use crate::mcp_cleanup::touch;
 use base::clock::wall_us;
+use ledger::model::UserId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -16,7 +17,7 @@ use serde_json::json;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredMcpToken {
     /// The user's ID.
-    pub user: [u8; 16],
+    pub user: UserId,
     /// The encrypted token.
     pub token: String,
     /// The wall-clock time at which the user stored the token, in microseconds.
@@ -31,7 +32,7 @@ impl Identity {
     pub async fn set_mcp_token(
         &self,
         server: &McpDefinition,
-        user: [u8; 16],
+        user: UserId,
         token: Option<&str>,
         actor: &Actor,
     ) -> Result<bool, StoreError> {
@@ -65,7 +66,7 @@ pub(super) async fn read(database: &Database, server: [u8; 16]) -> Result<Vec<St
     let query = sql("SELECT user_id, token, stored_at FROM mcp_tokens WHERE server_id = $1 ORDER BY user_id");
     let read = |row: &Row| {
         Ok(StoredMcpToken {
-            user: row.bytes("user_id")?,
+            user: row.id("user_id")?,
             token: row.text("token")?,
             stored_at: row.unsigned("stored_at")?,
         })

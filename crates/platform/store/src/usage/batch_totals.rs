@@ -8,6 +8,7 @@ use super::record::{Intent, SettledAttempt, Status};
 use super::summary::{COST_MAX, TOKENS_MAX};
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, dynamic_sql};
+use ledger::model::{KeyId, TeamId, UserId};
 use std::collections::BTreeMap;
 
 /// The maximum number of aggregated rows that one `INSERT` statement writes. It must be a power of two.
@@ -21,10 +22,10 @@ const COLUMNS: &str = "quarter, day, session_id, key_id, user_id, team_id, model
 struct GroupKey<'a> {
     quarter: u64,
     day: u64,
-    key: [u8; 16],
+    key: KeyId,
     session: Option<[u8; 16]>,
-    user: Option<[u8; 16]>,
-    team: Option<[u8; 16]>,
+    user: Option<UserId>,
+    team: Option<TeamId>,
     model: &'a str,
     provider: &'a str,
     tag: Option<&'a str>,

@@ -231,9 +231,9 @@ fn put_intent(buffer: &mut Vec<u8>, intent: &Intent) {
     put_string(buffer, &intent.pool);
     put_string(buffer, &intent.model);
     put_string(buffer, &intent.target);
-    buffer.extend_from_slice(&intent.key_id);
-    put_id(buffer, intent.user);
-    put_id(buffer, intent.team);
+    buffer.extend_from_slice(&intent.key_id.0);
+    put_id(buffer, intent.user.map(|id| id.0));
+    put_id(buffer, intent.team.map(|id| id.0));
     buffer.push(intent.priority.0);
     put(buffer, intent.tokens_reserved);
     put(buffer, intent.started_wall_us);
@@ -281,6 +281,8 @@ mod tests {
     use super::super::tests::{intent, settled};
     use super::*;
     use ledger::model::CountedQuotas;
+    use ledger::model::TeamId;
+    use ledger::model::UserId;
     use ledger::model::{Epoch, Windows};
     use std::collections::BTreeSet;
 
@@ -299,8 +301,8 @@ mod tests {
 
     fn samples() -> Vec<Record> {
         let mut full = intent(7);
-        full.user = Some([2; 16]);
-        full.team = Some([3; 16]);
+        full.user = Some(UserId([2; 16]));
+        full.team = Some(TeamId([3; 16]));
         full.reservation = 9;
         full.epoch = Epoch(4);
         full.spent = 1_234;

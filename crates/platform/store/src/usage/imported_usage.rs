@@ -7,6 +7,7 @@ use super::period::QUARTER_US;
 use crate::db::sql::sql;
 use crate::db::{Database, DbTransaction};
 use gateway_config::calendar::Calendar;
+use ledger::model::{KeyId, TeamId, UserId};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 
@@ -18,11 +19,11 @@ pub struct ImportedDay {
     /// The day, counted from 1970-01-01.
     pub day: u64,
     /// The ID of the key.
-    pub key: [u8; 16],
+    pub key: KeyId,
     /// The ID of the key's user.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The ID of the key's team.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The requested model.
     pub model: String,
     /// The request counts, as `[all requests, failed requests]`.
@@ -58,7 +59,7 @@ pub async fn set_imported_days(
     }
     tx.run(sql("DELETE FROM usage_groups WHERE provider = $1").bind(from)).await?;
     tx.run(sql("DELETE FROM usage_sessions WHERE session_id = $1").bind(session)).await?;
-    let mut last_days: HashMap<[u8; 16], u64> = HashMap::new();
+    let mut last_days: HashMap<KeyId, u64> = HashMap::new();
     for one in days {
         let last = last_days.entry(one.key).or_default();
         *last = one.day.max(*last);
@@ -75,8 +76,8 @@ pub async fn set_imported_days(
                                   VALUES ($1, $2, $3, $4, $5, '', $6, $7) RETURNING id",
                 )
                 .bind(one.key)
-                .bind(one.user.as_ref().map_or(&[][..], |id| &id[..]))
-                .bind(one.team.as_ref().map_or(&[][..], |id| &id[..]))
+                .bind(one.user.as_ref().map_or(&[][..], AsRef::as_ref))
+                .bind(one.team.as_ref().map_or(&[][..], AsRef::as_ref))
                 .bind(one.model.as_str())
                 .bind(from)
                 .bind(last / QUARTERS_PER_DAY)

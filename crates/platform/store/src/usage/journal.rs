@@ -9,7 +9,7 @@ use super::position_table::JournalId;
 use super::record::{CallId, IncompleteReason, Intent, RequestId, SettledAttempt, Status};
 use super::segment::{self, JournalError, Position, Reader};
 use super::writer::Writer;
-use ledger::model::{CountedQuotas, Epoch, Incarnation, NodeId, Priority};
+use ledger::model::{CountedQuotas, Epoch, Incarnation, KeyId, NodeId, Priority};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
@@ -273,7 +273,7 @@ impl Journal {
             pool: pool.into(),
             model: "".into(),
             target: "".into(),
-            key_id: [0; 16],
+            key_id: KeyId([0; 16]),
             user: None,
             team: None,
             session: None,

@@ -6,7 +6,7 @@ use super::period::Period;
 use super::rollups;
 use crate::db::Database;
 use crate::db::sql::{Value, dynamic_sql, name_patterns};
-use ledger::model::ScopeKind;
+use ledger::model::{ScopeKind, TeamId, UserId};
 use std::collections::HashMap;
 
 /// The number of parameters that [`Period::bind_quarters`] binds.
@@ -68,7 +68,7 @@ pub struct SpendFilter {
     /// The period, which must be aligned to quarter hours.
     pub period: Period,
     /// If set, only the usage that was billed to this team counts.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
 }
 
 impl SpendFilter {
@@ -100,9 +100,9 @@ pub struct SortedList {
     /// A substring that names must contain.
     pub name_contains: String,
     /// If set, only this team, or only its keys or users, are listed.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// If set, only the keys of this user are listed.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The usage by which [`SortField::Spend`] sorts.
     pub spend: SpendFilter,
     /// The time at which keys count as expired, in microseconds since the Unix epoch.
@@ -168,8 +168,8 @@ impl SortedList {
             let [lower, exact] = name_patterns(&self.name_contains).map(|pattern| bind(values, skipped, pattern));
             text += &format!(" AND (lower(o.name) LIKE {lower} ESCAPE '!' OR o.name LIKE {exact} ESCAPE '!')");
         }
-        for (column, id) in [("team_id", self.team), ("user_id", self.user)] {
-            text.extend(id.map(|id| format!(" AND o.{column} = {}", bind(values, skipped, id.into()))));
+        for (column, id) in [("team_id", self.team.map(Value::from)), ("user_id", self.user.map(Value::from))] {
+            text.extend(id.map(|id| format!(" AND o.{column} = {}", bind(values, skipped, id))));
         }
         text
     }

@@ -1,6 +1,6 @@
 //! The journal's data types: attempts, their reservations and their outcomes. This module performs no I/O.
 
-use ledger::model::{CountedQuotas, Epoch, Incarnation, Priority};
+use ledger::model::{CountedQuotas, Epoch, Incarnation, KeyId, Priority, TeamId, UserId};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -100,11 +100,11 @@ pub struct Intent {
     /// The target that is called, which becomes the `provider` of the usage record.
     pub target: Arc<str>,
     /// The ID of the caller's API key.
-    pub key_id: [u8; 16],
+    pub key_id: KeyId,
     /// The caller's user.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The caller's team.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The ID of the agent session that the request belongs to, or `None` if the API key does not use sessions.
     pub session: Option<[u8; 16]>,
     /// The tag under which the client wants the request to be reported.

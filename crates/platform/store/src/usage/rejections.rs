@@ -11,6 +11,7 @@ use crate::db::Database;
 use crate::db::sql::{Value, dynamic_sql, sql};
 use base::clock::wall_us;
 use jobs::{Job, Jobs, Schedule};
+use ledger::model::{KeyId, TeamId, UserId};
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -40,11 +41,11 @@ const COLUMNS: &str = "batch_id, place, created_at, quarter, session_id, key_id,
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct UnsentRequest {
     /// The ID of the API key.
-    pub key: Option<[u8; 16]>,
+    pub key: Option<KeyId>,
     /// The ID of the API key's user.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The ID of the team that the request would have been billed to.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The ID of the request's agent session.
     pub session: Option<[u8; 16]>,
     /// The requested model. It is `None` if the gateway does not serve a model with that name, or if the request failed
@@ -77,7 +78,7 @@ struct PendingCounts {
     /// The `[rejected, unreachable]` request counts, keyed by quarter-hour number and request attributes.
     counts: HashMap<(u64, UnsentRequest), [u64; 2]>,
     day: u64,
-    labels: HashMap<[u8; 16], HashSet<Labels>>,
+    labels: HashMap<KeyId, HashSet<Labels>>,
     label_count: usize,
 }
 
@@ -197,7 +198,15 @@ impl Batch {
                     .bind(at as u64)
                     .bind(now)
                     .bind(closed.clamp_to_open_month(quarter * QUARTER_US) / QUARTER_US)
-                    .bind_all([request.session, request.key, request.user, request.team].map(id))
+                    .bind_all(
+                        [
+                            request.session,
+                            request.key.map(|id| id.0),
+                            request.user.map(|id| id.0),
+                            request.team.map(|id| id.0),
+                        ]
+                        .map(id),
+                    )
                     .bind_all([request.model.as_ref(), request.provider.as_ref(), tag].map(name))
                     .bind_all(counts.map(Value::from));
             }
@@ -234,13 +243,14 @@ mod tests {
         for key in [Some([1; 16]), None] {
             for number in 0..1_000 {
                 let name = Some(Arc::from(number.to_string()));
-                let request = UnsentRequest { key, model: name.clone(), tag: name, ..UnsentRequest::default() };
+                let request =
+                    UnsentRequest { key: key.map(KeyId), model: name.clone(), tag: name, ..UnsentRequest::default() };
                 rejections.count(request, UnsentReason::Rejected, 0);
             }
         }
         assert_eq!(size_and_total(), (LABELS_PER_KEY_MAX + 2, 2_000));
         for number in 0..30_000_u128 {
-            let request = UnsentRequest { key: Some(number.to_be_bytes()), ..UnsentRequest::default() };
+            let request = UnsentRequest { key: Some(KeyId(number.to_be_bytes())), ..UnsentRequest::default() };
             rejections.count(request, UnsentReason::Rejected, 0);
         }
         assert_eq!(size_and_total(), (2 * PENDING_MAX + 1, 30_000));

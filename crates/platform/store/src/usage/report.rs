@@ -3,6 +3,7 @@
 //! They read the same totals as [`super::summary`], and read individual records only for partly covered quarter hours.
 
 use super::daily_totals::{Aggregates, daily_sql};
+use super::decisions::CallerIds;
 use super::local_days::{LocalDays, format_day};
 use super::month::Month;
 use super::period::{Period, QUARTER_US, period_condition};
@@ -14,6 +15,7 @@ use super::summary::{
 use crate::db::Database;
 use crate::db::sql::{Query, Row, Value, dynamic_sql};
 use gateway_config::calendar::Calendar;
+use ledger::model::{KeyId, TeamId, UserId};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -25,11 +27,11 @@ pub const REPORT_ROWS_MAX: usize = 300_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReportFilter {
     /// The ID of the key to filter by.
-    pub key: Option<[u8; 16]>,
+    pub key: Option<KeyId>,
     /// The ID of the user to filter by.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The ID of the team to filter by.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The requested model to filter by.
     pub model: Option<String>,
     /// The target to filter by.
@@ -44,9 +46,10 @@ impl ReportFilter {
     /// Returns this filter as SQL conditions (`AND column = $n`), and the values to bind to them. Parameter numbers
     /// start at `first`.
     pub(super) fn sql_conditions(&self, first: usize) -> (String, Vec<Value>) {
-        let ids = [("key_id", self.key), ("user_id", self.user), ("team_id", self.team)];
+        let ids = CallerIds { key: self.key, user: self.user, team: self.team }.to_bytes();
+        let ids = ["key_id", "user_id", "team_id"].into_iter().zip(ids);
         let texts = [("model", &self.model), ("provider", &self.provider), ("tag", &self.tag)];
-        let ids = ids.into_iter().filter_map(|(column, id)| Some((column, Value::from(id?))));
+        let ids = ids.filter_map(|(column, id)| Some((column, Value::from(id?))));
         let texts = texts.into_iter().filter_map(|(column, text)| Some((column, Value::from(text.as_deref()?))));
         let (columns, values): (Vec<&str>, Vec<Value>) = ids.chain(texts).unzip();
         let conditions =

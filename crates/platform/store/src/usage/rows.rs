@@ -7,6 +7,7 @@ use super::record::{CallId, IncompleteReason, Intent, SettledAttempt};
 use super::tags;
 use crate::db::sql::{Query, Row, Value, dynamic_sql, positional_sql, sql, sql_with_list};
 use crate::db::{Database, DbTransaction};
+use ledger::model::KeyId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::OnceLock;
@@ -281,7 +282,7 @@ pub struct LatestQuery {
     /// The period in which the attempts started.
     pub period: Period,
     /// The ID of the key to filter by.
-    pub key_id: Option<[u8; 16]>,
+    pub key_id: Option<KeyId>,
     /// The model to filter by. It is compared with both the requested model name and the name of the configured model
     /// that served the request.
     pub model: Option<String>,
@@ -318,7 +319,7 @@ pub async fn latest_usage(
     let mut wanted = Vec::new();
     let mut values = Vec::new();
     if let Some(key_id) = &query.key_id {
-        values.push(Value::from(&key_id[..]));
+        values.push(Value::from(*key_id));
         wanted.push("key_id = $11".to_owned());
     }
     if let Some(model) = &query.model {

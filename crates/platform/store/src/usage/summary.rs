@@ -10,6 +10,7 @@ use super::rollups::{self, HAS_ANY};
 use crate::db::Database;
 use crate::db::sql::{Query, Row, dynamic_sql, sql, sql_with_list};
 use gateway_config::calendar::Calendar;
+use ledger::model::KeyId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
@@ -419,12 +420,12 @@ pub(super) fn read_sum(row: &Row) -> Result<UsageSum, sqlx::Error> {
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
-pub async fn last_used(database: &Database, keys: &[[u8; 16]]) -> Result<HashMap<[u8; 16], u64>, sqlx::Error> {
+pub async fn last_used(database: &Database, keys: &[KeyId]) -> Result<HashMap<KeyId, u64>, sqlx::Error> {
     if keys.is_empty() {
         return Ok(HashMap::new());
     }
     let text = "SELECT key_id, max(last_quarter) AS last FROM usage_groups WHERE key_id IN ({}) AND last_quarter > 0 \
                 AND model NOT LIKE '% (correction of %' GROUP BY key_id";
     let rows = database.fetch_all(sql_with_list(text, keys.iter().copied())).await?;
-    rows.iter().map(|row| Ok((row.bytes("key_id")?, row.unsigned("last")? * QUARTER_US))).collect()
+    rows.iter().map(|row| Ok((row.id("key_id")?, row.unsigned("last")? * QUARTER_US))).collect()
 }

@@ -7,6 +7,7 @@ use super::decisions::LogEntry;
 use super::record::{Intent, SettledAttempt};
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, positional_sql};
+use ledger::model::KeyId;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
@@ -25,7 +26,7 @@ const DAY_US: u64 = 86_400_000_000;
 pub(super) struct TagLimit {
     day: u64,
     count: usize,
-    seen: HashMap<[u8; 16], HashSet<Arc<str>>>,
+    seen: HashMap<KeyId, HashSet<Arc<str>>>,
     /// The separate limit for the tags of requests that were never sent.
     unsent: Option<Box<TagLimit>>,
 }
@@ -52,7 +53,7 @@ impl TagLimit {
         }
     }
 
-    fn limit(&mut self, tag: &mut Arc<str>, key: [u8; 16], wall_us: u64) {
+    fn limit(&mut self, tag: &mut Arc<str>, key: KeyId, wall_us: u64) {
         let day = wall_us / DAY_US;
         if day > self.day {
             *self = Self { day, ..Self::default() };
@@ -81,10 +82,10 @@ pub(super) async fn apply_key_tags(
     let of_entries = entries.iter_mut().filter_map(|entry| Some((entry.caller.key?, &mut entry.tag)));
     let untagged: Vec<_> = of_rows.chain(of_entries).filter(|(_, tag)| tag.is_none()).collect();
     // Numbers sort several times faster than arrays.
-    let mut keys: Vec<u128> = untagged.iter().map(|(key, _)| u128::from_be_bytes(*key)).collect();
+    let mut keys: Vec<u128> = untagged.iter().map(|(key, _)| u128::from_be_bytes(key.0)).collect();
     keys.sort_unstable();
     keys.dedup();
-    let defaults = load_key_tags(tx, keys.into_iter().map(u128::to_be_bytes).collect()).await?;
+    let defaults = load_key_tags(tx, keys.into_iter().map(|key| KeyId(key.to_be_bytes())).collect()).await?;
     for (key, tag) in untagged {
         *tag = defaults.get(&key).cloned();
     }
@@ -95,16 +96,16 @@ pub(super) async fn apply_key_tags(
 /// without a default tag are omitted.
 pub(super) async fn load_key_tags(
     tx: &mut DbTransaction,
-    keys: BTreeSet<[u8; 16]>,
-) -> Result<HashMap<[u8; 16], Arc<str>>, sqlx::Error> {
-    let keys: Vec<[u8; 16]> = keys.into_iter().collect();
-    let mut tags = HashMap::<[u8; 16], Arc<str>>::new();
+    keys: BTreeSet<KeyId>,
+) -> Result<HashMap<KeyId, Arc<str>>, sqlx::Error> {
+    let keys: Vec<KeyId> = keys.into_iter().collect();
+    let mut tags = HashMap::<KeyId, Arc<str>>::new();
     for keys in keys.chunks(KEYS_MAX) {
         // Pad to a power of two by repeating the last key, which keeps the number of prepared statements small.
         let count = keys.len().next_power_of_two();
         let query = key_tags_statement(count);
         for row in tx.fetch_all((0..count).fold(query, |query, at| query.bind(keys[at.min(keys.len() - 1)]))).await? {
-            tags.insert(row.bytes("id")?, row.text("tag")?.into());
+            tags.insert(row.id("id")?, row.text("tag")?.into());
         }
     }
     Ok(tags)
@@ -139,7 +140,8 @@ mod tests {
         let mut limit = TagLimit::default();
         let mut tagged = |number: usize, key: u8, day: u64| {
             let mut call = intent(1);
-            (call.tag, call.key_id, call.started_wall_us) = (Some(number.to_string().into()), [key; 16], day * DAY_US);
+            (call.tag, call.key_id, call.started_wall_us) =
+                (Some(number.to_string().into()), KeyId([key; 16]), day * DAY_US);
             limit.enforce(&mut call);
             call.tag.unwrap().to_string()
         };

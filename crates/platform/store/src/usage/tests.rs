@@ -3,7 +3,7 @@
 use super::segment::{self, Position};
 use super::*;
 use crate::db::Database;
-use ledger::model::{Epoch, Incarnation, Priority};
+use ledger::model::{Epoch, Incarnation, KeyId, Priority};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ pub(crate) fn intent(number: u8) -> Intent {
         pool: "pool".into(),
         model: "model".into(),
         target: "target".into(),
-        key_id: [9; 16],
+        key_id: KeyId([9; 16]),
         user: None,
         team: None,
         session: None,

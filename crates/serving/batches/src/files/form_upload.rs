@@ -98,7 +98,7 @@ async fn read_form(request: &BatchApiRequest, body: Body) -> Result<Form, Error>
         if writer.is_some() {
             return Err(not_a_form());
         }
-        let writer = writer.insert(Writer::create(shared, request.owner, request.caller.key_id).await?);
+        let writer = writer.insert(Writer::create(shared, request.owner, request.caller.key_id()).await?);
         writer.file.filename = clean_name(field.file_name());
         declared_type = field.content_type().map(ToString::to_string);
         while let Some(chunk) = field.chunk().await.map_err(multipart_error)? {

@@ -71,7 +71,7 @@ pub(crate) async fn start_upload(request: &BatchApiRequest, body: Body) -> Resul
     let file = File {
         id: shared.app.request_ids.next().0,
         owner: request.owner,
-        key_id: request.caller.key_id,
+        key_id: request.caller.key_id(),
         purpose: DEFAULT_PURPOSE.to_owned(),
         filename: clean_name(name),
         bytes: 0,

@@ -15,6 +15,7 @@ use gateway_config::Dialect;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt;
+use ledger::model::KeyId;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -48,7 +49,7 @@ pub(super) struct BatchApiClient<'a> {
     target: &'a Target,
     limits: &'a BodyLimits,
     /// The ID of the batch's API key.
-    key_id: [u8; 16],
+    key_id: KeyId,
     /// The client's `anthropic-beta` header, which Anthropic's beta features require.
     beta: Option<&'a HeaderValue>,
 }

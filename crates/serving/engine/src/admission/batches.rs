@@ -66,9 +66,9 @@ impl Admission {
             cost_nano_usd: terms.budget_nano_usd,
             tokens: terms.tokens,
         };
-        let terms = caller.session.unwrap_or_else(|| SessionTerms::for_batch(caller.versions));
-        let session = self.resolve_session(caller.key_id, terms, &named).await?;
-        let scope = Scope::session(caller.key_id, super::sessions::hash_session_name(&name));
+        let terms = caller.session.unwrap_or_else(|| SessionTerms::for_batch(&caller.owners));
+        let session = self.resolve_session(caller.key_id(), terms, &named).await?;
+        let scope = Scope::session(caller.key_id(), super::sessions::hash_session_name(&name));
         if session.as_ref().is_some_and(|session| session.tenants.first().is_none_or(|first| first.scope != scope)) {
             let reason = "cannot start because this API key has reached its daily limit on sessions and batches. Try \
                 again tomorrow, or ask an administrator to raise `sessions_per_day`."

@@ -5,7 +5,7 @@ use crate::error::{Error, truncate_input};
 use dialects::chat::RequestedTier;
 use gateway_config::{Scheduling, nearest};
 use http::{HeaderMap, HeaderName};
-use ledger::model::{Priority, Scope, ScopeKind, TimedKind, TimedSubject, TimedValue};
+use ledger::model::{Priority, TimedKind, TimedSubject, TimedValue};
 use ledger::state::TimeRules;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -80,7 +80,7 @@ impl ScheduledPriorities {
             return None;
         }
         let by_subject = self.by_subject.read().clone();
-        let key = TimedSubject::Tenant(Scope { kind: ScopeKind::Key, id: caller.key_id });
+        let key = TimedSubject::Tenant(caller.key_id().scope());
         let tier_priority = || {
             let is_its = caller.priority == caller.tier.priority();
             is_its.then(|| by_subject.get(&TimedSubject::Tier(caller.tier.as_str().into()))).flatten()
@@ -162,11 +162,9 @@ mod tests {
 
     pub(crate) fn caller(priority: u8, ceiling: u8) -> Caller {
         Caller {
-            key_id: [1; 16],
+            owners: store::identity::OwnerList::for_key(ledger::model::KeyId([1; 16]), 1),
             key_name: "k".into(),
             key_prefix: "tok_".into(),
-            user: None,
-            team: None,
             tier: Tier::Standard,
             priority: Priority(priority),
             ceiling: Priority(ceiling),
@@ -176,7 +174,6 @@ mod tests {
             scopes: Default::default(),
             role: None,
             expires_at: None,
-            versions: [1, 0, 0],
             details: Default::default(),
             request_tokens_max: None,
             degraded: None,

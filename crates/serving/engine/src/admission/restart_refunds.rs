@@ -108,6 +108,7 @@ impl PastUsage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ledger::model::KeyId;
     use ledger::model::Priority;
     use store::usage::{CallId, JournalOptions, RequestId, SettledAttempt, Status};
 
@@ -121,7 +122,7 @@ mod tests {
             pool: "pool".into(),
             model: "model".into(),
             target: "target".into(),
-            key_id: [1; 16],
+            key_id: KeyId([1; 16]),
             user: None,
             team: None,
             session: None,

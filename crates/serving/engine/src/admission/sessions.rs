@@ -7,7 +7,7 @@ use super::{Admission, Rejection};
 use crate::admission::session_names::{RequestedSession, display_name};
 use base::clock;
 use ledger::entry::{Op, Outcome, SessionStart};
-use ledger::model::{Dimension, QuotaKind, QuotaLimit, QuotaWindow, Scope, ScopeKind, TenantLimits};
+use ledger::model::{Dimension, KeyId, QuotaKind, QuotaLimit, QuotaWindow, Scope, ScopeKind, TenantLimits};
 use ledger::state::State;
 use raft::Leader;
 use sha2::{Digest, Sha256};
@@ -46,7 +46,7 @@ impl Admission {
     /// and `Rejection::UpgradePending` if the cluster upgrade has not been finalized.
     pub async fn resolve_session(
         &self,
-        key: [u8; 16],
+        key: KeyId,
         terms: SessionTerms,
         named: &RequestedSession,
     ) -> Result<Option<Session>, Rejection> {
@@ -167,7 +167,7 @@ fn lookup_session(state: &State, scope: Scope) -> SessionLookup {
     }
 }
 
-fn session_start_params(key: [u8; 16], terms: SessionTerms) -> SessionStart {
+fn session_start_params(key: KeyId, terms: SessionTerms) -> SessionStart {
     SessionStart { key, per_day: terms.per_day, wall_us: clock::wall_us(), ..SessionStart::default() }
 }
 

@@ -25,9 +25,9 @@ pub fn count(app: &App, context: &RequestContext, error: &Error) {
     };
     let caller = context.caller.as_deref();
     let request = UnsentRequest {
-        key: caller.map(|caller| caller.key_id),
-        user: caller.and_then(|caller| caller.user),
-        team: caller.and_then(|caller| caller.team),
+        key: caller.map(|caller| caller.key_id()),
+        user: caller.and_then(|caller| caller.user()),
+        team: caller.and_then(|caller| caller.team()),
         session: context.content.session_id,
         model,
         provider: context.attempt.provider.clone().filter(|_| reason == UnsentReason::Unreachable),

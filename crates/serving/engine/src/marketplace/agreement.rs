@@ -4,6 +4,7 @@
 //! The settings are a single database document that all nodes read.
 
 use gateway_config::Publication;
+use ledger::model::{KeyId, TeamId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use store::db::sql::{decode_error, sql};
@@ -80,7 +81,7 @@ pub struct ListedOffer {
 impl Agreement {
     /// Returns whether the API key `key` or its `team` is allowed to use the supplier with the ID `supplier`. If
     /// `supplier` is `None`, returns whether at least one supplier is allowed.
-    pub(crate) fn allows(&self, key: [u8; 16], team: Option<[u8; 16]>, supplier: Option<&str>) -> bool {
+    pub(crate) fn allows(&self, key: KeyId, team: Option<TeamId>, supplier: Option<&str>) -> bool {
         let names = [Some(format!("key:{}", hex::encode(key))), team.map(|team| format!("team:{}", hex::encode(team)))];
         let allowed = names.into_iter().flatten().filter_map(|name| self.allowed.get(&name));
         allowed.flatten().any(|one| one == "*" || supplier.is_none_or(|supplier| supplier == one))
@@ -149,10 +150,14 @@ mod tests {
     #[test]
     fn only_listed_callers_reach_a_supplier_and_only_that_supplier() {
         let mut agreement = Agreement::default();
-        assert!(!agreement.allows([1; 16], None, None));
+        assert!(!agreement.allows(KeyId([1; 16]), None, None));
         agreement.allowed.insert(format!("team:{}", hex::encode([2; 16])), ["s1".to_owned()].into());
-        let allows = |team, supplier| agreement.allows([1; 16], team, supplier);
-        assert!(allows(Some([2; 16]), None) && allows(Some([2; 16]), Some("s1")));
-        assert!(!allows(Some([2; 16]), Some("s2")) && !allows(None, Some("s1")) && !allows(Some([3; 16]), None));
+        let allows = |team, supplier| agreement.allows(KeyId([1; 16]), team, supplier);
+        assert!(allows(Some(TeamId([2; 16])), None) && allows(Some(TeamId([2; 16])), Some("s1")));
+        assert!(
+            !allows(Some(TeamId([2; 16])), Some("s2"))
+                && !allows(None, Some("s1"))
+                && !allows(Some(TeamId([3; 16])), None)
+        );
     }
 }

@@ -8,14 +8,14 @@ use gateway_config::Publication;
 use http::{HeaderMap, HeaderName};
 use ledger::entry::Op;
 use ledger::model::{
-    BucketLimit, NodeId, PoolLimits, Priority, QuotaLimit, QuotaWindow, Quotas, Scope, ScopeKind, TenantLimits,
+    BucketLimit, KeyId, NodeId, PoolLimits, Priority, QuotaLimit, QuotaWindow, Quotas, Scope, ScopeKind, TenantLimits,
 };
 use market_protocol::PublicKey;
 use market_protocol::pass::{HEADERS, Pass, PassError, Request};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
-use store::identity::{Caller, Scopes, Tier};
+use store::identity::{Caller, OwnerList, Scopes, Tier};
 use store::model_patterns::ModelPatterns;
 
 /// The header that carries a buyer's pass, which is an access token signed by the marketplace.
@@ -86,11 +86,9 @@ impl BuyerRequest {
         let version = member.started_s.saturating_add(member.agreement().version);
         let all_buyers = buyer_limits(limits, u64::from(publication.share_percent), all_buyers, version);
         Arc::new(Caller {
-            key_id,
+            owners: OwnerList::for_key(KeyId(key_id), 1),
             key_name: format!("buyer {}", pass.buyer).into(),
             key_prefix: "marketplace".into(),
-            user: None,
-            team: None,
             tier: Tier::External,
             priority: BUYER_PRIORITY,
             ceiling: BUYER_PRIORITY,
@@ -100,7 +98,6 @@ impl BuyerRequest {
             scopes: Scopes::default(),
             role: None,
             expires_at: None,
-            versions: [1, 0, 0],
             details: Default::default(),
             request_tokens_max: None,
             degraded: None,

@@ -218,7 +218,7 @@ impl Marketplace {
         };
         match () {
             () if caller.pass.is_some() => Some("capacity bought on the marketplace cannot be resold"),
-            () if !member.agreement().allows(caller.key_id, caller.team, None) => Some(
+            () if !member.agreement().allows(caller.key_id(), caller.team(), None) => Some(
                 "this API key and its team are not allowed to use suppliers (an administrator can allow \
                  them with `gateway marketplace allow`)",
             ),
@@ -238,7 +238,7 @@ impl Marketplace {
         let agreement = member.agreement();
         let may_reach = |target: &Arc<Target>| {
             let supplier = target.supplier.as_ref();
-            supplier.is_some_and(|supplier| agreement.allows(caller.key_id, caller.team, Some(&supplier.id)))
+            supplier.is_some_and(|supplier| agreement.allows(caller.key_id(), caller.team(), Some(&supplier.id)))
                 && caller.regions().is_none_or(|regions| target.is_in_regions(regions, model))
         };
         Ok(found.into_iter().filter(may_reach).collect())

@@ -13,6 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use http::Response;
 use http::header::CONTENT_TYPE;
 use http_body::{Frame, SizeHint};
+use ledger::model::KeyId;
 use lru::LruCache;
 use memchr::memmem;
 use parking_lot::Mutex;
@@ -60,7 +61,7 @@ impl ToolUses {
 
     /// Wraps a response in Anthropic's format, so that each MCP tool call in it is remembered before the client
     /// receives that tool call. `key` is the ID of the caller's API key.
-    pub fn watch(&self, response: Response<Body>, key: [u8; 16], session: RequestedSession) -> Response<Body> {
+    pub fn watch(&self, response: Response<Body>, key: KeyId, session: RequestedSession) -> Response<Body> {
         let content_type = response.headers().get(CONTENT_TYPE);
         let is_stream = content_type.is_some_and(|value| value.as_bytes().starts_with(b"text/event-stream"));
         let uses = self.clone();
@@ -76,7 +77,7 @@ impl ToolUses {
     }
 
     /// Returns the session in which the tool call `id` was requested with the API key `key`, on any node.
-    pub async fn find(&self, key: [u8; 16], id: &str) -> Option<Arc<RequestedSession>> {
+    pub async fn find(&self, key: KeyId, id: &str) -> Option<Arc<RequestedSession>> {
         let id = use_id(key, id);
         let known = self.sessions.lock().get(&id).cloned();
         if known.is_some() {
@@ -138,7 +139,7 @@ fn call_peers<'a>(
     })
 }
 
-fn use_id(key: [u8; 16], id: &str) -> UseId {
+fn use_id(key: KeyId, id: &str) -> UseId {
     let hash = Sha256::new().chain_update(key).chain_update(id).finalize();
     std::array::from_fn(|index| hash[index])
 }
@@ -230,8 +231,8 @@ mod tests {
     async fn an_id_is_found_only_with_its_own_key() {
         let uses = ToolUses::new(None);
         let session = Arc::new(RequestedSession { name: Some("run".into()), ..RequestedSession::default() });
-        uses.remember(&[use_id([1; 16], "a")], &session);
-        assert_eq!(uses.find([1; 16], "a").await, Some(session));
-        assert_eq!(uses.find([2; 16], "a").await, None);
+        uses.remember(&[use_id(KeyId([1; 16]), "a")], &session);
+        assert_eq!(uses.find(KeyId([1; 16]), "a").await, Some(session));
+        assert_eq!(uses.find(KeyId([2; 16]), "a").await, None);
     }
 }

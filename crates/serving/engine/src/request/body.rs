@@ -18,6 +18,7 @@ use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use http_body::Body as _;
 use http_body_util::BodyExt;
+use ledger::model::KeyId;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -81,7 +82,7 @@ pub async fn collect(
     if content_length.is_some_and(|length| length > limit) {
         return Err(Error::BodyTooLarge { limit });
     }
-    let key = context.caller.as_ref().map_or([0; 16], |caller| caller.key_id);
+    let key = context.caller.as_ref().map(|caller| caller.key_id()).unwrap_or_default();
     let bytes = read(body, content_length, limits, key).await;
     context.external_us += base::clock::boot_us().saturating_sub(started_us);
     bytes
@@ -99,12 +100,7 @@ fn reject_compressed(headers: &HeaderMap) -> Result<(), Error> {
     Ok(())
 }
 
-async fn read(
-    mut body: Body,
-    content_length: Option<usize>,
-    limits: &BodyLimits,
-    key: [u8; 16],
-) -> Result<Bytes, Error> {
+async fn read(mut body: Body, content_length: Option<usize>, limits: &BodyLimits, key: KeyId) -> Result<Bytes, Error> {
     let started_at = Instant::now();
     let limit = limits.bytes_max;
     // If the client declares the length, reject the request immediately when there is not enough memory.

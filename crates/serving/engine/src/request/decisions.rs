@@ -186,7 +186,7 @@ impl RejectionWindow {
 
 /// Returns the API key, user and team of a caller.
 pub fn caller_ids(caller: &Caller) -> CallerIds {
-    CallerIds { key: Some(caller.key_id), user: caller.user, team: caller.team }
+    CallerIds { key: Some(caller.key_id()), user: caller.user(), team: caller.team() }
 }
 
 /// Builds the final decision for a request that failed with `error`, whose stored text is `message`.
@@ -234,9 +234,10 @@ fn pre_admission_decision(context: &RequestContext, error: &Error) -> Decision {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ledger::model::KeyId;
 
     fn refusal(key: Option<u8>, at_us: u64) -> Decision {
-        let who = CallerIds { key: key.map(|key| [key; 16]), ..CallerIds::default() };
+        let who = CallerIds { key: key.map(|key| [key; 16]).map(KeyId), ..CallerIds::default() };
         let facts = DecisionDetails {
             size: None,
             wait: Wait::default(),

@@ -4,7 +4,7 @@
 use crate::error::rejection::Rejection;
 use crate::error::{Error, Subject, envelope};
 use crate::request::context::RequestContext;
-use ledger::model::Scope;
+use ledger::model::{KeyId, Scope, UserId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -34,9 +34,9 @@ pub struct RejectedRequest {
     /// The error message that the client received.
     pub message: Arc<str>,
     /// The ID and name of the API key, or `None` if the key was not identified.
-    pub key: Option<([u8; 16], Arc<str>)>,
+    pub key: Option<(KeyId, Arc<str>)>,
     /// The ID of the caller's user.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The client's IP address.
     pub client: Option<IpAddr>,
     /// The name of the pool (the configured model or wildcard pattern) that the request was for, if known.
@@ -47,7 +47,7 @@ pub struct RejectedRequest {
 
 /// The key by which similar rejections are grouped into one log line: the API key ID, the reason code, and the owner of
 /// the limit that was reached.
-type BurstKey = (Option<[u8; 16]>, &'static str, Option<Scope>);
+type BurstKey = (Option<KeyId>, &'static str, Option<Scope>);
 
 #[derive(Debug)]
 struct Burst {
@@ -87,8 +87,8 @@ impl RejectedRequests {
             status,
             reason,
             message: error.describe(subject).into(),
-            key: context.caller.as_ref().map(|caller| (caller.key_id, caller.key_name.clone())),
-            user: context.caller.as_ref().and_then(|caller| caller.user),
+            key: context.caller.as_ref().map(|caller| (caller.key_id(), caller.key_name.clone())),
+            user: context.caller.as_ref().and_then(|caller| caller.user()),
             client: context.arrival.client,
             model: context.pool.clone(),
             limit_owner,
@@ -138,7 +138,7 @@ impl RejectedRequests {
     }
 
     /// Removes the rejected requests of `user`, which contain names and IP addresses.
-    pub fn erase_user(&self, user: [u8; 16]) {
+    pub fn erase_user(&self, user: UserId) {
         self.0.recent.lock().retain(|rejected| rejected.user != Some(user));
     }
 

@@ -5,6 +5,7 @@
 //! Each node decides from its own observations. A bad key soon shows on all nodes, and a node with little traffic only
 //! forwards a few more rejections.
 
+use ledger::model::KeyId;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -22,7 +23,7 @@ const DETECTION_WINDOW: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct ForbiddenCallers {
     /// The caller IDs, each with the time of its latest 403. The list never has more than `CALLER_THRESHOLD` entries.
-    callers: Mutex<Vec<([u8; 16], Instant)>>,
+    callers: Mutex<Vec<(KeyId, Instant)>>,
     /// The length of `callers`, which lets a successful request skip the lock.
     count: AtomicUsize,
 }
@@ -30,7 +31,7 @@ pub struct ForbiddenCallers {
 impl ForbiddenCallers {
     /// Records that the target responded to `caller` with a 403. Returns whether enough distinct callers have now
     /// received a 403 to blame the gateway's provider API key.
-    pub(crate) fn record(&self, caller: [u8; 16], now: Instant) -> bool {
+    pub(crate) fn record(&self, caller: KeyId, now: Instant) -> bool {
         let mut callers = self.callers.lock();
         if callers.len() < CALLER_THRESHOLD {
             callers.retain(|(other, at)| *other != caller && now < *at + DETECTION_WINDOW);
@@ -64,8 +65,9 @@ mod tests {
         let start = Instant::now();
         let told = |heard: &[(u8, u64)]| {
             let forbidden = ForbiddenCallers::default();
-            let note =
-                |&(caller, after_s): &(u8, u64)| forbidden.record([caller; 16], start + Duration::from_secs(after_s));
+            let note = |&(caller, after_s): &(u8, u64)| {
+                forbidden.record(KeyId([caller; 16]), start + Duration::from_secs(after_s))
+            };
             let told: Vec<bool> = heard.iter().map(note).collect();
             assert_eq!(told.last(), Some(&forbidden.is_key_at_fault()));
             told
@@ -80,9 +82,13 @@ mod tests {
     fn any_success_resets_the_count() {
         let forbidden = ForbiddenCallers::default();
         let now = Instant::now();
-        assert!(!forbidden.record([1; 16], now) && !forbidden.record([2; 16], now));
+        assert!(!forbidden.record(KeyId([1; 16]), now) && !forbidden.record(KeyId([2; 16]), now));
         forbidden.clear();
-        assert!(!forbidden.record([3; 16], now) && !forbidden.record([1; 16], now) && forbidden.record([2; 16], now));
+        assert!(
+            !forbidden.record(KeyId([3; 16]), now)
+                && !forbidden.record(KeyId([1; 16]), now)
+                && forbidden.record(KeyId([2; 16]), now)
+        );
         forbidden.clear();
         assert!(!forbidden.is_key_at_fault());
     }

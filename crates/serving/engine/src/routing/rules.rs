@@ -3,7 +3,7 @@
 
 use super::{Pool, Pools, ResolvedModel};
 use gateway_config::{RoutingRule, TargetOrder};
-use ledger::model::Scope;
+use ledger::model::{KeyId, Scope, TeamId};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use store::format::parse_id;
@@ -43,9 +43,9 @@ struct Tenants {
 #[derive(Clone, Copy, Debug)]
 pub struct RuleInput<'a> {
     /// The ID and the name of the API key.
-    pub key: Option<([u8; 16], &'a str)>,
+    pub key: Option<(KeyId, &'a str)>,
     /// The ID and the name of the team. The name is empty if it is unknown.
-    pub team: Option<([u8; 16], &'a str)>,
+    pub team: Option<(TeamId, &'a str)>,
     /// The models that the API key may use.
     pub models: &'a ModelPatterns,
     /// The regions that the team is restricted to.
@@ -111,8 +111,10 @@ impl Tenants {
         Self { ids: entries.iter().filter_map(|entry| parse_id(entry)).collect(), names }
     }
 
-    fn matches(&self, tenant: Option<([u8; 16], &str)>) -> bool {
-        let is_listed = |(id, name)| self.ids.contains(&id) || self.names.iter().any(|listed| listed == name);
+    fn matches<I: From<[u8; 16]> + PartialEq>(&self, tenant: Option<(I, &str)>) -> bool {
+        let is_listed = |(id, name): (I, &str)| {
+            self.ids.iter().any(|listed| I::from(*listed) == id) || self.names.iter().any(|listed| listed == name)
+        };
         self.ids.is_empty() && self.names.is_empty() || tenant.is_some_and(is_listed)
     }
 }

@@ -4,6 +4,7 @@ use super::counts::{Counts, ResponseCounts};
 use super::findings::Findings;
 use super::requests::BlockReason;
 use crate::error::Error;
+use ledger::model::TeamId;
 use std::sync::Arc;
 
 /// The guardrail matches in the request and the response of one attempt.
@@ -15,13 +16,13 @@ pub struct CallFindings {
     /// `response` field because, unlike that field's matches, they have already been added to the match counters.
     pub external: Findings,
     counts: Arc<ResponseCounts>,
-    team: Option<[u8; 16]>,
+    team: Option<TeamId>,
 }
 
 impl CallFindings {
     /// Starts collecting guardrail matches for one upstream attempt. `request` contains the matches in the request,
     /// which were already added to `counts` when the request arrived.
-    pub fn new(request: Findings, counts: Arc<Counts>, team: Option<[u8; 16]>) -> Self {
+    pub fn new(request: Findings, counts: Arc<Counts>, team: Option<TeamId>) -> Self {
         let counts = Arc::new(ResponseCounts::new(counts, &request));
         Self { request, response: Findings::default(), external: Findings::default(), counts, team }
     }

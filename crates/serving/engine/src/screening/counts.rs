@@ -7,6 +7,7 @@ use super::findings::Findings;
 use crate::error::Error;
 use firewall::rules::Mode;
 use jobs::{Job, Jobs, Schedule};
+use ledger::model::TeamId;
 use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Opts, Registry};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +42,7 @@ struct Batch {
     /// with a match, total matches]`.
     counts: BTreeMap<(u64, Arc<str>, &'static str), [u64; 2]>,
     /// The number of blocked requests by rule and team.
-    blocks: BTreeMap<(Arc<str>, Option<[u8; 16]>), u64>,
+    blocks: BTreeMap<(Arc<str>, Option<TeamId>), u64>,
 }
 
 impl Counts {
@@ -100,7 +101,7 @@ impl Counts {
     }
 
     /// Records that a rule blocked a team's request or its response. The event is later sent to the webhook.
-    pub fn record_block(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
+    pub fn record_block(&self, rule: &Arc<str>, team: Option<TeamId>) {
         self.blocked.with_label_values(&[&**rule]).inc();
         *self.pending.lock().blocks.entry((rule.clone(), team)).or_default() += 1;
     }
@@ -132,7 +133,7 @@ impl ResponseCounts {
     }
 
     /// Records a blocked response. See [`Counts::record_block`].
-    pub(crate) fn record_block(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
+    pub(crate) fn record_block(&self, rule: &Arc<str>, team: Option<TeamId>) {
         self.counts.record_block(rule, team);
         *self.stop_reason.lock() = Some(Error::Rule { code: "firewall_blocked", problem: String::new() });
     }

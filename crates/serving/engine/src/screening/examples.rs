@@ -1,6 +1,7 @@
 //! Keeps masked examples of guardrail matches in requests. The last few examples per rule and API key are stored, only
 //! in this node's memory.
 
+use ledger::model::{KeyId, TeamId};
 use lru::LruCache;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -18,16 +19,16 @@ pub struct Example {
     /// The rule that matched.
     pub rule: Arc<str>,
     /// The ID of the request's API key.
-    pub key: [u8; 16],
+    pub key: KeyId,
     /// The team that the key belongs to.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The masked text that is displayed.
     pub text: String,
     /// The time at which the match was last seen.
     pub at_us: u64,
 }
 
-type RuleAndKey = (Arc<str>, [u8; 16]);
+type RuleAndKey = (Arc<str>, KeyId);
 
 /// The masked examples of guardrail matches that this node has collected, by rule and API key.
 #[derive(Debug)]

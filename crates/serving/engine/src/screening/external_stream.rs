@@ -177,7 +177,7 @@ impl ExternalFilterStream {
     /// Records that `rule` blocked the response, and returns the reason to send to the client.
     fn record_block(&self, rule: u16) -> BlockReason {
         let rule = self.rules.scanner.rule_name(rule).clone();
-        self.counts.record_block(&rule, self.rules.external.as_ref().and_then(|external| external.caller.team));
+        self.counts.record_block(&rule, self.rules.external.as_ref().and_then(|external| external.caller.team()));
         BlockReason { rule }
     }
 

@@ -15,6 +15,7 @@ use firewall::placeholder::Placeholders;
 use firewall::rules::{Mode, Rule, RuleSubject, UnreadablePolicy};
 use firewall::scan::{Direction, Modes, RuleMatch, Scanner};
 use firewall::text_stream::merge_overlaps;
+use ledger::model::{KeyId, TeamId};
 use sha2::{Digest, Sha256};
 use simdutf8::basic::from_utf8;
 use std::collections::BTreeMap;
@@ -118,10 +119,10 @@ pub struct RequestScreen {
     rules: Arc<ActiveRules>,
     request_modes: Modes,
     response_modes: Modes,
-    key: [u8; 16],
+    key: KeyId,
     /// The ID of the API key's team, if any. All keys of a team get the same placeholder for a given redacted value. A
     /// key without a team gets placeholders that are unique to that key.
-    team: Option<[u8; 16]>,
+    team: Option<TeamId>,
     is_coding_agent: bool,
     examples: Arc<Examples>,
     /// Whether the request has content that guardrails cannot scan and that does not appear in its JSON body, such as
@@ -144,6 +145,11 @@ impl PartialEq for RequestScreen {
 }
 
 impl RequestScreen {
+    /// Returns the ID of the team or key whose requests share placeholders.
+    fn placeholder_owner(&self) -> [u8; 16] {
+        self.team.map_or(self.key.0, |team| team.0)
+    }
+
     /// Checks that the guardrails allow live audio, which they cannot scan. Returns the rules for screening the audio's
     /// transcripts, or `None` if no screening is needed.
     ///
@@ -214,7 +220,7 @@ impl RequestScreen {
             return Ok(ScreeningResult::default());
         };
         let secret = self.rules.document.as_ref().map_or([0; 32], |document| document.secret);
-        let secret = Sha256::new().chain_update(secret).chain_update(self.team.unwrap_or(self.key)).finalize().into();
+        let secret = Sha256::new().chain_update(secret).chain_update(self.placeholder_owner()).finalize().into();
         let mut visitor = RequestVisitor::new(
             scanner,
             &self.request_modes,

@@ -53,7 +53,7 @@ impl ToolScreen {
         tool: &str,
         request: RequestId,
     ) -> Result<Option<Self>, Error> {
-        let subject = RuleSubject { key: caller.key_id, team: caller.team, ..RuleSubject::default() };
+        let subject = RuleSubject { key: caller.key_id(), team: caller.team(), ..RuleSubject::default() };
         Ok(firewall.rules_for(subject)?.map(|screen| Self {
             screens: screen.for_tool(tool),
             services: services.clone(),
@@ -95,7 +95,7 @@ impl ToolScreen {
         let blocking = found.iter().find(|(_, mode, _)| *mode == Mode::Enforce).map(|(rule, ..)| rule.clone());
         findings.extend(found);
         if let (Err(Error::Rule { .. }), Some(rule)) = (&outcome, &blocking) {
-            self.counts.record_block(rule, self.caller.team);
+            self.counts.record_block(rule, self.caller.team());
         }
         match (outcome, data) {
             (Ok((changed, _)), _) => Ok(changed.map(|body| body[PREFIX.len()..body.len() - 1].to_owned())),

@@ -40,7 +40,7 @@ pub struct CacheSettings {
 
 #[derive(Default)]
 struct LoadedSettings {
-    by_id: HashMap<[u8; 16], Arc<TenantCacheSettings>>,
+    by_scope: HashMap<Scope, Arc<TenantCacheSettings>>,
     /// The time at which the read of these settings started.
     read_at: Option<Instant>,
 }
@@ -69,8 +69,8 @@ impl CacheSettings {
             if self.loaded.get().read_at <= requested_at {
                 let read_at = Some(Instant::now());
                 let all = self.identity.run_while_up(self.identity.database().cache_settings()).await.ok()?;
-                let by_id = all.into_iter().map(|terms| (terms.scope.id, Arc::new(terms))).collect();
-                reload.publish(LoadedSettings { by_id, read_at });
+                let by_scope = all.into_iter().map(|terms| (terms.scope, Arc::new(terms))).collect();
+                reload.publish(LoadedSettings { by_scope, read_at });
             }
             Some(())
         };
@@ -110,7 +110,7 @@ impl CacheSettings {
     /// `SETTINGS_TTL`.
     fn loaded_settings(&self, caller: &Caller) -> (Option<Arc<TenantCacheSettings>>, bool) {
         let known = self.loaded.get();
-        let Some(terms) = known.by_id.get(&caller.key_id).or_else(|| known.by_id.get(caller.team.as_ref()?)) else {
+        let Some(terms) = caller.owners.scopes().find_map(|scope| known.by_scope.get(&scope)) else {
             return (None, true);
         };
         (Some(terms.clone()), known.read_at.is_some_and(|read_at| read_at.elapsed() < SETTINGS_TTL))
@@ -118,7 +118,7 @@ impl CacheSettings {
 
     /// Returns the API keys and teams that have a response cache.
     pub fn scopes(&self) -> Vec<Scope> {
-        self.loaded.get().by_id.values().map(|terms| terms.scope).collect()
+        self.loaded.get().by_scope.keys().copied().collect()
     }
 
     /// Increments the response cache metric that is labeled with `outcome`.

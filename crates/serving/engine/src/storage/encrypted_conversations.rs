@@ -5,6 +5,7 @@ use crate::screening::Firewall;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use gateway_config::encryption;
+use ledger::model::{KeyId, UserId};
 use std::sync::Arc;
 use store::conversations::{Conversations, Cursor, Selection, StoredResponse};
 use store::identity::Identity;
@@ -31,7 +32,7 @@ impl EncryptedConversations {
 
     pub async fn save(
         &self,
-        key_id: [u8; 16],
+        key_id: KeyId,
         response: &StoredResponse,
         before: &[String],
         total_max: u64,
@@ -43,7 +44,7 @@ impl EncryptedConversations {
     /// exist or `edit` returns `None`.
     pub async fn update(
         &self,
-        key_id: [u8; 16],
+        key_id: KeyId,
         id: &str,
         edit: impl Fn(StoredResponse) -> Option<StoredResponse>,
     ) -> Result<bool, sqlx::Error> {
@@ -58,16 +59,16 @@ impl EncryptedConversations {
     }
 
     /// Returns the size in bytes of the responses in `selection`, in their stored form.
-    pub async fn stored_bytes(&self, key_id: [u8; 16], selection: Selection<'_>) -> Result<u64, sqlx::Error> {
+    pub async fn stored_bytes(&self, key_id: KeyId, selection: Selection<'_>) -> Result<u64, sqlx::Error> {
         self.conversations.stored_bytes(key_id, selection).await
     }
 
-    pub async fn with_prefix(&self, key_id: [u8; 16], prefix: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
+    pub async fn with_prefix(&self, key_id: KeyId, prefix: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
         let found = self.conversations.with_prefix(key_id, prefix).await?;
         found.into_iter().map(|response| self.decrypt(response)).collect()
     }
 
-    pub async fn remove_with_prefix(&self, key_id: [u8; 16], prefix: &str) -> Result<(), sqlx::Error> {
+    pub async fn remove_with_prefix(&self, key_id: KeyId, prefix: &str) -> Result<(), sqlx::Error> {
         self.conversations.remove_with_prefix(key_id, prefix).await
     }
 
@@ -81,22 +82,22 @@ impl EncryptedConversations {
         StoredResponse { input, response: text, id: response.id.clone(), previous: response.previous.clone() }
     }
 
-    pub async fn get(&self, key_id: [u8; 16], id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
+    pub async fn get(&self, key_id: KeyId, id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
         self.conversations.get(key_id, id).await?.map(|response| self.decrypt(response)).transpose()
     }
 
-    pub async fn conversation(&self, key_id: [u8; 16], id: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
+    pub async fn conversation(&self, key_id: KeyId, id: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
         let earlier = self.conversations.conversation(key_id, id).await?;
         earlier.into_iter().map(|response| self.decrypt(response)).collect()
     }
 
-    pub async fn remove(&self, key_id: [u8; 16], id: &str) -> Result<bool, sqlx::Error> {
+    pub async fn remove(&self, key_id: KeyId, id: &str) -> Result<bool, sqlx::Error> {
         self.conversations.remove(key_id, id).await
     }
 
     /// Deletes the responses that an API key stored for one end user. Returns the number of the key's responses whose
     /// end user is unknown, because they were stored without one or cannot be decrypted.
-    pub async fn remove_for_end_user(&self, key_id: [u8; 16], end_user: [u8; 16]) -> Result<u64, sqlx::Error> {
+    pub async fn remove_for_end_user(&self, key_id: KeyId, end_user: UserId) -> Result<u64, sqlx::Error> {
         let end_user = hex::encode(end_user);
         let mut cursor = Cursor::default();
         let mut unknown = 0;

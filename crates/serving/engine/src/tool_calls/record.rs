@@ -105,9 +105,9 @@ impl ToolCall {
             pool: target.pool.clone(),
             model: target.name.clone(),
             target: target.pool.clone(),
-            key_id: caller.key_id,
-            user: caller.user,
-            team: caller.team,
+            key_id: caller.key_id(),
+            user: caller.user(),
+            team: caller.team(),
             session: context.content.session_id,
             tag: context.content.tag.clone().unwrap_or_default(),
             priority: target.priority,
@@ -126,7 +126,7 @@ impl ToolCall {
         }
         let recording = app.capture.record_tool_call(context.arrival.id, caller, &target.name, arguments);
         context.log.is_captured = recording.is_some();
-        app.activity.running_calls.start(&target.pool, caller.key_id);
+        app.activity.running_calls.start(&target.pool, caller.key_id());
         let trace = context.trace.as_ref().map(|trace| CallTrace::start(trace, "execute_tool"));
         self.running = Some(Box::new(RunningCall { permit, open, started_us: boot_us(), trace, recording }));
         Ok(())
@@ -166,8 +166,8 @@ impl ToolCall {
             status,
             reason: code,
             message: rejection.message.as_str().into(),
-            key: Some((self.caller.key_id, self.caller.key_name.clone())),
-            user: self.caller.user,
+            key: Some((self.caller.key_id(), self.caller.key_name.clone())),
+            user: self.caller.user(),
             client: self.context.arrival.client,
             model: self.context.pool.clone(),
             limit_owner,
@@ -287,7 +287,7 @@ impl ToolCall {
             provider_request_id: None,
             billing_details: None,
         };
-        self.app.metrics.models.record_usage(&open.intent().pool, self.caller.team, usage);
+        self.app.metrics.models.record_usage(&open.intent().pool, self.caller.team(), usage);
         self.observe(&record);
         let entry = self.writes_entries().then(|| LogWrite::new(&mut record, self.app.activity.decisions.is_enabled()));
         open.settle_request(&settled, entry)
@@ -337,9 +337,9 @@ impl ToolCall {
 
     fn count_unsent(&self, reason: UnsentReason) {
         let request = UnsentRequest {
-            key: Some(self.caller.key_id),
-            user: self.caller.user,
-            team: self.caller.team,
+            key: Some(self.caller.key_id()),
+            user: self.caller.user(),
+            team: self.caller.team(),
             session: self.context.content.session_id,
             model: self.context.content.model.clone(),
             provider: self.context.pool.clone().filter(|_| reason == UnsentReason::Unreachable),

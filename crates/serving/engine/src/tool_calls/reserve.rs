@@ -76,7 +76,7 @@ impl ToolCall {
             priority: target.priority,
             spend: target.spend(),
             weight: 1,
-            tenant: Some(Scope { kind: ScopeKind::Key, id: self.caller.key_id }),
+            tenant: Some(self.caller.key_id().scope()),
             tenants: tenants.clone(),
             replica: None,
         };

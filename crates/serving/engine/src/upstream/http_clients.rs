@@ -7,6 +7,7 @@ use crate::routing::cloud::TokenClient;
 use bytes::Bytes;
 use dialects::json_limits::Input;
 use futures_util::future::BoxFuture;
+use ledger::model::KeyId;
 use mcp_client::{Cause, MessageMemory};
 use rustls::ClientConfig;
 use std::time::Duration;
@@ -46,7 +47,7 @@ pub(super) fn mcp_client(
 ) -> Result<mcp_client::Client, String> {
     let message_bytes_max = config.max_response_bytes;
     let config = config.clone();
-    let new_memory = move |key| Box::new(budget.for_response(key)) as Box<dyn MessageMemory>;
+    let new_memory = move |key| Box::new(budget.for_response(KeyId(key))) as Box<dyn MessageMemory>;
     mcp_client::Client::new(move || builder(&config, tls.clone(), &proxies), message_bytes_max, new_memory)
         .map_err(|cause| cause.to_string())
 }

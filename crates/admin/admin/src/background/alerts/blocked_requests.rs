@@ -6,7 +6,7 @@
 
 use crate::alerting::{Alert, Dispatcher};
 use jobs::Outcome;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::TeamId;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::time::Duration;
@@ -22,7 +22,7 @@ const COOLDOWN_US: u64 = 3_600_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct BlockedCount {
     rule: String,
-    team: Option<[u8; 16]>,
+    team: Option<TeamId>,
     requests: u64,
 }
 
@@ -45,7 +45,7 @@ async fn claim_unreported(database: &Database, now_us: u64) -> Result<Vec<Blocke
     let read = |row: &Row| {
         let mut id = [0; 16];
         let team = hex::decode_to_slice(row.text("team")?, &mut id).is_ok().then_some(id);
-        Ok(BlockedCount { rule: row.text("rule")?, team, requests: row.unsigned("untold")? })
+        Ok(BlockedCount { rule: row.text("rule")?, team: team.map(TeamId), requests: row.unsigned("untold")? })
     };
     database.fetch_all(query.bind(now_us).bind(now_us.saturating_sub(COOLDOWN_US))).await?.iter().map(read).collect()
 }
@@ -58,7 +58,7 @@ fn build_alert(blocked: &BlockedCount, now_us: u64) -> Alert {
     let body = json!({
         "id": id, "type": "firewall_refused", "scope": scope, "name": null, "rule": rule, "refused": refused,
     });
-    Alert { scope: team.map(|id| Scope { kind: ScopeKind::Team, id }), team: *team, body }
+    Alert { scope: team.map(|id| id.scope()), team: *team, body }
 }
 
 #[cfg(test)]
@@ -90,12 +90,12 @@ mod tests {
             let team = hex::encode([2; 16]);
             assert_eq!(untold(begin).await, []);
             refuse(&database, &team, 2).await;
-            assert_eq!(untold(begin).await, [(Some([2; 16]), 2)]);
+            assert_eq!(untold(begin).await, [(Some(TeamId([2; 16])), 2)]);
             refuse(&database, &team, 3).await;
             refuse(&database, "", 1).await;
             refuse(&database, &team, 4).await;
             assert_eq!(untold(begin + COOLDOWN_US - 1).await, [(None, 1)]);
-            assert_eq!(untold(begin + COOLDOWN_US).await, [(Some([2; 16]), 7)]);
+            assert_eq!(untold(begin + COOLDOWN_US).await, [(Some(TeamId([2; 16])), 7)]);
             assert_eq!(untold(begin + 3 * COOLDOWN_US).await, []);
         }
     }

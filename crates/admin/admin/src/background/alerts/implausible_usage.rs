@@ -5,7 +5,6 @@
 
 use crate::alerting::{Alert, Dispatcher, alert_id};
 use jobs::Reporter;
-use ledger::model::{Scope, ScopeKind};
 use serde_json::json;
 use std::collections::HashSet;
 use store::usage::{Intent, SettledAttempt};
@@ -50,5 +49,5 @@ fn build_alert(intent: &Intent, settled: &SettledAttempt) -> Alert {
         "provider": *intent.target, "pool": *intent.pool, "model": *intent.model, "request_id": intent.call.to_string(),
         "charged_tokens": settled.charged_tokens, "cost_nano_usd": settled.cost_nano_usd,
     });
-    Alert { scope: Some(Scope { kind: ScopeKind::Key, id: intent.key_id }), team: intent.team, body }
+    Alert { scope: Some(intent.key_id.scope()), team: intent.team, body }
 }

@@ -75,11 +75,11 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
     let mut after = None;
     loop {
         let keys = identity.list_keys(false, page(after)).await?;
-        after = keys.last().map(|key| key.caller.key_id).filter(|_| keys.len() == PAGE_SIZE as usize);
+        after = keys.last().map(|key| key.caller.key_id()).filter(|_| keys.len() == PAGE_SIZE as usize).map(|id| id.0);
         // The keys of a deleted user or team are disabled permanently.
         for key in keys.iter().filter(|key| !key.disabled) {
             let fields = attachments.key_fields(key);
-            let entry = Entry { fields, id: Some(key.caller.key_id), is_automatic: key.is_sign_in() };
+            let entry = Entry { fields, id: Some(key.caller.key_id().0), is_automatic: key.is_sign_in() };
             settings.entries_mut(Section::Keys).insert(key.caller.key_name.to_string(), entry);
         }
         if after.is_none() {
@@ -205,12 +205,12 @@ impl Attachments {
             source: _,
             admin_settings: _,
         } = key;
-        let scope = Scope { kind: ScopeKind::Key, id: caller.key_id };
+        let scope = caller.key_id().scope();
         let settings = KeySettings {
             tier: (caller.tier != Tier::Standard).then(|| variant(caller.tier.as_str())),
             priority: Some(caller.priority.0),
             priority_ceiling: (caller.ceiling != caller.priority).then_some(caller.ceiling.0),
-            user: Patch::set_if_some(caller.user.map(hex::encode)),
+            user: Patch::set_if_some(caller.user().map(hex::encode)),
             team: Patch::set_if_some(own_team.map(hex::encode)),
             scopes: Patch::Set(caller.scopes.names().map(str::to_owned).collect()),
             models: Patch::Set(caller.models.iter().map(str::to_owned).collect()),

@@ -6,13 +6,12 @@ use crate::error::AdminError;
 use crate::input::period::parse_instant;
 use crate::plans::entries::{Section, Settings, Step, compact, items, to_object};
 use crate::plans::local_api::LocalApi;
-use admin_api::JsonObject;
 use admin_api::access::{keys, profiles, teams, users};
-use admin_api::capture;
 use admin_api::cluster::marketplace;
 use admin_api::limits::{caches, quotas};
+use admin_api::{JsonObject, capture};
 use base::clock::cluster_wall_us;
-use ledger::model::Priority;
+use ledger::model::{KeyId, Priority};
 use serde_json::{Value, json};
 use store::format::parse_id;
 use store::identity::{Delegation, KeyChange, KeyRef, LIMITS, Profile};
@@ -126,7 +125,7 @@ async fn write_expiry_and_bounds(api: &LocalApi, step: &Step, id: [u8; 16]) -> R
         return Ok(());
     }
     let identity = &api.admin.identity;
-    let key = identity.key(&KeyRef::Id(id)).await?;
+    let key = identity.key(&KeyRef::Id(KeyId(id))).await?;
     let bounds = step.updated("bounds").unwrap_or(&Value::Null);
     let delegation = Delegation {
         creator: key.delegation.creator,
@@ -144,7 +143,7 @@ async fn write_expiry_and_bounds(api: &LocalApi, step: &Step, id: [u8; 16]) -> R
         ..KeyChange::default()
     };
     if change.expires_at.is_some() || change.delegation.is_some() {
-        identity.update_key(&KeyRef::Id(id), &change, &api.principal.actor).await?;
+        identity.update_key(&KeyRef::Id(KeyId(id)), &change, &api.principal.actor).await?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::limits::quota_history::{quota_amount, totals_between, window_start_us
 use crate::limits::tenant_cache::TenantCache;
 use crate::reports::decision_reader::DecisionReader;
 use gateway_config::calendar::Calendar;
-use ledger::model::{Dimension, QuotaKind, Scope, ScopeKind, Spend};
+use ledger::model::{Dimension, KeyId, QuotaKind, Scope, Spend, TeamId, UserId};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use store::format::parse_id;
@@ -125,13 +125,7 @@ async fn find_for_quota(
     let models = groups.into_iter().find(|group| group.scope(owner) == scope).map(|group| group.patterns());
     let since_us = window_start_us(calendar, clock, kind, at_us);
     let calendar = calendar.clone();
-    let owner_id = |kind: ScopeKind| (owner.kind == kind).then_some(owner.id);
-    let only = ReportFilter {
-        key: owner_id(ScopeKind::Key),
-        user: owner_id(ScopeKind::User),
-        team: owner_id(ScopeKind::Team),
-        ..ReportFilter::default()
-    };
+    let only = ReportFilter { key: owner.key(), user: owner.user(), team: owner.team(), ..ReportFilter::default() };
     let rows = identity.run_report(ReportSize::Page, async move |database| {
         totals_between(
             &database,
@@ -145,7 +139,9 @@ async fn find_for_quota(
     let mut shares = Shares::new();
     for row in rows.await?.iter().filter(|row| models.as_ref().is_none_or(|models| models.allows(&row.group[3]))) {
         let [key, user, team] = [0, 1, 2].map(|at| parse_id(&row.group[at]));
-        let (requests, amount) = shares.entry(CallerIds { key, user, team }).or_default();
+        let (requests, amount) = shares
+            .entry(CallerIds { key: key.map(KeyId), user: user.map(UserId), team: team.map(TeamId) })
+            .or_default();
         (*requests, *amount) = (*requests + row.sum.calls, amount.saturating_add(quota_amount(kind, &row.sum)));
     }
     Ok(Competitors { holders: largest_first(shares), since_us: Some(since_us), ..Competitors::default() })

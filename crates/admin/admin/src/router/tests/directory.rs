@@ -480,7 +480,7 @@ async fn users_and_teams_are_created_updated_and_deleted_with_their_keys() {
         (&json!(2), &Value::Null, &json!(7))
     );
     let caller = fixture.identity.lookup(secret).await.unwrap();
-    assert_eq!((caller.tenants.len(), caller.team), (1, None));
+    assert_eq!((caller.tenants.len(), caller.team()), (1, None));
     assert_eq!(root(&fixture, "DELETE", "/users/anna", Value::Null).await.status, 200);
     assert!(fixture.identity.lookup(secret).await.is_err());
     assert_eq!(root(&fixture, "GET", "/users", Value::Null).await.body["users"], json!([]));
@@ -496,7 +496,7 @@ async fn a_rotated_key_has_two_secrets_until_the_overlap_ends() {
     assert!(secrets[0] != secrets[1] && rotated.body["previous_until"].is_string());
     let [old, new] =
         [fixture.identity.lookup(secrets[0]).await.unwrap(), fixture.identity.lookup(secrets[1]).await.unwrap()];
-    assert_eq!((old.key_id, &old.tenants), (new.key_id, &new.tenants));
+    assert_eq!((old.key_id(), &old.tenants), (new.key_id(), &new.tenants));
     root(&fixture, "POST", "/keys/app/rotate", json!({ "overlap_s": 0 })).await;
     assert!(fixture.identity.lookup(secrets[0]).await.is_err());
     assert_eq!(fixture.identity.lookup(secrets[1]).await.unwrap_err(), store::identity::LookupError::Expired);

@@ -61,7 +61,7 @@ async fn find_tenants(admin: &Admin, name: &str) -> Result<[Option<[u8; 16]>; 3]
         Err(error) => Err(error),
     };
     let key = match KeyRef::parse(name) {
-        Ok(reference) => if_found(admin.identity.key(&reference).await.map(|key| key.caller.key_id))?,
+        Ok(reference) => if_found(admin.identity.key(&reference).await.map(|key| key.caller.key_id().0))?,
         Err(_) => None,
     };
     let owner = OwnerRef::parse(name);

@@ -4,7 +4,7 @@
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
-use ledger::model::Priority;
+use ledger::model::{Priority, TeamId};
 use store::identity::{Delegation, Key, KeyChange, KeyRef, RouteGroup};
 use store::role::Role;
 
@@ -74,13 +74,13 @@ pub(crate) fn update_delegation(
 /// rotation that revoked all earlier secrets.
 pub(crate) async fn mark_secret_private(admin: &Admin, principal: &AdminPrincipal, key: Key) -> Key {
     let user = principal.caller.as_ref().and_then(|caller| caller.mcp_user());
-    let is_private = principal.role.is_admin() || user.is_some() && user == key.caller.user;
+    let is_private = principal.role.is_admin() || user.is_some() && user == key.caller.user();
     if !key.delegation.is_secret_shared || !is_private {
         return key;
     }
     let delegation = Some(Delegation { is_secret_shared: false, ..key.delegation });
     let change = KeyChange { delegation, version: Some(key.version), ..KeyChange::default() };
-    let updated = admin.identity.update_key(&KeyRef::Id(key.caller.key_id), &change, &principal.actor).await;
+    let updated = admin.identity.update_key(&KeyRef::Id(key.caller.key_id()), &change, &principal.actor).await;
     // The old secrets no longer work, so the response must deliver the new secret in any case.
     updated.unwrap_or_else(|error| {
         tracing::warn!(%error, "failed to give a rotated key the MCP access of its user; rotate the key again");
@@ -96,7 +96,7 @@ pub(crate) async fn restrict_delegation(
     principal: &AdminPrincipal,
     key: &Key,
     delegation: Delegation,
-    team: Option<[u8; 16]>,
+    team: Option<TeamId>,
 ) -> Result<(), AdminError> {
     if delegation == key.delegation {
         return Ok(());
@@ -107,6 +107,6 @@ pub(crate) async fn restrict_delegation(
         version: Some(key.version),
         ..KeyChange::default()
     };
-    admin.identity.update_key(&KeyRef::Id(key.caller.key_id), &change, &principal.actor).await?;
+    admin.identity.update_key(&KeyRef::Id(key.caller.key_id()), &change, &principal.actor).await?;
     Ok(())
 }

@@ -28,7 +28,7 @@ use admin_api::access::owners::ListOwnersQuery;
 use axum::extract::State;
 use base::clock::cluster_wall_us;
 use http::StatusCode;
-use ledger::model::{Credential, Priority, Scope, ScopeKind};
+use ledger::model::{Credential, KeyId, Priority, ScopeKind};
 use store::error::StoreError;
 use store::format::{parse_id, rfc3339};
 use store::identity::{IdempotentRequest, Key, KeyChange, KeyHash, KeyRef};
@@ -109,7 +109,7 @@ pub(crate) async fn update(
         ));
     }
     if (current.disabled || current.revoked_at.is_none()) && (change.user.is_some() || change.team.is_some()) {
-        dependents::reject_reassignment(&admin, current.caller.key_id).await?;
+        dependents::reject_reassignment(&admin, current.caller.key_id()).await?;
     }
     if let Some(own_team) = principal.restricted_team()? {
         if current.is_sign_in() && change.team.is_some() {
@@ -120,16 +120,15 @@ pub(crate) async fn update(
     }
     time_rules::check_keep(&principal, keep)?;
     let mut notes = model_warnings(&admin, change.models.as_deref());
-    let id = current.caller.key_id;
+    let id = current.caller.key_id();
     let sets_priority = change.priority.is_some() || change.tier.is_some();
     key_grants::update_delegation(&admin, &principal, &current, &mut change)?;
     if change.name.as_deref().is_some_and(|name| name != &*current.caller.key_name) {
-        let scope = Scope { kind: ScopeKind::Key, id };
+        let scope = id.scope();
         notes.extend(rule_tenants::pin_name(&admin, &principal, scope, &current.caller.key_name).await?);
     }
     let key = admin.identity.update_key(&KeyRef::Id(id), &change, &principal.actor).await?;
-    time_rules::pin_limits(&admin, Scope { kind: ScopeKind::Key, id }, &change.limits, sets_priority, keep, &principal)
-        .await?;
+    time_rules::pin_limits(&admin, id.scope(), &change.limits, sets_priority, keep, &principal).await?;
     notes.extend(unpriced::note_for_key(&admin, &key.caller));
     Ok(Reply::ok(&ApiKey { notes, ..view(&key) }))
 }
@@ -188,7 +187,7 @@ pub(crate) async fn rotate_secret(
     Rotation { idempotency: once, overlap_s }: Rotation,
 ) -> Outcome<KeyWithSecret> {
     let until = cluster_wall_us() + overlap_s * 1_000_000;
-    let id = KeyRef::Id(current.caller.key_id);
+    let id = KeyRef::Id(current.caller.key_id());
     let before = if overlap_s == 0 { admin.identity.key_with_hashes(&id).await?.1 } else { Vec::new() };
     let (key, secret) = admin.identity.rotate_key(&id, until, once.as_ref(), &principal.actor).await?;
     if !before.is_empty() {
@@ -215,7 +214,7 @@ pub(crate) async fn list(
     let request = ListRequest::new(&admin, &principal, ScopeKind::Key, query, user).await?;
     let Listing { items, next, total } = request.keys(revoked).await?;
     let fullest = |key: &Key| {
-        let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
+        let scope = key.caller.key_id().scope();
         quotas::fullest_quota(&admin, &key.limits.to_tenant_limits(scope, key.version), &key.model_quotas)
     };
     let with_usage = |(key, month_spend_nano_usd)| ApiKey {
@@ -235,7 +234,7 @@ pub(crate) async fn show(
     _: Input,
 ) -> Outcome<ApiKey> {
     let key = find(&admin, &reference).await?;
-    principal.require_view(key.caller.team)?;
+    principal.require_view(key.caller.team())?;
     let mut views = [view(&key)];
     fill_last_used(&admin, &mut views).await;
     Ok(Reply::ok(&views[0]))
@@ -243,10 +242,10 @@ pub(crate) async fn show(
 
 /// Fills in the day on which each key was last used, if the database is available.
 async fn fill_last_used(admin: &Admin, keys: &mut [ApiKey]) {
-    let ids: Vec<[u8; 16]> = keys.iter().filter_map(|key| parse_id(&key.id)).collect();
+    let ids: Vec<KeyId> = keys.iter().filter_map(|key| parse_id(&key.id).map(KeyId)).collect();
     let Ok(times) = admin.identity.run_while_up(last_used(admin.identity.database(), &ids)).await else { return };
     for key in keys {
-        let at = parse_id(&key.id).and_then(|id| times.get(&id));
+        let at = parse_id(&key.id).and_then(|id| times.get(&KeyId(id)));
         key.last_used_on = at.map(|at| admin.calendar().date(*at).to_string());
     }
 }
@@ -263,12 +262,12 @@ pub(crate) async fn revoke(
             principal.authorize(Action::ChangeKey(&caller))?;
             // A lead can revoke the team's keys during a database outage, when these details are unknown.
             if principal.role == Role::TeamLead
-                && let Ok(key) = admin.identity.key(&KeyRef::Id(caller.key_id)).await
+                && let Ok(key) = admin.identity.key(&KeyRef::Id(caller.key_id())).await
             {
                 permissions::check_key_change(&admin, &principal, &key).await?;
                 principal.authorize(Action::RevokeKey(&key))?;
             }
-            (caller.key_id, caller.expires_at, hashes)
+            (caller.key_id(), caller.expires_at, hashes)
         }
         // The ledger needs only the key's ID.
         (Err(StoreError::Down(_)), KeyRef::Id(id)) => {
@@ -288,18 +287,18 @@ pub(crate) async fn revoke(
 pub(crate) async fn revoke_everywhere(
     admin: &Admin,
     principal: AdminPrincipal,
-    id: [u8; 16],
+    id: KeyId,
     expires_at: Option<u64>,
     hashes: &[KeyHash],
 ) -> Outcome<KeyRevocation> {
-    let key = Credential::Scope(Scope { kind: ScopeKind::Key, id });
+    let key = Credential::Scope(id.scope());
     let secrets = hashes.iter().map(|hash| Credential::Hash(hash.0));
     // Revoke in the ledger first. It takes precedence over every store, regardless of what happens to the stores.
     admin.keys.revoke(secrets.chain([key]).collect(), expires_at).await?;
     admin.identity.invalidate_outdated();
     match admin.identity.revoke_key(&KeyRef::Id(id), &principal.actor).await {
         Ok(key) => {
-            let scope = Scope { kind: ScopeKind::Key, id };
+            let scope = id.scope();
             let mut notes = rule_tenants::pin_deleted(admin, &principal, scope, &key.caller.key_name).await;
             notes.extend(dependents::remove(admin, &principal, scope).await);
             Ok(Reply::ok(&KeyRevocation { details: Some(ApiKey { notes, ..view(&key) }), pending: None }))

@@ -7,7 +7,7 @@ use crate::routes::shared::callers::find_callers;
 use crate::state::Admin;
 use admin_api::access::owners::ListOwnersQuery;
 use base::clock::{cluster_wall_us, wall_us};
-use ledger::model::ScopeKind;
+use ledger::model::{KeyId, ScopeKind};
 use std::collections::HashMap;
 use store::format::parse_id;
 use store::identity::{Key, ListPage, Owner, PAGE_SIZE, ReportSize};
@@ -68,12 +68,13 @@ impl<'a> ListRequest<'a> {
     pub(crate) async fn keys(mut self, with_revoked: bool) -> Result<Listing<Key>, AdminError> {
         self.list.with_revoked = with_revoked;
         let identity = &self.admin.identity;
-        let id = |key: &Key| key.caller.key_id;
+        let id = |key: &Key| key.caller.key_id().0;
         if !self.is_sorted {
             return self.listing(identity.list_keys(with_revoked, self.unsorted_page()?).await?, None, id).await;
         }
         let (ids, total) = self.sorted_ids().await?;
-        self.listing(in_order(&ids, identity.keys_by_id(&ids).await?, id), Some(total), id).await
+        let keys = identity.keys_by_id(&ids.iter().copied().map(KeyId).collect::<Vec<_>>()).await?;
+        self.listing(in_order(&ids, keys, id), Some(total), id).await
     }
 
     pub(crate) async fn owners(self) -> Result<Listing<Owner>, AdminError> {

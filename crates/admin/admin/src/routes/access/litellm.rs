@@ -15,7 +15,7 @@ use crate::state::Admin;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::KeyId;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json as value};
@@ -64,7 +64,7 @@ async fn requested_key(
     named: Option<&str>,
 ) -> Result<Option<Key>, AdminError> {
     let has_role = principal.authorize(Action::Call(&AccessRule::Roles(roles.to_vec()))).is_ok();
-    let own_key_id = principal.caller.as_ref().map(|caller| caller.key_id);
+    let own_key_id = principal.caller.as_ref().map(|caller| caller.key_id());
     let Some(named) = named else {
         return match own_key_id.filter(|_| !has_role) {
             Some(id) => Ok(Some(admin.identity.key(&KeyRef::Id(id)).await?)),
@@ -79,11 +79,11 @@ async fn requested_key(
         None if has_role && !named.starts_with("sk-") => admin.identity.key(&KeyRef::parse(named)?).await?,
         None => return Err(AdminError::NotFound("key".to_owned())),
     };
-    if own_key_id != Some(key.caller.key_id) {
+    if own_key_id != Some(key.caller.key_id()) {
         if !has_role {
             return Err(AdminError::Forbidden("This API key can only view its own details.".to_owned()));
         }
-        principal.require_view(key.caller.team)?;
+        principal.require_view(key.caller.team())?;
     }
     Ok(Some(key))
 }
@@ -97,7 +97,7 @@ pub(crate) async fn key_info(
     let key = requested_key(&admin, &principal, &KEY_READERS, reference.as_deref()).await?;
     let key =
         key.ok_or_else(|| AdminError::invalid("key", "Specify the API key to look up in the `key` parameter."))?;
-    let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
+    let scope = key.caller.key_id().scope();
     let known = admin.quotas.usage(scope);
     let ledger = admin.quotas.effective_limits(&key.limits.to_tenant_limits(scope, key.version));
     let limits = key.limits.with_scheduled(&ledger);
@@ -110,7 +110,7 @@ pub(crate) async fn key_info(
     let spent = match &budget {
         Some((_, used)) => i64::try_from(used.used).unwrap_or(0),
         None => {
-            let only = ReportFilter { key: Some(scope.id), ..ReportFilter::default() };
+            let only = ReportFilter { key: Some(KeyId(scope.id)), ..ReportFilter::default() };
             let rows = query_report(&admin, ReportSize::Page, &[GroupBy::Key], only, Period::default()).await?;
             rows.iter().map(|row| row.sum.cost_nano_usd).sum()
         }
@@ -181,9 +181,9 @@ pub(crate) async fn spend_logs(
         }
     }
     let key = requested_key(&admin, &principal, &SPEND_READERS, api_key.as_deref()).await?;
-    let scope = key.as_ref().map(|key| key.caller.key_id);
+    let scope = key.as_ref().map(|key| key.caller.key_id());
     // A key can have spent for other teams, which a lead does not see.
-    let is_own = scope.is_some() && scope == principal.caller.as_ref().map(|caller| caller.key_id);
+    let is_own = scope.is_some() && scope == principal.caller.as_ref().map(|caller| caller.key_id());
     let team = if is_own { None } else { principal.restricted_team()? };
     let today = day_from_date(admin.calendar().date(base::clock::wall_us())).unwrap_or_default();
     let last = last.min(today.max(first + DAYS_MAX));

@@ -48,7 +48,7 @@ pub(crate) async fn check_reissue(admin: &Admin, principal: &AdminPrincipal, key
     if principal.role == Role::TeamLead && is_known_to_lead {
         return Ok(());
     }
-    let mut is_granted = has_grant(admin, &McpSubject::Key(key.caller.key_id));
+    let mut is_granted = has_grant(admin, &McpSubject::Tenant(key.caller.key_id().scope()));
     for profile in key.profile.iter().chain(&key.end_user_profile) {
         is_granted |= exceeds_team(admin, principal, profile).await?;
     }
@@ -60,8 +60,8 @@ async fn exceeds_team(admin: &Admin, principal: &AdminPrincipal, profile: &str) 
     if principal.role.is_admin() || !has_grant(admin, &McpSubject::Profile(profile.to_owned())) {
         return Ok(false);
     }
-    let Some(team) = principal.caller.as_ref().and_then(|caller| caller.team) else { return Ok(true) };
-    Ok(admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(team)).await?.members.profile != profile)
+    let Some(team) = principal.caller.as_ref().and_then(|caller| caller.team()) else { return Ok(true) };
+    Ok(admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(team.0)).await?.members.profile != profile)
 }
 
 fn has_grant(admin: &Admin, subject: &McpSubject) -> bool {

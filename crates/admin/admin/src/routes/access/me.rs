@@ -24,7 +24,7 @@ pub(crate) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
         return Ok(Reply::ok(&Me { admin: true, models: allowed_models(&admin, |_| true), ..Me::default() }));
     };
     let end_user = crate::input::fields::payer_name(&input.head.headers, caller.end_user_source())?;
-    let team = crate::input::fields::payer_name(&input.head.headers, caller.user.map(|_| TEAM_HEADER))?;
+    let team = crate::input::fields::payer_name(&input.head.headers, caller.user().map(|_| TEAM_HEADER))?;
     let paying = match (end_user, team) {
         (Some(end_user), _) => admin.identity.caller_for_end_user(&caller, &end_user).await,
         (None, Some(team)) => admin.identity.caller_for_team(&caller, &team).await,
@@ -34,24 +34,18 @@ pub(crate) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
         PayerError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
         other => AdminError::Forbidden(other.to_string()),
     })?;
-    let id = caller.key_id;
+    let id = caller.key_id();
     let key = admin.identity.key(&KeyRef::Id(id)).await?;
-    let teams = match caller.user {
+    let teams = match caller.user() {
         Some(user) => admin.identity.user_teams(user).await?.into_iter().map(|(_, name)| name).collect(),
         None => Vec::new(),
     };
-    let mut limits = caller_limits(
-        &admin,
-        Scope { kind: ScopeKind::Key, id },
-        &caller.key_name,
-        (&key.limits, &key.model_quotas),
-        key.version,
-    );
+    let mut limits = caller_limits(&admin, id.scope(), &caller.key_name, (&key.limits, &key.model_quotas), key.version);
     let mut user = None;
     let mut team = None;
-    for (kind, id, name) in [(ScopeKind::User, caller.user, &mut user), (ScopeKind::Team, caller.team, &mut team)] {
-        let Some(id) = id else { continue };
-        let owner = admin.identity.owner(kind, &OwnerRef::Id(id)).await?;
+    for (kind, name) in [(ScopeKind::User, &mut user), (ScopeKind::Team, &mut team)] {
+        let Some(listed) = caller.owners.find(kind) else { continue };
+        let owner = admin.identity.owner(kind, &OwnerRef::Id(listed.scope.id)).await?;
         limits.extend(caller_limits(
             &admin,
             owner.scope,
@@ -74,7 +68,7 @@ pub(crate) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
         teams: Some(teams),
         role: or_null(caller.role.map(|role| role.as_str().to_owned())),
         opens_admin_routes: Some(caller.scopes.allows(RouteGroup::Admin)),
-        makes_keys: Some(caller.user.is_some() && caller.scopes.allows(RouteGroup::SelfService)),
+        makes_keys: Some(caller.user().is_some() && caller.scopes.allows(RouteGroup::SelfService)),
         used: or_null(monthly_usage(&admin, &caller).await),
         limits,
         capture: settings::notices(&admin, &caller).await?,
@@ -98,8 +92,8 @@ async fn monthly_usage(admin: &Admin, caller: &Caller) -> Option<CallerUsage> {
     let calendar = admin.quotas.calendar.clone();
     let month = Month::from_wall_us(base::clock::wall_us(), &calendar)?;
     let only = ReportFilter {
-        user: caller.user,
-        key: caller.user.is_none().then_some(caller.key_id),
+        user: caller.user(),
+        key: caller.user().is_none().then_some(caller.key_id()),
         ..ReportFilter::default()
     };
     let rows = admin.identity.run_report(ReportSize::Page, move |database| async move {

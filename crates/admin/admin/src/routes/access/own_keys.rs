@@ -14,13 +14,13 @@ use admin_api::access::keys::{ApiKey, KeyRevocation, KeySettings, KeyWithSecret,
 use admin_api::access::me::{ChooseTeamRequest, CreatePersonalKeyRequest, PersonalKeyList, TeamChoice};
 use axum::extract::State;
 use http::StatusCode;
-use ledger::model::{Priority, ScopeKind};
+use ledger::model::{Priority, ScopeKind, UserId};
 use store::error::StoreError;
 use store::identity::{Delegation, Key, KeyChange, KeyRef, ListPage, NewKey, Owner, OwnerChange, OwnerRef};
 use store::role::Role;
 
-pub(crate) fn user_id(principal: &AdminPrincipal) -> Result<[u8; 16], AdminError> {
-    principal.own_key()?.caller.user.ok_or(AdminError::Unauthorized)
+pub(crate) fn user_id(principal: &AdminPrincipal) -> Result<UserId, AdminError> {
+    principal.own_key()?.caller.user().ok_or(AdminError::Unauthorized)
 }
 
 /// Returns the calling user's API keys, excluding the internal keys that represent SSO sessions and tokens.
@@ -34,14 +34,14 @@ async fn personal_keys(admin: &Admin, principal: &AdminPrincipal) -> Result<Vec<
 /// credential. Returns `None` if the user is not a member of that team.
 async fn current_team(admin: &Admin, principal: &AdminPrincipal) -> Result<Option<Owner>, AdminError> {
     let credential = principal.own_key()?;
-    effective_team(admin, credential.caller.team.filter(|_| credential.owner_is_member), None).await
+    effective_team(admin, credential.caller.team().filter(|_| credential.owner_is_member), None).await
 }
 
 pub(crate) async fn list(State(admin): State<Admin>, principal: AdminPrincipal, _: Input) -> Outcome<PersonalKeyList> {
     let credential = principal.own_key()?;
     let team = current_team(&admin, &principal).await?;
     let keys = personal_keys(&admin, &principal).await?;
-    let is_visible = |key: &&Key| credential.is_interactive_sign_in() || key.caller.team == credential.caller.team;
+    let is_visible = |key: &&Key| credential.is_interactive_sign_in() || key.caller.team() == credential.caller.team();
     let keys = keys.iter().filter(is_visible).map(keys::view).collect();
     Ok(Reply::ok(&PersonalKeyList { keys, most: team.map_or(0, |team| team.members.max_keys) }))
 }
@@ -86,7 +86,7 @@ pub(crate) async fn create(
     let (key, secret) = admin.identity.create_key(&new, None, &principal.actor).await?;
     if let Err(error) = finish_creation(&admin, &principal, &key, &team).await {
         // The secret was never returned.
-        admin.identity.revoke_key(&KeyRef::Id(key.caller.key_id), &principal.actor).await?;
+        admin.identity.revoke_key(&KeyRef::Id(key.caller.key_id()), &principal.actor).await?;
         return Err(error);
     }
     Ok(Reply::with_status(
@@ -120,7 +120,7 @@ fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminE
              too."
         )));
     }
-    new.user = credential.caller.user;
+    new.user = credential.caller.user();
     new.team = credential.own_team;
     new.allowed_ips = credential.allowed_ips.clone();
     Ok(())
@@ -161,7 +161,7 @@ pub(crate) async fn rotate(
     let key = admin.identity.key(&KeyRef::parse(&reference)?).await.map_err(lookup_error)?;
     let default_priority = Priority(admin.default_priority);
     principal.authorize(Action::RotateOwnKey(&key, default_priority))?;
-    let rotation = Rotation::read(&principal, &hex::encode(key.caller.key_id), input).await?;
+    let rotation = Rotation::read(&principal, &hex::encode(key.caller.key_id()), input).await?;
     if let Some(response) = keys::response_for_retry(&admin, rotation.idempotency.as_ref()).await? {
         return Ok(response);
     }
@@ -185,7 +185,7 @@ pub(crate) async fn revoke(
 ) -> Outcome<KeyRevocation> {
     let (key, hashes) = admin.identity.key_with_hashes(&KeyRef::parse(&reference)?).await.map_err(lookup_error)?;
     principal.authorize(Action::RevokeOwnKey(&key))?;
-    keys::revoke_everywhere(&admin, principal, key.caller.key_id, key.caller.expires_at, &hashes).await
+    keys::revoke_everywhere(&admin, principal, key.caller.key_id(), key.caller.expires_at, &hashes).await
 }
 
 /// Chooses which of a user's teams pays for the user's requests.
@@ -206,13 +206,13 @@ pub(crate) async fn choose_team(
         ));
     };
     let credential = &principal.own_key()?.caller;
-    if credential.team != Some(*id) {
+    if credential.team() != Some(*id) {
         if credential.role == Some(Role::TeamLead) {
             let problem = "A team lead cannot switch teams. To bill a request to another team, send the \
                 `X-Tokligence-Team` header.";
             return Err(AdminError::Forbidden(problem.to_owned()));
         }
-        let team = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(*id)).await?;
+        let team = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(id.0)).await?;
         // The new team limits bounded keys automatically. A grant from an admin or an earlier release must not move to it.
         for key in personal_keys(&admin, &principal).await?.iter().filter(|key| !key.has_fixed_team()) {
             let models = Some(key.caller.models.iter().map(str::to_owned).collect());
@@ -228,8 +228,9 @@ pub(crate) async fn choose_team(
         }
     }
     // A concurrent change of the user's role or teams must not be overwritten.
-    let version = Some(credential.versions[1]);
+    let version = credential.owners.find(ScopeKind::User).map(|user| user.version);
     let change = OwnerChange { keeps_teams: true, team: Some(Some(*id)), version, ..OwnerChange::default() };
-    let changed = admin.identity.update_owner(ScopeKind::User, &OwnerRef::Id(user), &change, &principal.actor).await?;
+    let changed =
+        admin.identity.update_owner(ScopeKind::User, &OwnerRef::Id(user.0), &change, &principal.actor).await?;
     Ok(Reply::ok(&TeamChoice { user: changed.name, team: name.clone() }))
 }

@@ -12,6 +12,7 @@ use axum::extract::State;
 use base::clock::cluster_wall_us;
 use http::StatusCode;
 use jobs::{Job, Schedule};
+use ledger::model::UserId;
 use std::time::Duration;
 use store::audit::ExternalChange;
 use store::format::rfc3339;
@@ -42,7 +43,7 @@ pub(crate) async fn complete_sign_in(
         days.map(|days| cluster_wall_us().saturating_add(days.saturating_mul(DAY_US)).max(done.expires_at));
     let (user, secret) = admin.identity.sign_in(&done.identity, done.expires_at, keys_expire_at).await?;
     let teams: Vec<String> =
-        admin.identity.user_teams(user.scope.id).await?.into_iter().map(|(_, name)| name).collect();
+        admin.identity.user_teams(UserId(user.scope.id)).await?.into_iter().map(|(_, name)| name).collect();
     let session = SsoSession {
         key: secret.expose().to_owned(),
         user: user.name,

@@ -14,7 +14,7 @@ use axum::extract::State;
 use dialects::json_limits::parse_tree;
 use engine::storage::capture::Document;
 use futures_util::{StreamExt, stream};
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, TeamId, UserId};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -115,10 +115,9 @@ async fn require_reader(admin: &Admin, principal: &AdminPrincipal) -> Result<(),
     let mut is_granted = false;
     if let Some(caller) = &principal.caller {
         let readers = capture_settings::readers(admin).await?;
-        let is_reader = |kind, id| readers.contains(&Scope { kind, id });
-        is_granted = is_reader(ScopeKind::Key, caller.key_id)
-            || caller.user.is_some_and(|user| is_reader(ScopeKind::User, user))
-                && admin.identity.key(&KeyRef::Id(caller.key_id)).await?.is_sign_in();
+        is_granted = readers.contains(&caller.key_id().scope())
+            || caller.user().is_some_and(|user| readers.contains(&user.scope()))
+                && admin.identity.key(&KeyRef::Id(caller.key_id())).await?.is_sign_in();
     }
     principal.authorize(Action::ReadCapturedContent { is_granted })
 }
@@ -157,9 +156,9 @@ async fn find_page(
     }
     let filter = CaptureFilter {
         requests: start.max(admin.app.capture.first_retained())..end,
-        key: find_id(admin, principal, "key", key).await?,
-        user: find_id(admin, principal, "user", user).await?,
-        team: find_id(admin, principal, "team", team).await?.or(principal.restricted_team()?),
+        key: find_id(admin, principal, "key", key).await?.map(KeyId),
+        user: find_id(admin, principal, "user", user).await?.map(UserId),
+        team: find_id(admin, principal, "team", team).await?.map(TeamId).or(principal.restricted_team()?),
     };
     let limit = limit.unwrap_or(DEFAULT_PAGE_SIZE);
     let mut records = find_records(admin, &filter, limit + 1).await?;
@@ -192,8 +191,7 @@ fn parse_request_id(field: &str, text: &str) -> Result<RequestId, AdminError> {
 
 /// Returns the key, the user and the team of a request.
 fn owners(record: &CaptureRecord) -> [Option<Scope>; 3] {
-    [(ScopeKind::Key, Some(record.key)), (ScopeKind::User, record.user), (ScopeKind::Team, record.team)]
-        .map(|(kind, id)| Some(Scope { kind, id: id? }))
+    [Some(record.key.scope()), record.user.map(UserId::scope), record.team.map(TeamId::scope)]
 }
 
 async fn summarize(admin: &Admin, records: &[CaptureRecord]) -> Result<Vec<CaptureSummary>, AdminError> {

@@ -13,7 +13,7 @@ use admin_api::capture::{CapturePolicy, CaptureStatus, CaptureSubject, SetCaptur
 use axum::extract::State;
 use base::clock::cluster_wall_us;
 use gateway_config::encryption;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind};
 use std::collections::BTreeSet;
 use store::capture::CapturePolicy as StoredPolicy;
 use store::format::{self, rfc3339};
@@ -76,8 +76,8 @@ pub(crate) async fn delete_policy(
     }
     let mut notes = capture_sync::broadcast_change(&admin.app, admin.capacity.leader()).await;
     if scope.kind == ScopeKind::Key
-        && let Some(team) = admin.identity.key(&KeyRef::Id(scope.id)).await?.caller.team
-        && admin.app.capture.policies.active(&team).is_some()
+        && let Some(team) = admin.identity.key(&KeyRef::Id(KeyId(scope.id))).await?.caller.team()
+        && admin.app.capture.policies.active(team.scope()).is_some()
     {
         notes.push("This key's requests are still recorded, because its team has a capture policy.".to_owned());
     }
@@ -90,7 +90,7 @@ pub(crate) async fn grant(State(admin): State<Admin>, PathName(scope): PathName,
     dependents::reject_deleted(&admin, "scope", scope).await?;
     let mut notes = Vec::new();
     let role = if scope.kind == ScopeKind::Key {
-        let key = admin.identity.key(&KeyRef::Id(scope.id)).await?;
+        let key = admin.identity.key(&KeyRef::Id(KeyId(scope.id))).await?;
         if key.is_sign_in() {
             let problem = "This key represents SSO sessions or tokens. Grant the permission to `user:NAME` instead.";
             return Err(AdminError::invalid("scope", problem));
@@ -127,19 +127,20 @@ pub(crate) async fn notices(admin: &Admin, caller: &Caller) -> Result<Vec<Captur
     if !policies.has_any() {
         return Ok(Vec::new());
     }
-    let ids_of = |caller: &Caller| [Some(caller.key_id), caller.team].into_iter().flatten();
-    let mut ids: BTreeSet<[u8; 16]> = ids_of(caller).collect();
-    if let Some(user) = caller.user {
-        ids.extend(admin.identity.user_teams(user).await?.into_iter().map(|(team, _)| team));
+    let mut scopes: BTreeSet<Scope> = caller.owners.scopes().collect();
+    if let Some(user) = caller.user() {
+        scopes.extend(admin.identity.user_teams(user).await?.into_iter().map(|(team, _)| team.scope()));
     }
-    let mut page = caller.user.map(|user| ListPage { user: Some(user), ..ListPage::default() });
+    let mut page = caller.user().map(|user| ListPage { user: Some(user), ..ListPage::default() });
     while let Some(current) = page.take().filter(|_| caller.scopes.allows(RouteGroup::SelfService)) {
         let keys = admin.identity.list_keys(false, current.clone()).await?;
-        ids.extend(keys.iter().flat_map(|key| ids_of(&key.caller)));
-        let after = keys.last().map(|key| key.caller.key_id);
+        scopes.extend(keys.iter().flat_map(|key| key.caller.owners.scopes()));
+        let after = keys.last().map(|key| key.caller.key_id().0);
         page = (keys.len() == PAGE_SIZE as usize).then_some(ListPage { after, ..current });
     }
-    describe_all(admin, &ids.iter().filter_map(|id| policies.active(id)).collect::<Vec<_>>()).await
+    let mut active: Vec<_> = scopes.into_iter().filter_map(|scope| policies.active(scope)).collect();
+    active.sort_by_key(|policy| policy.scope.id);
+    describe_all(admin, &active).await
 }
 
 /// Fails until the upgrade is finalized, because nodes of earlier releases would record nothing.

@@ -15,7 +15,7 @@ use admin_api::diagnostics::advice::{
     Advice, AdviceQuery, LimitAdvice, QueueAdvice, QueueShare, Recommendation, RecommendationOutcome,
 };
 use axum::extract::State;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope};
 use replay::{KeyPriority, LimitEffects, LimitStats, Tally};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -44,10 +44,7 @@ pub(crate) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
     let keys = group_by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], None);
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
     let named: Vec<(String, &ReplayComparison)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
-    let by_key = keys
-        .iter()
-        .zip(&named)
-        .map(|((id, _), (name, key))| (Scope { kind: ScopeKind::Key, id: *id }, (&**name, &key.baseline)));
+    let by_key = keys.iter().zip(&named).map(|((id, _), (name, key))| (id.scope(), (&**name, &key.baseline)));
     let by_key: BTreeMap<Scope, (&str, &Tally)> = by_key.collect();
     let [never_reached, reached_daily, reached_sometimes] = classify_limits(&admin, &bindings).await;
     let candidates = candidate_changes(&admin, &current, &bindings, &by_key).await?;
@@ -183,7 +180,7 @@ struct CandidateChange {
     /// The model whose requests the change is meant to help, or `None` if the change is meant to help the API key in
     /// the `key` field.
     pool: Option<Arc<str>>,
-    key: Option<[u8; 16]>,
+    key: Option<KeyId>,
     command: Option<String>,
 }
 
@@ -234,7 +231,7 @@ async fn candidate_changes(
                 ..Scenario::default()
             },
             pool: None,
-            key: Some(key.id),
+            key: Some(KeyId(key.id)),
             command: Some(format!("gateway key update {} --tier {}", shell_quote(name), tier.as_str())),
         });
     }

@@ -80,7 +80,7 @@ pub(crate) async fn list_rejections(
     let ListRejectionsQuery { id, key, reason, limit, all_nodes } = input.query()?;
     // Ignore lookup errors, so that a key can still be matched by name while the database is down.
     let key_id = match &key {
-        Some(key) => admin.identity.key(&KeyRef::parse(key)?).await.ok().map(|key| key.caller.key_id),
+        Some(key) => admin.identity.key(&KeyRef::parse(key)?).await.ok().map(|key| key.caller.key_id()),
         None => None,
     };
     let count_max = usize::try_from(limit.unwrap_or(DEFAULT_REJECTIONS)).unwrap_or(usize::MAX);

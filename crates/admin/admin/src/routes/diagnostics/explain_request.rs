@@ -19,7 +19,7 @@ use admin_api::diagnostics::explanations::{
 };
 use admin_api::diagnostics::limit_description::LimitDescription;
 use axum::extract::State;
-use ledger::model::{Dimension, Scope, ScopeKind};
+use ledger::model::{Dimension, KeyId, Scope, TeamId, UserId};
 use std::collections::BTreeMap;
 use store::format::{parse_id, rfc3339};
 use store::identity::{KeyRef, ReportSize};
@@ -133,9 +133,9 @@ async fn find_near(
                  specify a request ID (`id`) or a time (`at`).",
             ));
         }
-        (Some(key), _) => {
-            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::from_lookup(&key))?.caller.key_id)
-        }
+        (Some(key), _) => Some(
+            admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::from_lookup(&key))?.caller.key_id(),
+        ),
         (None, _) => {
             return Err(AdminError::invalid(
                 "id",
@@ -195,8 +195,8 @@ async fn build_explanation(
     let scopes = held_by.iter().chain(&went_first).flat_map(|share| share.caller.scopes());
     let scopes: Vec<Scope> = scopes.chain(first.caller.scopes()).chain(limit.and_then(ReachedLimit::scope)).collect();
     let names = admin.identity.names(&scopes).await;
-    let name = |kind, id: Option<[u8; 16]>| id.and_then(|id| names.get(&Scope { kind, id })).map(String::as_str);
-    let key = name(ScopeKind::Key, first.caller.key).or(first.caller.key.map(|_| "(deleted)"));
+    let name = |scope: Option<Scope>| names.get(&scope?).map(String::as_str);
+    let key = name(first.caller.key.map(KeyId::scope)).or(first.caller.key.map(|_| "(deleted)"));
     let owner = limit.and_then(ReachedLimit::scope).and_then(|scope| names.get(&scope)).map(String::as_str);
     let model = first.params.model.as_deref().map(str::to_owned);
     // The fields about other callers are omitted unless the request reached a limit and the viewer has a role.
@@ -216,8 +216,8 @@ async fn build_explanation(
         outcome: outcome_name(history.last_attempt()).to_owned(),
         key_id: first.caller.key.map(hex::encode),
         key: key.map(str::to_owned),
-        user: name(ScopeKind::User, first.caller.user).map(str::to_owned),
-        team: name(ScopeKind::Team, first.caller.team).map(str::to_owned),
+        user: name(first.caller.user.map(UserId::scope)).map(str::to_owned),
+        team: name(first.caller.team.map(TeamId::scope)).map(str::to_owned),
         model: model.clone(),
         wait_us: history.wait_us(),
         equal_refusals: Some(history.identical_rejections).filter(|equal| *equal > 0),
@@ -312,13 +312,12 @@ fn limit_shares(
         requests: total_requests - listed_requests,
         amount: total_amount - listed_amount,
     };
-    let name = |kind, id: Option<[u8; 16]>| {
-        id.map(|id| names.get(&Scope { kind, id }).cloned().unwrap_or_else(|| hex::encode(id)))
-    };
+    let name =
+        |scope: Option<Scope>| scope.map(|scope| names.get(&scope).cloned().unwrap_or_else(|| hex::encode(scope.id)));
     let row = |share: &Share| LimitShare {
-        key: name(ScopeKind::Key, share.caller.key),
-        user: name(ScopeKind::User, share.caller.user),
-        team: name(ScopeKind::Team, share.caller.team),
+        key: name(share.caller.key.map(KeyId::scope)),
+        user: name(share.caller.user.map(UserId::scope)),
+        team: name(share.caller.team.map(TeamId::scope)),
         requests: share.requests,
         amount: share.amount,
         in_words: format::amount(dimension, share.amount),

@@ -18,7 +18,7 @@ use crate::state::Admin;
 use admin_api::diagnostics::impact::{ImpactReport, ImpactSelection, KeyImpact, QuotaRefund};
 use axum::extract::State;
 use base::clock::wall_us;
-use ledger::model::{CountedQuotas, QuotaKind, Scope, TenantLimits};
+use ledger::model::{CountedQuotas, KeyId, QuotaKind, Scope, TenantLimits};
 use serde_json::json;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ const KEYS_MAX: usize = 500;
 /// The rejections, waits and charges of the requests that were subject to one limit in a time range.
 #[derive(Default)]
 struct LimitImpact {
-    keys: BTreeMap<[u8; 16], KeyTotals>,
+    keys: BTreeMap<KeyId, KeyTotals>,
     /// The usage that can be refunded, by quota owner and quota type. Each value is `(owner's limits, amount)`, where
     /// the amount is what the selected requests were charged in the quota's current period.
     charged: BTreeMap<(Scope, QuotaKind), (TenantLimits, u64)>,
@@ -163,9 +163,9 @@ async fn parse_selection(
         )
     };
     let key = match key {
-        Some(key) => {
-            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::from_lookup(&key))?.caller.key_id)
-        }
+        Some(key) => Some(
+            admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::from_lookup(&key))?.caller.key_id(),
+        ),
         None => None,
     };
     let earlier = admin

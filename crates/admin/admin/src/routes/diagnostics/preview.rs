@@ -17,7 +17,7 @@ use admin_api::diagnostics::preview::{KeyPreview, Preview, PreviewChange, Previe
 use axum::extract::State;
 use changes::ScenarioBuilder;
 use comparison::{ReplayComparison, group_by_key, summary};
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, TeamId};
 use replay::{EstimateBias, Stream};
 use std::collections::{BTreeMap, BTreeSet};
 use store::format::rfc3339;
@@ -121,13 +121,13 @@ fn uncertainty_notes(keys: &[(String, &ReplayComparison)], ignored_fields: &[Str
     notes
 }
 
-fn compare_runs(outcome: &Outcome, team: Option<[u8; 16]>) -> Vec<([u8; 16], ReplayComparison)> {
+fn compare_runs(outcome: &Outcome, team: Option<TeamId>) -> Vec<(KeyId, ReplayComparison)> {
     group_by_key(outcome, [0, 1].map(|run| &outcome.replayed[run].tallies[..]), team)
 }
 
 /// Returns the names of keys in the given order. A deleted key is represented by its ID.
-pub(crate) async fn key_names(admin: &Admin, ids: impl Iterator<Item = [u8; 16]>) -> Vec<String> {
-    let scopes: Vec<Scope> = ids.map(|id| Scope { kind: ScopeKind::Key, id }).collect();
+pub(crate) async fn key_names(admin: &Admin, ids: impl Iterator<Item = KeyId>) -> Vec<String> {
+    let scopes: Vec<Scope> = ids.map(|id| id.scope()).collect();
     let names = admin.identity.names(&scopes).await;
     scopes.iter().map(|scope| names.get(scope).cloned().unwrap_or_else(|| hex::encode(scope.id))).collect()
 }

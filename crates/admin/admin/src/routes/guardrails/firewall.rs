@@ -9,7 +9,7 @@ mod view;
 pub(crate) use dry_run::test_text;
 
 use crate::auth::principal::AdminPrincipal;
-use crate::dependents::{self, tenant_scope};
+use crate::dependents;
 use crate::error::AdminError;
 use crate::input::fields::{PathName, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
@@ -237,17 +237,23 @@ async fn parse_rule_scope(admin: &Admin, text: Option<String>) -> Result<RuleSco
     let Some(text) = text else { return Ok(RuleScope::Cluster) };
     let scope = match text.split_once(':') {
         None if text == "cluster" => Ok(RuleScope::Cluster),
-        Some(("team", name)) => Ok(RuleScope::Team(
+        Some(("team", name)) => Ok(RuleScope::Tenant(
             admin
                 .identity
                 .owner(ScopeKind::Team, &OwnerRef::parse(name))
                 .await
                 .map_err(AdminError::from_lookup(name))?
-                .scope
-                .id,
+                .scope,
         )),
-        Some(("key", name)) => Ok(RuleScope::Key(
-            admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::from_lookup(name))?.caller.key_id,
+        Some(("key", name)) => Ok(RuleScope::Tenant(
+            admin
+                .identity
+                .key(&KeyRef::parse(name)?)
+                .await
+                .map_err(AdminError::from_lookup(name))?
+                .caller
+                .key_id()
+                .scope(),
         )),
         Some(("model", name)) if !name.is_empty() => match admin.app.pools.find(name) {
             Some(_) => Ok(RuleScope::Model(name.to_owned())),
@@ -260,7 +266,7 @@ async fn parse_rule_scope(admin: &Admin, text: Option<String>) -> Result<RuleSco
         },
         _ => Err(AdminError::invalid("for", "must be `cluster`, `team:NAME`, `key:NAME` or `model:NAME`")),
     }?;
-    if let Some(tenant) = tenant_scope(&scope) {
+    if let Some(tenant) = scope.tenant() {
         dependents::reject_deleted(admin, "for", tenant).await?;
     }
     Ok(scope)

@@ -15,7 +15,7 @@ use engine::screening::counts::{HOUR_US, RuleCount, counts_by_rule};
 use engine::screening::examples::{EACH, Example};
 use engine::screening::match_report::{MatchGrouping, counts_by_group};
 use firewall::rules::Mode;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::Scope;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -74,8 +74,8 @@ async fn examples(admin: &Admin, hours: Range<u64>, by: Option<MatchGrouping>) -
     }
     all.retain(|example| hours.contains(&(example.at_us / HOUR_US)));
     all.sort_by_key(|example| std::cmp::Reverse(example.at_us));
-    let key = |example: &Example| Some(Scope { kind: ScopeKind::Key, id: example.key });
-    let team = |example: &Example| example.team.map(|id| Scope { kind: ScopeKind::Team, id });
+    let key = |example: &Example| Some(example.key.scope());
+    let team = |example: &Example| example.team.map(|id| id.scope());
     let mut groups: BTreeMap<_, Vec<&Example>> = BTreeMap::new();
     for example in &all {
         let owner = by.and_then(|by| if by == MatchGrouping::Key { key(example) } else { team(example) });

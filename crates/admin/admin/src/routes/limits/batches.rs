@@ -10,7 +10,7 @@ use admin_api::limits::batches::{
 };
 use axum::extract::State;
 use base::clock::cluster_wall_us;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::Scope;
 use store::batches::{Batch, BatchStore, EndReason, Page};
 use store::error::StoreError;
 use store::format::rfc3339;
@@ -50,7 +50,7 @@ pub(crate) async fn cancel(State(admin): State<Admin>, PathName(name): PathName,
 
 /// Converts stored batches to the summaries that the admin API returns, looking up the name of each batch's API key.
 async fn summaries(admin: &Admin, batches: &[Batch]) -> Vec<BatchSummary> {
-    let key = |batch: &Batch| Scope { kind: ScopeKind::Key, id: batch.key_id };
+    let key = |batch: &Batch| batch.key_id.scope();
     let mut keys: Vec<Scope> = batches.iter().map(key).collect();
     keys.sort_unstable();
     keys.dedup();

@@ -19,7 +19,7 @@ use admin_api::limits::quotas::{
 };
 use axum::extract::State;
 use base::clock::wall_us;
-use ledger::model::{QuotaKind, Scope, ScopeKind, TenantLimits};
+use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind, TenantLimits};
 use store::audit::ExternalChange;
 use store::format::{self, parse_id, rfc3339};
 use store::identity::{
@@ -141,7 +141,7 @@ pub(crate) async fn set(
     match tenant.scope.kind {
         ScopeKind::Key => {
             let change = KeyChange { limits, version, ..KeyChange::default() };
-            admin.identity.update_key(&KeyRef::Id(id), &change, &principal.actor).await?;
+            admin.identity.update_key(&KeyRef::Id(KeyId(id)), &change, &principal.actor).await?;
         }
         kind @ (ScopeKind::User | ScopeKind::Team) => {
             let change = OwnerChange { limits, version, ..OwnerChange::default() };

@@ -13,7 +13,7 @@ use admin_api::limits::sessions::{
 };
 use axum::extract::State;
 use engine::admission::session_names::display_name;
-use ledger::model::{QuotaKind, QuotaWindow, Scope, ScopeKind};
+use ledger::model::{KeyId, QuotaKind, QuotaWindow, Scope, ScopeKind};
 use ledger::state::{QuotaView, SessionView};
 use std::collections::HashMap;
 use store::format::{parse_id, rfc3339};
@@ -119,7 +119,7 @@ pub(crate) fn find_by_id(admin: &Admin, text: &str) -> Option<Scope> {
 }
 
 /// Returns the sessions with this name, of one API key or of all keys.
-pub(crate) fn list_by_name(admin: &Admin, name: &str, key: Option<[u8; 16]>) -> Vec<SessionView> {
+pub(crate) fn list_by_name(admin: &Admin, name: &str, key: Option<KeyId>) -> Vec<SessionView> {
     let mut after = None;
     let mut found = Vec::new();
     loop {
@@ -153,10 +153,10 @@ pub(crate) fn select_one(name: &str, found: &[SessionView]) -> Result<Scope, Adm
 
 /// Looks up the ID of the API key whose name or ID is `name`. Returns `None` if `name` is `None`, and an error if there
 /// is no such key.
-async fn find_key(admin: &Admin, name: Option<String>) -> Result<Option<[u8; 16]>, AdminError> {
+async fn find_key(admin: &Admin, name: Option<String>) -> Result<Option<KeyId>, AdminError> {
     let Some(name) = name else { return Ok(None) };
     let key = admin.identity.key(&KeyRef::parse(&name)?).await.map_err(AdminError::from_lookup(&name))?;
-    Ok(Some(key.caller.key_id))
+    Ok(Some(key.caller.key_id()))
 }
 
 async fn session_reply(admin: &Admin, scope: Scope) -> Outcome<AgentSession> {
@@ -177,7 +177,7 @@ async fn key_names(admin: &Admin, sessions: &[SessionView]) -> HashMap<Scope, St
 }
 
 fn key_scope(session: &SessionView) -> Scope {
-    Scope { kind: ScopeKind::Key, id: session.key }
+    session.key.scope()
 }
 
 fn session_scope(id: [u8; 16]) -> Scope {

@@ -13,7 +13,7 @@ use crate::state::Admin;
 use admin_api::mcp::grants::{GrantMcpAccessRequest, RevokeMcpAccessRequest, WHOLE_SERVER};
 use admin_api::mcp::servers::McpServerDetails;
 use axum::extract::State;
-use ledger::model::ScopeKind;
+use ledger::model::{KeyId, ScopeKind};
 use std::collections::BTreeSet;
 use store::format;
 use store::identity::KeyRef;
@@ -112,7 +112,7 @@ async fn find_subject(admin: &Admin, text: &str) -> Result<(McpSubject, String),
         return Ok((McpSubject::Profile(profile.to_owned()), text.to_owned()));
     }
     let tenant = find_tenant(admin, text, None).await?;
-    let subject = McpSubject::from_scope(tenant.scope).ok_or(AdminError::Internal)?;
+    let subject = McpSubject::Tenant(tenant.scope);
     Ok((subject, format!("{}:{}", format::kind(tenant.scope.kind), tenant.name)))
 }
 
@@ -121,7 +121,7 @@ async fn check_recipient(admin: &Admin, subject: &McpSubject) -> Result<(), Admi
     let Some(scope) = subject.scope() else { return Ok(()) };
     dependents::reject_deleted(admin, "subject", scope).await?;
     let problem = match scope.kind {
-        ScopeKind::Key if admin.identity.key(&KeyRef::Id(scope.id)).await?.is_sign_in() => {
+        ScopeKind::Key if admin.identity.key(&KeyRef::Id(KeyId(scope.id))).await?.is_sign_in() => {
             "This key represents SSO sessions or tokens. Grant access to `user:NAME` instead."
         }
         ScopeKind::User if scope.is_end_user() => {

@@ -12,6 +12,7 @@ use crate::state::Admin;
 use admin_api::mcp::tokens::{OwnMcpServer, OwnMcpServerList, SetMcpTokenRequest};
 use axum::extract::State;
 use engine::mcp::servers::CredentialError;
+use ledger::model::UserId;
 use mcp_client::Context;
 use std::sync::Arc;
 use store::format::rfc3339;
@@ -65,7 +66,7 @@ async fn find_own(
     admin: &Admin,
     principal: &AdminPrincipal,
     name: &str,
-) -> Result<(Arc<Caller>, [u8; 16], Arc<ServerEntry>), AdminError> {
+) -> Result<(Arc<Caller>, UserId, Arc<ServerEntry>), AdminError> {
     principal.authorize(Action::ManageMcpToken)?;
     let caller = principal.caller.clone().ok_or(AdminError::Unauthorized)?;
     let user = caller.mcp_user().ok_or(AdminError::Unauthorized)?;
@@ -86,7 +87,7 @@ fn is_visible(entry: &ServerEntry, caller: &Caller) -> bool {
 }
 
 /// Lists the server's tools with a new token, and returns a warning if that fails.
-async fn test_token(admin: &Admin, entry: &ServerEntry, user: [u8; 16], token: &str) -> Option<String> {
+async fn test_token(admin: &Admin, entry: &ServerEntry, user: UserId, token: &str) -> Option<String> {
     let client = entry.server.client.as_ref().filter(|_| !entry.definition.is_disabled())?;
     let mut context = Context::gateway(entry.server.timeout.min(CHECK_TIMEOUT));
     context.caller = format!("token test {}", hex::encode(user));

@@ -13,7 +13,7 @@ use admin_api::models::circuits::{CircuitBreaker, CircuitList, SetCircuitRequest
 use admin_api::models::routes::{ExplainRouteQuery, RouteExplanation};
 use axum::extract::State;
 use gateway_config::RoutingRule;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::ScopeKind;
 use store::identity::{KeyRef, OwnerRef};
 
 pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<CircuitList> {
@@ -64,14 +64,14 @@ async fn sample_request(admin: &Admin, query: ExplainRouteQuery) -> Result<Sampl
     };
     let team_id = match &query.team {
         Some(team) => Some(tenants::team_id(admin, team).await?),
-        None => key.as_ref().and_then(|key| key.team),
+        None => key.as_ref().and_then(|key| key.team()),
     };
     let mut tenants = Vec::from_iter(key.iter().flat_map(|key| key.tenants.iter().copied()));
     tenants.retain(|limits| limits.scope.kind != ScopeKind::Team);
     let mut team = None;
     if let Some(id) = team_id {
-        let owner = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(id)).await?;
-        tenants.push(owner.limits.to_tenant_limits(Scope { kind: ScopeKind::Team, id }, owner.version));
+        let owner = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(id.0)).await?;
+        tenants.push(owner.limits.to_tenant_limits(id.scope(), owner.version));
         team = Some(owner);
     }
     Ok(SampleRequest {

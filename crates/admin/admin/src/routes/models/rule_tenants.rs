@@ -9,7 +9,7 @@ use crate::settings::rule_edits::{self, parse_rules, tenant_entries, tenant_scop
 use crate::state::Admin;
 use admin_api::JsonObject;
 use gateway_config::RoutingRule;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use store::error::StoreError;
@@ -76,8 +76,8 @@ fn for_each_entry(settings: &mut JsonObject, mut visit: impl FnMut(&str, ScopeKi
 pub(crate) async fn find(admin: &Admin, kind: ScopeKind, entry: &str) -> Result<Option<[u8; 16]>, AdminError> {
     let found = match kind {
         ScopeKind::Key => {
-            let key = parse_id(entry).map_or_else(|| KeyRef::Name(entry.to_owned()), KeyRef::Id);
-            admin.identity.key(&key).await.map(|key| key.caller.key_id)
+            let key = parse_id(entry).map_or_else(|| KeyRef::Name(entry.to_owned()), |id| KeyRef::Id(KeyId(id)));
+            admin.identity.key(&key).await.map(|key| key.caller.key_id().0)
         }
         _ => admin.identity.owner(kind, &OwnerRef::parse(entry)).await.map(|team| team.scope.id),
     };

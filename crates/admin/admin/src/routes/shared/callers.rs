@@ -6,7 +6,7 @@
 use crate::auth::viewer::Viewer;
 use crate::error::AdminError;
 use crate::state::Admin;
-use ledger::model::ScopeKind;
+use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use store::error::StoreError;
 use store::format::parse_id;
 use store::identity::{Key, KeyRef, OwnerRef};
@@ -33,12 +33,12 @@ pub(crate) async fn find_callers(
     Ok(ids)
 }
 
-async fn find_key(admin: &Admin, viewer: Viewer, name: &str) -> Result<Id, AdminError> {
+async fn find_key(admin: &Admin, viewer: Viewer, name: &str) -> Result<KeyId, AdminError> {
     match KeyRef::parse(name)? {
         KeyRef::Id(id) => Ok(id),
         reference => {
             let key = visible_key(admin, viewer, &reference).await?;
-            Ok(key.ok_or_else(|| AdminError::not_found("key", name))?.caller.key_id)
+            Ok(key.ok_or_else(|| AdminError::not_found("key", name))?.caller.key_id())
         }
     }
 }
@@ -48,14 +48,14 @@ pub(crate) async fn visible_key(admin: &Admin, viewer: Viewer, reference: &KeyRe
     let Some(key) = optional(admin.identity.key(reference).await)? else { return Ok(None) };
     let mut is_visible = viewer.can_view(engine::request::decisions::caller_ids(&key.caller));
     // A key without its own team can bill any team of its user.
-    if let (false, Viewer::Lead(team), None, Some(user)) = (is_visible, viewer, key.own_team, key.caller.user) {
+    if let (false, Viewer::Lead(team), None, Some(user)) = (is_visible, viewer, key.own_team, key.caller.user()) {
         is_visible = is_member(admin, user, team).await?;
     }
     Ok(is_visible.then_some(key))
 }
 
-async fn find_user(admin: &Admin, viewer: Viewer, name: &str) -> Result<Id, AdminError> {
-    let found = find_owner(admin, viewer, ScopeKind::User, name).await?;
+async fn find_user(admin: &Admin, viewer: Viewer, name: &str) -> Result<UserId, AdminError> {
+    let found = find_owner(admin, viewer, ScopeKind::User, name).await?.map(UserId);
     let id = found.ok_or_else(|| AdminError::not_found("user", name))?;
     match viewer {
         Viewer::Lead(team) if parse_id(name).is_none() && !is_member(admin, id, team).await? => {
@@ -65,8 +65,8 @@ async fn find_user(admin: &Admin, viewer: Viewer, name: &str) -> Result<Id, Admi
     }
 }
 
-async fn find_team(admin: &Admin, viewer: Viewer, name: &str) -> Result<Id, AdminError> {
-    match (find_owner(admin, viewer, ScopeKind::Team, name).await?, viewer) {
+async fn find_team(admin: &Admin, viewer: Viewer, name: &str) -> Result<TeamId, AdminError> {
+    match (find_owner(admin, viewer, ScopeKind::Team, name).await?.map(TeamId), viewer) {
         (found, Viewer::Lead(own)) if found != Some(own) => {
             Err(AdminError::Forbidden("As a team lead, you can only see your own team's requests.".to_owned()))
         }
@@ -87,7 +87,7 @@ async fn find_owner(admin: &Admin, viewer: Viewer, kind: ScopeKind, name: &str) 
     })
 }
 
-async fn is_member(admin: &Admin, user: Id, team: Id) -> Result<bool, AdminError> {
+async fn is_member(admin: &Admin, user: UserId, team: TeamId) -> Result<bool, AdminError> {
     Ok(admin.identity.user_teams(user).await?.iter().any(|(id, _)| *id == team))
 }
 

@@ -4,7 +4,7 @@ use crate::auth::permissions;
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{Scope, ScopeKind, TeamId, UserId};
 use store::error::StoreError;
 use store::format;
 use store::identity::{KeyRef, Limits, ModelQuotas, Owner, OwnerRef};
@@ -17,7 +17,7 @@ pub(crate) struct Tenant {
     pub(crate) model_quotas: Vec<ModelQuotas>,
     pub(crate) version: u64,
     /// The ID of the team that this key, user or team belongs to, or `None` if it has no team.
-    pub(crate) team: Option<[u8; 16]>,
+    pub(crate) team: Option<TeamId>,
 }
 
 /// Looks up the key, user or team that `scope` names (`key:NAME`, `user:NAME` or `team:NAME`). If `changer` is given,
@@ -43,12 +43,12 @@ pub(crate) async fn find_tenant(
                 permissions::check_key_change(admin, principal, &key).await?;
             }
             (
-                key.caller.key_id,
+                key.caller.key_id().0,
                 key.caller.key_name.to_string(),
                 key.limits,
                 key.model_quotas,
                 key.version,
-                key.caller.team,
+                key.caller.team(),
             )
         }
         ScopeKind::User | ScopeKind::Team => {
@@ -57,7 +57,7 @@ pub(crate) async fn find_tenant(
             if let Some(principal) = changer {
                 permissions::check_owner_change(admin, principal, &owner).await?;
             }
-            let team = if kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team };
+            let team = owner.scope.team().or(owner.team);
             (owner.scope.id, owner.name, owner.limits, owner.model_quotas, owner.version, team)
         }
         ScopeKind::Session => return Err(unknown()),
@@ -75,30 +75,30 @@ pub(crate) async fn resolve_key_user(
     admin: &Admin,
     principal: &AdminPrincipal,
     named: &str,
-) -> Result<[u8; 16], AdminError> {
+) -> Result<UserId, AdminError> {
     let user = find_owner(admin, ScopeKind::User, named).await?;
-    principal.authorize(Action::IssueKeyFor(&user)).map(|()| user.scope.id)
+    principal.authorize(Action::IssueKeyFor(&user)).map(|()| UserId(user.scope.id))
 }
 
 /// Returns the ID of the team whose name or ID is `named`.
-pub(crate) async fn team_id(admin: &Admin, named: &str) -> Result<[u8; 16], AdminError> {
-    find_owner(admin, ScopeKind::Team, named).await.map(|team| team.scope.id)
+pub(crate) async fn team_id(admin: &Admin, named: &str) -> Result<TeamId, AdminError> {
+    find_owner(admin, ScopeKind::Team, named).await.map(|team| TeamId(team.scope.id))
 }
 
 /// Returns the team that an API key belongs to: `team` if it is set, and otherwise the team of `user`. Returns `None`
 /// if there is no such team.
 pub(crate) async fn effective_team(
     admin: &Admin,
-    team: Option<[u8; 16]>,
-    user: Option<[u8; 16]>,
+    team: Option<TeamId>,
+    user: Option<UserId>,
 ) -> Result<Option<Owner>, AdminError> {
     let owner = |kind, id| async move { admin.identity.owner(kind, &OwnerRef::Id(id)).await };
     let team = match (team, user) {
-        (None, Some(user)) => owner(ScopeKind::User, user).await?.team,
+        (None, Some(user)) => owner(ScopeKind::User, user.0).await?.team,
         (team, _) => team,
     };
     match team {
-        Some(team) => Ok(Some(owner(ScopeKind::Team, team).await?)),
+        Some(team) => Ok(Some(owner(ScopeKind::Team, team.0).await?)),
         None => Ok(None),
     }
 }

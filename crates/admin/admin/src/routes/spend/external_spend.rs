@@ -18,6 +18,7 @@ use admin_api::spend::external_usage::{
     SetImportBaselineRequest, UsageImport,
 };
 use axum::extract::State;
+use ledger::model::KeyId;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
@@ -93,7 +94,7 @@ pub(crate) async fn import_usage(
     let mut days = Vec::with_capacity(rows.len());
     for (hash, mut day) in rows {
         if let Some(key) = hash.and_then(|hash| known.get(&hash)) {
-            (day.key, day.user, day.team) = (key.caller.key_id, key.caller.user, key.caller.team);
+            (day.key, day.user, day.team) = (key.caller.key_id(), key.caller.user(), key.caller.team());
         }
         days.push(day);
     }
@@ -145,7 +146,7 @@ fn parse_usage(row: ExternalUsage) -> Result<(Option<KeyHash>, ImportedDay), Adm
     let epoch = time::Date::from_ordinal_date(1970, 1).map_err(|_| AdminError::Internal)?;
     let usage = ImportedDay {
         day: u64::try_from((parse_day("day", &day)? - epoch).whole_days()).unwrap_or(0),
-        key,
+        key: KeyId(key),
         user: None,
         team: None,
         model: model.unwrap_or_default(),

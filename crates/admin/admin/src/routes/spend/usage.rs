@@ -47,7 +47,7 @@ pub(crate) async fn list(State(admin): State<Admin>, input: Input<ListUsageQuery
     if latest && format.is_none() {
         let key_id = match key {
             Some(key) => Some(
-                admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::from_lookup(&key))?.caller.key_id,
+                admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::from_lookup(&key))?.caller.key_id(),
             ),
             None => None,
         };

@@ -15,7 +15,7 @@ use admin_api::spend::usage_summary::{UsageFilter, UsageSummary, UsageSummaryQue
 use axum::extract::State;
 use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
-use ledger::model::ScopeKind;
+use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use store::identity::{KeyRef, OwnerRef, ReportSize};
 use store::usage::decisions::CallerIds;
 use store::usage::{GroupBy, Period, ReportFilter, UsageSum, usage_report, usage_sums};
@@ -120,17 +120,17 @@ pub(crate) async fn resolve_filter(
         }
         None => CallerIds {
             key: key_id(admin, key).await?,
-            user: owner_id(admin, ScopeKind::User, user).await?,
-            team: owner_id(admin, ScopeKind::Team, team).await?,
+            user: owner_id(admin, ScopeKind::User, user).await?.map(UserId),
+            team: owner_id(admin, ScopeKind::Team, team).await?.map(TeamId),
         },
     };
     Ok(ReportFilter { key, user, team, model, provider, tag, top: top.map(|top| top as usize) })
 }
 
-async fn key_id(admin: &Admin, name: Option<String>) -> Result<Option<[u8; 16]>, AdminError> {
+async fn key_id(admin: &Admin, name: Option<String>) -> Result<Option<KeyId>, AdminError> {
     let Some(name) = name else { return Ok(None) };
     let key = admin.identity.key(&KeyRef::parse(&name)?).await;
-    Ok(Some(key.map_err(AdminError::from_lookup(&name))?.caller.key_id))
+    Ok(Some(key.map_err(AdminError::from_lookup(&name))?.caller.key_id()))
 }
 
 async fn owner_id(admin: &Admin, kind: ScopeKind, name: Option<String>) -> Result<Option<[u8; 16]>, AdminError> {

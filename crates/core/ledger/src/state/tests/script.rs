@@ -39,8 +39,8 @@ use crate::entry::{
     ReservationEnd, Retry, SessionStart, SliceReduction,
 };
 use crate::model::{
-    BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, LocalClock,
-    ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, QuotaUnit, Rate, Scope, ScopeKind, Spend,
+    BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, KeyId,
+    LocalClock, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, QuotaUnit, Rate, Scope, ScopeKind, Spend,
     TenantLimits, Tenants,
 };
 use crate::rules::Rules;
@@ -275,7 +275,7 @@ impl Script {
                 let cost_nano_usd = named("asks-cost");
                 let per_day = named("per-day").unwrap_or(100);
                 let start = SessionStart {
-                    key: scope(name).id,
+                    key: KeyId(scope(name).id),
                     name: name.into(),
                     parent,
                     tokens,
@@ -503,7 +503,7 @@ fn sixteen(name: &str) -> [u8; 16] {
 fn scope(name: &str) -> Scope {
     let (kind, name) = name.split_once(':').unwrap();
     if let ("session", Some((key, name))) = (kind, name.split_once(':')) {
-        return Scope::session(sixteen(key), *sixteen(name).first_chunk().unwrap());
+        return Scope::session(KeyId(sixteen(key)), *sixteen(name).first_chunk().unwrap());
     }
     let kind = match kind {
         "key" => ScopeKind::Key,

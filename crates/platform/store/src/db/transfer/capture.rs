@@ -41,6 +41,8 @@ mod tests {
     use crate::identity::Identity;
     use crate::usage::RequestId;
     use base::clock::wall_us;
+    use ledger::model::KeyId;
+    use ledger::model::UserId;
     use ledger::model::{Scope, ScopeKind};
 
     async fn open(url: &str) -> Identity {
@@ -60,8 +62,8 @@ mod tests {
             request: RequestId([number; 16]),
             node: 1,
             in_bucket: false,
-            key: [9; 16],
-            user: Some([number; 16]),
+            key: KeyId([9; 16]),
+            user: Some(UserId([number; 16])),
             team: None,
             model: "m".to_owned(),
             http_status: Some(200),
@@ -73,8 +75,8 @@ mod tests {
         let transfer = DatabaseTransfer::start(from.database().clone(), to.database().clone()).await.unwrap();
         let mut cursor = transfer.copy(|_| {}).await.unwrap().cursor;
 
-        source.erase_user([1; 16], wall_us()).await.unwrap();
-        destination.erase_user([2; 16], wall_us()).await.unwrap();
+        source.erase_user(UserId([1; 16]), wall_us()).await.unwrap();
+        destination.erase_user(UserId([2; 16]), wall_us()).await.unwrap();
         source.insert(&[&late], wall_us()).await.unwrap();
         transfer.sync_changes(&mut cursor).await.unwrap();
         source.mark_stored(&[late.request]).await.unwrap();

@@ -7,7 +7,7 @@ use crate::error::StoreError;
 use crate::identity::access::UserMemberships;
 use crate::identity::key::Key;
 use crate::identity::source::hashed_origin;
-use ledger::model::{Priority, ScopeKind};
+use ledger::model::{KeyId, Priority, ScopeKind, TeamId, UserId};
 use std::collections::HashSet;
 
 /// The maximum number of a user's revoked API keys that are read when their usage is carried over to a new key. The
@@ -23,12 +23,11 @@ const USER_TEAMS_SQL: &str = "SELECT u.team_id UNION SELECT team_id FROM more_te
                              UNION SELECT team_id FROM api_keys WHERE user_id = u.id AND revoked_at IS NULL";
 
 impl Store {
-    pub(in crate::identity) async fn user_ties(&self, user: [u8; 16]) -> Result<UserMemberships, StoreError> {
+    pub(in crate::identity) async fn user_ties(&self, user: UserId) -> Result<UserMemberships, StoreError> {
         let query = dynamic_sql(format!(
             "SELECT t.id FROM users AS u JOIN teams AS t ON t.id IN ({USER_TEAMS_SQL}) WHERE u.id = $1 AND t.disabled_at IS NULL"
         ));
-        let teams =
-            self.fetch_all(query.bind(user)).await?.iter().map(|row| row.bytes("id")).collect::<Result<_, _>>()?;
+        let teams = self.fetch_all(query.bind(user)).await?.iter().map(|row| row.id("id")).collect::<Result<_, _>>()?;
         let admin_key = sql("SELECT id FROM api_keys WHERE user_id = $1 AND revoked_at IS NULL \
                              AND coalesce(creator_role, '') NOT IN ('team_lead', 'gateway_user') LIMIT 1");
         Ok(UserMemberships {
@@ -37,7 +36,7 @@ impl Store {
         })
     }
 
-    pub(in crate::identity) async fn team_has_admin(&self, team: [u8; 16]) -> Result<bool, StoreError> {
+    pub(in crate::identity) async fn team_has_admin(&self, team: TeamId) -> Result<bool, StoreError> {
         let query =
             dynamic_sql(format!("SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND $1 IN ({USER_TEAMS_SQL}) LIMIT 1"));
         Ok(self.database.fetch_optional(query.bind(team)).await?.is_some())
@@ -54,13 +53,13 @@ impl Store {
 
     pub(in crate::identity) async fn revoked_keys(
         &self,
-        user: [u8; 16],
+        user: UserId,
         profile: &str,
-    ) -> Result<Vec<[u8; 16]>, StoreError> {
+    ) -> Result<Vec<KeyId>, StoreError> {
         let query = sql("SELECT id FROM api_keys WHERE user_id = $1 AND profile = $2 AND revoked_at IS NOT NULL \
                          ORDER BY revoked_at DESC LIMIT $3");
         let rows = self.fetch_all(query.bind(user).bind(profile).bind(REVOKED_KEYS_MAX)).await?;
-        rows.iter().map(|row| Ok(row.bytes("id")?)).collect()
+        rows.iter().map(|row| Ok(row.id("id")?)).collect()
     }
 
     pub(in crate::identity) async fn unknown_keys_exceeding_team(&self) -> Result<Vec<Key>, StoreError> {

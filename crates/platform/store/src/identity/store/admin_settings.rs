@@ -1,14 +1,14 @@
 //! Records the restrictions that an admin sets, and prevents team leads from loosening them. Both happen in the same
 //! transaction as the change.
 
-use super::profiles;
-use super::rows;
+use super::{profiles, rows};
 use crate::audit::Actor;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
 use crate::identity::admin_settings::{AdminSettings, Restrictions, SUSPENDED};
 use crate::role::Role;
+use ledger::model::UserId;
 
 /// Returns the `AdminSettings` for a new key or user. If `actor` is an admin, the restrictions in `new` are recorded as
 /// admin-imposed.
@@ -58,7 +58,7 @@ impl Update<'_> {
 /// lead and an admin has set restrictions on the user.
 pub(super) async fn check_key_leaves_user(
     tx: &mut DbTransaction,
-    user: [u8; 16],
+    user: UserId,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let query = sql("SELECT admin_settings, suspended_at, disabled_at FROM users WHERE id = $1").bind(user);

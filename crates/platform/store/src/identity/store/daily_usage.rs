@@ -4,13 +4,14 @@
 use super::{Store, commit};
 use crate::db::sql::{sql, sql_with_list};
 use crate::error::StoreError;
+use ledger::model::KeyId;
 use std::collections::HashMap;
 
 /// A key's token usage for the day, as reported by the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DailyUsage {
     /// The key's ID.
-    pub key: [u8; 16],
+    pub key: KeyId,
     /// The number of tokens that the key has used today.
     pub used: u64,
     /// The time at which the daily usage resets, in wall-clock microseconds.
@@ -28,7 +29,7 @@ impl Store {
                     JOIN token_metadata AS m ON m.token_hash = k.key_hash WHERE k.id IN ({})";
         let mut known = HashMap::with_capacity(all.len());
         for row in self.fetch_all(sql_with_list(text, all.iter().map(|one| one.key))).await? {
-            let id: [u8; 16] = row.bytes("id")?;
+            let id: KeyId = row.id("id")?;
             known.insert(id, (row.unsigned("current_usage")?, row.optional_unsigned("reset_at")?));
         }
         let is_other = |one: &&DailyUsage| {

@@ -10,7 +10,7 @@ use crate::format;
 use crate::identity::owners::Owner;
 use crate::identity::source::hashed_origin;
 use crate::usage::decisions::TagReplacement;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind, UserId};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -45,7 +45,7 @@ fn placeholder(user: &Owner) -> String {
 
 /// Erases one user's personal data. Returns all names and email addresses that the user has ever had.
 async fn anonymize_user(tx: &mut DbTransaction, owner: &Owner) -> Result<BTreeSet<String>, StoreError> {
-    let user = owner.scope.id;
+    let user = UserId(owner.scope.id);
     let replacement = placeholder(owner);
     let mut names = former_names(tx, owner.scope, &owner.name, &replacement).await?;
     names.extend(owner.email.clone());
@@ -72,11 +72,11 @@ async fn anonymize_user(tx: &mut DbTransaction, owner: &Owner) -> Result<BTreeSe
 }
 
 /// Erases the tags, IP allow-lists and stored responses of a user's keys, and their names, which often name the user.
-async fn anonymize_keys(tx: &mut DbTransaction, user: [u8; 16], user_name: &str) -> Result<(), StoreError> {
+async fn anonymize_keys(tx: &mut DbTransaction, user: UserId, user_name: &str) -> Result<(), StoreError> {
     for row in tx.fetch_all(sql("SELECT id, name, key_prefix FROM api_keys WHERE user_id = $1").bind(user)).await? {
-        let key: [u8; 16] = row.bytes("id")?;
-        let replacement = format!("{user_name} key {}", hex::encode(&key[..4]));
-        let scope = Scope { kind: ScopeKind::Key, id: key };
+        let key: KeyId = row.id("id")?;
+        let replacement = format!("{user_name} key {}", hex::encode(&key.0[..4]));
+        let scope = key.scope();
         let names = former_names(tx, scope, &row.text("name")?, &replacement).await?;
         let held = held_names(tx, scope, names).await?;
         rename_in_audit(tx, scope, &held, &replacement).await?;
@@ -210,7 +210,7 @@ async fn find_name_matches(tx: &mut DbTransaction, names: &BTreeSet<String>) -> 
 /// other name is replaced only in the user's own records.
 async fn rename_tags(
     tx: &mut DbTransaction,
-    user: [u8; 16],
+    user: UserId,
     names: &[HeldName],
     replacement: &str,
 ) -> Result<(), StoreError> {

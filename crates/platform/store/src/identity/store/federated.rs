@@ -18,16 +18,16 @@ use crate::identity::scopes::{RouteGroup, Scopes};
 use crate::identity::secret::KeyHash;
 use crate::identity::tier::Tier;
 use crate::role::Role;
-use ledger::model::{Priority, Scope, ScopeKind};
+use ledger::model::{KeyId, Priority, ScopeKind, TeamId, UserId};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 /// The result of updating a user from the claims of an identity provider's token.
 pub(super) enum ClaimsOutcome {
     /// The user with this ID now matches the claims.
-    Current([u8; 16]),
+    Current(UserId),
     /// The claims are older than the last change to the user with this ID, so the user was not changed.
-    Outdated([u8; 16]),
+    Outdated(UserId),
     /// The claims list no team that exists on the gateway, so the sign-in must be rejected. The user has been demoted
     /// to `GatewayUser` in the transaction, which the caller must still commit.
     NoTeam,
@@ -88,13 +88,13 @@ impl Store {
             && let Some(row) = tx.fetch_optional(token_key_query(&former)).await?
         {
             // The key keeps its limits and usage when its subject is read from another claim.
-            replace_hash(&mut tx, row.bytes("id")?, &claims.hash(), &actor, "key.update").await?;
+            replace_hash(&mut tx, row.id("id")?, &claims.hash(), &actor, "key.update").await?;
             known = Some(row);
         }
         if let Some(row) = &known
-            && row.optional_bytes("user_id")?.is_some_and(|user| holder.user != Some(user))
+            && row.optional_id("user_id")?.is_some_and(|user| holder.user != Some(user))
         {
-            retire_key(&mut tx, row.bytes("id")?, &actor).await?;
+            retire_key(&mut tx, row.id("id")?, &actor).await?;
             known = None;
         }
         store_token_key(&mut tx, claims, known.as_ref(), holder, &actor).await?;
@@ -107,8 +107,8 @@ impl Store {
 /// is a service account.
 #[derive(Clone, Copy, Default)]
 struct TokenHolder {
-    user: Option<[u8; 16]>,
-    team: Option<[u8; 16]>,
+    user: Option<UserId>,
+    team: Option<TeamId>,
 }
 
 fn token_key_query(hash: &KeyHash) -> Query {
@@ -149,8 +149,8 @@ async fn store_token_key(
     // A token cannot create keys, because they would outlive it.
     let scopes = scopes_where(|group| group != RouteGroup::SelfService && (has_role || group != RouteGroup::Admin))?;
     let id = match known {
-        Some(row) if is_enabled(row)? && has_same_claims(row, claims)? && row.optional_bytes("user_id")? == user => {
-            row.bytes("id")?
+        Some(row) if is_enabled(row)? && has_same_claims(row, claims)? && row.optional_id("user_id")? == user => {
+            row.id("id")?
         }
         Some(row) => {
             let delegation = priority.map(|_| rows::key(row)).transpose()?;
@@ -163,10 +163,10 @@ async fn store_token_key(
                 delegation: delegation.map(|key| sign_in_delegation(key.delegation, claims.priority())),
                 ..KeyChange::default()
             };
-            update_key(tx, &KeyRef::Id(row.bytes("id")?), &requested, actor).await?.0
+            update_key(tx, &KeyRef::Id(row.id("id")?), &requested, actor).await?.0
         }
         None => {
-            let id = new_id()?;
+            let id = KeyId(new_id()?);
             let name = unused_name(tx, &format!("{}: {}", claims.issuer, claims.name), id).await?;
             let delegation = sign_in_delegation(Delegation::default(), claims.priority());
             let new =
@@ -202,7 +202,7 @@ pub(super) async fn resolve_teams(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
     actor: &Actor,
-) -> Result<Vec<[u8; 16]>, StoreError> {
+) -> Result<Vec<TeamId>, StoreError> {
     let mut found = Vec::new();
     for name in &claims.teams {
         // Keycloak sends the group `core` as the path `/core`. Earlier releases created the team `_core` for it.
@@ -212,12 +212,12 @@ pub(super) async fn resolve_teams(
             "SELECT id, disabled_at FROM teams WHERE name IN ($1, $2) ORDER BY CASE WHEN name = $1 THEN 0 ELSE 1 END",
         );
         let id = match tx.fetch_optional(known.bind(literal.as_str()).bind(name.as_str())).await? {
-            Some(row) if row.optional_unsigned("disabled_at")?.is_none() => row.bytes("id")?,
+            Some(row) if row.optional_unsigned("disabled_at")?.is_none() => row.id("id")?,
             None if claims.new_teams => {
                 let id = new_id()?;
                 let new = NewOwner { profile: claims.team_profile.clone(), ..NewOwner::named(ScopeKind::Team, &name) };
                 insert(tx, id, &new.validate()?, actor).await?;
-                id
+                TeamId(id)
             }
             // A removed team is never recreated automatically.
             _ => continue,
@@ -234,7 +234,7 @@ pub(super) async fn resolve_teams(
 pub(super) async fn resolve_user(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
-    teams: &[[u8; 16]],
+    teams: &[TeamId],
     actor: &Actor,
 ) -> Result<ClaimsOutcome, StoreError> {
     let known = find_or_link(tx, claims, teams, actor).await?;
@@ -250,7 +250,7 @@ pub(super) async fn resolve_user(
         let user = known.filter(|user| is_complete && !user.is_newly_linked).ok_or(SignInRejection::NoTeam)?;
         if had_role != Role::GatewayUser {
             let demotion = OwnerChange { role: Some(Role::GatewayUser), ..OwnerChange::default() };
-            update(tx, ScopeKind::User, &OwnerRef::Id(user.id), &demotion, actor).await?;
+            update(tx, ScopeKind::User, &OwnerRef::Id(user.id.0), &demotion, actor).await?;
         }
         set_teams(tx, user.id, teams).await?;
         record_claims_time(tx, user.id, claims).await?;
@@ -274,7 +274,7 @@ async fn update_user(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
     user: &KnownUser,
-    teams: &[[u8; 16]],
+    teams: &[TeamId],
     age: Ordering,
     actor: &Actor,
 ) -> Result<(), StoreError> {
@@ -287,7 +287,7 @@ async fn update_user(
     let role = role.filter(|role| *role != user.role);
     if role.is_some() || moves {
         let requested = OwnerChange { role, team: moves.then(|| teams.first().copied()), ..OwnerChange::default() };
-        update(tx, ScopeKind::User, &OwnerRef::Id(user.id), &requested, actor).await?;
+        update(tx, ScopeKind::User, &OwnerRef::Id(user.id.0), &requested, actor).await?;
     }
     Ok(())
 }
@@ -295,9 +295,9 @@ async fn update_user(
 async fn create_user(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
-    teams: &[[u8; 16]],
+    teams: &[TeamId],
     actor: &Actor,
-) -> Result<[u8; 16], StoreError> {
+) -> Result<UserId, StoreError> {
     let id = new_id()?;
     let mut new = NewOwner {
         email: claims.email.clone(),
@@ -314,14 +314,14 @@ async fn create_user(
         }
     }
     insert(tx, id, &new.validate()?, actor).await?;
-    bind_subject(tx, id, claims).await?;
-    Ok(id)
+    bind_subject(tx, UserId(id), claims).await?;
+    Ok(UserId(id))
 }
 
 /// Stores the issue time of `claims` on the user, so that the claims of tokens issued earlier are ignored from now on.
 async fn record_claims_time(
     tx: &mut DbTransaction,
-    user: [u8; 16],
+    user: UserId,
     claims: &FederatedIdentity,
 ) -> Result<(), StoreError> {
     let advance = sql("UPDATE users SET claims_after = $2 WHERE id = $1 AND coalesce(claims_after, 0) < $2");
@@ -329,16 +329,16 @@ async fn record_claims_time(
     Ok(())
 }
 
-async fn set_teams(tx: &mut DbTransaction, user: [u8; 16], teams: &[[u8; 16]]) -> Result<(), StoreError> {
+async fn set_teams(tx: &mut DbTransaction, user: UserId, teams: &[TeamId]) -> Result<(), StoreError> {
     let previous_teams =
         tx.fetch_all(sql("DELETE FROM more_teams WHERE user_id = $1 RETURNING team_id").bind(user)).await?;
-    let previous_teams: BTreeSet<[u8; 16]> =
-        previous_teams.iter().map(|row| row.bytes("team_id")).collect::<Result<_, _>>()?;
+    let previous_teams: BTreeSet<TeamId> =
+        previous_teams.iter().map(|row| row.id("team_id")).collect::<Result<_, _>>()?;
     for team in teams {
         tx.run(sql("INSERT INTO more_teams (user_id, team_id) VALUES ($1, $2)").bind(user).bind(*team)).await?;
     }
     if previous_teams != teams.iter().copied().collect() {
-        outbox::increment_version(tx, Scope { kind: ScopeKind::User, id: user }).await?;
+        outbox::increment_version(tx, user.scope()).await?;
     }
     Ok(())
 }
@@ -347,8 +347,8 @@ async fn set_teams(tx: &mut DbTransaction, user: [u8; 16], teams: &[[u8; 16]]) -
 /// `user`.
 pub(super) async fn member_settings(
     tx: &mut DbTransaction,
-    user: Option<[u8; 16]>,
-    team: Option<[u8; 16]>,
+    user: Option<UserId>,
+    team: Option<TeamId>,
 ) -> Result<MemberKeys, StoreError> {
     let query = sql("SELECT member_profile, member_models, member_priority, member_keys FROM teams \
                      WHERE id = coalesce($1, (SELECT team_id FROM users WHERE id = $2))");
@@ -359,7 +359,7 @@ pub(super) async fn member_settings(
 
 /// Derives a valid key name from `name`. If an active key already has that name, the first eight hexadecimal digits of
 /// `id` are appended.
-pub(super) async fn unused_name(tx: &mut DbTransaction, name: &str, id: [u8; 16]) -> Result<String, StoreError> {
+pub(super) async fn unused_name(tx: &mut DbTransaction, name: &str, id: KeyId) -> Result<String, StoreError> {
     let short = sanitize_name(name, NAME_CHARS_MAX);
     let taken = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(short.as_str());
     Ok(match tx.fetch_optional(taken).await? {

@@ -13,7 +13,7 @@ use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
 use crate::identity::secret::KeyHash;
 use crate::identity::source::Source;
 use base::clock::{cluster_wall_us, wall_us};
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind};
 
 /// One entry of an import.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ pub struct ImportedOwner {
 #[derive(Clone, Debug)]
 pub struct ImportedKey {
     /// The key's ID. For a new key, this is the ID that it will be created with.
-    pub id: [u8; 16],
+    pub id: KeyId,
     /// The `(hash, display prefix)` of the API key's secret, for a key that must be created. `None` if the key already
     /// exists.
     pub secret: Option<(KeyHash, String)>,
@@ -148,7 +148,7 @@ async fn import_key(tx: &mut DbTransaction, key: &ImportedKey, actor: &Actor) ->
     if let Some(name) = &key.change.name {
         let name_query = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(name.as_str());
         let other = tx.fetch_optional(name_query).await?.map(|row| row.bytes::<16>("id")).transpose()?;
-        check_no_conflict(other.filter(|other| *other != key.id).map(|_| "name"), ScopeKind::Key, name)?;
+        check_no_conflict(other.filter(|other| KeyId(*other) != key.id).map(|_| "name"), ScopeKind::Key, name)?;
     }
     if let Some((hash, shown)) = &key.secret {
         let requested = &key.change;
@@ -178,7 +178,7 @@ async fn import_key(tx: &mut DbTransaction, key: &ImportedKey, actor: &Actor) ->
                         ON CONFLICT (key_hash) DO UPDATE SET ends_at = excluded.ends_at");
         tx.run(keep.bind(hash.0).bind(key.id).bind(*ends_at)).await?;
     }
-    store_source(tx, Scope { kind: ScopeKind::Key, id: key.id }, key.source.as_ref()).await
+    store_source(tx, key.id.scope(), key.source.as_ref()).await
 }
 
 fn check_no_conflict(conflict: Option<&'static str>, kind: ScopeKind, name: &str) -> Result<(), StoreError> {

@@ -18,7 +18,7 @@ use crate::identity::record::Record;
 use crate::identity::secret::{KeyHash, Secret};
 use crate::role::Role;
 use base::clock::cluster_wall_us;
-use ledger::model::{Scope, ScopeKind, TenantLimits};
+use ledger::model::{KeyId, Scope, ScopeKind, TenantLimits};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
@@ -55,7 +55,7 @@ impl Store {
             return Ok(Vec::new());
         }
         let earlier = earlier.iter().map(|row| {
-            let id: [u8; 16] = row.bytes("key_id")?;
+            let id: KeyId = row.id("key_id")?;
             Ok((id, KeyHash(row.bytes("key_hash")?), row.unsigned("ends_at")?))
         });
         let earlier = earlier.collect::<Result<Vec<_>, StoreError>>()?;
@@ -63,7 +63,7 @@ impl Store {
         let rows = self.fetch_all(sql_with_list("SELECT * FROM callers_with_access WHERE id IN ({})", ids)).await?;
         let mut found = Vec::new();
         for row in rows {
-            let id: [u8; 16] = row.bytes("id")?;
+            let id: KeyId = row.id("id")?;
             for (_, hash, ends_at) in earlier.iter().filter(|(key_id, ..)| *key_id == id) {
                 found.extend(ok_or_log(rows::match_with_expiry(&row, Some(*ends_at))).map(|key| (*hash, key)));
             }
@@ -84,10 +84,10 @@ impl Store {
         let secret = Secret::generate().map_err(StoreError::Random)?;
         let id = new_id()?;
         let mut tx = self.begin().await?;
-        insert_key(&mut tx, id, &secret.hash(), secret.prefix(), new, actor).await?;
+        insert_key(&mut tx, KeyId(id), &secret.hash(), secret.prefix(), new, actor).await?;
         idempotency::record_result(&mut tx, idempotency, &hex::encode(id)).await?;
         commit(tx).await?;
-        Ok((self.get_key(&KeyRef::Id(id)).await?, secret))
+        Ok((self.get_key(&KeyRef::Id(KeyId(id))).await?, secret))
     }
 
     /// Returns the keys whose current secrets have these hashes, including revoked keys.
@@ -115,7 +115,7 @@ impl Store {
     }
 
     /// Returns the keys with these IDs, in any order. `ids` must not be empty.
-    pub(in crate::identity) async fn keys_by_id(&self, ids: &[[u8; 16]]) -> Result<Vec<Key>, StoreError> {
+    pub(in crate::identity) async fn keys_by_id(&self, ids: &[KeyId]) -> Result<Vec<Key>, StoreError> {
         let query = sql_with_list("SELECT * FROM callers_with_access WHERE id IN ({})", ids.iter().copied());
         self.fetch_all(query).await?.iter().map(rows::key).collect()
     }
@@ -198,7 +198,7 @@ impl Store {
                 problem: "This key has been revoked and cannot be rotated. Create a new key instead.".to_owned(),
             });
         }
-        let id = old.caller.key_id;
+        let id = old.caller.key_id();
         let version = old.version + 1;
         let before = before.map(|before| Ok::<_, StoreError>((before, row.optional_unsigned("previous_until")?)));
         let mut hashes = vec![hash];
@@ -250,7 +250,7 @@ impl Store {
     }
 
     /// Permanently revokes a key. The operation is idempotent.
-    pub(in crate::identity) async fn revoke_key(&self, id: [u8; 16], actor: &Actor) -> Result<Key, StoreError> {
+    pub(in crate::identity) async fn revoke_key(&self, id: KeyId, actor: &Actor) -> Result<Key, StoreError> {
         let mut tx = self.begin().await?;
         let update = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");
         if tx.run(update.bind(id).bind(cluster_wall_us())).await? > 0 {
@@ -265,7 +265,7 @@ impl Store {
     /// session.
     pub(in crate::identity) async fn tenant_limits(&self, tenant: Scope) -> Result<Option<TenantLimits>, StoreError> {
         match tenant.kind {
-            ScopeKind::Key => match self.get_key(&KeyRef::Id(tenant.id)).await {
+            ScopeKind::Key => match self.get_key(&KeyRef::Id(KeyId(tenant.id))).await {
                 Ok(key) => Ok(Some(key.limits.to_tenant_limits(tenant, key.version))),
                 Err(StoreError::NotFound(_)) => Ok(None),
                 Err(error) => Err(error),
@@ -282,7 +282,7 @@ impl Store {
 /// are stored.
 pub(super) async fn insert_key(
     tx: &mut DbTransaction,
-    id: [u8; 16],
+    id: KeyId,
     hash: &KeyHash,
     prefix: &str,
     new: &NewKey,
@@ -334,7 +334,7 @@ pub(super) async fn update_key(
     which: &KeyRef,
     requested: &KeyChange,
     actor: &Actor,
-) -> Result<([u8; 16], Vec<KeyHash>), StoreError> {
+) -> Result<(KeyId, Vec<KeyHash>), StoreError> {
     let now = cluster_wall_us();
     let row = lock_row(tx, which).await?;
     let old = rows::key(&row)?;
@@ -353,8 +353,8 @@ pub(super) async fn update_key(
     if !requested.limits.beyond_profile {
         check_owners_exist(tx, &new).await?;
     }
-    let id = old.caller.key_id;
-    if let Some(user) = old.caller.user.filter(|user| new.user != Some(*user)) {
+    let id = old.caller.key_id();
+    if let Some(user) = old.caller.user().filter(|user| new.user != Some(*user)) {
         admin_settings::check_key_leaves_user(tx, user, actor).await?;
     }
     let previous = KeyChange::default().apply_to(&old, now);
@@ -425,7 +425,7 @@ fn bind_access(query: Query, key: &NewKey, settings: &AdminSettings) -> Query {
 /// `action`.
 pub(super) async fn replace_hash(
     tx: &mut DbTransaction,
-    id: [u8; 16],
+    id: KeyId,
     hash: &KeyHash,
     actor: &Actor,
     action: &'static str,
@@ -448,7 +448,7 @@ pub(super) async fn replace_hash(
 }
 
 /// Locks a key's row and returns the key's limits.
-pub(super) async fn load_limits(tx: &mut DbTransaction, id: [u8; 16]) -> Result<Limits, StoreError> {
+pub(super) async fn load_limits(tx: &mut DbTransaction, id: KeyId) -> Result<Limits, StoreError> {
     Ok(rows::key(&lock_row(tx, &KeyRef::Id(id)).await?)?.limits)
 }
 
@@ -494,7 +494,7 @@ fn single_row(mut rows: Vec<Row>) -> Result<Row, StoreError> {
 /// Returns a key's row and locks it until the transaction ends.
 pub(super) async fn lock_row(tx: &mut DbTransaction, which: &KeyRef) -> Result<Row, StoreError> {
     let row = single_row(tx.fetch_all(key_query(which)).await?)?;
-    let id: [u8; 16] = row.bytes("id")?;
+    let id: KeyId = row.id("id")?;
     // A no-op update locks the row in PostgreSQL. In SQLite, the transaction already holds the write lock.
     tx.run(sql("UPDATE api_keys SET name = name WHERE id = $1").bind(id)).await?;
     single_row(tx.fetch_all(key_query(&KeyRef::Id(id))).await?)
@@ -537,15 +537,15 @@ pub(super) fn metadata_insert_query(
         .bind_all(rows::limit_values(&key.limits))
 }
 
-fn key_scope(id: [u8; 16]) -> Scope {
-    Scope { kind: ScopeKind::Key, id }
+fn key_scope(id: KeyId) -> Scope {
+    id.scope()
 }
 
 async fn record_audit(
     tx: &mut DbTransaction,
     actor: &Actor,
     action: &'static str,
-    id: [u8; 16],
+    id: KeyId,
     name: &str,
     detail: &serde_json::Value,
 ) -> Result<(), StoreError> {

@@ -13,14 +13,14 @@ use crate::identity::owners::{Owner, OwnerChange, OwnerRef};
 use crate::identity::secret::{KeyHash, Secret};
 use crate::role::Role;
 use base::clock::cluster_wall_us;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use serde_json::json;
 
 /// The stored state of the user that a sign-in belongs to.
 pub(super) struct KnownUser {
-    pub(super) id: [u8; 16],
+    pub(super) id: UserId,
     pub(super) role: Role,
-    pub(super) team: Option<[u8; 16]>,
+    pub(super) team: Option<TeamId>,
     /// The cutoff for updating the user from token claims, in seconds since the Unix epoch. The claims of tokens that
     /// were issued before this time are ignored.
     pub(super) claims_after: u64,
@@ -32,9 +32,9 @@ pub(super) struct KnownUser {
 impl KnownUser {
     fn from_row(row: &Row) -> Result<Self, StoreError> {
         Ok(Self {
-            id: row.bytes("id")?,
+            id: row.id("id")?,
             role: rows::optional_role(row, "role")?.unwrap_or(Role::GatewayUser),
-            team: row.optional_bytes("team_id")?,
+            team: row.optional_id("team_id")?,
             claims_after: row.optional_unsigned("claims_after")?.unwrap_or(0),
             is_newly_linked: false,
             is_removed: row.optional_unsigned("disabled_at")?.is_some(),
@@ -75,7 +75,7 @@ pub(super) async fn linked_user(
 pub(super) async fn find_or_link(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
-    teams: &[[u8; 16]],
+    teams: &[TeamId],
     actor: &Actor,
 ) -> Result<Option<KnownUser>, StoreError> {
     let was_removed = match linked_user(tx, claims).await? {
@@ -115,7 +115,7 @@ pub(super) async fn find_or_link(
                 return Err(unknown.into());
             }
             let release = OwnerChange { email: Some(None), ..OwnerChange::default() };
-            update(tx, ScopeKind::User, &OwnerRef::Id(user.id), &release, actor).await?;
+            update(tx, ScopeKind::User, &OwnerRef::Id(user.id.0), &release, actor).await?;
             return Ok(None);
         }
     }
@@ -132,7 +132,7 @@ pub(super) async fn find_or_link(
 /// subject move from a removed user to a replacement user that an admin created.
 pub(super) async fn bind_subject(
     tx: &mut DbTransaction,
-    user: [u8; 16],
+    user: UserId,
     claims: &FederatedIdentity,
 ) -> Result<(), StoreError> {
     let subject = hex::encode(claims.hash().0);
@@ -163,17 +163,17 @@ async fn pin_existing_keys(
         }
         let role_limit = key.delegation.with_role_limit(user.role).role_limit;
         let freeze = sql("UPDATE api_keys SET team_id = $2, team_fixed = 1, role_limit = $3 WHERE id = $1");
-        tx.run(freeze.bind(key.caller.key_id).bind(key.caller.team).bind(role_limit.map(Role::as_str))).await?;
-        let target = Target { kind: "key", id: &hex::encode(key.caller.key_id), name: &key.caller.key_name };
+        tx.run(freeze.bind(key.caller.key_id()).bind(key.caller.team()).bind(role_limit.map(Role::as_str))).await?;
+        let target = Target { kind: "key", id: &hex::encode(key.caller.key_id()), name: &key.caller.key_name };
         let detail = json!({ "team": key.team_name, "role": role_limit.map(Role::as_str) });
         audit::record_event(tx, actor, "key.restrict", target, &detail).await?;
     }
-    outbox::increment_version(tx, Scope { kind: ScopeKind::User, id: user.id }).await
+    outbox::increment_version(tx, user.id.scope()).await
 }
 
 /// Revokes the internal API key that represents a subject's SSO sign-ins or JWTs. Its hash is replaced with a random
 /// one, so that a new key can be created for the same subject.
-pub(super) async fn retire_key(tx: &mut DbTransaction, id: [u8; 16], actor: &Actor) -> Result<(), StoreError> {
+pub(super) async fn retire_key(tx: &mut DbTransaction, id: KeyId, actor: &Actor) -> Result<(), StoreError> {
     replace_hash(tx, id, &Secret::generate().map_err(StoreError::Random)?.hash(), actor, "key.revoke").await?;
     let revoke = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");
     tx.run(revoke.bind(id).bind(cluster_wall_us())).await?;
@@ -184,8 +184,8 @@ const SIGN_IN_KEYS: &str =
     "SELECT id, key_hash FROM api_keys WHERE user_id = $1 AND (origin LIKE 'issuer:%' OR origin LIKE 'sign-in%')";
 
 impl Store {
-    pub(in crate::identity) async fn sign_in_keys(&self, user: [u8; 16]) -> Result<Vec<[u8; 16]>, StoreError> {
-        self.fetch_all(sql(SIGN_IN_KEYS).bind(user)).await?.iter().map(|row| Ok(row.bytes("id")?)).collect()
+    pub(in crate::identity) async fn sign_in_keys(&self, user: UserId) -> Result<Vec<KeyId>, StoreError> {
+        self.fetch_all(sql(SIGN_IN_KEYS).bind(user)).await?.iter().map(|row| Ok(row.id("id")?)).collect()
     }
 
     /// Unlinks a user from their SSO account, and revokes the internal API keys that represent the user's sign-ins and
@@ -199,7 +199,7 @@ impl Store {
         let mut hashes = Vec::new();
         for row in tx.fetch_all(sql(SIGN_IN_KEYS).bind(id)).await? {
             hashes.push(KeyHash(row.bytes("key_hash")?));
-            retire_key(&mut tx, row.bytes("id")?, actor).await?;
+            retire_key(&mut tx, row.id("id")?, actor).await?;
         }
         outbox::increment_version(&mut tx, user.scope).await?;
         let target = Target { kind: "user", id: &hex::encode(id), name: &user.name };

@@ -37,6 +37,7 @@ pub(super) use rows::KeyMatch;
 use crate::db::sql::{Query, Row, Value, name_patterns, sql};
 use crate::db::{Database, DbTransaction};
 use crate::error::StoreError;
+use ledger::model::{TeamId, UserId};
 
 /// The maximum number of rows on one page of a list.
 pub const PAGE_SIZE: u32 = 500;
@@ -68,9 +69,9 @@ pub struct ListPage {
     /// A substring that names must contain.
     pub name_contains: String,
     /// If set, only items that belong to this team are listed.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// If set, only items that belong to this user are listed.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
 }
 
 impl ListPage {
@@ -82,9 +83,9 @@ impl ListPage {
 
 /// Returns the SQL condition `AND column = $n` for a team or user ID and appends the ID to `values`, whose parameters
 /// are numbered from `$4`. Returns an empty string if `id` is `None`.
-fn owner_filter(column: &str, id: Option<[u8; 16]>, values: &mut Vec<Value>) -> String {
+fn owner_filter(column: &str, id: Option<impl Into<Value>>, values: &mut Vec<Value>) -> String {
     let Some(id) = id else { return String::new() };
-    values.push(Value::from(id));
+    values.push(id.into());
     format!("AND {column} = ${} ", 3 + values.len())
 }
 

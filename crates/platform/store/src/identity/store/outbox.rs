@@ -8,7 +8,7 @@ use crate::error::StoreError;
 use crate::format;
 use crate::identity::secret::KeyHash;
 use base::clock::cluster_wall_us;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind};
 
 /// The maximum number of revocations, and separately of limit changes, in one batch that is read from the outbox. The
 /// outbox is the table of changes that must still be delivered to the ledger.
@@ -72,7 +72,7 @@ pub(super) async fn increment_version(tx: &mut DbTransaction, scope: Scope) -> R
 /// microseconds since the Unix epoch.
 pub(super) async fn schedule_revocation(
     tx: &mut DbTransaction,
-    key: [u8; 16],
+    key: KeyId,
     hash: &KeyHash,
     due_wall_us: u64,
 ) -> Result<(), StoreError> {

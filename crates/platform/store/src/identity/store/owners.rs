@@ -16,7 +16,7 @@ use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::owners::{MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef};
 use crate::role::Role;
 use base::clock::{cluster_wall_us, wall_us};
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{Scope, ScopeKind, TeamId, UserId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -105,12 +105,12 @@ impl Store {
     }
 
     /// Returns the ID and name of each team to which a user can bill requests, starting with the user's current team.
-    pub(in crate::identity) async fn user_teams(&self, user: [u8; 16]) -> Result<Vec<([u8; 16], String)>, StoreError> {
+    pub(in crate::identity) async fn user_teams(&self, user: UserId) -> Result<Vec<(TeamId, String)>, StoreError> {
         let query = sql(
             "SELECT t.id, t.name FROM teams AS t JOIN users AS u ON u.id = $1 WHERE t.disabled_at IS NULL AND (t.id = u.team_id \
                          OR t.id IN (SELECT team_id FROM more_teams WHERE user_id = $1)) ORDER BY CASE WHEN t.id = u.team_id THEN 0 ELSE 1 END, t.name",
         );
-        self.fetch_all(query.bind(user)).await?.iter().map(|row| Ok((row.bytes("id")?, row.text("name")?))).collect()
+        self.fetch_all(query.bind(user)).await?.iter().map(|row| Ok((row.id("id")?, row.text("name")?))).collect()
     }
 
     pub(in crate::identity) async fn owner(&self, kind: ScopeKind, which: &OwnerRef) -> Result<Owner, StoreError> {
@@ -184,7 +184,7 @@ impl Store {
         };
         let mut tx = self.begin().await?;
         if tx.run(sql(query).bind(scope.id).bind(wall_us())).await? > 0 {
-            crate::mcp_cleanup::remove_user_tokens(&mut tx, scope.id).await?;
+            crate::mcp_cleanup::remove_user_tokens(&mut tx, UserId(scope.id)).await?;
             record_audit(&mut tx, actor, "remove", scope, name, &json!({})).await?;
         }
         commit(tx).await
@@ -398,7 +398,7 @@ fn check_updated(rows: u64, version: u64) -> Result<(), StoreError> {
     if rows == 0 { Err(StoreError::Stale { now: version + 1 }) } else { Ok(()) }
 }
 
-async fn check_team_exists(tx: &mut DbTransaction, team: Option<[u8; 16]>) -> Result<(), StoreError> {
+async fn check_team_exists(tx: &mut DbTransaction, team: Option<TeamId>) -> Result<(), StoreError> {
     let Some(team) = team else { return Ok(()) };
     let query = sql("SELECT id FROM teams WHERE id = $1 AND disabled_at IS NULL").bind(team);
     tx.fetch_optional(query)

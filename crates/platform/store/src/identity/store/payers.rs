@@ -7,7 +7,7 @@ use crate::db::sql::sql;
 use crate::error::StoreError;
 use crate::identity::fields::{NAME_CHARS_MAX, sanitize_name};
 use crate::identity::owners::{NewOwner, Owner};
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind, UserId};
 
 /// The maximum number of characters of an API key's name that are included in an end user's stored name. That name has
 /// the form `END_USER_NAME (KEY_NAME)`.
@@ -19,7 +19,7 @@ impl Store {
     pub(in crate::identity) async fn ensure_end_user(
         &self,
         end_user: Scope,
-        key: [u8; 16],
+        key: KeyId,
         name: &str,
     ) -> Result<Option<Owner>, StoreError> {
         if let Some(known) = self.find_owner(end_user).await? {
@@ -32,7 +32,7 @@ impl Store {
         }
     }
 
-    async fn create_end_user(&self, end_user: Scope, key: [u8; 16], name: &str) -> Result<(), StoreError> {
+    async fn create_end_user(&self, end_user: Scope, key: KeyId, name: &str) -> Result<(), StoreError> {
         let mut tx = self.begin().await?;
         let of_key = sql("SELECT name, key_prefix, team_id, people_profile FROM api_keys WHERE id = $1").bind(key);
         let row = tx.fetch_optional(of_key).await?.ok_or(StoreError::NotFound("key"))?;
@@ -40,7 +40,7 @@ impl Store {
         // Include the key in the name, so that a request cannot take the name of a regular user.
         let with = |end: &str| format!("{} ({end})", sanitize_name(name, NAME_CHARS_MAX - 3 - end.chars().count()));
         let mut new = NewOwner {
-            team: row.optional_bytes("team_id")?,
+            team: row.optional_id("team_id")?,
             profile: row.optional_text("people_profile")?.unwrap_or_default(),
             ..NewOwner::named(ScopeKind::User, &with(&sanitize_name(&key_name, KEY_CHARS_MAX)))
         };
@@ -57,14 +57,14 @@ impl Store {
     /// assigned to a team can bill only that team.
     pub(in crate::identity) async fn billing_team(
         &self,
-        key: [u8; 16],
-        user: [u8; 16],
+        key: KeyId,
+        user: UserId,
         name_or_id: &str,
     ) -> Result<Option<Owner>, StoreError> {
         let query = sql("SELECT k.team_id, k.team_fixed, k.fallback_priority, t.name FROM api_keys AS k \
                          LEFT JOIN teams AS t ON t.id = k.team_id WHERE k.id = $1");
         let Some(row) = self.database.fetch_optional(query.bind(key)).await? else { return Ok(None) };
-        let teams = match row.optional_bytes("team_id")? {
+        let teams = match row.optional_id("team_id")? {
             Some(team) => vec![(team, row.text("name")?)],
             None if row.optional_unsigned("team_fixed")?.is_some() => Vec::new(),
             None => self.user_teams(user).await?,
@@ -73,7 +73,7 @@ impl Store {
         else {
             return Ok(None);
         };
-        let mut team = self.find_owner(Scope { kind: ScopeKind::Team, id }).await?;
+        let mut team = self.find_owner(id.scope()).await?;
         if let Some(team) = &mut team {
             // A priority from the user's other team does not carry over to a team that has none.
             team.members.priority = team.members.priority.or(rows::optional_priority(&row, "fallback_priority")?);

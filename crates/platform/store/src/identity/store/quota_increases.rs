@@ -13,7 +13,7 @@ use crate::identity::key::{KeyChange, KeyRef};
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::owners::{OwnerChange, OwnerRef};
 use crate::identity::{parse_quota, quota_name};
-use ledger::model::{QuotaKind, Scope, ScopeKind};
+use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind};
 use serde_json::json;
 
 /// A temporary increase of a quota.
@@ -158,7 +158,7 @@ async fn set_quota(
     match tenant.kind {
         ScopeKind::Key => {
             let requested = KeyChange { limits, ..KeyChange::default() };
-            update_key(tx, &KeyRef::Id(tenant.id), &requested, actor).await?;
+            update_key(tx, &KeyRef::Id(KeyId(tenant.id)), &requested, actor).await?;
         }
         kind => {
             let requested = OwnerChange { limits, ..OwnerChange::default() };
@@ -170,7 +170,7 @@ async fn set_quota(
 
 async fn load_limits(tx: &mut DbTransaction, tenant: Scope) -> Result<Limits, StoreError> {
     match tenant.kind {
-        ScopeKind::Key => super::keys::load_limits(tx, tenant.id).await,
+        ScopeKind::Key => super::keys::load_limits(tx, KeyId(tenant.id)).await,
         kind => super::owners::load_limits(tx, kind, tenant.id).await,
     }
 }
@@ -214,6 +214,7 @@ mod tests {
     use super::*;
     use crate::identity::{Identity, NewKey, NewOwner};
     use ledger::model::QuotaWindow;
+    use ledger::model::TeamId;
 
     #[tokio::test]
     async fn increases_expire_despite_deleted_owners_and_an_unreadable_key_is_retried() {
@@ -225,13 +226,13 @@ mod tests {
         let limits = Limits::default().with_quota(quota, 100);
         let team = NewOwner { limits, ..NewOwner::named(ScopeKind::Team, "deleted") };
         let team = identity.create_owner(team, None, &actor).await.unwrap();
-        let user = NewOwner { limits, team: Some(team.scope.id), ..NewOwner::named(ScopeKind::User, "member") };
+        let user = NewOwner { limits, team: Some(TeamId(team.scope.id)), ..NewOwner::named(ScopeKind::User, "member") };
         let user = identity.create_owner(user, None, &actor).await.unwrap().scope;
         let mut keys = Vec::new();
         for (name, team) in [("unreadable", None), ("orphan", Some(team.scope.id))] {
-            let new = NewKey { limits, team, ..NewKey::named(name) };
+            let new = NewKey { limits, team: team.map(TeamId), ..NewKey::named(name) };
             let (key, _) = identity.create_key(&new, None, &actor).await.unwrap();
-            keys.push(Scope { kind: ScopeKind::Key, id: key.caller.key_id });
+            keys.push(key.caller.key_id().scope());
         }
         for (ends_at, scope) in (1..).zip([keys[0], team.scope, user, keys[1]]) {
             identity.grant_increase(scope, quota, 50, ends_at, &actor).await.unwrap();
@@ -241,7 +242,7 @@ mod tests {
             let update = sql("UPDATE api_keys SET models = $1 WHERE name = 'unreadable'").bind(models);
             identity.database().run(update).await.unwrap();
         };
-        let key_quota = async |key: Scope| identity.key(&KeyRef::Id(key.id)).await.unwrap().limits.quota(quota);
+        let key_quota = async |key: Scope| identity.key(&KeyRef::Id(KeyId(key.id))).await.unwrap().limits.quota(quota);
 
         set_models("7").await;
         identity.expire_increases(9).await.unwrap_err();

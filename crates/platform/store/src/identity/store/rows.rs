@@ -80,7 +80,7 @@ pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
         team_members: owner.members,
         owner_is_member: owner.is_member,
         limits: record.limits,
-        own_team: row.optional_bytes("own_team_id")?,
+        own_team: row.optional_id("own_team_id")?,
         user_name: row.optional_text("user_name")?,
         team_name: row.optional_text("team_name")?,
         tag: row.optional_text("tag")?,
@@ -184,7 +184,7 @@ fn record(row: &Row) -> Result<Record, StoreError> {
     // A shared secret needs the newest record format, and matters only for a key that can act as a user.
     let has_user = user.is_some() || row.optional_text("people_by")?.is_some();
     Ok(Record {
-        id: row.bytes("id")?,
+        id: row.id("id")?,
         name: row.text("name")?,
         prefix: row.text("key_prefix")?,
         tier: tier(&row.text("tier")?)?,
@@ -236,7 +236,7 @@ pub(super) fn read_owner(kind: ScopeKind, row: &Row) -> Result<Owner, StoreError
         name: row.text("name")?,
         email: of_user("email")?,
         role: of_user("role")?.map_or(Ok(Role::GatewayUser), |name| role(&name))?,
-        team: if is_user { row.optional_bytes("team_id")? } else { None },
+        team: if is_user { row.optional_id("team_id")? } else { None },
         team_name: of_user("team_name")?,
         limits: limits(row, "")?,
         version: row.unsigned("version")?,

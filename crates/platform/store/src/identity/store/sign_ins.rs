@@ -22,7 +22,7 @@ use crate::identity::scopes::RouteGroup;
 use crate::identity::secret::{KeyHash, Secret};
 use crate::role::Role;
 use base::clock::cluster_wall_us;
-use ledger::model::{Priority, Scope, ScopeKind};
+use ledger::model::{KeyId, Priority, ScopeKind, UserId};
 use serde_json::json;
 
 /// The maximum number of unexpired secrets on the internal API key that holds a user's sign-ins, not counting the two
@@ -63,12 +63,12 @@ impl Store {
         let stopped =
             sql("SELECT id FROM users WHERE id = $1 AND signed_in_until <= $2").bind(user).bind(cluster_wall_us());
         if tx.fetch_optional(stopped).await?.is_some() {
-            outbox::increment_version(&mut tx, Scope { kind: ScopeKind::User, id: user }).await?;
+            outbox::increment_version(&mut tx, user.scope()).await?;
         }
         tx.run(sql("UPDATE users SET signed_in_until = $2 WHERE id = $1").bind(user).bind(counts_until)).await?;
         let secret = new_secret(&mut tx, user, SecretRecipient::User, claims.priority(), ends_at, &actor).await?;
         commit(tx).await?;
-        Ok((self.owner(ScopeKind::User, &OwnerRef::Id(user)).await?, secret))
+        Ok((self.owner(ScopeKind::User, &OwnerRef::Id(user.0)).await?, secret))
     }
 
     /// Approves the device login `code`. The program that presents this code can then get a secret to call models as
@@ -76,7 +76,7 @@ impl Store {
     pub(in crate::identity) async fn approve_device_login(
         &self,
         code: &str,
-        user: [u8; 16],
+        user: UserId,
         ends_at: u64,
     ) -> Result<(), StoreError> {
         self.database.run(sql("DELETE FROM device_sign_ins WHERE ends_at <= $1").bind(cluster_wall_us())).await?;
@@ -105,7 +105,7 @@ impl Store {
         let mut tx = self.begin().await?;
         let take = sql("DELETE FROM device_sign_ins WHERE code = $1 RETURNING user_id, ends_at").bind(code);
         let Some(row) = tx.fetch_optional(take).await? else { return Ok(None) };
-        let user = row.bytes("user_id")?;
+        let user = row.id("user_id")?;
         let ends_at = row.unsigned("ends_at")?;
         let secret = new_secret(&mut tx, user, SecretRecipient::Program, None, ends_at, &Actor::node()).await?;
         inherit_restrictions(&mut tx, user).await?;
@@ -121,7 +121,7 @@ impl Store {
                          ) AS s ON s.id = k.id WHERE k.origin = 'sign-in'");
         let Some(row) = self.database.fetch_optional(query.bind(hash.0)).await? else { return Ok(None) };
         let actor = Actor::user(&row.text("name")?, &row.text("key_prefix")?);
-        Ok(Some(SignInSecret { user: row.bytes("user_id")?, actor, expires_at: row.unsigned("ends_at")? }))
+        Ok(Some(SignInSecret { user: row.id("user_id")?, actor, expires_at: row.unsigned("ends_at")? }))
     }
 
     /// Cancels the pending device logins that `user` approved during one sign-in session. Returns the hashes of the
@@ -129,7 +129,7 @@ impl Store {
     /// microseconds, which identifies the session because its device secrets expire at exactly the same time.
     pub(in crate::identity) async fn cancel_device_logins(
         &self,
-        user: [u8; 16],
+        user: UserId,
         ends_at: u64,
     ) -> Result<Vec<KeyHash>, StoreError> {
         let cancel = sql("DELETE FROM device_sign_ins WHERE user_id = $1 AND ends_at = $2");
@@ -145,7 +145,7 @@ impl Store {
 
 /// Copies any model restrictions and IP allow-list from the internal API key for a user's interactive sign-ins to the
 /// internal key for that user's device logins.
-async fn inherit_restrictions(tx: &mut DbTransaction, user: [u8; 16]) -> Result<(), StoreError> {
+async fn inherit_restrictions(tx: &mut DbTransaction, user: UserId) -> Result<(), StoreError> {
     let key = |origin: &str| keys_where("user_id = $1 AND origin = $2 AND revoked_at IS NULL").bind(user).bind(origin);
     let Some(sign_in) = tx.fetch_optional(key("sign-in")).await? else { return Ok(()) };
     let sign_in = rows::key(&sign_in)?;
@@ -161,12 +161,12 @@ async fn inherit_restrictions(tx: &mut DbTransaction, user: [u8; 16]) -> Result<
         allowed_ips: Some(sign_in.allowed_ips).filter(|list| !list.is_empty()),
         ..KeyChange::default()
     };
-    update_key(tx, &KeyRef::Id(program.caller.key_id), &requested, &Actor::node()).await.map(drop)
+    update_key(tx, &KeyRef::Id(program.caller.key_id()), &requested, &Actor::node()).await.map(drop)
 }
 
 async fn new_secret(
     tx: &mut DbTransaction,
-    user: [u8; 16],
+    user: UserId,
     holder: SecretRecipient,
     priority: Option<Priority>,
     ends_at: u64,
@@ -191,14 +191,14 @@ async fn new_secret(
     let known = sql("SELECT id FROM api_keys WHERE user_id = $1 AND origin = $2 AND revoked_at IS NULL");
     if let Some(known) = tx.fetch_optional(known.bind(user).bind(origin)).await? {
         let requested = KeyChange { priority, ceiling: priority, scopes: Some(scopes), ..KeyChange::default() };
-        add_secret(tx, known.bytes("id")?, &secret, ends_at, &requested, actor).await?;
+        add_secret(tx, known.id("id")?, &secret, ends_at, &requested, actor).await?;
         if priority.is_some() {
             let bound = sql("UPDATE api_keys SET fallback_priority = $2 WHERE id = $1").bind(known.bytes::<16>("id")?);
             tx.run(bound.bind(delegation.fallback_priority.map(|priority| u64::from(priority.0)))).await?;
         }
         return Ok(secret);
     }
-    let id = new_id()?;
+    let id = KeyId(new_id()?);
     let name = unused_name(tx, &format!("{} ({label})", row.text("name")?), id).await?;
     let new = NewKey {
         user: Some(user),
@@ -219,7 +219,7 @@ async fn new_secret(
 /// ledger is not notified.
 async fn add_secret(
     tx: &mut DbTransaction,
-    id: [u8; 16],
+    id: KeyId,
     secret: &Secret,
     ends_at: u64,
     requested: &KeyChange,

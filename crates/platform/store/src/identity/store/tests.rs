@@ -13,7 +13,7 @@ use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
 use crate::identity::scopes::Scopes;
 use crate::role::Role;
 use gateway_config::prices::{Price, Rate};
-use ledger::model::{QuotaWindow, ScopeKind};
+use ledger::model::{KeyId, QuotaWindow, ScopeKind};
 use std::collections::BTreeMap;
 use support::PostgresServer;
 
@@ -134,7 +134,7 @@ async fn a_key_lives(store: &Store) {
     assert_eq!((key.limits, key.version, key.caller.scopes), (limits, 1, new.scopes));
     let found = store.find(&secret.hash()).await.unwrap().unwrap();
     assert!(!found.revoked && found.record.models == ["a*"]);
-    let id = KeyRef::Id(key.caller.key_id);
+    let id = KeyRef::Id(key.caller.key_id());
     let mut change = KeyChange::default();
     change.limits.set("rpm", Some(60));
     let (changed, hashes) = store.update_key_settings(&id, &change, &actor()).await.unwrap();
@@ -143,8 +143,8 @@ async fn a_key_lives(store: &Store) {
         (0, 60, 100, 2)
     );
     assert_eq!(hashes, [secret.hash()]);
-    let revoked = store.revoke_key(key.caller.key_id, &actor()).await.unwrap();
-    assert_eq!(store.revoke_key(key.caller.key_id, &actor()).await.unwrap().revoked_at, revoked.revoked_at);
+    let revoked = store.revoke_key(key.caller.key_id(), &actor()).await.unwrap();
+    assert_eq!(store.revoke_key(key.caller.key_id(), &actor()).await.unwrap().revoked_at, revoked.revoked_at);
     assert!(store.find(&secret.hash()).await.unwrap().unwrap().revoked);
     assert!(store.active_keys(None, 100).await.unwrap().iter().all(|(hash, ..)| *hash != secret.hash()));
     let (events, _) = store.audit_events(&Default::default(), None, 10).await.unwrap();
@@ -152,7 +152,7 @@ async fn a_key_lives(store: &Store) {
         actor: Some("ANN (".to_owned()),
         action: Some("key.update".to_owned()),
         target: Some("another name".to_owned()),
-        target_ids: [Some(key.caller.key_id), None, None],
+        target_ids: [Some(key.caller.key_id().0), None, None],
         ..Default::default()
     };
     assert_eq!(store.audit_events(&filter, None, 10).await.unwrap(), (vec![events[1].clone()], None));
@@ -171,10 +171,10 @@ async fn a_key_lives(store: &Store) {
 
 async fn a_rotated_key_has_two_secrets(store: &Store) {
     let (key, first) = made(store, "rotated").await;
-    let id = KeyRef::Id(key.caller.key_id);
+    let id = KeyRef::Id(key.caller.key_id());
     let until = base::clock::wall_us() + 60_000_000;
     let (rotated, second, _) = store.rotate_key(&id, until, None, &actor()).await.unwrap();
-    assert_eq!((rotated.caller.key_id, rotated.previous_until), (key.caller.key_id, Some(until)));
+    assert_eq!((rotated.caller.key_id(), rotated.previous_until), (key.caller.key_id(), Some(until)));
     assert_eq!(store.find(&first.hash()).await.unwrap().unwrap().record.expires_at, Some(until));
     assert_eq!(store.find(&second.hash()).await.unwrap().unwrap().record.expires_at, None);
     let (_, third, hashes) = store.rotate_key(&id, until, None, &actor()).await.unwrap();
@@ -207,13 +207,13 @@ async fn limits_of_user_and_team_come_with_the_key(store: &Store) {
     let team = store.create_owner(new, None, &actor()).await.unwrap();
     let new = NewOwner {
         role: Role::GatewayAdmin,
-        team: Some(team.scope.id),
+        team: Some(TeamId(team.scope.id)),
         limits: limits(10),
         ..owner(ScopeKind::User, "bob", "Bob@X.org")
     };
     let user = store.create_owner(new, None, &actor()).await.unwrap();
     assert_eq!(user.email.as_deref(), Some("bob@x.org"));
-    let new = NewKey { user: Some(user.scope.id), ..NewKey::named("of bob") };
+    let new = NewKey { user: Some(UserId(user.scope.id)), ..NewKey::named("of bob") };
     let (key, secret) = store.create_key(&new, None, &actor()).await.unwrap();
     assert_eq!((key.user_name.as_deref(), key.team_name.as_deref()), (Some("bob"), Some("core")));
     let rates: Vec<_> = key.caller.tenants.iter().map(|tenant| tenant.requests.unwrap().burst).collect();
@@ -243,7 +243,7 @@ async fn what_clashes_is_named(store: &Store) {
     let clash = store.create_owner(user("u1", "x@b.c"), None, &actor()).await.unwrap_err();
     assert!(matches!(clash, StoreError::Conflict { field: "name", .. }), "{clash}");
     assert_eq!(clash.to_string(), "A user named \"u1\" already exists.");
-    let missing = NewKey { user: Some([9; 16]), ..NewKey::named("orphan") };
+    let missing = NewKey { user: Some(UserId([9; 16])), ..NewKey::named("orphan") };
     let missing = store.create_key(&missing, None, &actor()).await.unwrap_err();
     assert!(matches!(missing, StoreError::Invalid { field: "user", .. }), "{missing}");
     assert!(matches!(
@@ -254,7 +254,7 @@ async fn what_clashes_is_named(store: &Store) {
 
 async fn a_stale_change_is_refused(store: &Store) {
     let (key, _) = made(store, "stale").await;
-    let id = KeyRef::Id(key.caller.key_id);
+    let id = KeyRef::Id(key.caller.key_id());
     let change = KeyChange { version: Some(1), ..Default::default() };
     store.update_key_settings(&id, &change, &actor()).await.unwrap();
     assert!(matches!(store.update_key_settings(&id, &change, &actor()).await, Err(StoreError::Stale { now: 2 })));
@@ -281,7 +281,7 @@ async fn a_request_is_done_once(store: &Store) {
     let once = IdempotentRequest::new("root", "k-1", b"{}");
     assert_eq!(store.find_idempotent_result(&once).await.unwrap(), None);
     let (key, _) = store.create_key(&NewKey::named("once"), Some(&once), &actor()).await.unwrap();
-    assert_eq!(store.find_idempotent_result(&once).await.unwrap(), Some(hex::encode(key.caller.key_id)));
+    assert_eq!(store.find_idempotent_result(&once).await.unwrap(), Some(hex::encode(key.caller.key_id())));
     assert_eq!(store.find_idempotent_result(&IdempotentRequest::new("other", "k-1", b"{}")).await.unwrap(), None);
     let other = store.find_idempotent_result(&IdempotentRequest::new("root", "k-1", b"{1}")).await.unwrap_err();
     assert!(matches!(other, StoreError::Conflict { field: "Idempotency-Key", .. }));
@@ -294,7 +294,7 @@ async fn lists_come_in_the_order_of_making(store: &Store) {
     let all = store.list_keys(true, &ListPage::default()).await.unwrap();
     let names: Vec<_> = all.iter().map(|key| key.caller.key_name.to_string()).collect();
     assert_eq!(names, ["lives", "rotated", "of bob", "taken", "stale", "once"]);
-    let rest = store.list_keys(false, &ListPage::starting_after(Some(all[2].caller.key_id))).await.unwrap();
+    let rest = store.list_keys(false, &ListPage::starting_after(Some((all[2].caller.key_id()).0))).await.unwrap();
     assert_eq!(rest.len(), 3);
     for (part, expected) in [("OF b", 1), ("e", 5), ("%", 0), ("_", 0), ("!", 0)] {
         let found =
@@ -315,7 +315,7 @@ async fn lists_come_in_the_order_of_making(store: &Store) {
 
 async fn secrets_are_found_together(store: &Store) {
     let (key, first) = made(store, "together").await;
-    let id = KeyRef::Id(key.caller.key_id);
+    let id = KeyRef::Id(key.caller.key_id());
     let until = base::clock::wall_us() + 60_000_000;
     let (_, second, _) = store.rotate_key(&id, until, None, &actor()).await.unwrap();
     let (_, third, _) = store.rotate_key(&id, until, None, &actor()).await.unwrap();
@@ -334,13 +334,17 @@ async fn secrets_are_found_together(store: &Store) {
 async fn names_of_all_kinds_are_found(store: &Store) {
     let (first, _) = made(store, "again").await;
     let by_name = KeyRef::Name("again".into());
-    store.revoke_key(first.caller.key_id, &actor()).await.unwrap();
-    assert_eq!(store.get_key(&by_name).await.unwrap().caller.key_id, first.caller.key_id);
+    store.revoke_key(first.caller.key_id(), &actor()).await.unwrap();
+    assert_eq!(store.get_key(&by_name).await.unwrap().caller.key_id(), first.caller.key_id());
     let (second, _) = made(store, "again").await;
-    assert_eq!(store.get_key(&by_name).await.unwrap().caller.key_id, second.caller.key_id);
-    store.revoke_key(second.caller.key_id, &actor()).await.unwrap();
-    assert_eq!(store.get_key(&by_name).await.unwrap().caller.key_id, second.caller.key_id, "the last one that had it");
-    let key = ledger::model::Scope { kind: ledger::model::ScopeKind::Key, id: first.caller.key_id };
+    assert_eq!(store.get_key(&by_name).await.unwrap().caller.key_id(), second.caller.key_id());
+    store.revoke_key(second.caller.key_id(), &actor()).await.unwrap();
+    assert_eq!(
+        store.get_key(&by_name).await.unwrap().caller.key_id(),
+        second.caller.key_id(),
+        "the last one that had it"
+    );
+    let key = first.caller.key_id().scope();
     assert_eq!(store.names(&[key]).await.unwrap()[&key], "again");
     let unknown = store.list_keys(true, &ListPage::starting_after(Some([9; 16]))).await.unwrap_err();
     assert!(matches!(unknown, StoreError::Invalid { field: "after", .. }), "{unknown}");
@@ -368,11 +372,11 @@ async fn prices_keep_all_their_parts(store: &Store) {
 async fn what_keys_have_used_is_written_where_it_changed(store: &Store) {
     let mut ids = Vec::new();
     for name in ["used a", "used b"] {
-        ids.push(store.create_key(&NewKey::named(name), None, &Actor::node()).await.unwrap().0.caller.key_id);
+        ids.push(store.create_key(&NewKey::named(name), None, &Actor::node()).await.unwrap().0.caller.key_id());
     }
     let note = async |used: [u64; 2], resets_at| {
         let uses = ids.iter().zip(used).map(|(&key, used)| DailyUsage { key, used, resets_at });
-        let unknown = DailyUsage { key: [9; 16], used: 1, resets_at };
+        let unknown = DailyUsage { key: KeyId([9; 16]), used: 1, resets_at };
         store.record_daily_usage(&uses.chain([unknown]).collect::<Vec<_>>()).await.unwrap()
     };
     assert_eq!(note([0, 0], 10).await, 0);

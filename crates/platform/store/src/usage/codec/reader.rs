@@ -3,7 +3,7 @@
 use super::{INCOMPLETE, KIND_DECISION, KIND_HEADER, KIND_INTENT, KIND_LOG, KIND_SETTLED, KIND_VOID, Record};
 use crate::usage::billing_details::{BillingDetails, JOURNAL_ORDER};
 use crate::usage::record::{CallId, Intent, RequestId, SettledAttempt, Status};
-use ledger::model::{CountedQuotas, Epoch, Incarnation, Priority, Windows};
+use ledger::model::{CountedQuotas, Epoch, Incarnation, KeyId, Priority, TeamId, UserId, Windows};
 use std::sync::Arc;
 
 /// A cursor over the remaining bytes of a record, with the record's version.
@@ -76,9 +76,9 @@ impl<'a> RecordReader<'a> {
             pool: Arc::from(self.string()?),
             model: Arc::from(self.string()?),
             target: Arc::from(self.string()?),
-            key_id: self.array()?,
-            user: self.id()?,
-            team: self.id()?,
+            key_id: KeyId(self.array()?),
+            user: self.id()?.map(UserId),
+            team: self.id()?.map(TeamId),
             priority: Priority(self.u8()?),
             tokens_reserved: self.u64()?,
             started_wall_us: self.u64()?,

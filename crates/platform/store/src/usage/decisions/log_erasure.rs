@@ -8,6 +8,7 @@ use super::page::{PageSections, VERSION, encode_into};
 use super::record::CallerIds;
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, Value, decode_error, dynamic_sql, sql};
+use ledger::model::UserId;
 use std::sync::Arc;
 
 /// The maximum number of pages that one statement loads.
@@ -22,7 +23,7 @@ pub(crate) struct TagReplacement {
     pub(crate) old: Arc<str>,
     pub(crate) new: Arc<str>,
     /// The user whose entries are changed, or `None` to change the entries of all callers.
-    pub(crate) user: Option<[u8; 16]>,
+    pub(crate) user: Option<UserId>,
 }
 
 impl TagReplacement {

@@ -120,9 +120,7 @@ impl LogFilter {
 
     /// Returns whether the fields that are specific to one request meet the conditions.
     pub(super) fn matches_entry(&self, entry: &LogEntry) -> bool {
-        let pairs = |ids: CallerIds| {
-            [(ids.key, entry.caller.key), (ids.user, entry.caller.user), (ids.team, entry.caller.team)].into_iter()
-        };
+        let pairs = |ids: CallerIds| ids.to_bytes().into_iter().zip(entry.caller.to_bytes());
         let details = &entry.details;
         let usage = details.usage();
         self.visible.is_none_or(|ids| pairs(ids).any(|(wanted, id)| wanted.is_some() && wanted == id))

@@ -102,7 +102,7 @@ fn model_hash(name: &str) -> u16 {
 
 fn caller_hashes(ids: CallerIds) -> impl Iterator<Item = u32> {
     const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
-    [ids.key, ids.user, ids.team].into_iter().flatten().map(|id| {
+    ids.to_bytes().into_iter().flatten().map(|id| {
         let id = u128::from_be_bytes(id);
         let mixed = ((id >> 64) as u64).wrapping_mul(MULTIPLIER).rotate_left(32) ^ id as u64;
         (mixed.wrapping_mul(MULTIPLIER) >> 32) as u32

@@ -3,8 +3,11 @@
 //! These structs are stored in bincode format, so adding a field requires a new journal version and a new page version.
 
 use super::limit::ReachedLimit;
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
-use ledger::model::{Scope, ScopeKind, Spend};
+use ledger::model::{KeyId, Scope, Spend, TeamId, UserId};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -49,21 +52,37 @@ pub struct Head {
 }
 
 /// The IDs of a request's caller. All are `None` if the API key was invalid.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallerIds {
     /// The ID of the API key.
-    pub key: Option<[u8; 16]>,
+    pub key: Option<KeyId>,
     /// The ID of the user.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The ID of the team that is billed.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
 }
+
+// The ID types cannot derive these traits, because the ledger does not depend on bincode.
+impl Encode for CallerIds {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.to_bytes().encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for CallerIds {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let [key, user, team]: [Option<[u8; 16]>; 3] = Decode::decode(decoder)?;
+        Ok(Self { key: key.map(KeyId), user: user.map(UserId), team: team.map(TeamId) })
+    }
+}
+
+bincode::impl_borrow_decode!(CallerIds);
 
 impl Hash for CallerIds {
     /// Hashes 16 bytes instead of 96, because callers are looked up several times per request. Clients cannot choose
     /// IDs that collide, because IDs are random or are hashes.
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let [key, user, team] = [self.key, self.user, self.team].map(|id| id.map_or(0, u128::from_le_bytes));
+        let [key, user, team] = self.to_bytes().map(|id| id.map_or(0, u128::from_le_bytes));
         state.write_u128(key ^ user.rotate_left(43) ^ team.rotate_left(86));
     }
 }
@@ -235,8 +254,12 @@ impl Decision {
 impl CallerIds {
     /// Returns the scopes of the caller's key, user and team, omitting any that are absent.
     pub fn scopes(self) -> impl Iterator<Item = Scope> {
-        let ids = [(ScopeKind::Key, self.key), (ScopeKind::User, self.user), (ScopeKind::Team, self.team)];
-        ids.into_iter().filter_map(|(kind, id)| Some(Scope { kind, id: id? }))
+        [self.key.map(KeyId::scope), self.user.map(UserId::scope), self.team.map(TeamId::scope)].into_iter().flatten()
+    }
+
+    /// Returns the IDs of the key, the user and the team, in that order, for storing or hashing them.
+    pub fn to_bytes(self) -> [Option<[u8; 16]>; 3] {
+        [self.key.map(|id| id.0), self.user.map(|id| id.0), self.team.map(|id| id.0)]
     }
 
     /// Returns which of the caller's key, user and team owns the limit whose scope is `limit`, or `None` if none of

@@ -3,6 +3,7 @@
 
 use crate::db::Database;
 use crate::db::sql::{Row, sql};
+use ledger::model::KeyId;
 
 /// A record of a quota refund, which an operator makes after a runaway client or a wrong limit consumed quota. It
 /// describes which attempts were refunded, so that none is refunded twice.
@@ -14,7 +15,7 @@ pub struct RefundRecord {
     /// `user:ID`, `team:ID` or `pool:LABEL`.
     pub subject: String,
     /// If set, only the attempts made with this API key were refunded.
-    pub key: Option<[u8; 16]>,
+    pub key: Option<KeyId>,
     /// The inclusive start of the refunded period, in microseconds since the Unix epoch. An attempt is in the period if
     /// its admission started in it.
     pub from_us: u64,
@@ -35,7 +36,7 @@ pub async fn list_refunds(database: &Database) -> Result<Vec<RefundRecord>, sqlx
         Ok(RefundRecord {
             number: row.unsigned("number")?,
             subject: row.text("subject")?,
-            key: row.optional_bytes("key_id")?,
+            key: row.optional_id("key_id")?,
             from_us: row.unsigned("from_at")?,
             to_us: row.unsigned("to_at")?,
             ended_before_us: row.unsigned("ended_before")?,

@@ -5,7 +5,7 @@ use crate::db::Database;
 use crate::db::sql::sql;
 use crate::usage::tests::{intent, settled};
 use crate::usage::{Journal, JournalOptions, LogWrite, Shipper};
-use ledger::model::{Dimension, QuotaKind, QuotaWindow, Scope, ScopeKind};
+use ledger::model::{Dimension, KeyId, QuotaKind, QuotaWindow, Scope, ScopeKind, TeamId};
 
 /// Noon on 2026-12-24.
 const NOON_MS: u64 = 1_798_113_600_000;
@@ -22,7 +22,7 @@ fn id(ms: u64, counter: u32) -> [u8; 16] {
 pub(in crate::usage) fn refused(key: u8, ms: u64) -> Decision {
     let team = Scope { kind: ScopeKind::Team, id: [3; 16] };
     let head = Head {
-        caller: CallerIds { key: Some([key; 16]), user: None, team: Some(team.id) },
+        caller: CallerIds { key: Some(KeyId([key; 16])), user: None, team: Some(TeamId(team.id)) },
         params: DecisionParams {
             model: Some("größer".into()),
             pool: Some("g*".into()),

@@ -70,9 +70,9 @@ pub(crate) async fn add_cost_changes(tx: &mut DbTransaction, changes: BTreeMap<&
     let mut records = Vec::new();
     for row in tx.fetch_all(sql_with_list(text, changes.keys().copied())).await? {
         let caller = CallerIds {
-            key: row.optional_bytes("key_id")?,
-            user: row.optional_bytes("user_id")?,
-            team: row.optional_bytes("team_id")?,
+            key: row.optional_id("key_id")?,
+            user: row.optional_id("user_id")?,
+            team: row.optional_id("team_id")?,
         };
         let route = [row.text("model")?, row.text("pool")?, row.text("provider")?];
         let change = changes.get(row.text("request_id")?.as_str()).copied().unwrap_or(0);

@@ -32,7 +32,7 @@ impl Layout {
         let team = CallerIds { team: caller.team, ..CallerIds::default() };
         let (shard, source) = match self {
             Self::Routes => (0, Source::default()),
-            Self::Teams => (id_shard(caller.team), Source { caller: team, tag: 0 }),
+            Self::Teams => (id_shard(caller.team.map(|id| id.0)), Source { caller: team, tag: 0 }),
             Self::Tags => (tag_shard(tag), Source { caller: team, tag }),
             Self::Callers => (caller_shard(caller), Source { caller, tag: 0 }),
             Self::Full => (caller_shard(caller), labels.source),
@@ -43,7 +43,8 @@ impl Layout {
 
 /// Returns the shard of the caller's user, or of the key if there is no user. All keys of a user are in one shard.
 pub(super) fn caller_shard(caller: CallerIds) -> u64 {
-    id_shard(caller.user.or(caller.key))
+    let [key, user, _] = caller.to_bytes();
+    id_shard(user.or(key))
 }
 
 pub(super) fn id_shard(id: Option<[u8; 16]>) -> u64 {

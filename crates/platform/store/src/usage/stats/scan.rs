@@ -11,6 +11,7 @@ use crate::model_patterns::ModelPatterns;
 use crate::usage::decisions::CallerIds;
 use crate::usage::tags::OTHER;
 use jobs::blocking;
+use ledger::model::{KeyId, TeamId, UserId};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -40,11 +41,11 @@ pub enum Grouping {
 #[derive(Clone, Debug, Default)]
 pub struct StatsFilter {
     /// The ID of the API key.
-    pub key: Option<[u8; 16]>,
+    pub key: Option<KeyId>,
     /// The ID of the user.
-    pub user: Option<[u8; 16]>,
+    pub user: Option<UserId>,
     /// The ID of the team.
-    pub team: Option<[u8; 16]>,
+    pub team: Option<TeamId>,
     /// The model name, as in usage reports.
     pub model: Option<String>,
     /// Whether `model` and the grouping by model use the configured model, where it is known, instead of the name.
@@ -207,21 +208,21 @@ impl Snapshot {
         }
         let StatsFilter { key, user, team, .. } = scan.filter;
         Ok(match (scan.layout, key) {
-            (Layout::Teams, _) if team.is_some() => Some([id_shard(team)].into()),
+            (Layout::Teams, _) if team.is_some() => Some([id_shard(team.map(|id| id.0))].into()),
             (Layout::Tags, _) if scan.tag.is_some() => Some(scan.tag.map(tag_shard).into_iter().collect()),
-            _ if user.is_some() => Some([id_shard(user)].into()),
+            _ if user.is_some() => Some([id_shard(user.map(|id| id.0))].into()),
             (_, Some(key)) => Some(self.key_shards(key).await?),
             _ => None,
         })
     }
 
     /// Returns the shards of a key and of all users who have had it.
-    async fn key_shards(&mut self, key: [u8; 16]) -> Result<BTreeSet<u64>, sqlx::Error> {
+    async fn key_shards(&mut self, key: KeyId) -> Result<BTreeSet<u64>, sqlx::Error> {
         let users = sql("SELECT user_id FROM usage_groups WHERE key_id = $1 AND length(user_id) = 16 \
                          UNION SELECT user_id FROM api_keys WHERE id = $1");
-        let mut shards = BTreeSet::from([id_shard(Some(key))]);
+        let mut shards = BTreeSet::from([id_shard(Some(key.0))]);
         for row in self.tx.fetch_all(users.bind(key)).await? {
-            shards.insert(caller_shard(CallerIds { key: Some(key), user: row.optional_bytes("user_id")?, team: None }));
+            shards.insert(caller_shard(CallerIds { key: Some(key), user: row.optional_id("user_id")?, team: None }));
         }
         Ok(shards)
     }
@@ -280,9 +281,10 @@ impl Scan {
     }
 
     fn select_source(&mut self, source: &Source) -> Selection {
-        let CallerIds { key, user, team } = source.caller;
+        let [key, user, team] = source.caller.to_bytes();
         let differs = |wanted: Option<[u8; 16]>, id| wanted.is_some() && wanted != id;
-        let StatsFilter { key: wanted_key, user: wanted_user, team: wanted_team, .. } = self.filter;
+        let wanted = CallerIds { key: self.filter.key, user: self.filter.user, team: self.filter.team };
+        let [wanted_key, wanted_user, wanted_team] = wanted.to_bytes();
         if differs(wanted_key, key)
             || differs(wanted_user, user)
             || differs(wanted_team, team)

@@ -14,6 +14,7 @@ use crate::usage::{
     Bound, GroupBy, Intent, Journal, JournalOptions, Period, SettledAttempt, Shipper, Status, rows, usage_sums,
 };
 use gateway_config::calendar::Calendar;
+use ledger::model::{KeyId, TeamId, UserId};
 use std::collections::BTreeMap;
 use support::PostgresServer;
 
@@ -40,11 +41,11 @@ fn id(number: u64) -> [u8; 16] {
 
 /// Returns a request of the key `key`, which determines its user, team and tag. One request in ten fails.
 fn request(number: u64, at_us: u64, key: u64, random: &mut Random) -> Request {
-    let mut intent = Intent { started_wall_us: at_us, key_id: id(key), ..intent(0) };
+    let mut intent = Intent { started_wall_us: at_us, key_id: KeyId(id(key)), ..intent(0) };
     intent.call.request.0[..6].copy_from_slice(&(at_us / 1_000).to_be_bytes()[2..]);
     intent.call.request.0[8..].copy_from_slice(&number.to_be_bytes());
-    intent.user = (key % 7 != 6).then(|| id(10_000 + key % 200));
-    intent.team = Some(id(20_000 + key % 20));
+    intent.user = (key % 7 != 6).then(|| id(10_000 + key % 200)).map(UserId);
+    intent.team = Some(TeamId(id(20_000 + key % 20)));
     intent.tag = key.is_multiple_of(4).then(|| format!("center {}", key % 40).into());
     intent.model = format!("model-{}", (key + random.below(2)) % 8).into();
     intent.pool = intent.model.clone();
@@ -422,7 +423,7 @@ fn arbitrary_model_names_do_not_grow_a_page_without_limit() {
 #[test]
 #[ignore = "long"]
 fn a_page_with_many_end_users_stays_readable() {
-    let caller = |user| CallerIds { key: Some(id(1)), user: Some(id(user)), team: Some(id(2)) };
+    let caller = |user| CallerIds { key: Some(KeyId(id(1))), user: Some(UserId(id(user))), team: Some(TeamId(id(2))) };
     let sources = (0..300_000).map(|user| page::Source { caller: caller(user), tag: 0 });
     let page = encode(sources.map(|source| page::Labels { source, ..page::Labels::default() }), &Measures::default());
     assert_eq!(page::PageReader::open(&page).unwrap().sources.len(), 300_000);

@@ -4,6 +4,7 @@ use super::sums::{Random, both, calls, expected, report, write};
 use super::*;
 use crate::db::Schema;
 use gateway_config::calendar::Calendar;
+use ledger::model::KeyId;
 use support::PostgresServer;
 
 const QUARTER_US: u64 = 900_000_000;
@@ -79,7 +80,7 @@ async fn unsent_requests_count_once_in_every_report_and_never_in_a_closed_month(
         let rejections = Rejections::default();
         // More keys than one statement has rows.
         for key in 0..200 {
-            let request = UnsentRequest { key: Some([key; 16]), ..UnsentRequest::default() };
+            let request = UnsentRequest { key: Some(KeyId([key; 16])), ..UnsentRequest::default() };
             rejections.count(request.clone(), UnsentReason::Rejected, at);
             rejections.count(request, UnsentReason::Rejected, at + 5);
         }
@@ -106,7 +107,7 @@ async fn unsent_requests_count_once_in_every_report_and_never_in_a_closed_month(
             assert_eq!(totals(by, november.period).await, [0, 0, 0], "{url} {by:?}");
             assert_eq!(totals(by, within_a_quarter).await, [0, 400, 0], "{url} {by:?}");
         }
-        assert!(last_used(&database, &[[1; 16]]).await.unwrap().is_empty(), "a rejected request is not a use");
+        assert!(last_used(&database, &[KeyId([1; 16])]).await.unwrap().is_empty(), "a rejected request is not a use");
         retention::remove_totals(&database, at).await.unwrap();
         assert_eq!(totals(GroupBy::Key, december).await, [0, 400, 0], "{url}");
     }

@@ -2,7 +2,7 @@
 //! totals.
 
 use super::*;
-use ledger::model::{CountedQuotas, LocalClock, QuotaWindow, Scope, ScopeKind, Windows};
+use ledger::model::{CountedQuotas, LocalClock, QuotaWindow, Scope, ScopeKind, TeamId, Windows};
 use ledger::state::QuotaTotal;
 
 const WINDOWS: Windows = Windows { day: 20_780, month: 682, quarter: 0 };
@@ -138,7 +138,7 @@ async fn records_are_checked_against_the_ledger_by_scope_quota_and_window_on_bot
             | CountedQuotas::bit(ScopeKind::Team, QuotaWindow::Month.budget());
         for number in 0..6 {
             let mut of = intent(number);
-            of.team = Some([3; 16]);
+            of.team = Some(TeamId([3; 16]));
             // The first attempt counts against no quota, and the last counts in the previous day.
             let day = if number == 5 { WINDOWS.day - 1 } else { WINDOWS.day };
             of.counted =
@@ -188,7 +188,7 @@ async fn hours_weeks_and_other_zones_days_are_checked_against_the_ledger_on_both
         // Use this hour, the previous hour, and 14:00, which was still the previous day in Tokyo.
         for (number, quarter) in [(1, 93), (2, 92), (3, 88), (4, 56)] {
             let mut of = intent(number);
-            of.team = Some([3; 16]);
+            of.team = Some(TeamId([3; 16]));
             of.counted = CountedQuotas { windows: Windows { quarter: WINDOWS.day * 96 + quarter, ..WINDOWS }, quotas };
             of.started_wall_us = of.counted.windows.quarter * 900_000_000;
             journal.record_intent(of).unwrap().settle(&settled(10 + u64::from(number))).unwrap();

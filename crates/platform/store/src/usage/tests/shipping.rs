@@ -3,6 +3,7 @@
 use super::*;
 use crate::db::query_plans;
 use gateway_config::calendar::Calendar;
+use ledger::model::{KeyId, UserId};
 
 async fn database(dir: &Path) -> Database {
     Database::open(&format!("sqlite:{}/usage.db", dir.display())).await.unwrap()
@@ -19,7 +20,7 @@ async fn an_attempt_becomes_one_row_with_all_its_details() {
     let journal = open(&dir.path().join("journal"));
     let database = database(dir.path()).await;
     let mut of = intent(1);
-    (of.user, of.session, of.tag) = (Some([2; 16]), Some([5; 16]), Some("cc".into()));
+    (of.user, of.session, of.tag) = (Some(UserId([2; 16])), Some([5; 16]), Some("cc".into()));
     let end = SettledAttempt {
         streamed: true,
         incomplete: Some(IncompleteReason::Estimated),
@@ -72,7 +73,7 @@ async fn rows_are_shipped_aggregated_and_removed_identically_on_both_databases()
         let journal = open(&dir.path().join(name));
         for number in 0..5 {
             let mut of = intent(number);
-            of.user = (number > 0).then_some([number % 2; 16]);
+            of.user = (number > 0).then_some(UserId([number % 2; 16]));
             of.model = if number == 4 { "gpt\0x".into() } else { "gpt".into() };
             of.started_wall_us = 1_790_000_000_000_000 + u64::from(number) * 43_200_000_000;
             of.session = (number > 2).then_some([7; 16]);
@@ -314,7 +315,7 @@ async fn rows_are_read_in_pages_by_time() {
     for (key_id, model, found) in
         [(None, Some(model.clone()), 7), (None, Some("none".to_owned()), 0), (Some([0xee; 16]), Some(model), 0)]
     {
-        let latest = LatestQuery { key_id, model, before: None, limit: 10, ..latest.clone() };
+        let latest = LatestQuery { key_id: key_id.map(KeyId), model, before: None, limit: 10, ..latest.clone() };
         let (page, next) = latest_usage(&database, &latest).await.unwrap();
         assert_eq!((page.len(), next), (found, None));
     }
@@ -400,7 +401,7 @@ fn settle_for_keys(journal: &Journal, numbers: std::ops::Range<u64>, keys: u64) 
     for number in numbers {
         let mut attempt = intent(0);
         attempt.call.request.0 = u128::from(number).to_be_bytes();
-        attempt.key_id = u128::from(number % keys).to_be_bytes();
+        attempt.key_id = KeyId(u128::from(number % keys).to_be_bytes());
         journal.record_intent(attempt).unwrap().settle(&settled(number)).unwrap();
     }
 }

@@ -5,7 +5,7 @@ use super::*;
 use crate::db::sql::{dynamic_sql, sql};
 use crate::db::{Schema, query_plans};
 use gateway_config::calendar::Calendar;
-use ledger::model::CountedQuotas;
+use ledger::model::{CountedQuotas, KeyId, TeamId, UserId};
 use std::collections::BTreeMap;
 use support::PostgresServer;
 
@@ -43,7 +43,8 @@ pub(super) fn calls(count: u64, calendar: &Calendar, random: &mut Random) -> Vec
         if random.below(3) > 0 {
             of.counted = CountedQuotas { windows: calendar.windows(shown), quotas: 1 };
         }
-        (of.key_id, of.user, of.team) = (random.id(4).unwrap_or([9; 16]), random.id(3), random.id(3));
+        of.key_id = KeyId(random.id(4).unwrap_or([9; 16]));
+        (of.user, of.team) = (random.id(3).map(UserId), random.id(3).map(TeamId));
         (of.model, of.target) = (format!("m{}", random.below(3)).into(), format!("t{}", random.below(3)).into());
         of.tag = Some(random.below(3)).filter(|tag| *tag > 0).map(|tag| format!("tag {tag}").into());
         of.session = random.id(5);
@@ -224,7 +225,7 @@ async fn a_report_of_any_period_is_the_sum_of_its_rows() {
                 assert_eq!(found, expected(&database, by, period, &calendar).await, "{url} {by:?} {period:?}");
             }
             let teams = expected(&database, GroupBy::Team, period, &calendar).await;
-            let only = ReportFilter { team: Some([1; 16]), ..ReportFilter::default() };
+            let only = ReportFilter { team: Some(TeamId([1; 16])), ..ReportFilter::default() };
             let days = folded(&database, &[GroupBy::Day], 0, &only, period, &calendar).await;
             let expected = teams.get(&hex::encode([1; 16])).map_or(0, |sum| sum.charged_tokens);
             assert_eq!(days.values().map(|sum| sum.charged_tokens).sum::<u64>(), expected, "{url} {period:?}");
@@ -332,12 +333,12 @@ async fn an_untagged_request_uses_its_keys_tag() {
         for (number, (call, _)) in calls.iter_mut().enumerate() {
             let low = (number / 2) as u8;
             let high = (number / 512) as u8;
-            call.key_id = std::array::from_fn(|at| if at % 2 == 0 { low } else { high });
+            call.key_id = KeyId(std::array::from_fn(|at| if at % 2 == 0 { low } else { high }));
             call.tag = (number % 5 == 0).then(|| "own".into());
             if number % 2 == 0 {
                 let key = sql("INSERT INTO api_keys (id, key_hash, key_prefix, name, created_at, tag) \
                      VALUES ($1, $2, $3, $3, 1, $4)");
-                let hash = [call.key_id; 2].concat();
+                let hash = [call.key_id.0; 2].concat();
                 let name = format!("key {number}");
                 let tag = (number % 4 == 0).then_some("of key");
                 change.run(key.bind(call.key_id).bind(&hash[..]).bind(name.as_str()).bind(tag)).await.unwrap();

@@ -4,6 +4,7 @@ use super::sums::{Random, both, bound, calls, write};
 use super::*;
 use crate::db::query_plans;
 use gateway_config::calendar::Calendar;
+use ledger::model::TeamId;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use support::PostgresServer;
@@ -62,7 +63,7 @@ async fn a_trend_matches_the_report_in_any_time_zone() {
                 query.metric = [TrendMetric::Cost, TrendMetric::Calls, TrendMetric::Tokens][round / 6];
                 query.is_monthly = round % 4 == 1;
                 query.filter.top = Some(2 + round % 3);
-                query.filter.team = (round % 5 == 4).then_some([1; 16]);
+                query.filter.team = (round % 5 == 4).then_some(TeamId([1; 16]));
                 let found = query.run(&database, &calendar).await.unwrap();
                 assert_eq!(found, expected(&database, by, period, &query, &calendar).await, "{url} {query:?}");
                 points += found.iter().map(|series| series.values.len()).sum::<usize>();

@@ -7,6 +7,7 @@
 use super::*;
 use crate::db::sql::{dynamic_sql, sql};
 use gateway_config::calendar::Calendar;
+use ledger::model::KeyId;
 use support::PostgresServer;
 use tokio::time::Instant;
 
@@ -88,7 +89,7 @@ async fn month(name: &str, url: &str) {
     let price = async |database: &Database| {
         let mut calls = sums::calls(WRITTEN.min(rows), &calendar, &mut sums::Random(2));
         for (number, (of, _)) in calls.iter_mut().enumerate() {
-            (of.key_id, of.user, of.team, of.session) = ([(number % 50) as u8; 16], None, None, None);
+            (of.key_id, of.user, of.team, of.session) = (KeyId([(number % 50) as u8; 16]), None, None, None);
             of.started_wall_us = BEGIN - MONTH_US + number as u64 * 1_000;
         }
         let began = Instant::now();

@@ -5,7 +5,7 @@
 use super::SharedAdmission;
 use crate::admission::limit_status::Queue;
 use base::clock;
-use ledger::model::{PoolId, Priority, Scope};
+use ledger::model::{KeyId, PoolId, Priority, Scope};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub struct WaitingKey {
     /// The pool's name.
     pub pool: Arc<str>,
     /// The API key's ID.
-    pub key: [u8; 16],
+    pub key: KeyId,
     /// The number of queued requests.
     pub requests: u64,
     /// The time that the oldest request has waited, in microseconds.
@@ -56,7 +56,7 @@ impl SharedAdmission {
 
     /// Returns the requests queued on this node, grouped by pool and API key. The largest group comes first.
     pub(in crate::admission) fn waiting_keys(&self) -> Vec<WaitingKey> {
-        let groups = self.group_queued(|caller| caller.map(|key| key.id));
+        let groups = self.group_queued(|caller| caller?.key());
         groups
             .filter_map(|(pool, key, requests, longest_us)| Some(WaitingKey { pool, key: key?, requests, longest_us }))
             .collect()

@@ -1,5 +1,6 @@
 //! Decides which tools of an MCP server a caller can use, and with which personal token.
 
+use ledger::model::UserId;
 use std::collections::{BTreeSet, HashMap};
 use store::identity::Caller;
 use store::mcp_subject::McpSubject;
@@ -82,8 +83,8 @@ impl CredentialError {
     ///
     /// # Errors
     /// Returns the reason that the caller cannot use personal tokens.
-    pub fn check_user(caller: &Caller) -> Result<[u8; 16], Self> {
-        caller.mcp_user().ok_or(if caller.user.is_some() { Self::SharedSecret } else { Self::NoUser })
+    pub fn check_user(caller: &Caller) -> Result<UserId, Self> {
+        caller.mcp_user().ok_or(if caller.user().is_some() { Self::SharedSecret } else { Self::NoUser })
     }
 }
 
@@ -92,7 +93,7 @@ pub struct PersonalTokens {
     /// The name of the header that contains a token.
     pub header: String,
     /// The complete header value of each user.
-    pub values: HashMap<[u8; 16], String>,
+    pub values: HashMap<UserId, String>,
 }
 
 impl PersonalTokens {

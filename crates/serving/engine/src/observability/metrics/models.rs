@@ -10,6 +10,7 @@ use super::text::Family;
 use base::clock::boot_us;
 use gateway_config::SecretError;
 use http::HeaderMap;
+use ledger::model::TeamId;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ const STATUSES: [&str; 6] = ["2xx", "4xx", "429", "5xx", "interrupted", "cancele
 /// The token types. They do not overlap, so their sum is the total number of tokens.
 const TOKEN_TYPES: [&str; 3] = ["uncached_input", "cached_input", "output"];
 
-type TeamId = Option<[u8; 16]>;
+type TeamLabel = Option<TeamId>;
 
 /// The metrics by model and by team.
 #[derive(Debug, Default)]
@@ -48,7 +49,7 @@ struct Table {
 #[derive(Debug, Default)]
 struct ModelEntry {
     counters: Arc<ModelCounters>,
-    teams: BTreeMap<TeamId, TeamEntry>,
+    teams: BTreeMap<TeamLabel, TeamEntry>,
     /// The usage of the teams that exceed `max_team_models`.
     other_teams: UsageCounters,
 }
@@ -158,7 +159,7 @@ impl ModelMetrics {
 
     /// Counts the tokens and the cost of an upstream attempt. `model` is the configured name of the model that served
     /// the attempt.
-    pub fn record_usage(&self, model: &str, team: TeamId, usage: LogUsage) {
+    pub fn record_usage(&self, model: &str, team: TeamLabel, usage: LogUsage) {
         let cached = usage.cached_tokens.min(usage.input_tokens);
         let amounts = [usage.input_tokens - cached, cached, usage.output_tokens, usage.cost_nano_usd];
         if amounts == [0; 4] {
@@ -180,7 +181,7 @@ impl ModelMetrics {
 
     /// Adds `amounts` to the model's and the team's counters. Returns `None`, and adds nothing, if one of the counters
     /// must be created first.
-    fn try_add_usage(&self, table: &Table, model: &str, team: TeamId, amounts: Amounts) -> Option<()> {
+    fn try_add_usage(&self, table: &Table, model: &str, team: TeamLabel, amounts: Amounts) -> Option<()> {
         let entry = table.find(model, self.config.max_models)?;
         if self.has_teams() {
             let overflow = (table.team_count >= self.config.max_team_models).then_some(&entry.other_teams);
@@ -192,7 +193,7 @@ impl ModelMetrics {
 
     /// Replaces the team names and budgets, and removes the time series of deleted teams.
     pub fn set_teams(&self, names: Arc<TeamNames>, budgets: Vec<TeamBudget>) {
-        let is_deleted = |id: &TeamId, team: &TeamEntry| {
+        let is_deleted = |id: &TeamLabel, team: &TeamEntry| {
             id.is_some_and(|id| team.created_us < names.read_at_us && !names.by_id.contains_key(&id))
         };
         let has_deleted_team = |entry: &ModelEntry| entry.teams.iter().any(|(id, team)| is_deleted(id, team));

@@ -2,6 +2,7 @@
 //! waits for the database.
 
 use super::text::Family;
+use ledger::model::TeamId;
 use std::collections::HashMap;
 use std::sync::Arc;
 use store::identity::Dollars;
@@ -10,7 +11,7 @@ use store::identity::Dollars;
 #[derive(Debug, Default)]
 pub struct TeamNames {
     /// The name of each team, by ID.
-    pub by_id: HashMap<[u8; 16], Arc<str>>,
+    pub by_id: HashMap<TeamId, Arc<str>>,
     /// The boot clock time at which the database read started. A team that was in use before this time and is not
     /// listed has been deleted.
     pub read_at_us: u64,

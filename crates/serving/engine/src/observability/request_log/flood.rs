@@ -120,10 +120,11 @@ fn add_repetition(first: &mut LogRecord, next: &LogRecord) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ledger::model::KeyId;
     use store::usage::decisions::AttemptHead;
 
     fn rejected(key: u8, tag: usize) -> LogRecord {
-        let caller = CallerIds { key: Some([key; 16]), ..CallerIds::default() };
+        let caller = CallerIds { key: Some(KeyId([key; 16])), ..CallerIds::default() };
         LogRecord { caller, tag: Some(tag.to_string().into()), ..LogRecord::default() }
     }
 

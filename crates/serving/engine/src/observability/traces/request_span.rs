@@ -4,7 +4,6 @@
 
 use super::{Attribute, AttributeValue};
 use gateway_config::TraceUser;
-use ledger::model::{Scope, ScopeKind};
 use std::sync::Arc;
 use store::usage::decisions::{LogRecord, Outcome};
 
@@ -13,7 +12,7 @@ use store::usage::decisions::{LogRecord, Outcome};
 pub(super) fn source_attributes(record: &LogRecord, session: Option<&Arc<str>>, user: TraceUser) -> Vec<Attribute> {
     let mut attributes = Vec::new();
     if let Some(id) = record.caller.team {
-        let team = AttributeValue::Name(Scope { kind: ScopeKind::Team, id });
+        let team = AttributeValue::Name(id.scope());
         attributes.extend([("tokligence.team", team.clone()), ("langfuse.observation.metadata.team", team)]);
     }
     if let Some(session) = session {
@@ -22,8 +21,8 @@ pub(super) fn source_attributes(record: &LogRecord, session: Option<&Arc<str>>, 
     }
     let user = record.caller.user.and_then(|id| match user {
         TraceUser::None => None,
-        TraceUser::Id => Some(AttributeValue::Id(id)),
-        TraceUser::Name => Some(AttributeValue::Name(Scope { kind: ScopeKind::User, id })),
+        TraceUser::Id => Some(AttributeValue::Id(id.0)),
+        TraceUser::Name => Some(AttributeValue::Name(id.scope())),
     });
     attributes.extend(user.map(|user| ("user.id", user)));
     attributes.extend(record.tag.clone().map(|tag| ("tokligence.tag", AttributeValue::Text(tag))));

@@ -11,6 +11,7 @@ use crate::resources::memory::{BodyMemory, MemoryReservation, SMALL_BODY_BYTES_M
 use bytes::Bytes;
 use dialects::SegmentedBytes;
 use dialects::json_limits::{self, Input};
+use ledger::model::KeyId;
 
 /// The number of copies of a request's text that are in memory while the request is translated to another API format:
 /// the intermediate representation, the translated body, and the parts of that body that are retained.
@@ -25,7 +26,7 @@ pub struct ParsingCost(Option<Box<ParsingAccount>>);
 #[derive(Clone, Debug)]
 struct ParsingAccount {
     memory: BodyMemory,
-    key: [u8; 16],
+    key: KeyId,
     structure_bytes: usize,
 }
 
@@ -51,7 +52,7 @@ impl ParsingMemory {
 /// Returns [`Error::Invalid`] with the limit that the request exceeds, or any error of [`BodyMemory::reserve`].
 pub async fn reserve_for_parsing(
     memory: &BodyMemory,
-    key: [u8; 16],
+    key: KeyId,
     input: Input,
     body: &Bytes,
 ) -> Result<ParsingMemory, Error> {
@@ -101,7 +102,8 @@ mod tests {
     async fn parsed_and_translated_forms_count_while_they_exist() {
         let memory = BodyMemory::new(64);
         let body = messages(30_000);
-        let reserve = async |body: &Bytes| reserve_for_parsing(&memory, [1; 16], Input::Conversation, body).await;
+        let reserve =
+            async |body: &Bytes| reserve_for_parsing(&memory, KeyId([1; 16]), Input::Conversation, body).await;
         let reserved = reserve(&body).await.unwrap();
         let cost = reserved.cost.clone();
         let parsed = memory.reserved_bytes();

@@ -17,6 +17,7 @@ use futures_util::Stream;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use http_body_util::BodyExt;
+use ledger::model::KeyId;
 use multer::{Field, Multipart};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -108,7 +109,7 @@ pub async fn collect_body_or_form(
         return Err(Error::BodyTooLarge { limit: limits.upload_bytes_max });
     }
     let started_us = base::clock::boot_us();
-    let key = context.caller.as_ref().map_or([0; 16], |caller| caller.key_id);
+    let key = context.caller.as_ref().map(|caller| caller.key_id()).unwrap_or_default();
     let read = Box::pin(read(limits, (kind, key), body, boundary)).await;
     context.external_us += base::clock::boot_us().saturating_sub(started_us);
     read.map(|(fields, upload)| (fields, Some(Arc::new(upload))))
@@ -116,7 +117,7 @@ pub async fn collect_body_or_form(
 
 async fn read(
     limits: &BodyLimits,
-    (kind, key): (&EndpointKind, [u8; 16]),
+    (kind, key): (&EndpointKind, KeyId),
     body: Body,
     boundary: String,
 ) -> Result<(Bytes, Upload), Error> {
@@ -250,7 +251,7 @@ struct Spool {
 }
 
 impl Spool {
-    async fn create(limits: &BodyLimits, key: [u8; 16]) -> Result<Self, Error> {
+    async fn create(limits: &BodyLimits, key: KeyId) -> Result<Self, Error> {
         let folder = limits.upload_dir.clone();
         let file = run_blocking_io(move || tempfile::tempfile_in(folder)).await?;
         let mut random = [0; 16];

@@ -6,6 +6,7 @@
 
 use crate::error::Error;
 use bytes::Bytes;
+use ledger::model::KeyId;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,9 +25,6 @@ const MEMORY_DIVISOR: u64 = 4;
 /// The size in bytes up to which a WebSocket read buffer's memory reservation is released after each message. A larger
 /// reservation is kept, because the buffer itself never shrinks.
 const UNCOUNTED_BUFFER_MAX: u64 = 1 << 20;
-
-/// The ID of an API key.
-type KeyId = [u8; 16];
 
 /// The holder of one share of the budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -334,20 +332,20 @@ mod tests {
         let room = BodyMemory::new(8);
         let one = [1; 16];
         let other = [2; 16];
-        let mut held: Vec<MemoryReservation> = (0..4).map(|_| room.acquire(one, MB).unwrap()).collect();
-        assert!(matches!(room.acquire(one, MB), Err(Error::NoMemory { is_key_limit: true, .. })));
-        held.push(room.acquire(other, 2 * MB).unwrap());
-        assert!(matches!(room.acquire(other, MB), Err(Error::NoMemory { is_key_limit: true, .. })));
-        assert!(matches!(room.acquire([3; 16], 3 * MB), Err(Error::NoMemory { is_key_limit: false, .. })));
+        let mut held: Vec<MemoryReservation> = (0..4).map(|_| room.acquire(KeyId(one), MB).unwrap()).collect();
+        assert!(matches!(room.acquire(KeyId(one), MB), Err(Error::NoMemory { is_key_limit: true, .. })));
+        held.push(room.acquire(KeyId(other), 2 * MB).unwrap());
+        assert!(matches!(room.acquire(KeyId(other), MB), Err(Error::NoMemory { is_key_limit: true, .. })));
+        assert!(matches!(room.acquire(KeyId([3; 16]), 3 * MB), Err(Error::NoMemory { is_key_limit: false, .. })));
         drop(held);
         assert_eq!((room.reserved_bytes(), room.0.usage.lock().by_share.len()), (0, 0));
-        assert!(room.acquire(one, room.body_bytes_max()).is_ok());
+        assert!(room.acquire(KeyId(one), room.body_bytes_max()).is_ok());
     }
 
     #[test]
     fn a_body_stays_reserved_while_any_slice_of_it_is_alive() {
         let room = BodyMemory::new(8);
-        let body = room.track_body([1; 16], vec![0; MB]).unwrap();
+        let body = room.track_body(KeyId([1; 16]), vec![0; MB]).unwrap();
         let piece = body.slice(5..9);
         drop(body);
         assert_eq!(room.reserved_bytes(), MB as u64);
@@ -358,7 +356,7 @@ mod tests {
     #[test]
     fn a_large_read_buffer_stays_reserved_and_is_reused() {
         let room = BodyMemory::new(8);
-        let mut buffer = room.buffer_reservation([1; 16]);
+        let mut buffer = room.buffer_reservation(KeyId([1; 16]));
         for (message, kept) in [(MB, 0), (3 * MB, 3 * MB), (10, 3 * MB), (3 * MB, 3 * MB)] {
             buffer.add(message).unwrap();
             buffer.reset_for_next_message();

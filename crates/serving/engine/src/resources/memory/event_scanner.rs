@@ -104,6 +104,7 @@ impl EventInspector for ReservingInspector<'_> {
 mod tests {
     use super::*;
     use crate::resources::memory::BodyMemory;
+    use ledger::model::KeyId;
 
     /// Records the reserved memory at the time when each event is inspected.
     struct ReservationLog(BodyMemory, Vec<u64>);
@@ -126,7 +127,7 @@ mod tests {
     #[test]
     fn an_event_is_reserved_while_it_arrives_and_before_it_is_inspected() {
         let budget = BodyMemory::new(64);
-        let mut scanner = EventScanner::new(usize::MAX, budget.for_response([1; 16]));
+        let mut scanner = EventScanner::new(usize::MAX, budget.for_response(KeyId([1; 16])));
         let mut seen = ReservationLog(budget.clone(), Vec::new());
         scanner.push(rows(30_000), &mut seen).unwrap();
         assert_eq!(budget.reserved_bytes(), 128 << 10);

@@ -8,6 +8,7 @@ use crate::resources::blocking_work::scan_off_reactor;
 use bytes::Bytes;
 use dialects::json_limits::{self, Input};
 use http_body_util::BodyExt;
+use ledger::model::KeyId;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -40,7 +41,7 @@ pub struct ResponseMemory {
 
 impl BodyMemory {
     /// Creates an empty reservation for a response to the API key `key`.
-    pub fn for_response(&self, key: [u8; 16]) -> ResponseMemory {
+    pub fn for_response(&self, key: KeyId) -> ResponseMemory {
         ResponseMemory { reservation: self.response_reservation(key), overflow: None, bytes: 0 }
     }
 
@@ -54,7 +55,7 @@ impl ResponseMemory {
     /// Creates an empty reservation for a response to one of the gateway's own requests. These responses have their
     /// own share of the budget, so that they can proceed while an API key's share is full.
     pub fn for_gateway() -> Self {
-        NODE_BUDGET.get().cloned().unwrap_or_else(|| BodyMemory::new(0)).for_response([0; 16])
+        NODE_BUDGET.get().cloned().unwrap_or_else(|| BodyMemory::new(0)).for_response(KeyId::default())
     }
 
     /// Returns an empty reservation for another response to the same API key.
@@ -189,7 +190,7 @@ mod tests {
     use super::*;
 
     const MB: usize = 1 << 20;
-    const KEY: [u8; 16] = [1; 16];
+    const KEY: KeyId = KeyId([1; 16]);
 
     #[test]
     fn a_keys_queued_requests_leave_memory_for_its_responses() {
@@ -198,7 +199,7 @@ mod tests {
         let mut response = budget.for_response(KEY);
         response.try_resize(2 * MB).unwrap();
         assert!(response.overflow.is_none());
-        assert!(budget.reserve([2; 16], MB).is_ok(), "another key is still served");
+        assert!(budget.reserve(KeyId([2; 16]), MB).is_ok(), "another key is still served");
     }
 
     #[tokio::test]

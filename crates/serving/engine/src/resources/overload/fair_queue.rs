@@ -1,6 +1,6 @@
 //! A queue that serves higher priorities first, and gives the keys of one priority equal shares of work.
 
-use ledger::model::Priority;
+use ledger::model::{KeyId, Priority};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 pub struct Class {
     pub priority: Priority,
     /// The API key's ID, or `None` for all requests without a valid key.
-    pub key: Option<[u8; 16]>,
+    pub key: Option<KeyId>,
 }
 
 impl Class {
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     fn push(queue: &mut FairQueue<u8>, priority: u8, key: u8, cost: u64) {
-        let class = Class { priority: Priority(priority), key: Some([key; 16]) };
+        let class = Class { priority: Priority(priority), key: Some(KeyId([key; 16])) };
         queue.push(QueuedItem { class, cost, since_us: key.into(), item: key });
     }
 

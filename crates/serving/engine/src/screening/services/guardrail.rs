@@ -43,10 +43,10 @@ impl CallerMetadata {
     fn from_source(source: Source<'_>) -> Self {
         let caller = source.caller;
         Self {
-            user_api_key_hash: Some(hex::encode(caller.key_id)),
+            user_api_key_hash: Some(hex::encode(caller.key_id())),
             user_api_key_alias: Some(caller.key_name.to_string()),
-            user_api_key_user_id: caller.user.map(hex::encode),
-            user_api_key_team_id: caller.team.map(hex::encode),
+            user_api_key_user_id: caller.user().map(hex::encode),
+            user_api_key_team_id: caller.team().map(hex::encode),
         }
     }
 }

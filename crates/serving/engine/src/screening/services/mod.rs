@@ -180,8 +180,7 @@ impl<'a> Filter<'a> {
             Self::Moderation(_) => ("moderation", false),
             Self::Presidio(_) => ("presidio", false),
         };
-        let caller =
-            service.send_identity.then_some([Some(source.caller.key_id), source.caller.user, source.caller.team]);
+        let caller = service.send_identity.then(|| source.caller.owners.scopes().collect::<Vec<_>>());
         // JSON encoding keeps the boundaries between the parts unambiguous, whatever they contain.
         let settings = serde_json::json!([name, service, is_response, caller]).to_string();
         Sha256::new_with_prefix(Sha256::digest(settings))

@@ -165,7 +165,10 @@ async fn a_litellm_filter_is_called_in_litellm_format_and_once_per_text() {
     let asked = server.asked();
     assert_eq!((asked.len(), &*asked[0].path), (1, &*format!("/at{GUARDRAIL}")));
     let whose = &asked[0].question["request_data"];
-    assert_eq!(whose, &json!({ "user_api_key_hash": hex::encode(gateway.caller.key_id), "user_api_key_alias": "app" }));
+    assert_eq!(
+        whose,
+        &json!({ "user_api_key_hash": hex::encode(gateway.caller.key_id()), "user_api_key_alias": "app" })
+    );
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! This node's copy of the capture policies, and the choice of the requests to record.
 
 use base::clock::cluster_wall_us;
+use ledger::model::Scope;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,14 +16,14 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The capture policies of all keys and teams.
 pub struct Policies {
     identity: Identity,
-    /// Whether `by_id` has any entries. This is all that a request reads while capture is off.
+    /// Whether `by_scope` has any entries. This is all that a request reads while capture is off.
     has_any: AtomicBool,
-    by_id: SettingCopy<HashMap<[u8; 16], CapturePolicy>>,
+    by_scope: SettingCopy<HashMap<Scope, CapturePolicy>>,
 }
 
 impl Policies {
     pub(super) fn new(identity: Identity) -> Self {
-        Self { identity, has_any: AtomicBool::new(false), by_id: SettingCopy::default() }
+        Self { identity, has_any: AtomicBool::new(false), by_scope: SettingCopy::default() }
     }
 
     /// Reloads the policies from the database, and deletes any that have expired.
@@ -31,12 +32,12 @@ impl Policies {
     /// Returns an error if the database does not respond. The previous policies then stay in effect.
     pub async fn reload(&self) -> Result<(), sqlx::Error> {
         let reload = async {
-            let mut reload = self.by_id.start_reload().await;
+            let mut reload = self.by_scope.start_reload().await;
             let database = self.identity.database();
             let all = self.identity.run_while_up(database.capture_policies()).await?;
             let now_us = cluster_wall_us();
             let (active, expired): (Vec<_>, Vec<_>) = all.into_iter().partition(|policy| policy.is_active(now_us));
-            reload.publish(active.iter().map(|policy| (policy.scope.id, *policy)).collect());
+            reload.publish(active.iter().map(|policy| (policy.scope, *policy)).collect());
             self.has_any.store(!active.is_empty(), Ordering::Relaxed);
             if !expired.is_empty() {
                 self.identity.run_while_up(database.delete_expired_capture_policies(now_us)).await?;
@@ -53,15 +54,15 @@ impl Policies {
         self.has_any.load(Ordering::Relaxed)
     }
 
-    /// Returns the policy that is in effect for the key or team `id`.
-    pub fn active(&self, id: &[u8; 16]) -> Option<CapturePolicy> {
-        self.by_id.get().get(id).copied().filter(|policy| policy.is_active(cluster_wall_us()))
+    /// Returns the policy that is in effect for the key or team `scope`.
+    pub fn active(&self, scope: Scope) -> Option<CapturePolicy> {
+        self.by_scope.get().get(&scope).copied().filter(|policy| policy.is_active(cluster_wall_us()))
     }
 
     /// Returns whether a request must be recorded. If both the key and its team have a policy, the higher sample rate
     /// applies.
     pub(super) fn selects(&self, caller: &Caller, request: RequestId) -> bool {
-        let mut policies = [Some(caller.key_id), caller.team].into_iter().flatten().filter_map(|id| self.active(&id));
+        let mut policies = caller.owners.scopes().filter_map(|scope| self.active(scope));
         policies.any(|policy| percentile(request) < u64::from(policy.sample_percent))
     }
 }

@@ -3,6 +3,7 @@
 use crate::screening::ResponseRules;
 use dialects::Wire;
 use dialects::endpoints::EndpointKind;
+use ledger::model::{KeyId, TeamId, UserId};
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 use serde::{Deserialize, Serialize};
@@ -69,9 +70,9 @@ pub(super) enum Format {
 /// The raw bytes and the metadata of a recorded request.
 pub(super) struct Exchange {
     pub(super) request: RequestId,
-    pub(super) key: [u8; 16],
-    pub(super) user: Option<[u8; 16]>,
-    pub(super) team: Option<[u8; 16]>,
+    pub(super) key: KeyId,
+    pub(super) user: Option<UserId>,
+    pub(super) team: Option<TeamId>,
     pub(super) model: Arc<str>,
     pub(super) format: Format,
     /// The request as the last attempt sent it, after guardrails. It is empty if the request was too large.

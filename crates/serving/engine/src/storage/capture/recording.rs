@@ -78,9 +78,9 @@ impl Recording {
         self.exchange = None;
         self.exchange = self.queue.reserve(OVERHEAD_BYTES + body.len()).map(|memory| Exchange {
             request,
-            key: caller.key_id,
-            user: caller.user,
-            team: caller.team,
+            key: caller.key_id(),
+            user: caller.user(),
+            team: caller.team(),
             model: model.clone(),
             format,
             request_body: body.to_vec(),

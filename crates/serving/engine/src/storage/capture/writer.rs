@@ -9,7 +9,7 @@ use base::clock::wall_us;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use jobs::{Outcome, blocking};
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::Scope;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -131,14 +131,15 @@ impl Writer {
     async fn write(&self, entries: Vec<Entry>) {
         // `user forget` deletes a user and then erases the user's rows. This check follows the insert, so either the
         // erasure finds the row or the check finds the deletion.
-        let users = entries.iter().filter_map(|(record, _)| Some(Scope { kind: ScopeKind::User, id: record.user? }));
+        let users = entries.iter().filter_map(|(record, _)| Some(record.user?.scope()));
         let users: Vec<Scope> = users.collect();
         let deleted = match self.identity.run_while_up(self.identity.database().deleted_tenants(&users)).await {
             Ok(deleted) => deleted,
             Err(error) => return self.lose(Loss::DatabaseError, entries.len(), &error),
         };
-        let (of_deleted_users, entries): (Vec<Entry>, Vec<Entry>) =
-            entries.into_iter().partition(|(record, _)| deleted.iter().any(|user| Some(user.scope.id) == record.user));
+        let (of_deleted_users, entries): (Vec<Entry>, Vec<Entry>) = entries
+            .into_iter()
+            .partition(|(record, _)| deleted.iter().any(|user| Some(user.scope.id) == record.user.map(|id| id.0)));
         self.queue.count_lost(Loss::UserDeleted, of_deleted_users.len());
         let mut discarded: Vec<_> = of_deleted_users.iter().map(|(record, _)| record.request).collect();
         let mut stored = Vec::new();

@@ -11,7 +11,7 @@ use admin_api::Patch;
 use admin_api::access::keys::{self as api, KeySettings};
 use base::clock::cluster_wall_us;
 use gateway_config::calendar::Calendar;
-use ledger::model::{Priority, ScopeKind};
+use ledger::model::{Priority, ScopeKind, TeamId, UserId};
 use store::identity::{Delegation, Key, KeyChange, NewKey, OwnerRef, RouteGroup, Scopes, Tier};
 
 /// Validates and authorizes the requested API key settings, and converts them to a `KeyChange`. `current` is the key
@@ -70,8 +70,8 @@ pub(crate) async fn parse_settings(
     mcp_delegation::check_key_change(admin, principal, current, &change).await?;
     if let Some(day) = expires_on {
         let day = parse_day("expires_on", &day)?;
-        let team = change.team.unwrap_or(current.and_then(|key| key.caller.team));
-        let user = change.user.unwrap_or(current.and_then(|key| key.caller.user));
+        let team = change.team.unwrap_or(current.and_then(|key| key.caller.team()));
+        let user = change.user.unwrap_or(current.and_then(|key| key.caller.user()));
         change.expires_at = Some(Some(end_of_day(admin, day, team, user).await?));
     }
     Ok(change)
@@ -89,8 +89,8 @@ async fn authorize(
         principal.require_view(team)?;
     }
     if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Admin)) {
-        let role = match change.user.unwrap_or(current.and_then(|key| key.caller.user)) {
-            Some(user) => Some(admin.identity.owner(ScopeKind::User, &OwnerRef::Id(user)).await?.role),
+        let role = match change.user.unwrap_or(current.and_then(|key| key.caller.user())) {
+            Some(user) => Some(admin.identity.owner(ScopeKind::User, &OwnerRef::Id(user.0)).await?.role),
             None => None,
         };
         principal.authorize(Action::GrantScope(RouteGroup::Admin, role))?;
@@ -175,8 +175,8 @@ fn expiry_time(expires_in_s: Patch<u64>) -> Patch<u64> {
 async fn end_of_day(
     admin: &Admin,
     day: time::Date,
-    team: Option<[u8; 16]>,
-    user: Option<[u8; 16]>,
+    team: Option<TeamId>,
+    user: Option<UserId>,
 ) -> Result<u64, AdminError> {
     let team = effective_team(admin, team, user).await?;
     let zone = team.and_then(|team| team.limits.time_zone.name().map(str::to_owned));

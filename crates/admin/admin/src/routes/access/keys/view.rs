@@ -37,16 +37,16 @@ pub(crate) fn view(key: &Key) -> ApiKey {
     } = key;
     let [priority, ceiling] = key.effective_priorities();
     ApiKey {
-        id: hex::encode(caller.key_id),
+        id: hex::encode(caller.key_id()),
         prefix: caller.key_prefix.to_string(),
         name: caller.key_name.to_string(),
         tier: caller.tier.as_str().to_owned(),
         priority: priority.0,
         priority_ceiling: ceiling.0,
         limits: limit_fields::view(limits),
-        user_id: caller.user.map(hex::encode),
+        user_id: caller.user().map(hex::encode),
         user: user_name.clone(),
-        team_id: caller.team.map(hex::encode),
+        team_id: caller.team().map(hex::encode),
         team: team_name.clone(),
         scopes: caller.scopes.names().map(str::to_owned).collect(),
         models: caller.models.iter().map(str::to_owned).collect(),

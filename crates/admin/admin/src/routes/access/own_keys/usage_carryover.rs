@@ -4,7 +4,7 @@ use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::limits::quotas::QuotaUse;
 use crate::state::Admin;
-use ledger::model::{QuotaKind, Scope, ScopeKind};
+use ledger::model::{KeyId, QuotaKind};
 use serde_json::json;
 use std::time::Duration;
 use store::audit::ExternalChange;
@@ -22,7 +22,7 @@ const POLLS_MAX: u32 = 50;
 /// includes what was copied from its predecessors.
 pub(super) async fn carry_over(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
     let kinds: Vec<QuotaKind> = QuotaKind::ALL.into_iter().filter(|kind| key.limits.quota(*kind) > 0).collect();
-    let Some((user, profile)) = key.caller.user.zip(key.profile.as_deref()).filter(|_| !kinds.is_empty()) else {
+    let Some((user, profile)) = key.caller.user().zip(key.profile.as_deref()).filter(|_| !kinds.is_empty()) else {
         return Ok(());
     };
     let revoked = admin.identity.revoked_keys(user, profile).await?;
@@ -30,7 +30,7 @@ pub(super) async fn carry_over(admin: &Admin, principal: &AdminPrincipal, key: &
         return Ok(());
     }
     let usage = settled_usage(admin, &revoked).await?;
-    let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
+    let scope = key.caller.key_id().scope();
     let limits = key.limits.to_tenant_limits(scope, key.version);
     let highest = |kind| usage.iter().filter(|quota| quota.kind == kind).map(|quota| quota.used).max().unwrap_or(0);
     let adjustments = kinds.into_iter().map(|kind| (limits, kind, i64::try_from(highest(kind)).unwrap_or(i64::MAX)));
@@ -54,12 +54,12 @@ pub(super) async fn carry_over(admin: &Admin, principal: &AdminPrincipal, key: &
 
 /// Waits until the revoked `keys` have no running requests on any node, then returns their quota usage. Fails if the
 /// requests do not complete in time.
-async fn settled_usage(admin: &Admin, keys: &[[u8; 16]]) -> Result<Vec<QuotaUse>, AdminError> {
+async fn settled_usage(admin: &Admin, keys: &[KeyId]) -> Result<Vec<QuotaUse>, AdminError> {
     for _ in 0..POLLS_MAX {
         if !admin.capacity.leader().catch_up().await {
             return Err(AdminError::Unavailable("the cluster's leader".to_owned()));
         }
-        let usage = keys.iter().flat_map(|id| admin.quotas.usage(Scope { kind: ScopeKind::Key, id: *id }));
+        let usage = keys.iter().flat_map(|id| admin.quotas.usage(id.scope()));
         let usage: Vec<QuotaUse> = usage.collect();
         if usage.iter().all(|quota| quota.pending == 0) {
             return Ok(usage);

@@ -12,7 +12,7 @@ use crate::state::Admin;
 use admin_api::access::users::{AccountSummary, KeySummary, User, UserAccounts, UserErasure, UserKeys};
 use axum::extract::State;
 use base::clock::cluster_wall_us;
-use ledger::model::{Credential, Scope, ScopeKind};
+use ledger::model::{Credential, ScopeKind, UserId};
 use store::batches::BatchStore;
 use store::capture::CaptureIndex;
 use store::error::StoreError;
@@ -27,13 +27,14 @@ pub(crate) async fn list_keys(
     _: Input,
 ) -> Outcome<UserKeys> {
     let user = find_visible(&admin, &principal, ScopeKind::User, &reference).await?;
-    let own_page = ListPage { user: Some(user.scope.id), team: principal.restricted_team()?, ..ListPage::default() };
+    let own_page =
+        ListPage { user: Some(UserId(user.scope.id)), team: principal.restricted_team()?, ..ListPage::default() };
     let stop = collect_keys(&admin, own_page, |_| true).await?;
     let mut kept = Vec::new();
-    for (team, _) in admin.identity.user_teams(user.scope.id).await? {
+    for (team, _) in admin.identity.user_teams(UserId(user.scope.id)).await? {
         if principal.require_view(Some(team)).is_ok() {
             let team_keys = ListPage { team: Some(team), ..ListPage::default() };
-            kept.extend(collect_keys(&admin, team_keys, |key| key.caller.user.is_none()).await?);
+            kept.extend(collect_keys(&admin, team_keys, |key| key.caller.user().is_none()).await?);
         }
     }
     Ok(Reply::ok(&UserKeys { user: user.name, stop, stay: kept }))
@@ -48,7 +49,7 @@ async fn collect_keys(
     loop {
         let keys = admin.identity.list_keys(false, page.clone()).await?;
         let summary = |key: &Key| KeySummary {
-            id: hex::encode(key.caller.key_id),
+            id: hex::encode(key.caller.key_id()),
             name: key.caller.key_name.to_string(),
             team: key.team_name.clone(),
         };
@@ -56,7 +57,7 @@ async fn collect_keys(
         if keys.len() < PAGE_SIZE as usize {
             return Ok(all);
         }
-        page.after = keys.last().map(|key| key.caller.key_id);
+        page.after = keys.last().map(|key| key.caller.key_id().0);
     }
 }
 
@@ -101,10 +102,10 @@ pub(crate) async fn erase(
     let mut leftovers = Leftovers::default();
     for user in &accounts {
         leftovers.running_batches += batches.erase_user(user, cluster_wall_us()).await.map_err(StoreError::Down)?;
-        captures.erase_user(user.scope.id, cluster_wall_us()).await.map_err(StoreError::Down)?;
-        notes.extend(rejections::erase_user(&admin.app, admin.capacity.leader(), user.scope.id).await);
+        captures.erase_user(UserId(user.scope.id), cluster_wall_us()).await.map_err(StoreError::Down)?;
+        notes.extend(rejections::erase_user(&admin.app, admin.capacity.leader(), UserId(user.scope.id)).await);
         if let Some(key) = user.end_user_key() {
-            let unknown = admin.app.conversations.remove_for_end_user(key, user.scope.id).await;
+            let unknown = admin.app.conversations.remove_for_end_user(key, UserId(user.scope.id)).await;
             leftovers.unattributed_responses += unknown.map_err(StoreError::Down)?;
             let files = batches.count_unattributed_files(key, cluster_wall_us()).await;
             leftovers.unattributed_files += files.map_err(StoreError::Down)?;
@@ -125,8 +126,8 @@ pub(crate) async fn unlink(
     _: Input,
 ) -> Outcome<User> {
     let user = find(&admin, ScopeKind::User, &reference).await?;
-    let keys = admin.identity.sign_in_keys(user.scope.id).await?.into_iter();
-    let keys: Vec<Credential> = keys.map(|id| Credential::Scope(Scope { kind: ScopeKind::Key, id })).collect();
+    let keys = admin.identity.sign_in_keys(UserId(user.scope.id)).await?.into_iter();
+    let keys: Vec<Credential> = keys.map(|id| Credential::Scope(id.scope())).collect();
     if !keys.is_empty() {
         admin.keys.revoke(keys, None).await?;
         admin.identity.invalidate_outdated();

@@ -24,7 +24,7 @@ use admin_api::access::sync::{MissingKey, SyncChange, SyncKey, SyncRequest, Sync
 use admin_api::{JsonObject, Row};
 use axum::extract::State;
 use key_row::KeyRow;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind, TeamId, UserId};
 use merge::Merge;
 use rows::SourceRow;
 use serde::Serialize;
@@ -357,7 +357,7 @@ impl SyncPlanner<'_> {
             left.extend(found.is_none().then(|| ("suspended".to_owned(), true.into())));
         }
         // A team from the same import cannot be looked up by name yet.
-        let team = self.take_id(&mut left, "team", ScopeKind::Team);
+        let team = self.take_id(&mut left, "team", ScopeKind::Team).map(TeamId);
         let mut change = self.parse_owner(kind, left).await?;
         if found.is_none() && change.name.as_deref().is_none_or(str::is_empty) {
             return Err(AdminError::invalid("name", "is required"));
@@ -428,13 +428,13 @@ impl SyncPlanner<'_> {
                 key.previous_secrets.clear();
             }
             let found = known.get(&key.hash).or(rotated);
-            seen.extend(found.map(|key| key.caller.key_id));
+            seen.extend(found.map(|key| key.caller.key_id()));
             let step = self.plan_key(at, &row, key, found).await?;
             self.steps.push(step);
         }
-        let missing = imported.iter().filter(|key| key.revoked_at.is_none() && !seen.contains(&key.caller.key_id));
+        let missing = imported.iter().filter(|key| key.revoked_at.is_none() && !seen.contains(&key.caller.key_id()));
         Ok(missing
-            .map(|key| MissingKey { id: hex::encode(key.caller.key_id), name: key.caller.key_name.to_string() })
+            .map(|key| MissingKey { id: hex::encode(key.caller.key_id()), name: key.caller.key_name.to_string() })
             .collect())
     }
 
@@ -471,7 +471,7 @@ impl SyncPlanner<'_> {
             changes: BTreeMap::new(),
             reason: None,
         };
-        let id = found.map_or_else(new_id, |key| Ok(key.caller.key_id))?;
+        let id = found.map_or_else(new_id, |key| Ok(key.caller.key_id().0))?;
         match self.diff_key(merge, found).await {
             Ok((_, changes)) if found.is_some() && changes.is_empty() => {
                 self.queue_source(Scope { kind: ScopeKind::Key, id }, stored, source);
@@ -479,7 +479,8 @@ impl SyncPlanner<'_> {
             Ok((change, changes)) => {
                 (step.action, step.changes) = (if found.is_none() { "make" } else { "change" }, changes);
                 let secret = found.is_none().then_some((secrets.hash, secrets.prefix));
-                let key = ImportedKey { id, secret, change, earlier_secrets: secrets.previous_secrets, source };
+                let key =
+                    ImportedKey { id: KeyId(id), secret, change, earlier_secrets: secrets.previous_secrets, source };
                 self.queued_changes.push((self.steps.len(), ImportEntry::Key(Box::new(key))));
             }
             Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {
@@ -492,8 +493,8 @@ impl SyncPlanner<'_> {
 
     async fn diff_key(&self, merge: Merge, found: Option<&Key>) -> Result<(KeyChange, FieldChanges), AdminError> {
         let Merge { fields: mut left, mut changes, .. } = merge;
-        let team = self.take_id(&mut left, "team", ScopeKind::Team);
-        let user = self.take_id(&mut left, "user", ScopeKind::User);
+        let team = self.take_id(&mut left, "team", ScopeKind::Team).map(TeamId);
+        let user = self.take_id(&mut left, "user", ScopeKind::User).map(UserId);
         let SyncKey { id: _, secrets: _, name, expires_at, settings } = parse(left)?;
         // The expiry time may already have passed.
         let parse_time = |text: Option<String>| parse_instant(text.as_deref(), "expires_at", self.admin.calendar());
@@ -502,13 +503,10 @@ impl SyncPlanner<'_> {
         (change.name, change.expires_at) = (name, expires_at.or(change.expires_at));
         change.team = team.map(Some).or(change.team);
         change.user = user.map(Some).or(change.user);
-        let is_unchanged = |now: Option<[u8; 16]>, requested: Option<[u8; 16]>| {
-            found.is_some() && requested.is_some() && now == requested
-        };
-        if is_unchanged(found.and_then(|key| key.own_team), team) {
+        if team.is_some() && found.is_some_and(|key| key.own_team == team) {
             changes.remove("team");
         }
-        if is_unchanged(found.and_then(|key| key.caller.user), user) {
+        if user.is_some() && found.is_some_and(|key| key.caller.user() == user) {
             changes.remove("user");
         }
         Ok((change, changes))
@@ -540,8 +538,10 @@ async fn all_owners(admin: &Admin, kind: ScopeKind) -> Result<Vec<Owner>, AdminE
 async fn all_keys(admin: &Admin) -> Result<Vec<Key>, AdminError> {
     let mut all: Vec<Key> = Vec::new();
     loop {
-        let page =
-            admin.identity.list_keys(true, ListPage::starting_after(all.last().map(|last| last.caller.key_id))).await?;
+        let page = admin
+            .identity
+            .list_keys(true, ListPage::starting_after(all.last().map(|last| last.caller.key_id().0)))
+            .await?;
         let is_last = page.len() < PAGE_SIZE as usize;
         all.extend(page);
         if is_last {

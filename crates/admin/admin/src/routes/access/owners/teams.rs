@@ -14,7 +14,7 @@ use admin_api::access::owners::ListOwnersQuery;
 use admin_api::access::teams::{CreateTeamRequest, Team, TeamList, UpdateTeamRequest};
 use axum::extract::State;
 use http::StatusCode;
-use ledger::model::ScopeKind;
+use ledger::model::{ScopeKind, TeamId};
 use store::identity::{ListPage, Owner, OwnerChange};
 
 /// The maximum number of users that are listed when their team is deleted.
@@ -91,7 +91,7 @@ pub(crate) async fn remove(
 /// Returns a note that lists the users of a deleted team, or `None` if there are none. They stay in the team, because
 /// their keys would otherwise work without any team limits.
 async fn remaining_members_note(admin: &Admin, team: &Owner) -> Option<String> {
-    let page = ListPage { team: Some(team.scope.id), ..ListPage::default() };
+    let page = ListPage { team: Some(TeamId(team.scope.id)), ..ListPage::default() };
     let members = admin.identity.owners(ScopeKind::User, page).await.ok().filter(|members| !members.is_empty())?;
     let mut names: Vec<String> = members.iter().take(LISTED_MAX).map(|user| format!("\"{}\"", user.name)).collect();
     names.extend((members.len() > LISTED_MAX).then(|| "others".to_owned()));

@@ -13,7 +13,7 @@ use crate::state::Admin;
 use admin_api::diagnostics::alert_destinations::AlertDeletion;
 use admin_api::diagnostics::alert_rules::{AlertRule, AlertRuleList, AlertRuleSettings, OpenModelAlert};
 use axum::extract::State;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::Scope;
 use std::collections::BTreeMap;
 use store::error::StoreError;
 
@@ -34,7 +34,7 @@ pub(crate) async fn set(
     require_upgrade(&admin)?;
     if let Some(team) = &mut rule.team {
         let id = tenants::team_id(&admin, team).await?;
-        dependents::reject_deleted(&admin, "team", Scope { kind: ScopeKind::Team, id }).await?;
+        dependents::reject_deleted(&admin, "team", id.scope()).await?;
         *team = hex::encode(id);
     }
     let stored = stored_settings(&admin).await?;
@@ -63,7 +63,7 @@ pub(crate) async fn remove(State(admin): State<Admin>, PathName(name): PathName,
 pub(super) async fn views(admin: &Admin, stored: BTreeMap<String, String>) -> Result<Vec<AlertRule>, AdminError> {
     let rules: Vec<(String, Rule)> =
         stored.into_iter().filter_map(|(name, text)| Some((name, Rule::parse(&text)?))).collect();
-    let team_scope = |rule: &Rule| rule.team.map(|id| Scope { kind: ScopeKind::Team, id });
+    let team_scope = |rule: &Rule| rule.team.map(|id| id.scope());
     let teams: Vec<Scope> = rules.iter().filter_map(|(_, rule)| team_scope(rule)).collect();
     let team_names = admin.identity.try_names(&teams).await?;
     let mut open_alerts = open_alerts_by_rule(admin).await?;

@@ -4,6 +4,7 @@
 use crate::format::{join_list, money, number, several, span};
 use crate::reports::replays::Outcome;
 use admin_api::diagnostics::preview::{PreviewComparison, PreviewOutcome, PreviewRange};
+use ledger::model::{KeyId, TeamId};
 use replay::Tally;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -56,9 +57,9 @@ pub(crate) struct ReplayComparison {
 pub(crate) fn group_by_key(
     outcome: &Outcome,
     [baseline, changed]: [&[Tally]; 2],
-    team: Option<[u8; 16]>,
-) -> Vec<([u8; 16], ReplayComparison)> {
-    let mut keys: BTreeMap<[u8; 16], ReplayComparison> = BTreeMap::new();
+    team: Option<TeamId>,
+) -> Vec<(KeyId, ReplayComparison)> {
+    let mut keys: BTreeMap<KeyId, ReplayComparison> = BTreeMap::new();
     let streams = outcome.recorded.streams.iter().enumerate();
     for (at, stream) in streams.filter(|(_, stream)| team.is_none() || stream.caller.team == team) {
         let key = keys.entry(stream.caller.key.unwrap_or_default()).or_default();

@@ -5,11 +5,17 @@ use crate::error::AdminError;
 use crate::routes::limits::sessions;
 use crate::routes::shared::callers::{Id, visible_key};
 use crate::state::Admin;
+use ledger::model::KeyId;
 use store::format::parse_id;
 use store::identity::KeyRef;
 
 /// Resolves a session's name, among the sessions of `key` if it is set.
-pub(super) async fn find_session(admin: &Admin, viewer: Viewer, name: &str, key: Option<Id>) -> Result<Id, AdminError> {
+pub(super) async fn find_session(
+    admin: &Admin,
+    viewer: Viewer,
+    name: &str,
+    key: Option<KeyId>,
+) -> Result<Id, AdminError> {
     if let Some(scope) = sessions::find_by_id(admin, name) {
         return Ok(scope.id);
     }

@@ -8,7 +8,7 @@ use crate::state::Admin;
 use admin_api::diagnostics::limit_description::LimitDescription;
 use admin_api::diagnostics::request_logs::{RequestLogAttempt, RequestLogEntry, RequestLogError};
 use engine::admission::session_names::display_name;
-use ledger::model::{Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind, TeamId, UserId};
 use std::collections::{BTreeMap, BTreeSet};
 use store::format::rfc3339;
 use store::usage::RequestId;
@@ -34,7 +34,7 @@ pub(super) async fn entries(
 }
 
 fn entry(LoggedRequest { head, entry }: &LoggedRequest, viewer: Viewer, names: &Names) -> RequestLogEntry {
-    let name = |kind, id: Option<[u8; 16]>| id.and_then(|id| names.get(&Scope { kind, id }).cloned());
+    let name = |scope: Option<Scope>| names.get(&scope?).cloned();
     let details = &entry.details;
     let usage = details.usage();
     RequestLogEntry {
@@ -56,14 +56,14 @@ fn entry(LoggedRequest { head, entry }: &LoggedRequest, viewer: Viewer, names: &
         cache: head.cache.as_str().map(str::to_owned),
         captured: details.is_captured,
         key_id: entry.caller.key.map(hex::encode),
-        key: name(ScopeKind::Key, entry.caller.key),
+        key: name(entry.caller.key.map(KeyId::scope)),
         user_id: entry.caller.user.map(hex::encode),
-        user: name(ScopeKind::User, entry.caller.user),
+        user: name(entry.caller.user.map(UserId::scope)),
         team_id: entry.caller.team.map(hex::encode),
-        team: name(ScopeKind::Team, entry.caller.team),
+        team: name(entry.caller.team.map(TeamId::scope)),
         tag: entry.tag.as_deref().map(str::to_owned),
         session_id: details.session.map(hex::encode),
-        session: name(ScopeKind::Session, details.session),
+        session: name(details.session.map(|id| Scope { kind: ScopeKind::Session, id })),
         client: head.client.non_empty().map(str::to_owned),
         latency_us: details.latency_us,
         ttft_us: details.ttft_us,

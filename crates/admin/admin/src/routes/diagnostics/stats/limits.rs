@@ -13,7 +13,7 @@ use crate::routes::shared::tenants::find_tenant;
 use crate::state::Admin;
 use admin_api::diagnostics::stats::{LimitPoint, LimitStats, LimitStatsQuery, LimitUsage};
 use axum::extract::State;
-use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, ScopeKind, TenantLimits};
+use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, TenantLimits};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use store::error::StoreError;
@@ -136,15 +136,9 @@ async fn tenant(admin: &Admin, principal: &AdminPrincipal, name: &str) -> Result
     let limits = active.filter(|active| active.version >= stored.version).unwrap_or(stored);
     let rates = rate_dimensions().map(|dimension| ReachedLimit::for_tenant(&limits, dimension));
     let model_quotas = tenant.model_quotas.iter().map(|group| (group.models.clone(), group.to_tenant_limits(&limits)));
-    let id = |kind| (scope.kind == kind).then_some(scope.id);
     Ok(Subject {
         name: format!("{}:{}", kind(scope.kind), tenant.name),
-        filter: StatsFilter {
-            key: id(ScopeKind::Key),
-            user: id(ScopeKind::User),
-            team: id(ScopeKind::Team),
-            ..StatsFilter::default()
-        },
+        filter: StatsFilter { key: scope.key(), user: scope.user(), team: scope.team(), ..StatsFilter::default() },
         target: None,
         rates: rates.filter(|limit| limit.max > 0).collect(),
         quotas: [(Vec::new(), limits)].into_iter().chain(model_quotas).collect(),

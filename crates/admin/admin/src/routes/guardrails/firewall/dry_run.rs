@@ -15,7 +15,7 @@ use firewall::rules::{Detector, Mode, Rule, RuleScope, RuleSet, RuleSubject, Sca
 use firewall::scan::{Direction, RuleMatch, Scanner};
 use firewall::text_stream::merge_overlaps;
 use firewall::{builtin, rules::BadRule};
-use ledger::model::ScopeKind;
+use ledger::model::{KeyId, ScopeKind, TeamId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::identity::{KeyRef, OwnerRef};
@@ -26,8 +26,8 @@ const BODY_MAX: usize = 1 << 20;
 /// The key, team or model whose request the test simulates.
 #[derive(Default)]
 struct SimulatedCaller {
-    key: [u8; 16],
-    team: Option<[u8; 16]>,
+    key: KeyId,
+    team: Option<TeamId>,
     model: [String; 3],
 }
 
@@ -68,10 +68,10 @@ async fn resolve_caller(admin: &Admin, text: Option<String>) -> Result<Simulated
     match text.split_once(':') {
         Some(("key", name)) => {
             let caller = admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::from_lookup(name))?.caller;
-            Ok(SimulatedCaller { key: caller.key_id, team: caller.team, ..SimulatedCaller::default() })
+            Ok(SimulatedCaller { key: caller.key_id(), team: caller.team(), ..SimulatedCaller::default() })
         }
         Some(("team", name)) => Ok(SimulatedCaller {
-            team: Some(
+            team: Some(TeamId(
                 admin
                     .identity
                     .owner(ScopeKind::Team, &OwnerRef::parse(name))
@@ -79,7 +79,7 @@ async fn resolve_caller(admin: &Admin, text: Option<String>) -> Result<Simulated
                     .map_err(AdminError::from_lookup(name))?
                     .scope
                     .id,
-            ),
+            )),
             ..SimulatedCaller::default()
         }),
         Some(("model", name)) => {

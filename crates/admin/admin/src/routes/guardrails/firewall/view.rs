@@ -1,7 +1,6 @@
 //! The admin API representation of guardrail rules. For a word list, only the number of words is shown.
 
 use super::released_title::released_title;
-use super::tenant_scope;
 use crate::settings::rule_documents::FirewallState;
 use crate::state::Admin;
 use admin_api::Patch;
@@ -21,7 +20,7 @@ pub(super) async fn list(admin: &Admin, state: &FirewallState, is_selected: impl
     rules.extend(state.rules.rules.iter().map(|(name, rule)| (name.as_str(), rule)));
     rules.retain(|name, _| is_selected(name));
     let scopes = rules.values().flat_map(|rule| rule.modes.keys().chain(rule.allow_for.keys()));
-    let mut scopes: Vec<Scope> = scopes.chain(&state.rules.coding_agents).filter_map(tenant_scope).collect();
+    let mut scopes: Vec<Scope> = scopes.chain(&state.rules.coding_agents).filter_map(RuleScope::tenant).collect();
     scopes.sort_unstable();
     scopes.dedup();
     let names = if scopes.is_empty() { BTreeMap::new() } else { admin.identity.names(&scopes).await };
@@ -94,10 +93,7 @@ fn rule_view(
 }
 
 fn scope_view(scope: &RuleScope, names: &BTreeMap<Scope, String>) -> GuardrailScope {
-    GuardrailScope {
-        r#for: scope.to_string(),
-        name: tenant_scope(scope).and_then(|tenant| names.get(&tenant)).cloned(),
-    }
+    GuardrailScope { r#for: scope.to_string(), name: scope.tenant().and_then(|tenant| names.get(&tenant)).cloned() }
 }
 
 /// Returns a service's settings, with the secrets in all URLs redacted.

@@ -3,7 +3,7 @@
 use super::*;
 use crate::identity::{SoftQuotas, Source};
 use base::clock::wall_us;
-use ledger::model::Scope;
+use ledger::model::KeyId;
 
 async fn ends_at(store: &Store, hash: &KeyHash) -> Option<u64> {
     store.find(hash).await.unwrap().unwrap().record.expires_at
@@ -11,10 +11,10 @@ async fn ends_at(store: &Store, hash: &KeyHash) -> Option<u64> {
 
 pub(super) async fn who_is_suspended_is_refused_until_it_is_resumed(store: &Store) {
     let user = store.create_owner(NewOwner::named(ScopeKind::User, "away"), None, &actor()).await.unwrap();
-    let new = NewKey { user: Some(user.scope.id), ..NewKey::named("of away") };
+    let new = NewKey { user: Some(UserId(user.scope.id)), ..NewKey::named("of away") };
     let (key, secret) = store.create_key(&new, None, &actor()).await.unwrap();
     let hash = secret.hash();
-    let id = KeyRef::Id(key.caller.key_id);
+    let id = KeyRef::Id(key.caller.key_id());
     let key_is = |on| KeyChange { suspended: Some(on), ..KeyChange::default() };
     let owner_is = |on| OwnerChange { suspended: Some(on), ..OwnerChange::default() };
     assert_eq!(ends_at(store, &hash).await, None);
@@ -46,7 +46,7 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
         ..NewKey::named("p")
     };
     let (key, _) = store.create_key(&new, None, &actor()).await.unwrap();
-    let id = KeyRef::Id(key.caller.key_id);
+    let id = KeyRef::Id(key.caller.key_id());
     assert_eq!((key.limits.rpm, key.limits.concurrency), (60, 4));
     let user = store.create_owner(NewOwner::named(ScopeKind::User, "q"), None, &actor()).await.unwrap();
     let change = OwnerChange { profile: with.clone(), ..OwnerChange::default() };
@@ -76,7 +76,7 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
     assert_eq!((key.limits.concurrency, key.version), (4, 3));
     assert!(key.limits.soft_quotas.has(QuotaWindow::Total.budget()));
     let scopes: Vec<_> = store.outbox_rows().await.unwrap().into_iter().map(|row| row.change).collect();
-    for scope in [Scope { kind: ScopeKind::Key, id: key.caller.key_id }, user.scope] {
+    for scope in [key.caller.key_id().scope(), user.scope] {
         assert!(scopes.contains(&LedgerChange::Limits(scope)), "the ledger hears of it");
     }
     assert_eq!(store.profiles().await.unwrap()[0].use_counts, [1, 1, 0]);
@@ -102,10 +102,10 @@ pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(s
         source: source("t"),
     };
     let hash = KeyHash::from_secret("sk-custom-harbour-2026-lantern");
-    let change = KeyChange { name: Some("old app".into()), team: Some(Some([41; 16])), ..KeyChange::default() };
+    let change = KeyChange { name: Some("old app".into()), team: Some(Some(TeamId([41; 16]))), ..KeyChange::default() };
     let earlier = vec![(KeyHash::from_secret("sk-before"), wall_us() + 1_000_000_000)];
     let secret = Some((hash, "sk-...tern".to_owned()));
-    let key = ImportedKey { id: [42; 16], secret, change, earlier_secrets: earlier, source: source("k") };
+    let key = ImportedKey { id: KeyId([42; 16]), secret, change, earlier_secrets: earlier, source: source("k") };
     let wrong = ImportedOwner { id: [43; 16], change: named(" "), ..team.clone() };
     let all = [
         ImportEntry::Owner(Box::new(team.clone())),
@@ -129,5 +129,5 @@ pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(s
     let again =
         [ImportEntry::Owner(Box::new(ImportedOwner { is_new: false, ..team })), ImportEntry::Key(Box::new(again))];
     assert!(store.import(&again, true, &actor()).await.unwrap().is_empty());
-    assert_eq!(store.get_key(&KeyRef::Id([42; 16])).await.unwrap().tag.as_deref(), Some("x"));
+    assert_eq!(store.get_key(&KeyRef::Id(KeyId([42; 16]))).await.unwrap().tag.as_deref(), Some("x"));
 }

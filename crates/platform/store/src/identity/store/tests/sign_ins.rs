@@ -3,17 +3,18 @@
 use super::*;
 use crate::error::SignInRejection;
 use base::clock::cluster_wall_us;
+use ledger::model::KeyId;
 
 pub(super) async fn unexpired_sign_ins_have_a_limit(store: &Store) {
     let user = store.create_owner(NewOwner::named(ScopeKind::User, "busy"), None, &actor()).await.unwrap().scope.id;
     let ends_at = cluster_wall_us() + 3_600_000_000;
     let sign_in = async || {
-        store.approve_device_login("code", user, ends_at).await.unwrap();
+        store.approve_device_login("code", UserId(user), ends_at).await.unwrap();
         store.redeem_device_code("code").await.map(Option::unwrap)
     };
     sign_in().await.unwrap();
     let key = store.fetch_all(sql("SELECT id FROM api_keys WHERE user_id = $1").bind(user)).await.unwrap();
-    let key: [u8; 16] = key[0].bytes("id").unwrap();
+    let key: KeyId = key[0].id("id").unwrap();
     let mut change = store.begin().await.unwrap();
     for earlier in 0..997 {
         let insert = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3)");

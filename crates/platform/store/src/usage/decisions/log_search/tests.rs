@@ -9,6 +9,7 @@ use crate::usage::decisions::{
     Outcome, Packer, RequestLog, ShortText, StatusFilter, TagReplacement, add_decisions, maintenance, slot_sizes,
     table, tail_log,
 };
+use ledger::model::{KeyId, TeamId, UserId};
 use std::collections::BTreeSet;
 
 /// Noon on 2026-12-24.
@@ -23,7 +24,7 @@ fn mix(seed: u64) -> u64 {
 /// Returns the IDs of a key, which has its own user and belongs to one of `teams` teams.
 fn caller(key: u64, teams: u64) -> CallerIds {
     let id = |kind: u64, number| Some((u128::from(mix(kind)) << 64 | u128::from(mix(number))).to_be_bytes());
-    CallerIds { key: id(1, key), user: id(2, key), team: id(3, key % teams) }
+    CallerIds { key: id(1, key).map(KeyId), user: id(2, key).map(UserId), team: id(3, key % teams).map(TeamId) }
 }
 
 /// Returns the request `counter` of `node`, which arrived `ms` milliseconds after noon.

@@ -18,7 +18,7 @@ fn request(pool: Option<&str>, outcome: Outcome, status: u16) -> LogRecord {
 }
 
 fn names(teams: &[(u8, &str)], read_at_us: u64) -> Arc<TeamNames> {
-    Arc::new(TeamNames { by_id: teams.iter().map(|&(id, name)| ([id; 16], name.into())).collect(), read_at_us })
+    Arc::new(TeamNames { by_id: teams.iter().map(|&(id, name)| (TeamId([id; 16]), name.into())).collect(), read_at_us })
 }
 
 /// Returns the sample lines that start with `tokligence_` and `prefix`, without those two parts.
@@ -72,7 +72,7 @@ fn the_number_of_series_stays_within_the_documented_bound_and_no_usage_is_lost()
         for model in 0..50 {
             let model = format!("m{model}");
             metrics.record_request(&request(Some(&model), Outcome::Success, 200));
-            metrics.record_usage(&model, Some([team; 16]), USAGE);
+            metrics.record_usage(&model, Some(TeamId([team; 16])), USAGE);
         }
     }
     let budget = |id: u8| TeamBudget {
@@ -82,7 +82,7 @@ fn the_number_of_series_stays_within_the_documented_bound_and_no_usage_is_lost()
         limit_nano_usd: 20_000_000_000,
         remaining_nano_usd: u64::from(20 - id) * 1_000_000_000,
     };
-    let by_id = (0..20).map(|id| ([id; 16], budget(id).team)).collect();
+    let by_id = (0..20).map(|id| (TeamId([id; 16]), budget(id).team)).collect();
     metrics.set_teams(Arc::new(TeamNames { by_id, read_at_us: 0 }), (0..20).map(budget).collect());
 
     assert_eq!(samples(&metrics, "").len(), 45 * (3 + 2) + 3 + 4 * (7 + 3 + 1) + 2 * 2);
@@ -102,14 +102,14 @@ fn the_number_of_series_stays_within_the_documented_bound_and_no_usage_is_lost()
 #[test]
 fn deleted_teams_and_models_release_their_series() {
     let metrics = metrics(1, 1, 1);
-    metrics.record_usage("old", Some([1; 16]), USAGE);
+    metrics.record_usage("old", Some(TeamId([1; 16])), USAGE);
     metrics.set_teams(names(&[], 0), Vec::new());
     assert!(samples(&metrics, "team_cost_usd_total").is_empty(), "the name is not known yet");
     metrics.set_teams(names(&[(1, "ads")], u64::MAX), Vec::new());
     assert_eq!(samples(&metrics, "team_cost_usd_total"), [r#"{model="old",team="ads"} 0.25"#]);
 
     metrics.set_teams(names(&[(2, "search")], u64::MAX), Vec::new());
-    metrics.record_usage("old", Some([2; 16]), USAGE);
+    metrics.record_usage("old", Some(TeamId([2; 16])), USAGE);
     assert_eq!(samples(&metrics, "team_cost_usd_total"), [r#"{model="old",team="search"} 0.25"#]);
 
     metrics.remove_deleted_models(|model| model == "new");
@@ -120,8 +120,8 @@ fn deleted_teams_and_models_release_their_series() {
 #[test]
 fn a_team_with_the_name_of_a_placeholder_causes_no_duplicate_series() {
     let metrics = metrics(1, 1, 1);
-    metrics.record_usage("m", Some([1; 16]), USAGE);
-    metrics.record_usage("m", Some([2; 16]), USAGE);
+    metrics.record_usage("m", Some(TeamId([1; 16])), USAGE);
+    metrics.record_usage("m", Some(TeamId([2; 16])), USAGE);
     metrics.set_teams(names(&[(1, OTHER), (2, "search")], 0), Vec::new());
     assert_eq!(samples(&metrics, "team_cost_usd_total"), [r#"{model="m",team="_other"} 0.5"#]);
 }

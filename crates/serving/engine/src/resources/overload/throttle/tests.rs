@@ -1,6 +1,7 @@
 //! Runs the throttle on a simulated core, where every piece of work has a fixed cost.
 
 use super::*;
+use ledger::model::KeyId;
 use tokio::sync::oneshot::{self, Receiver};
 
 const REJECTION_US: u64 = 25;
@@ -25,7 +26,7 @@ fn simulate(keys: &[(u8, usize)], request_us: u64, capacity: usize) -> Vec<Total
     let mut throttle = Throttle::new(capacity);
     let mut clients = Vec::new();
     for (key, (priority, connections)) in (0..).zip(keys) {
-        let class = Class { priority: Priority(*priority), key: Some([key; 16]) };
+        let class = Class { priority: Priority(*priority), key: Some(KeyId([key; 16])) };
         clients.extend((0..*connections).map(|_| Client { class, sent_us: 0, verdict: None }));
     }
     let mut totals: Vec<Totals> = keys.iter().map(|_| Totals::default()).collect();
@@ -47,7 +48,7 @@ fn simulate(keys: &[(u8, usize)], request_us: u64, capacity: usize) -> Vec<Total
             round_us += if verdict == Verdict::Start { request_us } else { REJECTION_US };
             let waited_us = now_us - std::mem::replace(&mut client.sent_us, now_us);
             client.verdict = None;
-            let totals = &mut totals[usize::from(client.class.key.unwrap()[0])];
+            let totals = &mut totals[usize::from(client.class.key.unwrap().0[0])];
             match verdict {
                 _ if now_us < 3_000_000 => {}
                 Verdict::Start => {
@@ -97,7 +98,7 @@ fn rejections_are_not_delayed_beyond_the_capacity() {
 }
 
 fn enqueue(throttle: &mut Throttle, priority: u8, count: usize) -> Vec<Receiver<Verdict>> {
-    let class = Class { priority: Priority(priority), key: Some([priority; 16]) };
+    let class = Class { priority: Priority(priority), key: Some(KeyId([priority; 16])) };
     let one = |_| {
         let (sender, receiver) = oneshot::channel();
         throttle.enqueue(class, 1, sender);
@@ -125,7 +126,7 @@ fn a_saturated_core_starts_only_small_backlogs_and_recovers() {
     (0..5).for_each(|_| _ = throttle.end_round(20_000));
     assert_eq!([count(&mut urgent, Verdict::Start), count(&mut flood, Verdict::Start)], [2, 0]);
     let (sender, mut peer) = oneshot::channel();
-    throttle.enqueue(Class { priority: Priority(7), key: Some([1; 16]) }, 1, sender);
+    throttle.enqueue(Class { priority: Priority(7), key: Some(KeyId([1; 16])) }, 1, sender);
     throttle.end_round(20_000);
     assert_eq!(peer.try_recv(), Ok(Verdict::Start), "a key of the flood's priority does not wait behind it");
     while throttle.end_round(100) {}
