@@ -153,3 +153,33 @@ impl View {
         if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use admin_api::access::{keys, me, teams};
+    use admin_api::spend::corrections;
+
+    #[test]
+    fn a_role_is_offered_only_the_forms_that_it_can_submit() {
+        let actions = [
+            FormAction::new(&teams::DELETE),
+            FormAction::new(&teams::CREATE),
+            FormAction::new(&keys::CREATE),
+            FormAction::new(&corrections::CLOSE_MONTH),
+            FormAction::new(&me::CREATE_KEY),
+        ];
+        for (role, expected) in [
+            (None, [true; 5]),
+            (Some("gateway_admin"), [false, true, true, true, true]),
+            (Some("team_lead"), [false, false, true, false, true]),
+            (Some("finance"), [false, false, false, true, true]),
+            (Some("auditor"), [false, false, false, false, true]),
+            (Some("role_of_a_later_release"), [false; 5]),
+        ] {
+            let mut view = View::for_test("/console");
+            view.account.role = role.map(str::to_owned);
+            assert_eq!(actions.each_ref().map(|action| view.can_call(action)), expected, "{role:?}");
+        }
+    }
+}

@@ -1,5 +1,5 @@
 //! Reconstructs the history of a request: the decisions about it, and the other callers that affected them.
-//! `routes/explain_request.rs` determines how much of this a caller may see.
+//! `auth/viewer.rs` determines how much of this a caller may see.
 
 mod competing_callers;
 mod messages;
