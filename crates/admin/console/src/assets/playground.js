@@ -32,8 +32,9 @@
   // Returns the URLs and headers for the API key in the settings, or for the session if there is none.
   function endpoints() {
     const key = settings().key.value.trim();
+    const { log } = byId('playground').dataset;
     return key
-      ? { chat: '/v1/chat/completions', log: '/api/v1/me/logs', headers: { Authorization: `Bearer ${key}` } }
+      ? { chat: '/v1/chat/completions', log, headers: { Authorization: `Bearer ${key}` } }
       : { chat: '/console/playground/chat', log: '/console/playground/chat', headers: {} };
   }
 
