@@ -1,4 +1,4 @@
-//! What a request costs: the estimate that admission reserves, and the bill for what the provider used.
+//! A request's cost: the estimate that admission reserves, and the bill for what the provider used.
 
 pub(crate) mod billing;
 pub(crate) mod estimate;

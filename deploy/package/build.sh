@@ -1,7 +1,7 @@
 #!/bin/sh
 # `make dist`: compiles the programs for this machine's platform, then assembles the packages from them.
 #
-#   PROFILE=release  Compile without profile-guided optimization, which takes half as long.
+#   PROFILE=release  Compile without profile-guided optimization, which saves one build.
 #   BIN=DIR          Package the gatewayd and gateway in DIR instead of compiling them.
 #   GLIBC=VERSION    Declare a minimum glibc version other than 2.31, for programs in BIN that need it.
 #   TARGET=DIR       Write the packages to DIR instead of target/packages.

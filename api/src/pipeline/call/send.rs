@@ -35,7 +35,7 @@ pub(super) struct SentCall {
     pub(super) outcome: Result<UpstreamResponse, FailedCall>,
 }
 
-/// What an admitted request has acquired for one call.
+/// The permit, connection and encoded body that an admitted request needs for one call.
 pub(super) struct PreparedCall {
     pub(super) permit: Box<AdmissionPermit>,
     /// The circuit breaker's probe, if this call tests whether the target has recovered.
@@ -121,7 +121,7 @@ fn record_target(request: &ParsedRequest, target: &Target, context: &mut Request
     context.attempt.provider_request_id = None;
 }
 
-/// Writes the call's intent to the usage journal, and returns the call, which owns the permit from now on.
+/// Writes the call's intent to the usage journal, and returns the call, which takes ownership of the permit.
 fn open_call(
     app: &App,
     request: &ParsedRequest,

@@ -1,4 +1,4 @@
-//! What a node reports about itself: metrics, traces, the request log, findings and alerts.
+//! A node's reports about itself: metrics, traces, the request log, findings and alerts.
 
 pub mod active_findings;
 pub mod duplicate_instances;

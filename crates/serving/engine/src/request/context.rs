@@ -67,7 +67,7 @@ pub struct RequestContext {
     pub log: LogFields,
 }
 
-/// What the route handler knows about the client and its intent.
+/// Facts about the client and its intent, which the route handler sets.
 #[derive(Debug, Default)]
 pub struct ClientHints {
     /// Whether the request only tests which features the gateway supports, as coding agents do at startup. Rejecting
@@ -79,7 +79,7 @@ pub struct ClientHints {
     pub is_compaction: bool,
 }
 
-/// What the read step found in the request's content.
+/// Facts about the request's content, which the read step sets.
 #[derive(Debug)]
 pub struct ContentReport {
     /// The optional tag that the client supplied to label the request in usage reports. An invalid tag is stored as
@@ -117,7 +117,7 @@ impl Default for ContentReport {
     }
 }
 
-/// What the admit step decided.
+/// The result of the admit step.
 #[derive(Debug, Default)]
 pub struct AdmissionReport {
     /// The time from requesting capacity to the admission decision.
@@ -142,7 +142,7 @@ pub struct AdmissionReport {
     pub scheduled_wall_us: Option<u64>,
 }
 
-/// What the call step did in the latest attempt.
+/// The result of the latest attempt, which the call step sets.
 #[derive(Debug, Default)]
 pub struct AttemptReport {
     pub provider: Option<Arc<str>>,
