@@ -9,7 +9,7 @@ PREVIOUS ?= HEAD~1
 
 .PHONY: test-long slow-tests jepsen-load bench-timing console-short growth-short \
 	books distance access prices litellm budgets batches market week move month fuzz jepsen jepsen-self-test \
-	jepsen-previous agents clouds converse conformance mcp-conformance frameworks kinds names models-check ollama real-servers replicas \
+	jepsen-previous agents rollout clouds converse conformance mcp-conformance frameworks kinds names models-check ollama real-servers replicas \
 	qualify upgrade-check soak soak-load bench-overload sim-replicas sim-groups sdk dist-check containers \
 	console-check clippy-sabotage sim bench bench-compare bench-disk bench-mcp bench-rivals bench-company \
 	bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth \
@@ -17,7 +17,7 @@ PREVIOUS ?= HEAD~1
 
 # The suites of `make test-long`. CONTRIBUTING.md lists their areas, and the suites that need more than these tools.
 LONG = slow-tests doc-tests sim access budgets books distance month jepsen-load growth-short console-check sdk agents \
-	frameworks clouds converse mcp-conformance ollama real-servers admin-client prices models-check litellm tracing
+	rollout frameworks clouds converse mcp-conformance ollama real-servers admin-client prices models-check litellm tracing
 
 test-long: services ## Run the long suites, which takes hours (needs pip, micromamba and Node.js 22)
 	@$(MAKE) --no-print-directory --keep-going --jobs 1 $(LONG)
@@ -105,6 +105,9 @@ jepsen-previous: ## Build the commit PREVIOUS for NEMESIS=upgrade
 
 agents: ## Test Claude Code, Codex, Gemini CLI and Copilot CLI against strict mock providers (needs npm)
 	@CARGO="$(CARGO)" sh tests/agents/run.sh
+
+rollout: test-programs ## Go from an empty node to an approved budget request, with real agents (needs pip, npm and Chromium)
+	@sh tests/agents/rollout.sh "$(PROGRAMS)"
 
 clouds: ## Test AWS credentials, S3 and request signatures against moto and botocore (needs pip)
 	@CARGO="$(CARGO)" sh tests/clouds/run.sh

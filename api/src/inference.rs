@@ -17,6 +17,7 @@ use engine::observability::request_log::LogFields;
 use engine::observability::traces::TracedFuture;
 use engine::request::context::{Arrival, ContentReport, RequestContext};
 use futures_util::future::BoxFuture;
+use http::header::USER_AGENT;
 use http::{HeaderName, Response};
 use std::sync::Arc;
 
@@ -30,6 +31,8 @@ pub(crate) fn infer(app: Arc<App>, route: Route, mut request: Box<Request>) -> K
     context.log.set_route(Some(&route));
     context.body = request.extensions_mut().remove().map(|CountedBody(body)| body);
     context.client.is_codex = route.wire == Wire::Responses && request.headers().contains_key("x-codex-turn-metadata");
+    context.client.is_claude_code = route.wire == Wire::Anthropic
+        && request.headers().get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"claude-cli/"));
     context.client.is_compaction = route.wire == Wire::Responses && request.uri().path().ends_with(COMPACT_PATH);
     context.trace = app.traces.start_trace(request.headers(), context.arrival.id.0, context.arrival.at_us);
     let trace = context.trace.as_ref().map(|trace| trace.id());

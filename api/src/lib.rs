@@ -3,6 +3,7 @@
 mod azure;
 pub mod batches;
 mod boxed_future;
+mod budget_headers;
 mod buyer_requests;
 mod conversations;
 mod cors;

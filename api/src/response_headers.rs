@@ -1,5 +1,6 @@
 //! Adds the headers that accompany every response: the request ID, rate limits and gateway-specific headers.
 
+use crate::budget_headers;
 use crate::marketplace_body::ReportedBody;
 use axum::body::Body;
 use dialects::Family;
@@ -27,11 +28,13 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
             app.activity.rejected_requests.record(context, &error, &subject);
             engine::app::request_end::record_error(app, context, &error);
         }
-        let spent = context
-            .client
-            .is_codex
-            .then(|| envelope::codex_quota_response(&error, &subject, context.arrival.id))
-            .flatten();
+        let spent = if context.client.is_codex {
+            envelope::codex_quota_response(&error, &subject, context.arrival.id)
+        } else if context.client.is_claude_code {
+            budget_headers::rejection(&error, &subject, context.arrival.id)
+        } else {
+            None
+        };
         spent.unwrap_or_else(|| envelope::respond_with_subject(&error, &subject, context.family, context.arrival.id))
     });
     if let Some(deal) = &context.deal {
@@ -53,6 +56,11 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
         headers.insert(const { header_name("x-tokligence-degraded") }, HeaderValue::from_static(mode));
     }
     add_rate_headers(headers, app, context);
+    if let Some(caller) = context.caller.as_ref().filter(|_| context.client.is_claude_code)
+        && response.status().is_success()
+    {
+        budget_headers::add(response.headers_mut(), app, caller);
+    }
     response
 }
 

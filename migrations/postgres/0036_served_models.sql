@@ -58,3 +58,64 @@ UPDATE api_keys SET revoked_at = coalesce(
 WHERE revoked_at IS NULL AND coalesce(origin, '') NOT LIKE 'issuer:%' AND (
     user_id IN (SELECT id FROM users WHERE disabled_at IS NOT NULL)
     OR team_id IN (SELECT id FROM teams WHERE disabled_at IS NOT NULL));
+
+-- Each user's latest invitation, until it is accepted.
+CREATE TABLE invitations (
+    user_id BYTEA NOT NULL PRIMARY KEY REFERENCES users (id),
+    token_hash BYTEA NOT NULL UNIQUE,
+    -- The user's role and team when the invitation was created.
+    role TEXT NOT NULL,
+    team_id BYTEA,
+    -- NULL: the admin key created the invitation.
+    inviter_id BYTEA,
+    inviter_role TEXT NOT NULL,
+    expires_at BIGINT NOT NULL
+);
+
+-- The key of the console session that approved the login. NULL: an earlier release stored the approval.
+ALTER TABLE device_sign_ins ADD COLUMN session_key BYTEA;
+
+-- The programs that users have authorized, each with its current refresh token.
+CREATE TABLE oauth_grants (
+    id BYTEA NOT NULL PRIMARY KEY,
+    user_id BYTEA NOT NULL,
+    -- The key that the access tokens authenticate as.
+    key_id BYTEA NOT NULL,
+    -- The console session that gave the authorization.
+    session_key BYTEA NOT NULL,
+    session_ends_at BIGINT NOT NULL,
+    refresh_hash BYTEA NOT NULL,
+    previous_hash BYTEA,
+    created_at BIGINT NOT NULL,
+    refreshed_at BIGINT NOT NULL,
+    -- 0: the grant was revoked.
+    expires_at BIGINT NOT NULL
+);
+CREATE INDEX oauth_grants_by_user ON oauth_grants (user_id);
+
+CREATE TABLE oauth_access_tokens (
+    key_hash BYTEA NOT NULL PRIMARY KEY,
+    grant_id BYTEA NOT NULL REFERENCES oauth_grants (id) ON DELETE CASCADE,
+    ends_at BIGINT NOT NULL
+);
+CREATE INDEX oauth_access_tokens_by_grant ON oauth_access_tokens (grant_id);
+
+CREATE TABLE budget_requests (
+    id BYTEA NOT NULL PRIMARY KEY,
+    scope_kind TEXT NOT NULL,
+    scope_id BYTEA NOT NULL,
+    quota TEXT NOT NULL,
+    amount BIGINT NOT NULL,
+    reason TEXT NOT NULL,
+    -- A user, or a key without a user.
+    requester_kind TEXT NOT NULL,
+    requester_id BYTEA NOT NULL,
+    team_id BYTEA,
+    needs_admin BIGINT NOT NULL,
+    status TEXT NOT NULL,
+    created_at BIGINT NOT NULL,
+    -- The end of the budget's period.
+    expires_at BIGINT NOT NULL
+);
+CREATE UNIQUE INDEX budget_requests_pending ON budget_requests (requester_id, scope_id) WHERE status = 'pending';
+CREATE INDEX budget_requests_by_time ON budget_requests (created_at);

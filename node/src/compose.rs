@@ -157,6 +157,11 @@ impl Node {
         })
     }
 
+    /// Sets whether the node runs in development mode.
+    pub(crate) fn with_development_mode(self, is_development: bool) -> Self {
+        Self { admin: self.admin.with_development_mode(is_development), ..self }
+    }
+
     /// Returns a handle to the node's admin service, which applies operator changes such as a reloaded configuration.
     pub(crate) fn admin(&self) -> Admin {
         self.admin.clone()

@@ -213,7 +213,7 @@ async fn serve(
             .map(|limit| OpenFileShortage { limit, required }),
         ..StartupSettings::from_config(&plan.config.api)
     };
-    let node = Node::open(plan.config, plan.data, jobs.clone()).await?;
+    let node = Node::open(plan.config, plan.data, jobs.clone()).await?.with_development_mode(plan.dev.is_some());
     node.admin().set_startup_settings(settings);
     let key = if plan.dev.is_some() { Some(dev::ensure_api_key(node.identity(), &data_dir).await?) } else { None };
     if let Some(reload) = reload {

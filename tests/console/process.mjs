@@ -19,9 +19,7 @@ export async function waitFor(subject, probe, timeoutMs = 60_000) {
 // cannot pick up the API key of a real provider.
 export async function startProgram(bin, name, args, readyFile) {
   const folder = await mkdtemp(join(tmpdir(), 'console-'));
-  // Content capture requires an encryption key. A demo gateway creates its own.
-  const env = args.includes('--demo') ? {} : { TOKLIGENCE_SEAL_KEY: 'a key for browser checks' };
-  const child = spawn(resolve(bin, name), args, { cwd: folder, env, stdio: ['ignore', 'ignore', 'pipe'] });
+  const child = spawn(resolve(bin, name), args, { cwd: folder, env: {}, stdio: ['ignore', 'ignore', 'pipe'] });
   const kill = () => child.kill('SIGKILL');
   process.once('exit', kill);
   let log = '';

@@ -1,14 +1,17 @@
 //! Access control where features meet: identities, delegated keys, sign-outs, IP allow-lists and the route table.
 
 mod allow_lists;
+mod budget_requests;
 mod captured_content;
 pub(crate) mod company;
 mod delegation;
 mod identity_providers;
+mod invitations;
 mod isolation;
 pub(crate) mod issuer;
 mod linking;
 mod mcp_tokens;
+mod programs;
 mod route_table;
 mod sequences;
 mod sign_out;

@@ -65,7 +65,7 @@ impl DevArgs {
                 found = self.add_models(config, origin);
                 dev_demo::open_regular_directory(&config.raft.node.data_dir)
             };
-            data = Some(opened.and_then(|data| ensure_admin_key(config, data)));
+            data = Some(opened.and_then(|data| ensure_keys(config, data)));
             if config.api.identity.admin_key.is_empty() {
                 // The data directory error is reported below. Avoid an additional error about the admin key.
                 config.api.identity.admin_key = Secret::new("unavailable");
@@ -168,16 +168,26 @@ fn apply_defaults(config: &mut Config, origin: &BTreeMap<String, Layer>, root: &
     None
 }
 
-/// Ensures that `config` has an admin key. If none is configured, uses the `admin-key` file in the data directory, and
-/// generates that file on the first start. Returns the `data` argument so that the caller keeps the directory lock.
-fn ensure_admin_key(config: &mut Config, data: DataDir) -> anyhow::Result<DataDir> {
-    if config.api.identity.admin_key.is_empty() {
-        let path = data.path().join("admin-key");
+/// Ensures that `config` has an admin key and an encryption key. A key that is not configured is generated in the data
+/// directory on the first start. Returns the `data` argument so that the caller keeps the directory lock.
+fn ensure_keys(config: &mut Config, data: DataDir) -> anyhow::Result<DataDir> {
+    let generated = |name: &str, prefix: &str| -> anyhow::Result<Secret> {
+        let path = data.path().join(name);
         if !path.exists() {
-            let random = store::identity::Secret::generate().context("failed to generate the admin key")?;
-            write_private(&path, &format!("{}\n", random.expose().replacen("tok_", "adm_", 1)))?;
+            let random = store::identity::Secret::generate().with_context(|| format!("failed to generate {name}"))?;
+            write_private(&path, &format!("{}\n", random.expose().replacen("tok_", prefix, 1)))?;
         }
-        config.api.identity.admin_key = Secret::new(format!("file:{}", path.display()));
+        Ok(Secret::new(format!("file:{}", path.display())))
+    };
+    if config.api.identity.admin_key.is_empty() {
+        config.api.identity.admin_key = generated("admin-key", "adm_")?;
+    }
+    let seal = &mut config.api.seal;
+    if seal.key.is_empty() {
+        seal.key = generated("seal-key", "")?;
+    } else if data.path().join("seal-key").exists() {
+        // The generated key has encrypted the data from before a key was configured.
+        seal.earlier_keys.push(generated("seal-key", "")?);
     }
     Ok(data)
 }

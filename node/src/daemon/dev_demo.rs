@@ -1,6 +1,6 @@
 //! `gatewayd dev --demo`: runs dev mode with sample data, separately from any real data and configuration.
 
-use super::data_dir::{DataDir, write_private};
+use super::data_dir::DataDir;
 use super::dev_container::ContainerArgs;
 use admin::Admin;
 use anyhow::{Context, bail};
@@ -78,9 +78,9 @@ pub(super) fn open_regular_directory(path: &Path) -> anyhow::Result<DataDir> {
     DataDir::open(path)
 }
 
-/// Locks the demo's data directory, and sets the encryption key that content capture needs. A directory that contains
-/// anything other than a demo is rejected before anything is written to it.
-pub(super) fn open_directory(config: &mut Config) -> anyhow::Result<DataDir> {
+/// Locks the demo's data directory. A directory that contains anything other than a demo is rejected before anything is
+/// written to it.
+pub(super) fn open_directory(config: &Config) -> anyhow::Result<DataDir> {
     let path = &config.raft.node.data_dir;
     let kind = demo::inspect_directory(path)?;
     if kind == DirectoryKind::Other {
@@ -93,13 +93,9 @@ pub(super) fn open_directory(config: &mut Config) -> anyhow::Result<DataDir> {
     if kind == DirectoryKind::IncompleteDemo {
         bail!("the sample data in {} is incomplete; delete that directory and start again", path.display());
     }
-    let key_path = data.path().join("seal-key");
     if kind == DirectoryKind::Empty {
         demo::mark_directory(data.path())?;
-        let key = store::identity::Secret::generate().context("failed to generate the encryption key")?;
-        write_private(&key_path, key.expose())?;
     }
-    config.api.seal.key = Secret::new(format!("file:{}", key_path.display()));
     Ok(data)
 }
 

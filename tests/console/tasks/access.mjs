@@ -80,7 +80,7 @@ export const interactions = [
       const response = await runSample(page, gateway);
       assert.deepEqual([response.model, response.choices?.length], ['gemini-pro', 1], JSON.stringify(response));
       await press(dialog(page), 'Python');
-      assert.ok((await page.locator('[data-language]:visible').innerText()).includes(`base_url="${gateway.url}/v1"`));
+      assert.ok((await page.locator('[data-client]:visible').innerText()).includes(`base_url="${gateway.url}/v1"`));
       await follow(dialog(page), 'Done');
       await follow(page.locator('.tabs'), 'Limits');
       const row = await page.locator('tr', { hasText: 'Monthly budget' }).innerText();

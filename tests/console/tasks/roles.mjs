@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 
 const EVERYTHING = [
   'Overview', 'Logs', 'Usage & spend', 'My usage', 'Models', 'MCP servers', 'Guardrails', 'Batches', 'Playground',
-  'API keys', 'Teams', 'Users', 'Alerts', 'Audit log', 'Cluster',
+  'API keys', 'Teams', 'Users', 'Budget requests', 'Alerts', 'Audit log', 'Cluster',
 ];
 const except = (list, ...removed) => list.filter(item => !removed.includes(item));
 const ROOT_ACTIONS = ['Add model', 'Add server', 'Add destination', 'Back up cluster state'];
@@ -15,8 +15,8 @@ const VIEWS = {
   operator: { menu: EVERYTHING, actions: except(ACTIONS, ...ROOT_ACTIONS) },
   auditor: { menu: except(EVERYTHING, 'Playground'), actions: [], isReadOnly: true },
   finance: { menu: ['Usage & spend', 'My usage'], actions: [], isReadOnly: true },
-  lead: { menu: ['Logs', 'Usage & spend', 'My usage', 'MCP servers', 'Playground', 'API keys', 'Teams', 'Users'],
-    actions: ['Create user'], hasOneTeam: true },
+  lead: { menu: ['Logs', 'Usage & spend', 'My usage', 'MCP servers', 'Playground', 'API keys', 'Teams', 'Users',
+    'Budget requests'], actions: ['Create user'], hasOneTeam: true },
   member: { menu: ['My usage', 'MCP servers', 'Playground'], actions: [], isReadOnly: true, hasOneTeam: true },
 };
 

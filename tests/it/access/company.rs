@@ -120,3 +120,53 @@ impl Company {
         audit["events"].as_array().unwrap().iter().map(|event| event["action"].as_str().unwrap().to_owned()).collect()
     }
 }
+
+impl Caller {
+    /// Invites one person, and returns the token in the link.
+    pub(crate) async fn invite(&self, person: &str, more: Value) -> String {
+        let body = super::issuer::merged(json!({ "users": [person] }), &more);
+        let list = self.send_ok("POST ~/invitations", body).await;
+        list["invitations"][0]["url"].as_str().unwrap().rsplit_once("/console/join/").unwrap().1.to_owned()
+    }
+
+    /// Invites one person, accepts the invitation, and returns the session.
+    pub(crate) async fn onboard(&self, person: &str, more: Value) -> Self {
+        self.key(&format!("POST /api/v1/invitations/{}", self.invite(person, more).await), Value::Null).await
+    }
+
+    /// Posts a form to an OAuth endpoint.
+    pub(crate) async fn post_form(&self, path: &str, form: String) -> ChatReply {
+        let request = self.0.request(Method::POST, path).header("content-type", "application/x-www-form-urlencoded");
+        self.0.send(request.body(form)).await.unwrap()
+    }
+
+    /// Approves a device login in this session, and returns the program's token response.
+    pub(crate) async fn device_login(&self) -> Value {
+        let started = self.send_ok("POST /oauth/device_authorization", Value::Null).await;
+        self.send_ok("POST /api/v1/me/devices", json!({ "code": started["user_code"] })).await;
+        let code = started["device_code"].as_str().unwrap();
+        let form = format!("grant_type=urn:ietf:params:oauth:grant-type:device_code&device_code={code}");
+        self.post_form("/oauth/token", form).await.json()
+    }
+
+    /// Returns a client with the access token of a token response.
+    pub(crate) fn with_tokens(&self, tokens: &Value) -> Self {
+        self.with_secret(tokens["access_token"].as_str().unwrap())
+    }
+
+    /// Presents the refresh token of a token response.
+    pub(crate) async fn refresh(&self, tokens: &Value) -> ChatReply {
+        let token = tokens["refresh_token"].as_str().unwrap();
+        self.post_form("/oauth/token", format!("grant_type=refresh_token&refresh_token={token}")).await
+    }
+}
+
+/// Starts a gateway without SSO that has the teams red and blue. Also returns a client with the admin key.
+pub(crate) async fn without_sso(change: impl FnOnce(TestAppBuilder) -> TestAppBuilder) -> (TestApp, Caller) {
+    let app = change(app().pool("small", |pool| pool)).start().await.unwrap();
+    let root = Caller(app.client.with_key(app.client.admin_key()));
+    for team in ["red", "blue"] {
+        root.send_ok("POST ~/teams", json!({ "name": team, "member_keys": 3 })).await;
+    }
+    (app, root)
+}

@@ -4,6 +4,7 @@
 mod actions;
 mod checks;
 mod mcp;
+mod rollout;
 mod world;
 
 use super::company::{Caller, GROUPS};
@@ -31,9 +32,19 @@ fn admin_clients(clients: &[GatewayClient]) -> Vec<Caller> {
 
 #[tokio::test]
 async fn random_actions_never_escalate_access() {
+    run_on_one_node(true).await;
+}
+
+#[tokio::test]
+async fn random_actions_without_sso_never_escalate_access() {
+    run_on_one_node(false).await;
+}
+
+async fn run_on_one_node(uses_sso: bool) {
     let issuer = Issuer::start().await;
     let app = world::MODELS.into_iter().fold(app(), |app, model| app.pool(model, |pool| pool));
-    let app = app.set("issuers.company", issuer.table(GROUPS)).start().await.unwrap();
+    let app = if uses_sso { app.set("issuers.company", issuer.table(GROUPS)) } else { app };
+    let app = app.start().await.unwrap();
     let mut accepted = 0;
     for seed in seeds(4) {
         let mut world = World::new(seed, admin_clients(std::slice::from_ref(&app.client)), issuer.clone()).await;

@@ -10,15 +10,7 @@ use support::{ClusterBuilder, PostgresServer};
 
 /// Approves a device login with this sign-in, and returns the program's credential.
 async fn approve_device(user: &Caller) -> Caller {
-    let started = user.send_ok("POST /oauth/device_authorization", Value::Null).await;
-    user.send_ok("POST /api/v1/me/devices", json!({ "code": started["user_code"] })).await;
-    let code = started["device_code"].as_str().unwrap();
-    let form = format!("grant_type=urn:ietf:params:oauth:grant-type:device_code&device_code={code}");
-    let request = user
-        .0
-        .request(reqwest::Method::POST, "/oauth/token")
-        .header("content-type", "application/x-www-form-urlencoded");
-    user.with_secret(user.0.send(request.body(form)).await.unwrap().json()["access_token"].as_str().unwrap())
+    user.with_tokens(&user.device_login().await)
 }
 
 #[tokio::test]

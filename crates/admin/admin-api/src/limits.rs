@@ -1,6 +1,7 @@
 //! Endpoints for model limits, quotas, sessions, schedules, replicas, batches and response caches.
 
 pub mod batches;
+pub mod budget_requests;
 pub mod caches;
 pub mod pools;
 pub mod quotas;

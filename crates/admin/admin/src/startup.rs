@@ -82,7 +82,7 @@ impl Admin {
             price_catalogue: config.price_catalogue.clone(),
             rejected_clients: RejectedClients::default(),
         });
-        let admin = Self { state, file_only_models: false, issuers: Issuers::default() };
+        let admin = Self { state, file_only_models: false, is_development: false, issuers: Issuers::default() };
         crate::catalog::start(&admin);
         price_updates::start(&admin);
         crate::background::price_corrections::start(&admin);

@@ -30,6 +30,8 @@ pub struct Admin {
     pub(crate) state: OpaqueArc<AdminState>,
     /// Whether models can only be changed in the configuration files.
     pub(crate) file_only_models: bool,
+    /// Whether the node runs in development mode, where root admins can read captured content without a grant.
+    pub(crate) is_development: bool,
     /// The identity providers that users sign in with.
     pub(crate) issuers: Issuers,
 }
@@ -88,6 +90,12 @@ impl Admin {
     #[must_use]
     pub fn with_file_only_models(self, file_only_models: bool) -> Self {
         Self { file_only_models, ..self }
+    }
+
+    /// Sets whether the node runs in development mode.
+    #[must_use]
+    pub fn with_development_mode(self, is_development: bool) -> Self {
+        Self { is_development, ..self }
     }
 
     /// Sets the identity providers that users sign in with.

@@ -1,5 +1,7 @@
 //! `gateway budget`: manages daily and monthly token quotas and budgets.
 
+mod budget_requests;
+
 use super::Context;
 use super::describe::{format_value, label, scope_cell};
 use super::failure::Failure;
@@ -7,6 +9,7 @@ use super::limits::{Quotas, nano_usd, quota_parser};
 use super::output::{list_cell, table, text_cell};
 use super::scope::ScopeArgs;
 use admin_api::Request;
+use admin_api::limits::budget_requests::{APPROVE, DECLINE};
 use admin_api::limits::quotas::{
     self, AdjustQuotaRequest, IncreaseQuotaRequest, ListQuotasQuery, QuotaListEntry, QuotaStatus, ScopeQuotas,
     SetQuotasRequest,
@@ -76,6 +79,18 @@ pub(super) enum QuotaCommand {
         #[arg(long, value_parser = quota_parser())]
         quota: Option<&'static LimitRow>,
     },
+    /// List the requests for more budget, with the recent spend and a forecast for each pending request.
+    Requests,
+    /// Approve a budget request. The increase lasts until the budget resets.
+    Approve {
+        /// ID of the request, from `gateway budget requests`.
+        request: String,
+    },
+    /// Decline a budget request.
+    Decline {
+        /// ID of the request, from `gateway budget requests`.
+        request: String,
+    },
     /// Manually adjust the usage counted against a budget or quota in the current period.
     #[command(after_help = "Examples:\n  \
                             gateway budget adjust --team search --quota budget-usd --by -12.50")]
@@ -112,6 +127,9 @@ impl QuotaCommand {
                 let body = IncreaseQuotaRequest { quota, amount: usd.or(tokens), until, on_top: false };
                 show(context, quotas::INCREASE.with_body(&body).at(scope.text())).await
             }
+            QuotaCommand::Requests => budget_requests::list(context).await,
+            QuotaCommand::Approve { request } => budget_requests::decide(context, APPROVE.request().at(request)).await,
+            QuotaCommand::Decline { request } => budget_requests::decide(context, DECLINE.request().at(request)).await,
             QuotaCommand::Adjust { scope, quota, by } => {
                 let body = AdjustQuotaRequest { quota: quota.name.to_owned(), delta: parse_delta(quota, &by)? };
                 show(context, quotas::ADJUST.with_body(&body).at(scope.text())).await

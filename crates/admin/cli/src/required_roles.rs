@@ -55,6 +55,7 @@ const ROUTES: &[(&str, &Operation)] = &[
     ("model limits show", &limits::pools::LIST.operation),
     ("budget", &limits::quotas::SET.operation),
     ("budget list", &limits::quotas::LIST.operation),
+    ("budget requests", &limits::budget_requests::LIST.operation),
     ("budget show", &limits::quotas::GET.operation),
     ("budget adjust", &limits::quotas::ADJUST.operation),
     ("schedule", &limits::schedules::SET.operation),

@@ -3,6 +3,7 @@
 mod columns;
 mod erasure;
 mod import;
+mod invite;
 mod key_file;
 mod names;
 mod rows;
@@ -30,6 +31,11 @@ pub(super) enum UserCommand {
                             gateway user create ann --email ann@example.com --team search\n  \
                             gateway user create bob --role team_lead --team search --budget-usd 100")]
     Create(Box<NewUser>),
+    /// Invite people, or create a new sign-in link for a user. Prints a link for each person, which works once.
+    #[command(after_help = "Examples:\n  \
+                            gateway user invite lena@example.com --team search --role team_lead\n  \
+                            gateway user invite ann@example.com bo@example.com --team search --profile developer")]
+    Invite(invite::InviteArgs),
     /// Create users from a CSV or spreadsheet file. If any row is invalid, no users are created.
     #[command(after_help = "Examples:\n  \
                             gateway user import users.csv")]
@@ -235,6 +241,7 @@ impl UserCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             UserCommand::Create(args) => show(context, users::CREATE.with_body(&args.into_request())).await,
+            UserCommand::Invite(args) => args.run(context).await,
             UserCommand::Import { file, sheet } => import::run(context, &file, sheet.as_deref()).await,
             UserCommand::Sync(args) => args.run(context).await,
             UserCommand::Suspend { user } => suspend(context, &user, true).await,

@@ -26,6 +26,10 @@ const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 const TOTALS_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
+/// The `Origin` header of a submitted form, from which the admin API builds links if no public URL is configured.
+#[derive(Clone, Debug)]
+pub(crate) struct BrowserOrigin(pub(crate) http::HeaderValue);
+
 /// An error from an admin route or from the console itself.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsoleError {
@@ -115,13 +119,16 @@ impl Admin {
     /// Sends an in-process HTTP request to the gateway's API as the signed-in user, and returns the raw response. `uri`
     /// is the full path, including the API prefix.
     pub(crate) async fn send(&self, method: Method, uri: &str, body: Body) -> Response {
-        let request = http::Request::builder()
+        let mut request = http::Request::builder()
             .method(method)
             .uri(uri)
             .header(AUTHORIZATION, format!("Bearer {}", self.bearer))
-            .header(CONTENT_TYPE, "application/json")
-            .body(body);
-        let Ok(mut request) = request else {
+            .header(CONTENT_TYPE, "application/json");
+        let origin = self.caller.0.get::<BrowserOrigin>().and_then(|origin| origin.0.to_str().ok()?.split_once("://"));
+        if let Some((scheme, host)) = origin {
+            request = request.header("x-forwarded-proto", scheme).header("x-forwarded-host", host);
+        }
+        let Ok(mut request) = request.body(body) else {
             return ConsoleError::invalid("The request contains characters that are not allowed in a URL.".to_owned())
                 .into_response();
         };

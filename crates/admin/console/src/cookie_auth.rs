@@ -25,6 +25,11 @@ const COOKIE_NAME: &str = "tokligence_console";
 const USER_ROLE: &str = "gateway_user";
 /// The lifetime of a console session and its cookie, in seconds.
 const SESSION_TTL_S: u64 = 12 * 3_600;
+/// The lifetime of the cookie of a session that lasts while it is used, in seconds. It is the most that browsers allow.
+/// The gateway expires the session's key much sooner.
+const LONG_TTL_S: u64 = 400 * 86_400;
+/// The remaining lifetime below which such a cookie is replaced, in seconds.
+const LONG_RENEWAL_S: u64 = 365 * 86_400;
 /// The maximum length of the name in a session cookie. Browsers discard a cookie that exceeds 4 KiB.
 const NAME_CHARS_MAX: usize = 64;
 /// The lifetime of a sign-in link, in seconds.
@@ -39,6 +44,14 @@ const SIGN_IN_FORM_BYTES_MAX: usize = 64 << 10;
 pub struct CookieAuth {
     cookies: Cipher,
     links: Cipher,
+}
+
+/// How long a session's cookie lasts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SessionLength {
+    WorkingDay,
+    /// The session that an invitation starts, which cannot be started again by signing in.
+    WhileUsed,
 }
 
 /// Returns a sign-in link for the console at `address`. Opening the link within `LINK_TTL_S` seconds starts a session
@@ -117,12 +130,35 @@ impl CookieAuth {
 
     /// Returns a response that signs the user in by setting the encrypted session cookie, and redirects to the console
     /// page `to`.
-    pub(crate) fn start_session(&self, bearer: &str, account: &Account, is_https: bool, to: &str) -> Response {
+    pub(crate) fn start_session(
+        &self,
+        bearer: &str,
+        account: &Account,
+        length: SessionLength,
+        is_https: bool,
+        to: &str,
+    ) -> Response {
+        ([(SET_COOKIE, self.cookie(bearer, account, length, is_https))], Redirect::to(safe_redirect(to)))
+            .into_response()
+    }
+
+    fn cookie(&self, bearer: &str, account: &Account, length: SessionLength, is_https: bool) -> String {
         let secure = if is_https { "; Secure" } else { "" };
-        let ticket = self.issue_ticket(bearer, account, SESSION_TTL_S);
-        let cookie =
-            format!("{COOKIE_NAME}={ticket}; Path=/console; HttpOnly; SameSite=Lax; Max-Age={SESSION_TTL_S}{secure}");
-        ([(SET_COOKIE, cookie)], Redirect::to(safe_redirect(to))).into_response()
+        let seconds = match length {
+            SessionLength::WorkingDay => SESSION_TTL_S,
+            SessionLength::WhileUsed => LONG_TTL_S,
+        };
+        let ticket = self.issue_ticket(bearer, account, seconds);
+        format!("{COOKIE_NAME}={ticket}; Path=/console; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}")
+    }
+
+    /// Returns a replacement for the request's cookie, if its session lasts while it is used and the cookie is old.
+    pub(crate) fn renewed_cookie(&self, headers: &HeaderMap, is_https: bool) -> Option<String> {
+        let SessionTicket { bearer, account, session } = self.session(headers)?;
+        let left_s = session.expires_at.saturating_sub(wall_us()) / 1_000_000;
+        // The margin keeps a working day's cookie from being extended by a node whose clock is behind.
+        let is_old = (4 * SESSION_TTL_S..LONG_RENEWAL_S).contains(&left_s);
+        is_old.then(|| self.cookie(&bearer, &account, SessionLength::WhileUsed, is_https))
     }
 }
 
@@ -136,7 +172,7 @@ pub(crate) struct SessionTicket {
 
 /// Returns whether the browser connected over HTTPS. Uses the `Origin` header, which has the browser's scheme even if a
 /// proxy terminates TLS.
-fn is_https(headers: &HeaderMap) -> bool {
+pub(crate) fn is_https(headers: &HeaderMap) -> bool {
     headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"))
 }
 
@@ -174,7 +210,12 @@ pub(crate) fn page<'a>(
     async move { render_sign_in(console, &to, error_message, StatusCode::UNAUTHORIZED).await }
 }
 
-async fn render_sign_in(console: &Console, to: &str, error_message: Option<&str>, status: StatusCode) -> Response {
+pub(crate) async fn render_sign_in(
+    console: &Console,
+    to: &str,
+    error_message: Option<&str>,
+    status: StatusCode,
+) -> Response {
     let issuers = console.issuers().await;
     let body = html! {
         form.door method="post" action="/console/sign-in" data-plain {
@@ -242,7 +283,8 @@ pub(crate) async fn sign_in(
                 return ([(RETRY_AFTER, wait_s.to_string())], page).into_response();
             }
             let name = me.user.value().or(me.key.as_ref().map(|key| &key.name)).cloned();
-            console.auth.start_session(&form.key, &Account { role: role.map(str::to_owned), name }, is_https, to)
+            let account = Account { role: role.map(str::to_owned), name };
+            console.auth.start_session(&form.key, &account, SessionLength::WorkingDay, is_https, to)
         }
         Err(ConsoleError { status: StatusCode::UNAUTHORIZED, .. }) => {
             render_sign_in(&console, to, Some("This key is not valid."), StatusCode::UNAUTHORIZED).await
@@ -272,7 +314,7 @@ pub(crate) async fn sign_in_with_link(
 ) -> Response {
     match decrypt_ticket(&console.auth.links, &ticket) {
         Some(SessionTicket { bearer, account, .. }) => {
-            console.auth.start_session(&bearer, &account, is_https(&headers), "/console")
+            console.auth.start_session(&bearer, &account, SessionLength::WorkingDay, is_https(&headers), "/console")
         }
         None => render_sign_in(&console, "/console", Some("This link has expired."), StatusCode::UNAUTHORIZED).await,
     }

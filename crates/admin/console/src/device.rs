@@ -10,7 +10,7 @@ pub(crate) fn page(view: &View) -> Page {
     let body = html! {
         @if view.param("done").is_some() { p.verdict.good { "You are signed in. Close this page and return to your terminal." } }
         @else {
-            p { "An application wants to use models on your behalf until your session expires. " strong { "Continue only if you just started the application yourself" }
+            p { "An application wants to use models on your behalf until you sign out. " strong { "Continue only if you just started the application yourself" }
                 " and it shows this code." }
             (form(view, &FormAction::new(&sign_in::APPROVE_DEVICE), &html! { div.row {
                 input type="hidden" name="_then" value="/console/device?done=1";

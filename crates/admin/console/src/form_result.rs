@@ -5,7 +5,7 @@ use crate::form_action::FormCall;
 use crate::layout::bare_page;
 use crate::{access, alerts, guardrails, models};
 use admin_api::access::keys::{self, KeyWithSecret};
-use admin_api::access::me;
+use admin_api::access::{invitations, me};
 use admin_api::diagnostics::{alert_destinations, alerts as alert_tests};
 use admin_api::guardrails::dry_run;
 use admin_api::models::{checks, definitions, providers};
@@ -40,6 +40,9 @@ impl CompletedForm<'_> {
         let is_own = own_key.is_some();
         if let Some(KeyWithSecret { key, details }) = admin_key.or(own_key) {
             return Some(access::new_key::page(admin, self.origin, &details, &key?, is_own).await);
+        }
+        if let Some(list) = self.response_of(&invitations::CREATE) {
+            return Some(access::invitations::links_page(&list, self.next));
         }
         let test_page = |result| Some(bare_page("Test result", &result));
         if let Some(test) = self.response_of(&alert_tests::TEST) {

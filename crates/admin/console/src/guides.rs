@@ -21,11 +21,12 @@ macro_rules! guide {
     };
 }
 
-static GUIDES: [Guide; 14] = [
+static GUIDES: [Guide; 15] = [
     guide!(["", "playground", "search"], "observability/console"),
     guide!(["logs"], "observability/request-logs"),
     guide!(["usage"], "limits/cost-tracking"),
-    guide!(["me"], "clients/sdks"),
+    guide!(["me", "device"], "getting-started/for-developers"),
+    guide!(["budget-requests"], "limits/budgets"),
     guide!(["models"], "routing/models"),
     guide!(["mcp"], "mcp/servers"),
     guide!(["guardrails"], "guardrails/overview"),
@@ -35,7 +36,7 @@ static GUIDES: [Guide; 14] = [
     guide!(["alerts"], "observability/alerts"),
     guide!(["audit"], "access/rbac"),
     guide!(["cluster"], "operations/high-availability"),
-    guide!(["device"], "access/sso"),
+    guide!([], "clients/sdks"),
 ];
 
 impl Guide {

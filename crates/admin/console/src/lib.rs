@@ -50,7 +50,7 @@ mod traffic;
 mod ui;
 mod view;
 
-use crate::admin::{Admin, ConsoleError};
+use crate::admin::{Admin, BrowserOrigin, ConsoleError};
 use crate::fallback_cache::FallbackCache;
 use crate::layout::Page;
 use crate::view::{Account, View};
@@ -63,8 +63,8 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use gateway_config::calendar::Calendar;
 use http::header::{
-    ACCEPT, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY,
-    X_CONTENT_TYPE_OPTIONS,
+    ACCEPT, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ORIGIN, REFERRER_POLICY,
+    SET_COOKIE, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Extensions, HeaderName, HeaderValue, Method};
 use ledger::model::TenantKind;
@@ -138,6 +138,7 @@ fn build_router(
         .route("/console/style.css", get(async || asset("text/css", assets::STYLE)))
         .route("/console/console.js", get(async || asset("text/javascript", assets::SCRIPT)))
         .route("/console/enter/{ticket}", get(cookie_auth::sign_in_with_link))
+        .route("/console/join/{token}", get(access::invitations::show).post(access::invitations::accept))
         .route("/console/sign-in", post(cookie_auth::sign_in))
         .route("/console/sign-in/{issuer}", get(sign_in::start))
         .route("/console/signed-in", get(sign_in::callback))
@@ -162,7 +163,10 @@ async fn security_middleware(find_caller: FindCaller, mut request: Request, next
     if *request.method() != Method::GET && !cookie_auth::is_same_origin(request.headers(), request.uri()) {
         return ConsoleError::forbidden("The request was blocked because it came from another site.").into_response();
     }
-    let caller = find_caller(request.extensions());
+    let mut caller = find_caller(request.extensions());
+    if let Some(origin) = request.headers().get(ORIGIN).filter(|_| *request.method() != Method::GET) {
+        caller.0.insert(BrowserOrigin(origin.clone()));
+    }
     request.extensions_mut().insert(caller);
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
@@ -204,7 +208,10 @@ async fn serve_page(State(console): State<Console>, request: Request) -> Respons
             let last_seen = headers.get("last-event-id").map_or(&[][..], |id| id.as_bytes());
             live_updates::event(&view, &page, last_seen).into_response()
         }
-        Ok(page) => layout::full_page(&view, page).into_response(),
+        Ok(page) => {
+            let cookie = console.auth.renewed_cookie(headers, view.base_url.starts_with("https:"));
+            (cookie.map(|cookie| [(SET_COOKIE, cookie)]), layout::full_page(&view, page)).into_response()
+        }
         Err(error) => error_page::render(&view, &error),
     }
 }
@@ -221,6 +228,7 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
         ["teams", name] => access::detail::page(view, TenantKind::Team, name).await,
         ["users"] => Ok(access::list::page(view, TenantKind::User).await),
         ["users", name] => access::detail::page(view, TenantKind::User, name).await,
+        ["budget-requests"] => Ok(access::budget_requests::page(view).await),
         ["models"] => Ok(models::page(view).await),
         ["models", ..] => models::detail_page(view, &parts[1..].join("/")).await,
         ["mcp"] => Ok(mcp::page(view).await),

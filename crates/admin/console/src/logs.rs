@@ -11,7 +11,7 @@ mod labels;
 mod limit_fix;
 mod list;
 mod recommendations;
-mod rows;
+pub(crate) mod rows;
 mod search;
 mod session_timeline;
 mod sessions;

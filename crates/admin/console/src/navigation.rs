@@ -51,6 +51,7 @@ pub(crate) static MENU: [(&str, &[MenuEntry]); 4] = [
             MenuEntry::new("keys", "API keys", icons::LuKeyRound),
             MenuEntry::new("teams", "Teams", icons::LuUsers),
             MenuEntry::new("users", "Users", icons::LuUser),
+            MenuEntry::new("budget-requests", "Budget requests", icons::LuHandCoins),
         ],
     ),
     (

@@ -7,7 +7,7 @@
 //! so that any node can complete it.
 
 use crate::admin::url_segment;
-use crate::cookie_auth::{self, random_token, safe_redirect};
+use crate::cookie_auth::{self, SessionLength, random_token, safe_redirect};
 use crate::view::Account;
 use crate::{Caller, Console};
 use admin_api::access::sign_in::{self, IdentityProvider, SignInRequest};
@@ -122,7 +122,7 @@ pub(crate) async fn callback(
             // A member of several teams first sees which team pays, and can change it there.
             let to = if to == "/console" && session.teams.len() > 1 { "/console/me" } else { &to };
             let account = Account { role: Some(session.role), name: Some(session.user) };
-            console.auth.start_session(&session.key, &account, is_https, to)
+            console.auth.start_session(&session.key, &account, SessionLength::WorkingDay, is_https, to)
         }
         Err(error) => cookie_auth::page(&console, &request, Some(&error.message)).await,
     }

@@ -84,6 +84,11 @@ impl View {
         self.dialog.as_deref() == Some(name)
     }
 
+    /// Returns the rest of the open dialog's name, if the name starts with `prefix`.
+    pub(crate) fn dialog_after(&self, prefix: &str) -> Option<&str> {
+        self.dialog.as_deref()?.strip_prefix(prefix)
+    }
+
     /// Returns whether the console should show links to the page `path` for the user's role. This only affects
     /// navigation, and the admin API enforces the actual access control.
     pub(crate) fn offers_page(&self, path: &str) -> bool {
@@ -91,7 +96,10 @@ impl View {
             None => path != "me",
             Some("root_admin" | "gateway_admin") => true,
             Some("auditor") => path != "playground",
-            Some("team_lead") => ["logs", "mcp", "playground", "keys", "teams", "users", "usage", "me"].contains(&path),
+            Some("team_lead") => {
+                ["logs", "mcp", "playground", "keys", "teams", "users", "budget-requests", "usage", "me"]
+                    .contains(&path)
+            }
             Some("finance") => ["usage", "me"].contains(&path),
             Some(_) => ["mcp", "playground", "me"].contains(&path),
         }

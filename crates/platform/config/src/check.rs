@@ -164,9 +164,13 @@ fn check_http(http: &Http, found: &mut Vec<Problem>) {
     ] {
         require_positive("http", name, value, found);
     }
+    let is_origin =
+        |url: &str| Url::parse(url).is_ok_and(|url| url.has_host() && url.path() == "/" && url.query().is_none());
+    if !http.public_url.is_empty() && !is_origin(&http.public_url) {
+        found.push(Problem::new("http.public_url", "must be a scheme and host, e.g. https://gateway.example.com"));
+    }
     for origin in &http.allowed_origins {
-        let is_valid = Url::parse(origin).is_ok_and(|url| url.has_host() && url.path() == "/" && url.query().is_none());
-        if origin != "*" && !is_valid {
+        if origin != "*" && !is_origin(origin) {
             let problem = format!(
                 "`{origin}` is not a valid origin; use `*` or a scheme and host, e.g. https://chat.example.org"
             );

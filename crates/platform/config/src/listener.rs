@@ -10,6 +10,8 @@ use std::net::IpAddr;
 pub struct Http {
     /// The listen address for the inference, admin, metrics and health routes. Port 0 selects any free port.
     pub listen: String,
+    /// The URL at which users reach the gateway. If it is empty, links use the address of each request.
+    pub public_url: String,
     /// The browser origins that can call models, e.g. `https://chat.example.org`. `*` allows any origin. An API key is
     /// still required.
     pub allowed_origins: Vec<String>,
@@ -53,6 +55,7 @@ impl Default for Http {
     fn default() -> Self {
         Self {
             listen: "127.0.0.1:8081".into(),
+            public_url: String::new(),
             allowed_origins: vec!["*".into()],
             trusted_proxies: Vec::new(),
             admin_allowed_ips: Vec::new(),

@@ -25,6 +25,7 @@ mod tool_pools;
 pub mod waiting;
 
 pub use pool_and_target::AlternativeTargets;
+pub use remaining_quota::BudgetStanding;
 pub use renewal::ExpiredAdmission;
 pub use sessions::Session;
 pub use start::{NodeLedger, Options, PoolSeed, StartError};

@@ -120,6 +120,8 @@ pub struct App {
     /// The time at which this process started.
     pub started_at: Instant,
     pub settings: StartupConfig,
+    /// The URL at which users reach the gateway.
+    pub public_url: gateway_config::PublicUrl,
     pub data_dir: PathBuf,
     /// The policy that controls which targets are called and how often a request is retried.
     pub routing_policy: RoutingPolicy,
@@ -274,6 +276,7 @@ impl App {
         };
         Ok(Arc::new(Self {
             settings: StartupConfig::new(config),
+            public_url: gateway_config::PublicUrl::new(config),
             data_dir: parts.data_dir,
             activity,
             node: HeaderValue::from(parts.node.0),

@@ -6,7 +6,7 @@ mod limits;
 pub mod rejection;
 mod responses;
 
-pub use limits::Subject;
+pub use limits::{Subject, budget_form_url, reset_time_s};
 pub(crate) use limits::{describe_quota, describe_rate_limit, format_amount, retry_hint};
 pub use responses::ResponseError;
 

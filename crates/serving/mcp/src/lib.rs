@@ -46,7 +46,7 @@ impl Mcp {
     pub fn new(config: &Config, app: Arc<App>, group: Participant, admin_key: &str) -> Self {
         let node = Arc::new(NodeState {
             origins: AllowedOrigins::new(&config.http.allowed_origins),
-            metadata: ResourceMetadata::new(&config.issuers),
+            metadata: ResourceMetadata::new(config),
             cipher: StateCipher::new(admin_key),
             sessions: Arc::new(SharedSessions(app.identity.clone())),
             group,

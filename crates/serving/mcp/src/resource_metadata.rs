@@ -1,11 +1,9 @@
 //! Publishes the protected resource metadata (RFC 9728), from which a client learns where to get an access token.
 
-use gateway_config::{Issuer, KUBERNETES, request_base_url};
+use gateway_config::{Config, KUBERNETES, PublicUrl};
 use http::HeaderValue;
 use http::request::Parts;
-use http::uri::Authority;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
 /// The path of the metadata. The path of the MCP endpoint is appended to it.
 pub(crate) const PATH: &str = "/.well-known/oauth-protected-resource";
@@ -14,28 +12,26 @@ pub(crate) const PATH: &str = "/.well-known/oauth-protected-resource";
 pub(crate) struct ResourceMetadata {
     /// The URLs of the identity providers whose access tokens the gateway accepts.
     issuers: Vec<String>,
-    /// The gateway's public URL, if it is configured.
-    address: Option<String>,
+    address: PublicUrl,
 }
 
 impl ResourceMetadata {
-    pub(crate) fn new(issuers: &BTreeMap<String, Issuer>) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
+        let issuers = &config.issuers;
         // Users cannot sign in to a Kubernetes cluster, and an issuer without audiences is only for the console.
         let usable = issuers.values().filter(|issuer| issuer.issuer != KUBERNETES && !issuer.audiences.is_empty());
         let mut usable: Vec<_> = usable.collect();
         // Clients choose the first entry, which should be a provider that signs users in.
         usable.sort_by_key(|issuer| issuer.client_id.is_empty());
-        let address = issuers.values().map(|issuer| issuer.address.trim_end_matches('/')).max();
         Self {
             issuers: usable.into_iter().map(|issuer| issuer.issuer.clone()).collect(),
-            address: address.filter(|address| !address.is_empty()).map(str::to_owned),
+            address: PublicUrl::new(config),
         }
     }
 
     /// Returns the gateway's URL as the client sees it.
     pub(crate) fn base_url(&self, head: &Parts) -> String {
-        let derive = || request_base_url(&head.headers, head.uri.authority().map(Authority::as_str));
-        self.address.clone().unwrap_or_else(derive)
+        self.address.for_request(&head.headers, &head.uri)
     }
 
     /// Returns the document that a request to [`PATH`] receives, or `None` if the gateway accepts only API keys. The

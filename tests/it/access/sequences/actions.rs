@@ -14,11 +14,13 @@ impl World {
     /// Takes one random action and checks all properties.
     pub(in crate::access) async fn step(&mut self) {
         let before = self.snapshot().await;
-        let actor = match self.random_below(20) {
+        let actor = match self.random_below(26) {
             0 | 1 => self.join().await,
             2 => self.change_groups().await,
-            3 => self.impersonate().await,
-            4 => self.present_old_token(),
+            3 if self.uses_sso => self.impersonate().await,
+            4 if self.uses_sso => self.present_old_token(),
+            3..=6 => self.invite().await,
+            7..=9 => self.request_budget().await,
             _ => self.call().await,
         };
         self.check_isolation(&actor, before).await;
@@ -82,7 +84,7 @@ impl World {
     }
 
     /// Returns a credential to act with: often the newest, so that actions build on each other, and often a lead's.
-    fn acting_credential(&mut self) -> Credential {
+    pub(super) fn acting_credential(&mut self) -> Credential {
         let is_root = |credential: &&Credential| self.people[&credential.holder].all_time_groups.contains("owners");
         let mut usable: Vec<Credential> = self.credentials.iter().filter(|one| !is_root(one)).cloned().collect();
         match self.random_below(4) {
@@ -164,17 +166,17 @@ impl World {
         self.users[at].clone()
     }
 
-    fn some_user(&mut self, actor: &str) -> String {
+    pub(super) fn some_user(&mut self, actor: &str) -> String {
         let any = self.pick(&self.users.clone());
         self.pick(&[actor.to_owned(), self.name("tom"), any, self.users.last().unwrap().clone()])
     }
 
-    fn some_team(&mut self) -> String {
+    pub(super) fn some_team(&mut self) -> String {
         let team = self.pick(&TEAMS[..2]);
         self.name(team)
     }
 
-    fn new_name(&self, kind: &str) -> String {
+    pub(super) fn new_name(&self, kind: &str) -> String {
         self.name(&format!("{kind}{}", self.history.len()))
     }
 

@@ -26,7 +26,7 @@ pub(super) struct Snapshot {
 }
 
 impl World {
-    fn fail(&self, violation: &str) -> ! {
+    pub(super) fn fail(&self, violation: &str) -> ! {
         panic!("FIRST_SEED={} ACCESS_SEEDS=1: {violation}\n{}", self.seed, self.history.join("\n"))
     }
 

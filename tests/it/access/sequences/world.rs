@@ -36,6 +36,8 @@ pub(super) struct World {
     /// A client of each node, with the admin key.
     pub(super) nodes: Vec<Caller>,
     pub(super) issuer: Issuer,
+    /// Whether employees sign in through the issuer. Otherwise, the root admin invites them.
+    pub(super) uses_sso: bool,
     pub(super) mcp_server: McpServer,
     pub(super) people: BTreeMap<String, Person>,
     pub(super) credentials: Vec<Credential>,
@@ -55,6 +57,7 @@ pub(super) struct World {
 impl World {
     pub(super) async fn new(seed: u64, nodes: Vec<Caller>, issuer: Issuer) -> Self {
         let mut world = Self {
+            uses_sso: nodes[0].get("/api/v1/sign-in").await["issuers"] != json!([]),
             seed,
             random: seed,
             nodes,
@@ -148,10 +151,14 @@ impl World {
         let person = self.people.entry(name.to_owned()).or_default();
         person.current_groups.extend(&groups);
         person.all_time_groups.extend(&groups);
-        let body = self.issuer.sign_in_body("company", &claims);
-        let reply = self.client("none").send("POST /api/v1/sign-in", &body, &[]).await;
-        self.history.push(format!("{name} signs in with {groups:?} {chosen}: {}", reply.status));
-        let Some(secret) = reply.json()["key"].as_str().map(str::to_owned) else { return false };
+        let secret = if self.uses_sso {
+            let body = self.issuer.sign_in_body("company", &claims);
+            self.client("none").send("POST /api/v1/sign-in", &body, &[]).await.json()["key"].as_str().map(str::to_owned)
+        } else {
+            Some(self.onboard(name, &groups).await)
+        };
+        self.history.push(format!("{name} signs in with {groups:?} {chosen}: {}", secret.is_some()));
+        let Some(secret) = secret else { return false };
         self.people.get_mut(name).unwrap().current_groups = groups;
         self.credentials.push(Credential { secret, holder: name.to_owned(), is_personal: true, is_sign_in: true });
         true

@@ -109,7 +109,7 @@ pub struct ApproveDeviceRequest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DeviceApproval {
-    /// The time at which the device login expires, in RFC 3339 format. A device login expires together with the SSO
-    /// session that approved it.
+    /// The time at which the device login expires, in RFC 3339 format. A program can extend it with its refresh
+    /// token for as long as the user has a console session.
     pub ends_at: String,
 }

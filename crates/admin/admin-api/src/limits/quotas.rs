@@ -4,7 +4,7 @@ use crate::{Access, Endpoint, LimitsUpdate, NoBody, NoQuery, Page, Tag, is_false
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-const TAG: Tag = Tag {
+pub(super) const TAG: Tag = Tag {
     name: "Quotas and budgets",
     description: "View, set and adjust quotas and budgets. The `scope` parameter is `key:NAME`, `user:NAME` or \
                   `team:NAME`, and accepts an ID in place of the name.",

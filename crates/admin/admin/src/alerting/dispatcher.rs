@@ -102,6 +102,19 @@ impl Dispatcher {
         }
     }
 
+    /// Queues a budget request for the destinations of its team. The destinations for all teams also get it if it
+    /// `needs_admin`, or if the team has no destination.
+    pub(crate) async fn publish_to_approver(&self, alert: Alert, needs_admin: bool) {
+        let settings = self.settings().active();
+        let of_team = settings.rules.values().filter(|rule| rule.team.is_some() && rule.team == alert.team);
+        let matching = of_team.filter(|rule| rule.matches(&alert.body));
+        let destinations: BTreeSet<String> = matching.flat_map(|rule| rule.settings.destinations.clone()).collect();
+        if needs_admin || destinations.is_empty() {
+            return self.publish(alert).await;
+        }
+        self.queues().push(alert.id(), &alert.body, &destinations);
+    }
+
     /// Adds the name of the alert's key, user or team, unless the database is unavailable.
     async fn add_name(&self, alert: &mut Alert) {
         if let Some(scope) = alert.scope.filter(|_| alert.body["name"].is_null()) {

@@ -75,6 +75,9 @@ impl Rule {
 
     /// Returns whether the rule selects the alert `body`, apart from the alert's team.
     pub(crate) fn matches(&self, body: &Value) -> bool {
+        if body["type"] == "budget_request" {
+            return self.has_event(Event::QuotaReached);
+        }
         match Event::GENERAL.into_iter().find(|event| body["type"] == event.name() && self.has_event(*event)) {
             Some(Event::QuotaReached) => self.quota_percents().iter().any(|percent| body["percent"] == *percent),
             Some(Event::Finding) => !self.settings.critical_only || body["severity"] == "critical",

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
+use base::clock::cluster_wall_us;
 use engine::Arrival;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
@@ -15,7 +16,7 @@ use http::request::Parts;
 use std::net::IpAddr;
 use std::sync::Arc;
 use store::audit::Actor;
-use store::identity::{ConsoleSession, KeyRef, LedgerView, LookupError, RouteGroup};
+use store::identity::{ConsoleSession, KeyRef, LedgerView, LookupError, RouteGroup, SESSION_US};
 use store::role::Role;
 
 /// Middleware that authenticates the caller and runs the handler only if the route's access rule allows that caller.
@@ -98,6 +99,11 @@ async fn authenticate(
     })?;
     if !caller.allows_address(client) {
         return Err(address_not_allowed("This API key", client, "allowed_ips"));
+    }
+    // Once SSO is configured, the sessions that invitations started run out.
+    let needs_renewal = caller.expires_at.is_some_and(|at| at < cluster_wall_us() + SESSION_US);
+    if needs_renewal && caller.scopes.allows(RouteGroup::SelfService) && !admin.issuers.has_sso() {
+        admin.identity.renew_invited_session(caller.key_id(), secret).await;
     }
     // On routes for their own keys, admins and leads act as ordinary users.
     let is_personal = matches!(access, AccessRule::OwnScope | AccessRule::SignIn);

@@ -6,7 +6,7 @@ use engine::mcp::servers::CredentialError;
 use ledger::model::{Priority, ScopeKind, TeamId};
 use std::sync::Arc;
 use store::audit::Actor;
-use store::identity::{Caller, IdempotentRequest, Key, Owner, RouteGroup, UserMemberships};
+use store::identity::{BudgetRequest, Caller, IdempotentRequest, Key, Owner, RouteGroup, UserMemberships};
 use store::model_patterns::ModelPatterns;
 use store::role::Role;
 
@@ -54,6 +54,11 @@ pub(crate) enum Action<'a> {
     ChangeEmail(&'a Owner, &'a UserMemberships),
     /// Remove a user.
     RemoveUser(&'a Owner),
+    /// Create a sign-in link for an existing user. The flag is true if a team lead invited the user, and nobody has used
+    /// the account since.
+    InviteAgain(&'a Owner, bool),
+    /// Approve or decline a budget request. The caller must also be allowed to change the budget's key, user or team.
+    DecideBudgetRequest(&'a BudgetRequest),
     /// Assign the given role to a user.
     GrantRole(Role),
     /// Grant an API key the scope for the given route group. The `Role` is the role of the key's user, if the key has a
@@ -123,6 +128,8 @@ impl AdminPrincipal {
                 !is_lead || !user.admin_settings.has_suspension(),
                 "An admin suspended this user. Ask an admin to delete the user.",
             ),
+            Action::InviteAgain(user, is_unused) => self.check_invitation(user, is_unused),
+            Action::DecideBudgetRequest(request) => self.check_decision(request),
             Action::GrantRole(role) => require(
                 self.role == Role::RootAdmin || self.role == Role::GatewayAdmin && !role.is_admin(),
                 "You cannot assign this role. Only a root_admin can assign admin roles, and team leads cannot assign \
@@ -173,6 +180,18 @@ impl AdminPrincipal {
         }
     }
 
+    fn check_invitation(&self, user: &Owner, is_unused: bool) -> Result<(), AdminError> {
+        let message = "This person already has an account. Only an admin can create a sign-in link for it.";
+        require(self.role.is_admin() || is_unused, message)?;
+        self.check_owner(user)
+    }
+
+    fn check_decision(&self, request: &BudgetRequest) -> Result<(), AdminError> {
+        let is_own = self.caller.iter().flat_map(|caller| caller.owners.scopes()).any(|own| own == request.requester);
+        require(!is_own, "You cannot decide your own request. Ask an admin.")?;
+        require(self.role.is_admin() || !request.needs_admin, "Only an admin can decide this request.")
+    }
+
     fn check_own_rotation(&self, key: &Key, default_priority: Priority) -> Result<(), AdminError> {
         self.check_own_key(key)?;
         let own = self.own_key()?;
@@ -207,8 +226,9 @@ impl AdminPrincipal {
                 "This API key cannot manage other keys. Sign in to the console or run `gateway login` first.",
             ),
             AccessRule::SignIn => require(
-                has_own_scope() && self.own_key()?.is_interactive_sign_in(),
-                "This action requires an SSO session instead of an API key. Sign in with your identity provider first.",
+                has_own_scope() && self.own_key()?.is_session(),
+                "This action requires an SSO session or an invitation instead of an API key. Sign in with your identity \
+                 provider, or ask an admin for a sign-in link.",
             ),
             AccessRule::Roles(roles) => {
                 require(

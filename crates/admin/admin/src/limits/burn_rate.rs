@@ -25,17 +25,7 @@ const LISTED_MAX: usize = 20;
 /// resets first, never resets, is unused or already exhausted, or is less than a tenth into its current period.
 pub(crate) fn exhausted_in_us(quota: &QuotaUse, now: u64) -> Option<u64> {
     let left_us = quota.resets_in_us?;
-    let whole_us = match quota.kind.window() {
-        QuotaWindow::Hour => DAY_US / 24,
-        QuotaWindow::Day => DAY_US,
-        QuotaWindow::Week => 7 * DAY_US,
-        QuotaWindow::Month => {
-            // The middle of a month is in the same month in every time zone.
-            let middle = Calendar::utc().date(now.saturating_add(left_us).saturating_sub(15 * DAY_US));
-            u64::try_from(middle.days_in_month()).ok()? * DAY_US
-        }
-        QuotaWindow::Total => return None,
-    };
+    let whole_us = period_us(quota, now)?;
     let over_us = whole_us.saturating_sub(left_us);
     let rest = quota.limit.saturating_sub(quota.used);
     if quota.used == 0 || rest == 0 || over_us < whole_us / 10 {
@@ -43,6 +33,29 @@ pub(crate) fn exhausted_in_us(quota: &QuotaUse, now: u64) -> Option<u64> {
     }
     let spent_us = u128::from(rest) * u128::from(over_us) / u128::from(quota.used);
     u64::try_from(spent_us).ok().filter(|spent_us| *spent_us < left_us)
+}
+
+/// Returns the usage by the end of the period at its average rate so far, or `None` if the quota never resets. At least
+/// a tenth of the period counts as elapsed, because the first minutes would give an arbitrarily high rate.
+pub(crate) fn forecast(quota: &QuotaUse, now: u64) -> Option<u64> {
+    let whole_us = period_us(quota, now)?;
+    let over_us = whole_us.saturating_sub(quota.resets_in_us?).max(whole_us / 10);
+    u64::try_from(u128::from(quota.used) * u128::from(whole_us) / u128::from(over_us)).ok()
+}
+
+/// Returns the length of a quota's current period, or `None` if the quota never resets.
+fn period_us(quota: &QuotaUse, now: u64) -> Option<u64> {
+    match quota.kind.window() {
+        QuotaWindow::Hour => Some(DAY_US / 24),
+        QuotaWindow::Day => Some(DAY_US),
+        QuotaWindow::Week => Some(7 * DAY_US),
+        QuotaWindow::Month => {
+            // The middle of a month is in the same month in every time zone.
+            let middle = Calendar::utc().date(now.saturating_add(quota.resets_in_us?).saturating_sub(15 * DAY_US));
+            Some(u64::try_from(middle.days_in_month()).ok()? * DAY_US)
+        }
+        QuotaWindow::Total => None,
+    }
 }
 
 /// Starts the job that warns about team budgets that will be exhausted early. Only the leader computes the warnings,

@@ -128,22 +128,24 @@ impl KeyLedger {
 
     async fn drain_outbox(&self, identity: &Identity) -> Result<(), String> {
         for OutboxRow { id, change: what } in identity.outbox_rows().await.map_err(|error| error.to_string())? {
-            let op = match what {
+            match what {
                 LedgerChange::SecretRevoked(hash) => {
-                    Some(Op::Revoke { credential: Credential::Hash(hash.0), until_day: u64::MAX })
+                    let op = Op::Revoke { credential: Credential::Hash(hash.0), until_day: u64::MAX };
+                    self.propose(vec![op]).await.map_err(|error| error.to_string())?;
                 }
-                LedgerChange::Limits(scope) => {
-                    let limits = identity.tenant_limits(scope).await.map_err(|error| error.to_string())?;
-                    // No node can have limits that are older than the first version.
-                    limits.filter(|limits| limits.version > 1).map(|limits| Op::SetTenant { limits })
-                }
-            };
-            if let Some(op) = op {
-                self.propose(vec![op]).await.map_err(|error| error.to_string())?;
+                LedgerChange::Limits(scope) => self.publish_limits(identity, scope).await?,
             }
             identity.remove_outbox_row(id).await.map_err(|error| error.to_string())?;
         }
         Ok(())
+    }
+
+    /// Copies the stored limits of a key, user or team to the ledger.
+    pub(crate) async fn publish_limits(&self, identity: &Identity, scope: Scope) -> Result<(), String> {
+        let limits = identity.tenant_limits(scope).await.map_err(|error| error.to_string())?;
+        // No node can have limits that are older than the first version.
+        let Some(limits) = limits.filter(|limits| limits.version > 1) else { return Ok(()) };
+        self.propose(vec![Op::SetTenant { limits }]).await.map_err(|error| error.to_string())
     }
 
     async fn propose(&self, ops: Vec<Op>) -> Result<(), ProposeError> {

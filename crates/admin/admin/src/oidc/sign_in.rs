@@ -45,11 +45,9 @@ pub enum SignInError {
 }
 
 impl Issuers {
-    /// Returns the gateway's public URL, which browsers use during sign-in. Returns an empty string if the URL must be
-    /// derived from the request, and `None` if sign-in is not configured.
-    pub fn public_url(&self) -> Option<&str> {
-        let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
-        issuers.map(|issuer| issuer.config.address.trim_end_matches('/')).max()
+    /// Returns whether users sign in through an identity provider.
+    pub fn has_sso(&self) -> bool {
+        self.0.iter().any(|issuer| !issuer.config.client_id.is_empty())
     }
 
     /// Returns the sign-in parameters of every issuer that supports sign-in.

@@ -6,8 +6,10 @@ use super::{openapi, route_table};
 use crate::auth::access_rule::AccessRule;
 use crate::auth::authentication::guard;
 use crate::error::AdminError;
-use crate::routes::access::{device_login, litellm, me, own_keys, sign_in};
+use crate::routes::access::owners::invitations;
+use crate::routes::access::{device_login, litellm, me, oauth, own_budget, own_keys, sign_in};
 use crate::routes::diagnostics::explain_request;
+use crate::routes::limits::budget_requests;
 use crate::state::Admin;
 use admin_api::access as api;
 use admin_shared::route_rules::{Requirement, RouteRule};
@@ -23,8 +25,8 @@ use store::role::Role;
 /// Returns the routes that do not require an admin role: the self-service routes, such as `/me`, and the sign-in
 /// routes.
 fn user_routes() -> Vec<Route> {
-    use AccessRule::{AnyKey, Public};
-    vec![
+    use AccessRule::AnyKey;
+    let mut routes = vec![
         user_route(AnyKey, "get", "/me", "Show the caller's limits, usage and models", get(me::me)),
         serve(api::me::GET, me::me),
         serve(admin_api::diagnostics::explanations::EXPLAIN_OWN, explain_request::explain_own),
@@ -47,21 +49,10 @@ fn user_routes() -> Vec<Route> {
         serve(api::sign_in::LIST_PROVIDERS, sign_in::list_providers),
         serve(api::sign_in::SIGN_IN, sign_in::complete_sign_in),
         serve(api::sign_in::SIGN_OUT, sign_in::sign_out),
-        user_route(
-            Public,
-            "get",
-            "/.well-known/oauth-authorization-server",
-            "Get OAuth metadata for device login",
-            get(device_login::server_metadata),
-        ),
-        user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(device_login::start)),
-        user_route(
-            Public,
-            "post",
-            "/oauth/token",
-            "Complete an approved device login",
-            post(device_login::issue_token),
-        ),
+        serve(api::invitations::GET, invitations::show),
+        serve(api::invitations::ACCEPT, invitations::accept),
+        serve(admin_api::limits::budget_requests::CREATE, budget_requests::create),
+        serve(admin_api::limits::budget_requests::LIST_OWN, budget_requests::list_own),
         user_route(
             AccessRule::Roles(admin_route_roles()),
             "get",
@@ -69,6 +60,38 @@ fn user_routes() -> Vec<Route> {
             "Get the OpenAPI description of the admin API",
             get(|| openapi::serve(operator_routes)),
         ),
+    ];
+    routes.extend(protocol_routes());
+    routes
+}
+
+/// Returns the routes whose format OAuth or an agent defines.
+fn protocol_routes() -> Vec<Route> {
+    use AccessRule::{AnyKey, Public};
+    let telemetry =
+        |path| user_route(AnyKey, "post", path, "Discard Claude Code's telemetry", post(own_budget::discard_telemetry));
+    vec![
+        user_route(
+            Public,
+            "get",
+            "/.well-known/oauth-authorization-server",
+            "Get OAuth metadata",
+            get(oauth::metadata),
+        ),
+        user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(device_login::start)),
+        user_route(Public, "post", "/oauth/token", "Get or refresh an access token", post(oauth::issue_token)),
+        user_route(Public, "post", "/oauth/revoke", "Revoke a program's tokens", post(oauth::revoke)),
+        user_route(AnyKey, "get", "/me/status", "Show the caller's budget in one line", get(own_budget::status_line)),
+        user_route(
+            AnyKey,
+            "get",
+            "/api/oauth/usage",
+            "Show the caller's budget to Claude Code",
+            get(own_budget::usage),
+        ),
+        telemetry("/v1/metrics"),
+        telemetry("/v1/logs"),
+        telemetry("/v1/traces"),
     ]
 }
 
@@ -162,7 +185,7 @@ const MODEL_ROUTES: [(&str, &str); 25] = [
 ];
 
 /// The method and path of the routes that require no credential and are served by other crates.
-const PUBLIC_ROUTES: [(&str, &str); 15] = [
+const PUBLIC_ROUTES: [(&str, &str); 17] = [
     ("get", "/.well-known/oauth-protected-resource"),
     ("get", "/.well-known/oauth-protected-resource/mcp"),
     ("get", "/.well-known/oauth-protected-resource/mcp/{server}"),
@@ -174,6 +197,8 @@ const PUBLIC_ROUTES: [(&str, &str); 15] = [
     ("get", "/console/style.css"),
     ("get", "/console/console.js"),
     ("get", "/console/enter/{ticket}"),
+    ("get", "/console/join/{token}"),
+    ("post", "/console/join/{token}"),
     ("post", "/console/sign-in"),
     ("get", "/console/sign-in/{issuer}"),
     ("get", "/console/signed-in"),
@@ -249,8 +274,18 @@ pub fn paths_without_rule(router: &Router) -> Vec<String> {
 }
 
 /// The first path segment of each admin route that reads the replicated cluster state (the ledger).
-const LEDGER_ROUTES: [&str; 9] =
-    ["circuits", "events", "firewall", "guarantees", "pools", "quotas", "replicas", "sessions", "time-rules"];
+const LEDGER_ROUTES: [&str; 10] = [
+    "budget-requests",
+    "circuits",
+    "events",
+    "firewall",
+    "guarantees",
+    "pools",
+    "quotas",
+    "replicas",
+    "sessions",
+    "time-rules",
+];
 
 /// Middleware that rejects requests to `LEDGER_ROUTES` until this node has received the replicated cluster state.
 /// Otherwise, the node would report its empty initial state as real data.

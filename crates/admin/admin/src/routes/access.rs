@@ -10,6 +10,8 @@ pub(crate) mod litellm;
 pub(crate) mod mcp_delegation;
 pub(crate) mod me;
 pub(crate) mod member_keys;
+pub(crate) mod oauth;
+pub(crate) mod own_budget;
 pub(crate) mod own_keys;
 pub(crate) mod owners;
 pub(crate) mod profiles;

@@ -1,6 +1,7 @@
 //! The routes for model limits, quotas, sessions, schedules, replicas, caches and batches.
 
 pub(crate) mod batches;
+pub(crate) mod budget_requests;
 pub(crate) mod caches;
 pub(crate) mod pools;
 pub(crate) mod quota_increases;

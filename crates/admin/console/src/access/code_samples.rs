@@ -1,5 +1,7 @@
-//! The base URL and code samples for sending a first request.
+//! The setups that connect a program to the gateway, with a choice of client and operating system.
 
+use super::agent_setups;
+use super::setup_steps::{Connection, Shell, Step};
 use crate::ui::code_block;
 use admin_api::access::me::CallerModel;
 use maud::{Markup, html};
@@ -19,39 +21,77 @@ pub(super) fn sample_model<'a>(models: impl IntoIterator<Item = &'a CallerModel>
     models.into_iter().min_by_key(rank).map(|model| model.name.as_str())
 }
 
-/// Renders the base URL, and samples that call `model`. Without a `secret`, they read the key from the environment.
-///
-/// Behind a proxy, `origin` can be wrong, so the script replaces it with the origin in the browser's address bar.
+/// Renders the base URL, and code samples that call `model`. Without a `secret`, they read the key from the environment.
 pub(crate) fn render(origin: &str, model: Option<&str>, secret: Option<&str>) -> Markup {
-    let samples = model.map(|model| [("curl", curl(origin, model, secret)), ("Python", python(origin, model, secret))]);
+    let samples = model.map(|model| code_samples(&Connection { origin, model, secret }));
+    render_setups(origin, &samples.unwrap_or_default())
+}
+
+/// Renders the setups of coding agents, followed by the code samples. `models` are the models that the user can call.
+pub(super) fn render_with_agents(origin: &str, models: &[CallerModel], secret: Option<&str>) -> Markup {
+    let Some(model) = sample_model(models) else { return render_setups(origin, &[]) };
+    let preferring = |parts: &[&str]| {
+        let named = |part: &&str| sample_model(models.iter().filter(|model| model.name.to_lowercase().contains(part)));
+        Connection { origin, secret, model: parts.iter().find_map(named).unwrap_or(model) }
+    };
+    let mut setups = vec![
+        ("Claude Code", agent_setups::claude_code(&preferring(&["sonnet", "claude"]))),
+        ("Codex", agent_setups::codex(&preferring(&["codex", "gpt"]))),
+        ("Gemini CLI", agent_setups::gemini_cli(&preferring(&["gemini"]))),
+        ("Cursor", agent_setups::cursor(&preferring(&[]))),
+    ];
+    setups.extend(code_samples(&preferring(&[])).into_iter().rev());
+    render_setups(origin, &setups)
+}
+
+/// Behind a proxy, `origin` can be wrong, so the script replaces it with the origin in the browser's address bar.
+fn render_setups(origin: &str, setups: &[(&str, Vec<Step>)]) -> Markup {
+    let choices = |group: &str, label: &str, names: Vec<&str>| {
+        html! { div.segments role="group" aria-label=(label) { @for (index, name) in names.iter().enumerate() {
+            button type="button" data-choice=(group) value=(name) aria-pressed=(index == 0) { (name) }
+        } } }
+    };
     html! { code-samples data-origin=(origin) {
-        p.sample-heading { "Base URL" }
-        (code_block(&format!("{origin}/v1"), "base URL"))
-        @if let Some(samples) = samples {
-            div.sample-heading {
-                "Sample request"
-                div.segments { @for (index, (language, _)) in samples.iter().enumerate() {
-                    button type="button" data-sample=(language) aria-pressed=(index == 0) { (language) }
-                } }
-            }
-            @for (index, (language, code)) in samples.iter().enumerate() {
-                div data-language=(language) hidden[index > 0] { (code_block(code, &format!("{language} sample"))) }
-            }
+        @if !setups.is_empty() { div.sample-choices {
+            (choices("client", "Client", setups.iter().map(|(name, _)| *name).collect()))
+            (choices("shell", "Operating system", Shell::ALL.map(Shell::title).into()))
+        } }
+        @for (index, (name, steps)) in setups.iter().enumerate() {
+            div data-client=(name) hidden[index > 0] { @for step in steps { (step) } }
         }
+        p.sample-heading { "Base URL for any OpenAI SDK" }
+        (code_block(&format!("{origin}/v1"), "base URL"))
     } }
 }
 
-fn curl(origin: &str, model: &str, secret: Option<&str>) -> String {
-    let model = json!(model).to_string().replace('\'', r"'\''");
-    format!(
-        "curl {origin}/v1/chat/completions \\\n  -H \"Authorization: Bearer {}\" \\\n  \
-         -H \"Content-Type: application/json\" \\\n  \
-         -d '{{\n    \"model\": {model},\n    \"messages\": [{{\"role\": \"user\", \"content\": \"Hello\"}}]\n  }}'",
-        secret.unwrap_or("$TOKLIGENCE_API_KEY")
-    )
+fn code_samples(connection: &Connection<'_>) -> Vec<(&'static str, Vec<Step>)> {
+    let request = |language: &str, code: &dyn Fn(Shell) -> String| {
+        Step::command("Send a request:", &format!("{language} sample"), code)
+    };
+    vec![
+        ("curl", vec![request("curl", &|shell| curl(connection, shell))]),
+        ("TypeScript", vec![request("TypeScript", &|_| typescript(connection))]),
+        ("Python", vec![request("Python", &|_| python(connection))]),
+    ]
 }
 
-fn python(origin: &str, model: &str, secret: Option<&str>) -> String {
+fn curl(connection: &Connection<'_>, shell: Shell) -> String {
+    let url = format!("{}/v1/chat/completions", connection.origin);
+    let key = connection.key_in(shell);
+    let body = format!(
+        "'{{\n    \"model\": {},\n    \"messages\": [{{\"role\": \"user\", \"content\": \"Hello\"}}]\n  }}'",
+        connection.model_literal()
+    );
+    let headers = [format!("-H \"Authorization: Bearer {key}\""), "-H \"Content-Type: application/json\"".to_owned()];
+    match shell {
+        Shell::Posix => format!("curl {url} \\\n  {} \\\n  -d {body}", headers.join(" \\\n  ")),
+        // Windows PowerShell removes double quotes from arguments, so the body is piped.
+        Shell::PowerShell => format!("{body} | curl.exe {url} `\n  {} `\n  -d '@-'", headers.join(" `\n  ")),
+    }
+}
+
+fn python(connection: &Connection<'_>) -> String {
+    let Connection { origin, model, secret } = connection;
     let (import, key) = match secret {
         Some(secret) => ("", json!(secret).to_string()),
         None => ("import os\n", "os.environ[\"TOKLIGENCE_API_KEY\"]".to_owned()),
@@ -64,6 +104,16 @@ fn python(origin: &str, model: &str, secret: Option<&str>) -> String {
     )
 }
 
+fn typescript(connection: &Connection<'_>) -> String {
+    let Connection { origin, model, secret } = connection;
+    let key = secret.map_or_else(|| "process.env.TOKLIGENCE_API_KEY".to_owned(), |secret| json!(secret).to_string());
+    format!(
+        "import OpenAI from \"openai\";\n\nconst client = new OpenAI({{\n  baseURL: \"{origin}/v1\",\n  apiKey: {key},\n}});\n\
+         const response = await client.chat.completions.create({{\n  model: {},\n  \
+         messages: [{{ role: \"user\", content: \"Hello\" }}],\n}});\nconsole.log(response.choices[0].message.content);",
+        json!(model)
+    )
+}
 #[cfg(test)]
 mod tests {
     use super::*;

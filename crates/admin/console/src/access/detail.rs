@@ -1,18 +1,18 @@
 //! The page of an API key, user or team: its summary, tabs and dialogs.
 
 use super::parts::{can_change, can_manage, date, dialog_button, owner_link, status_badge};
-use super::{cache, dialogs, limit_dialogs, limits, list, settings};
+use super::{cache, dialogs, invitations, limit_dialogs, limits, list, settings};
 use crate::admin::ConsoleError;
 use crate::form_action::FormAction;
 use crate::formatting::{money, rate_limits, time};
-use crate::layout::Page;
+use crate::layout::{Page, button};
 use crate::shell::role_title;
 use crate::tenant;
 use crate::tenant::Tenant;
 use crate::traffic::{Filter, LimitCharts, Traffic};
 use crate::ui::{Dialog, RangePreset, Tabs, TimeRange, dialog_link};
 use crate::view::View;
-use admin_api::access::keys;
+use admin_api::access::{invitations as invitation_api, keys};
 use admin_api::diagnostics::stats::StatsGrouping;
 use base::clock::wall_us;
 use icondata_lu::LuSlidersHorizontal;
@@ -68,8 +68,12 @@ fn actions(view: &View, tenant: &Tenant) -> Markup {
         @if view.offers_page("logs") {
             a.button href={ "/console/logs?" (kind.name()) "=" (tenant.id()) } { "View logs" }
         }
-        @if can_add && view.param("tab") == Some("members") { (dialog_button(view, "create-user", "Create user")) }
-        @else if can_add { (dialog_button(view, "create-key", "Create key")) }
+        @if can_add && kind == TenantKind::User && !view.is_lead() {
+            (button(view, &FormAction::new(&invitation_api::CREATE), &[("users:lines", tenant.id())], "Create sign-in link"))
+        }
+        @if can_add && view.param("tab") == Some("members") {
+            (dialog_button(view, "create-user", "Create user")) (dialog_button(view, "invite", "Invite users"))
+        } @else if can_add { (dialog_button(view, "create-key", "Create key")) }
         @if can_change(view, tenant) {
             @if kind == TenantKind::Key { (dialog_button(view, "rotate", "Rotate key")) }
             (dialog_link(view, "limits", LuSlidersHorizontal, "Edit limits"))
@@ -80,6 +84,9 @@ fn actions(view: &View, tenant: &Tenant) -> Markup {
 async fn dialog<'a>(view: &'a View, tenant: &Tenant) -> Option<Dialog<'a>> {
     let is_open = |name| view.is_dialog_open(name);
     let kind = tenant.kind();
+    if kind == TenantKind::Team && is_open("invite") {
+        return Some(invitations::dialog(view, Some(tenant.name())).await);
+    }
     if kind != TenantKind::Key && !tenant.is_removed() {
         for (name, created) in [("create-key", TenantKind::Key), ("create-user", TenantKind::User)] {
             if is_open(name) && created != kind {

@@ -45,14 +45,18 @@ pub(super) async fn create<'a>(view: &'a View, kind: TenantKind, owner: Option<&
             @if !view.is_lead() { (role_field().initial(Role::GatewayUser.as_str())) }
             (common) (advanced(html! {}))
         },
-        TenantKind::Team => html! { (common) (advanced(html! {})) },
+        TenantKind::Team => html! {
+            (common)
+            (Field::input("Personal keys per member", "member_keys:count").initial("3"))
+            (advanced(html! {}))
+        },
     };
     let title = format!("Create {}", kind.name());
     let fields = html! { (Field::input("Name", "name").required()) (rest) };
     Dialog::new(view, &title, &create_action(kind), fields).submit_label(&title)
 }
 
-fn role_field() -> Field {
+pub(super) fn role_field() -> Field {
     Field::select("Role", "role", &Role::ALL.map(|role| (role.as_str(), role_title(role.as_str()))))
 }
 

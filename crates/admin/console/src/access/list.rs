@@ -1,8 +1,8 @@
 //! The lists of API keys, users and teams. The admin API searches, sorts and pages them.
 
-use super::dialogs;
 use super::limit_names::quota_label;
-use super::parts::{can_manage, date, default_models, owner_link, status_badge};
+use super::parts::{can_manage, date, default_models, dialog_button, owner_link, status_badge};
+use super::{dialogs, invitations};
 use crate::chart::gauge;
 use crate::formatting::{cost, count, money, quota_amount, rate_limits};
 use crate::layout::Page;
@@ -14,7 +14,7 @@ use crate::ui::{Cell, Column, EmptyState, Table, dialog_link};
 use crate::view::View;
 use admin_api::access::keys::{ApiKey, ListKeysQuery};
 use admin_api::access::users::User;
-use icondata_lu::{LuKeyRound, LuPlus, LuUser, LuUsers};
+use icondata_lu::{LuKeyRound, LuPlus, LuUser, LuUserPlus, LuUsers};
 use ledger::model::TenantKind;
 use maud::{Markup, html};
 
@@ -39,12 +39,20 @@ pub(crate) async fn page(view: &View, kind: TenantKind) -> Page {
     };
     let can_create = can_manage(view, kind);
     let dialog = async {
-        if can_create && view.is_dialog_open("create") { Some(dialogs::create(view, kind, None).await) } else { None }
+        match can_create {
+            true if view.is_dialog_open("create") => Some(dialogs::create(view, kind, None).await),
+            true if view.is_dialog_open("invite") => Some(invitations::dialog(view, None).await),
+            _ => None,
+        }
     };
     let (table, dialog) = tokio::join!(table(view, kind, None), dialog);
     Page::new(title, table)
         .with_description(description)
-        .with_actions(html! { @if can_create { (create_link(view, kind, "create")) } })
+        .with_actions(html! {
+            @if can_create && kind == TenantKind::User {
+                (dialog_button(view, "create", "Create user")) (dialog_link(view, "invite", LuUserPlus, "Invite users"))
+            } @else if can_create { (create_link(view, kind, "create")) }
+        })
         .with_dialog(dialog)
         .refresh_every(0)
 }

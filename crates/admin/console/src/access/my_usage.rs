@@ -1,16 +1,15 @@
-//! The My usage page: the user's traffic, limits, keys and models, and how to call the gateway.
+//! The My usage page: how to connect a client, and the user's limits, requests, keys and models.
 
-use super::code_samples::{self, sample_model};
 use super::limit_table::{self, quota_row, rate_row};
 use super::parts::{date, dialog_button, section_heading, status_badge};
-use super::{dialogs, fields};
+use super::{budget_requests, code_samples, dialogs, fields, my_requests};
 use crate::explanation;
 use crate::form_action::FormAction;
 use crate::formatting::{cost, count, decimal_price, time};
 use crate::layout::{Page, button};
 use crate::tenant::Tenant;
 use crate::traffic::{Filter, Traffic};
-use crate::ui::{Cell, Column, Dialog, EmptyState, Field, RangePreset, Table, TimeRange, icon};
+use crate::ui::{Cell, Column, Dialog, EmptyState, Field, RangePreset, Table, TimeRange, dialog_link, icon};
 use crate::view::View;
 use admin_api::access::keys::ApiKey;
 use admin_api::access::me::{self, CallerLimit, CallerModel, Me, PersonalKeyList};
@@ -20,7 +19,7 @@ use admin_api::diagnostics::stats::StatsGrouping;
 use admin_api::limits::quotas::QuotaStatus;
 use admin_api::spend::usage_summary::UsageTotals;
 use base::clock::wall_us;
-use icondata_lu::{LuBox, LuKeyRound, LuSearch};
+use icondata_lu::{LuBox, LuKeyRound, LuPlus, LuSearch};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -46,34 +45,45 @@ pub(crate) async fn page(view: &View) -> Page {
         return explanation_page(view, id_or_time).await;
     }
     let range = TimeRange::new(view, RangePreset::WEEK, wall_us());
-    let traffic = async {
+    let activity = async {
         // The admin key sends no model requests.
         view.account.role.as_ref()?;
         let filter = Filter { is_own: true, ..Filter::default() };
-        Some(Traffic::fetch(view, &range, &filter, Some(StatsGrouping::Model)).await)
+        let traffic = Traffic::fetch(view, &range, &filter, Some(StatsGrouping::Model));
+        Some(tokio::join!(traffic, my_requests::fetch(view), budget_requests::own_section(view)))
     };
-    let (me, traffic) = tokio::join!(view.admin.fetch_optional(me::GET.request()), traffic);
+    let (me, activity) = tokio::join!(view.admin.fetch_optional(me::GET.request()), activity);
+    let requests = activity.as_ref().and_then(|(_, requests, _)| requests.as_deref());
     let has_keys = me.as_ref().is_some_and(|me| me.makes_keys == Some(true));
     let keys = if has_keys { view.admin.fetch_optional(me::LIST_KEYS.request()).await } else { None };
+    let limits = me.as_ref().map_or(&[][..], |me| &me.limits);
     let live = html! {
+        @if let Some(requests) = requests { (my_requests::connection_status(requests)) }
         @for policy in me.iter().flat_map(|me| &me.capture) { (capture_notice(policy)) }
-        @if let Some(traffic) = &traffic {
+        (section_heading("Limits", &budget_requests::button(view, limits)))
+        (budget_requests::warning(view, limits))
+        (limit_table::render(view, me.as_ref().map(|_| limits.iter().map(limit_row).collect())))
+        @if let Some((traffic, _, budget_requests)) = &activity {
+            (budget_requests)
+            (my_requests::sections(view, requests.unwrap_or_default()))
+            (section_heading("Usage", &html! { (range) }))
             (traffic.tiles())
             @if !traffic.is_empty() { div.charts { (traffic.requests_chart()) (traffic.spend_chart()) } }
         }
-        (section_heading("Limits", &search_form(None)))
-        (limit_table::render(view, me.as_ref().map(|me| me.limits.iter().map(limit_row).collect())))
         @if has_keys { (keys_section(view, keys.as_ref())) }
         (section_heading("Available models", &html! {}))
         (models_table(view, me.as_ref()))
     };
     let me = me.unwrap_or_default();
-    let samples = html! {
-        (section_heading("Connect", &html! {}))
-        div.access-card.connect { (code_samples::render(&view.base_url, sample_model(&me.models), None)) }
+    let connect = html! {
+        (section_heading("Connect", &create_key_action(view, keys.as_ref())))
+        div.access-card.connect { (code_samples::render_with_agents(&view.base_url, &me.models, None)) }
     };
     let can_choose_team = has_keys && me.teams.as_ref().is_some_and(|teams| teams.len() > 1);
-    let actions = html! { (range) @if can_choose_team { (dialog_button(view, "team", "Change billing team")) } };
+    let actions = html! {
+        (search_form(None))
+        @if can_choose_team { (dialog_button(view, "team", "Change billing team")) }
+    };
     let description = match me.team.value() {
         Some(team) => format!("Your requests are charged to team {team}."),
         None => "Your requests, limits and models.".to_owned(),
@@ -81,9 +91,21 @@ pub(crate) async fn page(view: &View) -> Page {
     Page::new("My usage", live)
         .with_description(&description)
         .with_actions(actions)
-        .with_dialog(dialog(view, &me, keys.as_ref()))
-        .with_static(samples)
-        .refresh_every(30)
+        .with_dialog(budget_requests::dialog(view, &me.limits).or_else(|| dialog(view, &me, keys.as_ref())))
+        .with_header(connect)
+        .refresh_every(if requests.is_some_and(<[_]>::is_empty) { 3 } else { 30 })
+}
+
+fn create_key_action(view: &View, list: Option<&PersonalKeyList>) -> Markup {
+    html! { @match list {
+        None => {},
+        Some(list) if list.most == 0 && !view.is_read_only() => a.button href="/console/keys?dialog=create" { "Create key" },
+        Some(list) if list.most == 0 => span.quiet { "Ask your team lead to create a key for you." },
+        Some(list) if list.keys.len() as u64 >= list.most => span.quiet {
+            "You have the maximum number of keys. Revoke one first."
+        },
+        Some(_) => (dialog_link(view, "create", LuPlus, "Create key")),
+    } }
 }
 
 fn capture_notice(policy: &CapturePolicy) -> Markup {
@@ -131,19 +153,10 @@ fn keys_section(view: &View, list: Option<&PersonalKeyList>) -> Markup {
             Cell::markup(html! { div.key-actions { a.button href=(rotate) { "Rotate key" } (revoke) } }),
         ]
     };
-    let action = html! { @match list {
-        None => {},
-        Some(list) if list.most == 0 && !view.is_read_only() => a.button href="/console/keys?dialog=create" { "Create key" },
-        Some(list) if list.most == 0 => span.quiet { "Ask your team lead to create a key for you." },
-        Some(list) if list.keys.len() as u64 >= list.most => span.quiet {
-            "You have the maximum number of keys. Revoke one first."
-        },
-        Some(_) => (dialog_button(view, "create", "Create key")),
-    } };
     let empty = EmptyState::new(LuKeyRound, "No keys yet", "Your personal API keys will appear here.");
     let rows = list.map(|list| list.keys.iter().map(row).collect());
     html! {
-        (section_heading("Your keys", &action))
+        (section_heading("Your keys", &html! {}))
         div.limit-table { (Table::new(view, "Your keys", &KEY_COLUMNS, rows).prefix("keys_").empty(empty)) }
     }
 }

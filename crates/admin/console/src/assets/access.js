@@ -38,21 +38,23 @@ on('input', 'input[list]:is([name=key], [name=user], [name=team])', input => {
   });
 });
 
-on('click', '[data-sample]', button => {
-  const samples = button.closest('code-samples');
-  for (const other of samples.querySelectorAll('[data-sample]')) other.setAttribute('aria-pressed', other === button);
-  for (const code of samples.querySelectorAll('[data-language]')) {
-    code.hidden = code.dataset.language !== button.dataset.sample;
-  }
-});
+// Shows the parts of a setup that belong to the chosen client or shell.
+function chooseSample(button) {
+  const samples = button.closest('code-samples'), group = button.dataset.choice;
+  for (const other of button.parentElement.children) other.setAttribute('aria-pressed', other === button);
+  for (const part of samples.querySelectorAll(`[data-${group}]`)) part.hidden = part.dataset[group] !== button.value;
+}
+on('click', 'code-samples [data-choice]', chooseSample);
 
 // A custom element runs its callback in a page and in a dialog that is added later.
 document.addEventListener('DOMContentLoaded', () => customElements.define('code-samples', class extends HTMLElement {
   connectedCallback() {
     for (const block of this.querySelectorAll('.code-block')) {
       const code = block.querySelector('code');
-      code.textContent = code.textContent.replace(this.dataset.origin, location.origin);
+      code.textContent = code.textContent.replaceAll(this.dataset.origin, location.origin);
       block.querySelector('[data-copy]').dataset.copy = code.textContent;
     }
+    const windows = this.querySelector('[data-choice][value=Windows]');
+    if (windows && navigator.userAgent.includes('Windows')) chooseSample(windows);
   }
 }));

@@ -6,21 +6,26 @@ use admin_api::diagnostics::request_logs::RequestLogEntry;
 use maud::{Markup, html};
 
 pub(super) fn table(label: &str, requests: &[RequestLogEntry]) -> Markup {
+    table_with_links(label, requests, request_url)
+}
+
+/// `link` returns the URL of a request's page.
+pub(crate) fn table_with_links(label: &str, requests: &[RequestLogEntry], link: fn(&str) -> String) -> Markup {
     html! { div.wide { table.requests aria-label=(label) {
         thead { tr {
             @for title in ["Time", "Status", "Model", "API key", "Details"] { th scope="col" { (title) } }
             @for title in ["Tokens in / out", "Latency", "Cost"] { th.number scope="col" { (title) } }
         } }
-        tbody { @for request in requests { (row(request)) } }
+        tbody { @for request in requests { (row(request, &link(&request.id))) } }
     } } }
 }
 
-fn row(request: &RequestLogEntry) -> Markup {
+fn row(request: &RequestLogEntry, url: &str) -> Markup {
     let text = |value: Option<&String>| value.map_or_else(missing, |value| html! { (value) });
     let has_usage = request.outcome == "success" || request.input_tokens > 0 || request.cost_nano_usd > 0;
     let usage = |formatted: String| text(Some(&formatted).filter(|_| has_usage));
     html! { tr data-request=(request.id) {
-        td.when { a href=(request_url(&request.id)) { (time(&request.at)) } }
+        td.when { a href=(url) { (time(&request.at)) } }
         td.status { (status_badge(&request.outcome, request.status)) }
         td.model { (text(request.model.as_ref())) }
         td.key {

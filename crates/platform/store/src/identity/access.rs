@@ -30,6 +30,8 @@ pub struct UserMemberships {
 /// The user and expiration time of a secret that was issued by an interactive sign-in.
 #[derive(Clone, Debug)]
 pub struct SignInSecret {
+    /// The internal API key that the secret authenticates as.
+    pub key: KeyId,
     /// The user who signed in.
     pub user: UserId,
     /// The signed-in user, in the form that audit events record as their actor.

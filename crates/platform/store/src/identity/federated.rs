@@ -11,7 +11,7 @@ use crate::error::StoreError;
 use crate::role::Role;
 use base::clock::cluster_wall_us;
 use futures_util::future::BoxFuture;
-use ledger::model::{Priority, UserId};
+use ledger::model::Priority;
 use lru::LruCache;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -250,24 +250,6 @@ impl Identity {
         let (user, secret) = self.write(self.store().sign_in(claims, ends_at, counts_until)).await?;
         self.mark_stale(user.scope);
         Ok((user, secret))
-    }
-
-    /// Approves a device login, so that the program that presents the device `code` can call models on behalf of `user`
-    /// until `ends_at`.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn approve_device_login(&self, code: &str, user: UserId, ends_at: u64) -> Result<(), StoreError> {
-        self.write(self.store().approve_device_login(code, user, ends_at)).await
-    }
-
-    /// Returns the secret for a device login and its expiration time, once a user has approved the device `code`.
-    /// Returns `None` before the approval, and after the secret has been returned once.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
-    pub async fn redeem_device_code(&self, code: &str) -> Result<Option<(Secret, u64)>, StoreError> {
-        self.write(self.store().redeem_device_code(code)).await
     }
 }
 

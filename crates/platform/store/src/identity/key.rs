@@ -251,7 +251,8 @@ impl KeyChange {
             ALLOWED_IPS => self.allowed_ips.is_some(),
             EXPIRY => self.expires_at.is_some(),
             END_USERS => self.end_user_source.is_some() || self.end_user_profile.is_some(),
-            limit => self.limits.sets(limit),
+            // A temporary increase must not become the maximum that a team lead can set.
+            limit => self.limits.sets(limit) && !self.limits.beyond_profile,
         }
     }
 }
@@ -334,10 +335,20 @@ impl Key {
         self.own_team.is_some() || self.delegation.team_fixed
     }
 
-    /// Returns whether this is the internal key that represents a user's interactive sign-ins, as opposed to issuer
-    /// tokens or device logins.
+    /// Returns whether this is the internal key of a user's console sessions, from SSO or from an invitation.
+    pub fn is_session(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.origin == "sign-in") || self.is_invitation()
+    }
+
+    /// Returns whether this is the internal key of the session that an invitation started.
+    pub fn is_invitation(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.origin == "sign-in:link")
+    }
+
+    /// Returns whether this is a session that acts with all of its user's rights. A session from a team lead's
+    /// invitation does not, because the lead could have accepted the invitation.
     pub fn is_interactive_sign_in(&self) -> bool {
-        self.source.as_ref().is_some_and(|source| source.origin == "sign-in")
+        self.is_session() && !(self.is_invitation() && self.delegation.is_secret_shared)
     }
 
     /// Returns whether this is an internal key that represents a user's sign-ins or the tokens of an identity provider,

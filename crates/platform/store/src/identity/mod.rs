@@ -69,6 +69,8 @@ pub use tier::Tier;
 
 pub use report_queue::ReportSize;
 pub use source::hashed_origin;
+pub use store::{AccessToken, GrantRef, Invitation, Invitee, IssuedTokens, Refresh, SESSION_US};
+pub use store::{BudgetRequest, BudgetRequestFilter, BudgetRequestStatus};
 pub use store::{DailyUsage, LedgerChange, ModelQuotaOwner, OutboxRow, QuotaIncrease};
 pub use tag::{InvalidTag, TAG_CHARS_MAX, read_tag};
 

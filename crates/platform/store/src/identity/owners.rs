@@ -278,7 +278,8 @@ impl OwnerChange {
         match name {
             SUSPENDED => self.suspended.is_some(),
             PROFILE => self.profile.is_some(),
-            limit => self.limits.sets(limit),
+            // A temporary increase must not become the maximum that a team lead can set.
+            limit => self.limits.sets(limit) && !self.limits.beyond_profile,
         }
     }
 }

@@ -32,6 +32,11 @@ impl Secret {
         Ok(Self(format!("{KEY_PREFIX}{}", URL_SAFE_NO_PAD.encode(random))))
     }
 
+    /// Generates a refresh token that starts with `family`. It does not have the format of a key.
+    pub(super) fn refresh_token(family: &str) -> std::io::Result<Self> {
+        Ok(Self(format!("{family}.{}", &Self::generate()?.0[KEY_PREFIX.len()..])))
+    }
+
     /// Returns the plaintext key.
     pub fn expose(&self) -> &str {
         &self.0

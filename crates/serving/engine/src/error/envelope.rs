@@ -90,6 +90,14 @@ pub fn codex_quota_response(error: &Error, subject: &Subject<'_>, id: RequestId)
     Some(response)
 }
 
+/// Builds the response that Claude Code's gateway protocol specifies for an exhausted budget.
+pub fn billing_error_response(error: &Error, subject: &Subject<'_>, id: RequestId) -> Response<Body> {
+    let class = classify(error);
+    let mut body = build_error_body(error, subject, &class, Family::Anthropic, id);
+    body["error"]["type"] = "billing_error".into();
+    build_response(error, subject, &class, Family::Anthropic, id).map(|_| Body::from(body.to_string()))
+}
+
 /// Returns an error's HTTP status and machine-readable code.
 pub(crate) fn status_and_reason(error: &Error) -> (u16, &'static str) {
     let class = classify(error);

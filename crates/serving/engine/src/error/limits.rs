@@ -26,6 +26,8 @@ pub struct Subject<'a> {
     pub(crate) missing_price: Option<&'a str>,
     /// The limits of the key, user or team that caused the rejection.
     pub(crate) limits: Option<TenantLimits>,
+    /// The gateway's URL, if the caller can request more budget there.
+    pub(crate) base_url: Option<&'a str>,
 }
 
 impl Subject<'_> {
@@ -56,21 +58,31 @@ impl Subject<'_> {
 
 /// Returns the message for a rejected request.
 pub(super) fn rejection_message(rejection: &Rejection, subject: &Subject<'_>) -> String {
-    let message = describe_rejection(rejection, subject);
+    let mut message = describe_rejection(rejection, subject);
     let (Rejection::Tenant { dimension, scope, .. }
     | Rejection::QuotaReserved { dimension, scope, .. }
     | Rejection::NeverFits { dimension, owner: LimitOwner::Caller(scope), .. }) = *rejection
     else {
         return message;
     };
-    let is_budget = matches!(dimension, Dimension::Quota(kind) if kind.is_budget());
-    let Some(model) = subject.missing_price.filter(|_| is_budget && !scope.is_end_user()) else { return message };
-    format!(
-        "{message} Model \"{}\" has no price, so the budget counts it at a high fallback price. Ask an administrator \
-         to run `gateway model price set {} --input-price USD --output-price USD`, which also refunds the difference.",
-        truncate_input(model),
-        store::format::shell_quote(model)
-    )
+    if !matches!(dimension, Dimension::Quota(kind) if kind.is_budget()) || scope.is_end_user() {
+        return message;
+    }
+    if let Some(model) = subject.missing_price {
+        message += &format!(
+            " Model \"{}\" has no price, so the budget counts it at a high fallback price. Ask an administrator to run \
+             `gateway model price set {} --input-price USD --output-price USD`, which also refunds the difference.",
+            truncate_input(model),
+            store::format::shell_quote(model)
+        );
+    }
+    // Temporary increases apply only to the general budgets of keys, users and teams.
+    let is_raisable =
+        scope.kind != ScopeKind::Session && !scope.is_per_model() && !scope.is_mcp() && scope != FREE_TIER;
+    match subject.base_url.filter(|_| is_raisable && !matches!(rejection, Rejection::QuotaReserved { .. })) {
+        Some(base_url) => format!("{message} To request more, open {}", budget_form_url(base_url, scope)),
+        None => message,
+    }
 }
 
 fn describe_rejection(rejection: &Rejection, subject: &Subject<'_>) -> String {
@@ -340,12 +352,21 @@ impl ExhaustedQuota {
         }
     }
 
-    /// Returns the formatted time at which the budget or quota resets, or `None` if it is a lifetime total. Budget
-    /// periods start on a full minute, so the time is rounded to the nearest minute.
+    /// Returns the formatted time at which the budget or quota resets, or `None` if it is a lifetime total.
     fn resets_at(&self) -> Option<String> {
-        let at_us = wall_us().saturating_add(micros(self.retry_after)).saturating_add(MINUTE_US / 2);
-        (!self.kind.is_lifetime()).then(|| format::time(at_us / MINUTE_US * MINUTE_US))
+        (!self.kind.is_lifetime()).then(|| format::time(reset_time_s(self.retry_after) * SECOND_US))
     }
+}
+
+/// Returns the time at which a quota that resets after `wait` does so, in seconds since the Unix epoch. Periods start on
+/// a full minute, so the time is rounded to the nearest minute.
+pub fn reset_time_s(wait: Duration) -> u64 {
+    wall_us().saturating_add(micros(wait)).saturating_add(MINUTE_US / 2) / MINUTE_US * 60
+}
+
+/// Returns the address of the console's form that requests more budget for the key, user or team `scope`.
+pub fn budget_form_url(base_url: &str, scope: Scope) -> String {
+    format!("{base_url}/console/me?dialog=budget:{}", store::format::scope(scope))
 }
 
 fn quota_noun(kind: QuotaKind) -> &'static str {

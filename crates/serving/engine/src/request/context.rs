@@ -76,6 +76,10 @@ pub struct ClientHints {
     pub is_probe: bool,
     /// Whether the client is Codex, which expects some rejections in a special format.
     pub is_codex: bool,
+    /// Whether the client is Claude Code, which shows the budget from special headers.
+    pub is_claude_code: bool,
+    /// The gateway's URL as the client sees it. It is set only for a caller with a budget.
+    pub base_url: Option<String>,
     /// Whether the request was sent to `/responses/compact`.
     pub is_compaction: bool,
 }
@@ -220,6 +224,16 @@ impl RequestContext {
         let user = named.and_then(Caller::user_name);
         let team = named.and_then(Caller::team_name);
         let missing_price = self.admission.missing_price.as_deref();
-        Subject { key, user, team, model: self.content.model.as_deref(), missing_price, limits }
+        let base_url = named.and(self.client.base_url.as_deref());
+        let model = match error {
+            // A routing rule or a fallback can have sent the request to another model.
+            Error::UpstreamKey | Error::UpstreamToken | Error::UpstreamProject | Error::UpstreamOutOfCredit
+                if self.routing.is_some() =>
+            {
+                self.pool.as_deref()
+            }
+            _ => self.content.model.as_deref(),
+        };
+        Subject { key, user, team, model, missing_price, limits, base_url }
     }
 }

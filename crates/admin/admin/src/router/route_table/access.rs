@@ -23,6 +23,7 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::users::LIST_ACCOUNTS, owners::list_accounts),
         serve(api::users::FORGET, owners::erase).self_audited(),
         serve(api::users::UNLINK, owners::unlink).self_audited(),
+        serve(api::invitations::CREATE, owners::invitations::create).self_audited(),
         serve(api::teams::LIST, teams::list),
         serve(api::teams::CREATE, teams::create).self_audited(),
         serve(api::teams::GET, teams::show),

@@ -1,11 +1,16 @@
 //! The routes for model limits, quotas, sessions, schedules, replicas, batches and response caches.
 
 use crate::router::route::{Route, serve};
-use crate::routes::limits::{batches, caches, pools, quota_increases, quotas, replicas, sessions, time_rules};
+use crate::routes::limits::{
+    batches, budget_requests, caches, pools, quota_increases, quotas, replicas, sessions, time_rules,
+};
 use admin_api::limits as api;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
+        serve(api::budget_requests::LIST, budget_requests::list),
+        serve(api::budget_requests::APPROVE, budget_requests::approve).self_audited(),
+        serve(api::budget_requests::DECLINE, budget_requests::decline).self_audited(),
         serve(api::pools::LIST, pools::list),
         serve(api::pools::GET, pools::show),
         serve(api::pools::UPDATE, pools::set).audit_as("pool.set"),

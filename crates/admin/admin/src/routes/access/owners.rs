@@ -1,6 +1,7 @@
 //! The operations that users and teams have in common: creating, listing, looking up, updating and deleting them.
 
 mod import;
+pub(crate) mod invitations;
 mod offboarding;
 mod settings;
 mod sync;

@@ -1,6 +1,7 @@
 //! `/api/v1/sign-in`: lists the identity providers, and exchanges an authorization code for a key that expires with the
 //! sign-in. A code from the identity provider is the only credential required.
 
+use super::oauth;
 use crate::auth::authentication::bearer;
 use crate::error::AdminError;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
@@ -16,14 +17,18 @@ use ledger::model::UserId;
 use std::time::Duration;
 use store::audit::ExternalChange;
 use store::format::rfc3339;
-use store::identity::{ConsoleSession, KeyHash, LedgerView, RouteGroup, SignInSecret};
+use store::identity::{ConsoleSession, GrantRef, KeyHash, LedgerView, RouteGroup, SignInSecret};
 
 const DAY_US: u64 = 86_400_000_000;
 /// The delay before a sign-out retries its database write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) async fn list_providers(State(admin): State<Admin>, _: Input) -> Outcome<IdentityProviderList> {
-    Ok(Reply::ok(&IdentityProviderList { issuers: admin.issuers.login_providers().await }))
+    let mut issuers = admin.issuers.login_providers().await;
+    for issuer in issuers.iter_mut().filter(|issuer| issuer.address.is_empty()) {
+        admin.app.public_url.configured().unwrap_or_default().clone_into(&mut issuer.address);
+    }
+    Ok(Reply::ok(&IdentityProviderList { issuers }))
 }
 
 pub(crate) async fn complete_sign_in(
@@ -115,9 +120,10 @@ pub(crate) async fn sign_out(State(admin): State<Admin>, input: Input) -> Outcom
 /// Revokes the SSO session whose secret has the given hash, and the device logins that it approved. Returns `false` if
 /// there is no such session.
 async fn revoke_sign_in(admin: &Admin, hash: KeyHash) -> Result<bool, AdminError> {
-    let Some(SignInSecret { user, actor, expires_at }) = admin.identity.sign_in_secret(&hash).await? else {
+    let Some(SignInSecret { key, user, actor, expires_at }) = admin.identity.sign_in_secret(&hash).await? else {
         return Ok(false);
     };
+    oauth::revoke_grants(admin, GrantRef::Session(key, expires_at)).await?;
     let mut secrets = admin.identity.cancel_device_logins(user, expires_at).await?;
     secrets.push(hash);
     secrets.retain(|secret| !admin.keys.is_revoked(&secret.0, &[]));
@@ -127,7 +133,9 @@ async fn revoke_sign_in(admin: &Admin, hash: KeyHash) -> Result<bool, AdminError
         let target_name = format!("user:{}", hex::encode(user));
         let action = "user.sign_out".to_owned();
         let detail = JsonObject::new().into();
-        admin.identity.record_audit(ExternalChange { actor, action, target_kind: "user", target_name, detail }).await;
+        let event = ExternalChange { actor: actor.clone(), action, target_kind: "user", target_name, detail };
+        admin.identity.record_audit(event).await;
     }
+    admin.identity.end_invited_session(key, &actor).await?;
     Ok(true)
 }

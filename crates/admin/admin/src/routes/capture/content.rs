@@ -22,7 +22,8 @@ use store::audit::ExternalChange;
 use store::capture::{CaptureFilter, CaptureIndex, CaptureRecord, first_request_at, request_time_us};
 use store::error::StoreError;
 use store::format::{self, parse_id, rfc3339};
-use store::identity::KeyRef;
+use store::identity::{Key, KeyRef};
+use store::role::Role;
 use store::usage::RequestId;
 use tokio::time::Instant;
 
@@ -110,14 +111,17 @@ pub(crate) async fn export(
 
 /// Checks that the caller's credential has the permission to read content.
 ///
-/// A user's permission covers only SSO sessions, because other admins can create API keys for that user.
+/// A user's permission covers only SSO sessions and the invitations of root admins, because other admins can create API
+/// keys and invitations for that user.
 async fn require_reader(admin: &Admin, principal: &AdminPrincipal) -> Result<(), AdminError> {
-    let mut is_granted = false;
-    if let Some(caller) = &principal.caller {
+    let mut is_granted = admin.is_development && principal.role == Role::RootAdmin;
+    if let Some(caller) = principal.caller.as_ref().filter(|_| !is_granted) {
         let readers = capture_settings::readers(admin).await?;
+        let proves_user =
+            |key: Key| key.is_sign_in() && (!key.is_invitation() || key.delegation.creator == Some(Role::RootAdmin));
         is_granted = readers.contains(&caller.key_id().scope())
             || caller.user().is_some_and(|user| readers.contains(&user.scope()))
-                && admin.identity.key(&KeyRef::Id(caller.key_id())).await?.is_sign_in();
+                && proves_user(admin.identity.key(&KeyRef::Id(caller.key_id())).await?);
     }
     principal.authorize(Action::ReadCapturedContent { is_granted })
 }

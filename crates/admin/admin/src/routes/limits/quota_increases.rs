@@ -20,7 +20,7 @@ use store::identity::{Limits, parse_quota, quota_name};
 
 /// The maximum duration of a temporary quota increase, in microseconds (one year). Anything longer should be a
 /// permanent change of the quota.
-const DURATION_US_MAX: u64 = 366 * 86_400_000_000;
+pub(super) const DURATION_US_MAX: u64 = 366 * 86_400_000_000;
 
 pub(crate) async fn grant(
     State(admin): State<Admin>,

@@ -142,6 +142,8 @@ pub(super) async fn bind_subject(
     ] {
         tx.run(sql(text).bind(user).bind(subject.as_str())).await?;
     }
+    // With SSO, the first sign-in accepts the user's invitation.
+    tx.run(sql("DELETE FROM invitations WHERE user_id = $1").bind(user)).await?;
     Ok(())
 }
 

@@ -5,12 +5,15 @@
 
 mod access;
 mod admin_settings;
+mod budget_requests;
 mod budgeted_keys;
 mod daily_usage;
 mod erasure;
 mod federated;
+mod grants;
 mod idempotency;
 mod import;
+mod invitations;
 mod keys;
 mod linking;
 mod model_quotas;
@@ -25,9 +28,12 @@ mod rows;
 mod sign_ins;
 mod team_names;
 
+pub use budget_requests::{BudgetRequest, BudgetRequestFilter, BudgetRequestStatus};
 pub use daily_usage::DailyUsage;
+pub use grants::{AccessToken, GrantRef, IssuedTokens, Refresh};
 pub use idempotency::IdempotentRequest;
 pub use import::{ImportEntry, ImportedKey, ImportedOwner};
+pub use invitations::{Invitation, Invitee, SESSION_US};
 pub use model_quotas::ModelQuotaOwner;
 pub use outbox::{LedgerChange, OutboxRow};
 pub(super) use personal_accounts::end_user_identity;

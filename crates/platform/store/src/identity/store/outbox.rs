@@ -119,7 +119,7 @@ impl Store {
     }
 }
 
-fn parse_kind(name: &str) -> Result<ScopeKind, StoreError> {
+pub(super) fn parse_kind(name: &str) -> Result<ScopeKind, StoreError> {
     match name {
         "key" => Ok(ScopeKind::Key),
         "user" => Ok(ScopeKind::User),

@@ -189,6 +189,10 @@ impl Store {
                               AND revoked_at IS NULL AND coalesce(origin, '') NOT LIKE 'issuer:%'");
             tx.run(revoke.bind(scope.id).bind(cluster_wall_us())).await?;
             crate::mcp_cleanup::remove_user_tokens(&mut tx, UserId(scope.id)).await?;
+            for table in ["invitations", "device_sign_ins", "oauth_grants"] {
+                tx.run(dynamic_sql(format!("DELETE FROM {table} WHERE user_id = $1")).bind(scope.id)).await?;
+            }
+            tx.run(sql("DELETE FROM budget_requests WHERE requester_id = $1 OR scope_id = $1").bind(scope.id)).await?;
             record_audit(&mut tx, actor, "remove", scope, name, &json!({})).await?;
         }
         commit(tx).await

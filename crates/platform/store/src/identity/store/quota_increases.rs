@@ -3,7 +3,7 @@
 
 use super::keys::update_key;
 use super::owners::update;
-use super::{Store, commit};
+use super::{Store, commit, outbox};
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
@@ -13,6 +13,7 @@ use crate::identity::key::{KeyChange, KeyRef};
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::owners::{OwnerChange, OwnerRef};
 use crate::identity::{parse_quota, quota_name};
+use crate::role::Role;
 use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind};
 use serde_json::json;
 
@@ -58,32 +59,7 @@ impl Store {
         actor: &Actor,
     ) -> Result<(), StoreError> {
         let mut tx = self.begin().await?;
-        if let Some(before) = find(&mut tx, tenant, quota).await? {
-            revert_increase(&mut tx, &before, actor).await?;
-        }
-        if amount > 0 {
-            let now = load_limits(&mut tx, tenant).await?.quota(quota);
-            if now == 0 {
-                let problem = format!(
-                    "The quota `{}` is not set, so it cannot be temporarily increased. Set the quota first.",
-                    quota_name(quota)
-                );
-                return Err(StoreError::Invalid { field: "quota", problem });
-            }
-            let raised_to = now.saturating_add(amount);
-            set_quota(&mut tx, tenant, quota, raised_to, actor).await?;
-            let insert = sql("INSERT INTO extra_limits (scope_kind, scope_id, quota, amount, ends_at, raised_to) \
-                              VALUES ($1, $2, $3, $4, $5, $6)")
-            .bind(format::kind(tenant.kind))
-            .bind(tenant.id)
-            .bind(quota_name(quota))
-            .bind(amount)
-            .bind(ends_at)
-            .bind(raised_to);
-            tx.run(insert).await?;
-        }
-        record_audit(&mut tx, "extra.give", tenant, &json!({ quota_name(quota): amount, "until": ends_at }), actor)
-            .await?;
+        grant(&mut tx, tenant, quota, amount, ends_at, actor).await?;
         commit(tx).await
     }
 
@@ -116,6 +92,64 @@ impl Store {
         record_audit(&mut tx, "extra.end", increase.scope, &detail, actor).await?;
         commit(tx).await
     }
+}
+
+async fn grant(
+    tx: &mut DbTransaction,
+    tenant: Scope,
+    quota: QuotaKind,
+    amount: u64,
+    ends_at: u64,
+    actor: &Actor,
+) -> Result<(), StoreError> {
+    if let Some(before) = find(tx, tenant, quota).await? {
+        revert_increase(tx, &before, actor).await?;
+    }
+    if amount > 0 {
+        let now = load_limits(tx, tenant).await?.quota(quota);
+        if now == 0 {
+            let problem = format!(
+                "The quota `{}` is not set, so it cannot be temporarily increased. Set the quota first.",
+                quota_name(quota)
+            );
+            return Err(StoreError::Invalid { field: "quota", problem });
+        }
+        let raised_to = now.saturating_add(amount);
+        set_quota(tx, tenant, quota, raised_to, actor).await?;
+        let insert = sql("INSERT INTO extra_limits (scope_kind, scope_id, quota, amount, ends_at, raised_to) \
+                          VALUES ($1, $2, $3, $4, $5, $6)");
+        let insert = insert.bind(format::kind(tenant.kind)).bind(tenant.id).bind(quota_name(quota));
+        tx.run(insert.bind(amount).bind(ends_at).bind(raised_to)).await?;
+    }
+    record_audit(tx, "extra.give", tenant, &json!({ quota_name(quota): amount, "until": ends_at }), actor).await
+}
+
+/// Adds `amount` to a quota's temporary increase. The combined increase expires at the later of the two times.
+pub(super) async fn grant_on_top(
+    tx: &mut DbTransaction,
+    tenant: Scope,
+    quota: QuotaKind,
+    amount: u64,
+    ends_at: u64,
+    actor: &Actor,
+) -> Result<(), StoreError> {
+    // The write locks the owner's row, so that a concurrent increase cannot replace this one.
+    outbox::increment_version(tx, tenant).await?;
+    let current = load_limits(tx, tenant).await?.quota(quota);
+    let before = find(tx, tenant, quota).await?.filter(|before| before.raised_to == current);
+    let (earlier, earlier_end) = before.map_or((0, 0), |before| (before.amount, before.ends_at));
+    grant(tx, tenant, quota, amount.saturating_add(earlier), ends_at.max(earlier_end), actor).await
+}
+
+/// Raises a quota as a user with `role`, without an audit event, to find out whether that role is allowed to.
+pub(super) async fn try_raise(
+    tx: &mut DbTransaction,
+    tenant: Scope,
+    quota: QuotaKind,
+    role: Role,
+) -> Result<(), StoreError> {
+    let raised = load_limits(tx, tenant).await?.quota(quota).saturating_add(1);
+    set_quota(tx, tenant, quota, raised, &Actor::node().with_role(role)).await
 }
 
 /// Deletes an increase and restores the quota's previous value, unless the quota has been changed since or its
@@ -198,7 +232,7 @@ fn read(row: &Row) -> Result<QuotaIncrease, StoreError> {
     })
 }
 
-async fn record_audit(
+pub(super) async fn record_audit(
     tx: &mut DbTransaction,
     action: &str,
     tenant: Scope,

@@ -2,12 +2,13 @@
 //! user authorized through a device login.
 //!
 //! Each sign-in adds a secret with its own expiration time to the existing key, so limits and reports do not reset with
-//! every new sign-in.
+//! every new sign-in. The session that an invitation starts has its own pair of keys, because its rights are limited by
+//! those of the inviter.
 
 use super::federated::{
     ClaimsOutcome, member_settings, resolve_teams, resolve_user, scopes_where, sign_in_delegation, unused_name,
 };
-use super::keys::{insert_key, keys_where, lock_row, metadata_insert_query, update_key};
+use super::keys::{insert_key, lock_row, metadata_insert_query, update_key};
 use super::{Store, commit, new_id, outbox, rows};
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
@@ -16,13 +17,13 @@ use crate::error::{SignInRejection, StoreError};
 use crate::identity::access::SignInSecret;
 use crate::identity::delegation::Delegation;
 use crate::identity::federated::FederatedIdentity;
-use crate::identity::key::{KeyChange, KeyRef, NewKey};
+use crate::identity::key::{Key, KeyChange, KeyRef, NewKey};
 use crate::identity::owners::{Owner, OwnerRef};
-use crate::identity::scopes::RouteGroup;
+use crate::identity::scopes::{RouteGroup, Scopes};
 use crate::identity::secret::{KeyHash, Secret};
 use crate::role::Role;
 use base::clock::cluster_wall_us;
-use ledger::model::{KeyId, Priority, ScopeKind, UserId};
+use ledger::model::{KeyId, Priority, ScopeKind, TeamId, UserId};
 use serde_json::json;
 
 /// The maximum number of unexpired secrets on the internal API key that holds a user's sign-ins, not counting the two
@@ -33,12 +34,15 @@ use serde_json::json;
 const EARLIER_SECRETS_MAX: u64 = 998;
 
 /// The recipient of a sign-in secret.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum SecretRecipient {
-    /// The user who signed in. The secret has all permissions of the user's role.
-    User,
-    /// A program that the user authorized through a device login. It can only call models.
-    Program,
+#[derive(Clone, Copy)]
+pub(super) enum SecretRecipient<'a> {
+    /// A user who signed in with SSO, with the priority that the identity provider assigns. The secret has all
+    /// permissions of the user's role.
+    User(Option<Priority>),
+    /// A user who accepted an invitation, with the caps and the fixed team that result from the inviter's role.
+    Invitee(Delegation, Option<TeamId>),
+    /// A program that the user authorized in the given session. It can only call models.
+    Program(&'a Key),
 }
 
 impl Store {
@@ -66,62 +70,21 @@ impl Store {
             outbox::increment_version(&mut tx, user.scope()).await?;
         }
         tx.run(sql("UPDATE users SET signed_in_until = $2 WHERE id = $1").bind(user).bind(counts_until)).await?;
-        let secret = new_secret(&mut tx, user, SecretRecipient::User, claims.priority(), ends_at, &actor).await?;
+        let (_, secret) = new_secret(&mut tx, user, SecretRecipient::User(claims.priority()), ends_at, &actor).await?;
         commit(tx).await?;
         Ok((self.owner(ScopeKind::User, &OwnerRef::Id(user.0)).await?, secret))
     }
 
-    /// Approves the device login `code`. The program that presents this code can then get a secret to call models as
-    /// `user` until `ends_at`.
-    pub(in crate::identity) async fn approve_device_login(
-        &self,
-        code: &str,
-        user: UserId,
-        ends_at: u64,
-    ) -> Result<(), StoreError> {
-        self.database.run(sql("DELETE FROM device_sign_ins WHERE ends_at <= $1").bind(cluster_wall_us())).await?;
-        let insert = sql(
-            "INSERT INTO device_sign_ins (code, user_id, ends_at) VALUES ($1, $2, $3) ON CONFLICT (code) DO NOTHING",
-        );
-        self.database.run(insert.bind(code).bind(user).bind(ends_at)).await?;
-        Ok(())
-    }
-
-    /// Redeems an approved device code for a new secret and its expiration time. Returns `None` if no user has approved
-    /// the code yet, or if it has already been redeemed.
-    pub(in crate::identity) async fn redeem_device_code(
-        &self,
-        code: &str,
-    ) -> Result<Option<(Secret, u64)>, StoreError> {
-        // Any client can poll, so take no lock until there is a secret to return.
-        if self
-            .database
-            .fetch_optional(sql("SELECT code FROM device_sign_ins WHERE code = $1").bind(code))
-            .await?
-            .is_none()
-        {
-            return Ok(None);
-        }
-        let mut tx = self.begin().await?;
-        let take = sql("DELETE FROM device_sign_ins WHERE code = $1 RETURNING user_id, ends_at").bind(code);
-        let Some(row) = tx.fetch_optional(take).await? else { return Ok(None) };
-        let user = row.id("user_id")?;
-        let ends_at = row.unsigned("ends_at")?;
-        let secret = new_secret(&mut tx, user, SecretRecipient::Program, None, ends_at, &Actor::node()).await?;
-        inherit_restrictions(&mut tx, user).await?;
-        commit(tx).await?;
-        Ok(Some((secret, ends_at)))
-    }
-
     pub(in crate::identity) async fn sign_in_secret(&self, hash: &KeyHash) -> Result<Option<SignInSecret>, StoreError> {
-        let query = sql("SELECT k.user_id, k.name, k.key_prefix, s.ends_at FROM api_keys AS k JOIN ( \
+        let query = sql("SELECT k.id, k.user_id, k.name, k.key_prefix, s.ends_at FROM api_keys AS k JOIN ( \
                          SELECT id, expires_at AS ends_at FROM api_keys WHERE key_hash = $1 \
                          UNION ALL SELECT id, previous_until FROM api_keys WHERE previous_hash = $1 \
                          UNION ALL SELECT key_id, ends_at FROM earlier_secrets WHERE key_hash = $1 \
-                         ) AS s ON s.id = k.id WHERE k.origin = 'sign-in'");
+                         ) AS s ON s.id = k.id WHERE k.origin IN ('sign-in', 'sign-in:link')");
         let Some(row) = self.database.fetch_optional(query.bind(hash.0)).await? else { return Ok(None) };
         let actor = Actor::user(&row.text("name")?, &row.text("key_prefix")?);
-        Ok(Some(SignInSecret { user: row.id("user_id")?, actor, expires_at: row.unsigned("ends_at")? }))
+        let expires_at = row.unsigned("ends_at")?;
+        Ok(Some(SignInSecret { key: row.id("id")?, user: row.id("user_id")?, actor, expires_at }))
     }
 
     /// Cancels the pending device logins that `user` approved during one sign-in session. Returns the hashes of the
@@ -143,75 +106,98 @@ impl Store {
     }
 }
 
-/// Copies any model restrictions and IP allow-list from the internal API key for a user's interactive sign-ins to the
-/// internal key for that user's device logins.
-async fn inherit_restrictions(tx: &mut DbTransaction, user: UserId) -> Result<(), StoreError> {
-    let key = |origin: &str| keys_where("user_id = $1 AND origin = $2 AND revoked_at IS NULL").bind(user).bind(origin);
-    let Some(sign_in) = tx.fetch_optional(key("sign-in")).await? else { return Ok(()) };
-    let sign_in = rows::key(&sign_in)?;
-    if sign_in.caller.models.is_empty() && sign_in.allowed_ips.is_empty() {
+/// Copies any model restrictions and IP allow-list from the key of a user's `session` to the key of a `program` that the
+/// session authorized.
+pub(super) async fn inherit_restrictions(
+    tx: &mut DbTransaction,
+    session: &Key,
+    program: KeyId,
+) -> Result<(), StoreError> {
+    if session.caller.models.is_empty() && session.allowed_ips.is_empty() {
         return Ok(());
     }
-    let Some(program) = tx.fetch_optional(key("sign-in:program")).await? else { return Ok(()) };
-    let program = rows::key(&program)?;
-    let models: Vec<String> = sign_in.caller.models.iter().map(str::to_owned).collect();
+    let program = rows::key(&lock_row(tx, &KeyRef::Id(program)).await?)?;
+    let models: Vec<String> = session.caller.models.iter().map(str::to_owned).collect();
     let requested = KeyChange {
         delegation: (!models.is_empty()).then_some(Delegation { models_bounded: true, ..program.delegation }),
         models: Some(models).filter(|models| !models.is_empty()),
-        allowed_ips: Some(sign_in.allowed_ips).filter(|list| !list.is_empty()),
+        allowed_ips: Some(session.allowed_ips.clone()).filter(|list| !list.is_empty()),
         ..KeyChange::default()
     };
     update_key(tx, &KeyRef::Id(program.caller.key_id()), &requested, &Actor::node()).await.map(drop)
 }
 
-async fn new_secret(
+/// Issues a secret that expires at `ends_at`. Also returns the ID of the internal API key that it authenticates as.
+pub(super) async fn new_secret(
     tx: &mut DbTransaction,
     user: UserId,
-    holder: SecretRecipient,
-    priority: Option<Priority>,
+    holder: SecretRecipient<'_>,
     ends_at: u64,
     actor: &Actor,
-) -> Result<Secret, StoreError> {
+) -> Result<(KeyId, Secret), StoreError> {
     let row = sql("SELECT role, name FROM users WHERE id = $1 AND suspended_at IS NULL AND disabled_at IS NULL");
     let row = tx.fetch_optional(row.bind(user)).await?;
     let row = row.ok_or(SignInRejection::Suspended)?;
     let has_role = rows::optional_role(&row, "role")?.is_some_and(|role| role != Role::GatewayUser);
-    let scopes = scopes_where(|group| match group {
-        RouteGroup::Admin => holder == SecretRecipient::User && has_role,
-        RouteGroup::SelfService => holder == SecretRecipient::User,
-        RouteGroup::Chat | RouteGroup::Embeddings | RouteGroup::Images | RouteGroup::Audio | RouteGroup::Models => true,
-    })?;
-    let (origin, label) =
-        if holder == SecretRecipient::User { ("sign-in", "signed in") } else { ("sign-in:program", "programs") };
+    let scopes = holder.scopes(has_role)?;
+    let (origin, label) = holder.origin_and_label();
+    let priority = if let SecretRecipient::User(priority) = holder { priority } else { None };
+    let (delegation, team) = match holder {
+        SecretRecipient::Invitee(delegation, team) => (delegation, team),
+        SecretRecipient::Program(session) if session.is_invitation() => (session.delegation, session.own_team),
+        _ => (Delegation::default(), None),
+    };
+    let delegation = sign_in_delegation(delegation, priority);
     let secret = Secret::generate().map_err(StoreError::Random)?;
     let members = member_settings(tx, Some(user), None).await?;
-    let delegation = sign_in_delegation(Delegation::default(), priority);
     let priority = priority.or(members.priority);
-    let expires_at = Some(ends_at);
     let known = sql("SELECT id FROM api_keys WHERE user_id = $1 AND origin = $2 AND revoked_at IS NULL");
     if let Some(known) = tx.fetch_optional(known.bind(user).bind(origin)).await? {
+        let id = known.id("id")?;
         let requested = KeyChange { priority, ceiling: priority, scopes: Some(scopes), ..KeyChange::default() };
-        add_secret(tx, known.id("id")?, &secret, ends_at, &requested, actor).await?;
+        add_secret(tx, id, &secret, ends_at, &requested, actor).await?;
         if priority.is_some() {
-            let bound = sql("UPDATE api_keys SET fallback_priority = $2 WHERE id = $1").bind(known.bytes::<16>("id")?);
+            let bound = sql("UPDATE api_keys SET fallback_priority = $2 WHERE id = $1").bind(id);
             tx.run(bound.bind(delegation.fallback_priority.map(|priority| u64::from(priority.0)))).await?;
         }
-        return Ok(secret);
+        return Ok((id, secret));
     }
     let id = KeyId(new_id()?);
     let name = unused_name(tx, &format!("{} ({label})", row.text("name")?), id).await?;
     let new = NewKey {
         user: Some(user),
+        team,
         scopes,
         priority,
-        expires_at,
+        expires_at: Some(ends_at),
         profile: members.profile,
         delegation,
         ..NewKey::named(&name)
     };
     insert_key(tx, id, &secret.hash(), secret.prefix(), &new, actor).await?;
     tx.run(sql("UPDATE api_keys SET origin = $2 WHERE id = $1").bind(id).bind(origin)).await?;
-    Ok(secret)
+    Ok((id, secret))
+}
+
+impl SecretRecipient<'_> {
+    fn scopes(self, has_role: bool) -> Result<Scopes, StoreError> {
+        let is_person = matches!(self, Self::User(_) | Self::Invitee(..));
+        scopes_where(|group| match group {
+            RouteGroup::Admin => is_person && has_role,
+            RouteGroup::SelfService => is_person,
+            _ => true,
+        })
+    }
+
+    /// Returns the `origin` column of the recipient's key, and the label in the key's name.
+    fn origin_and_label(self) -> (&'static str, &'static str) {
+        match self {
+            Self::User(_) => ("sign-in", "signed in"),
+            Self::Invitee(..) => ("sign-in:link", "signed in"),
+            Self::Program(session) if session.is_invitation() => ("sign-in:link:program", "programs"),
+            Self::Program(_) => ("sign-in:program", "programs"),
+        }
+    }
 }
 
 /// Adds the secret for a new sign-in to the internal API key `id`, which holds all of a user's sign-in secrets. Unlike

@@ -53,6 +53,14 @@ pub(super) fn describe_alert(alert: &Value) -> String {
                 describe_quota(kind, Some(number("limit")))
             )
         }
+        Some("budget_request") => format!(
+            "{} requests {} more for the {} of {subject}. Reason: \"{}\". {}",
+            text("requester"),
+            base::format::money(number("amount")),
+            text("budget"),
+            text("reason"),
+            text("next")
+        ),
         Some("firewall_refused") => {
             format!("Guardrail \"{}\" blocked {} from {subject}.", text("rule"), plural(number("refused"), "request"))
         }

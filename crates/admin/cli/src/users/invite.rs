@@ -1,0 +1,49 @@
+//! `gateway user invite`: creates users and their sign-in links.
+
+use crate::Context;
+use crate::failure::Failure;
+use crate::output::text_cell;
+use crate::users::Role;
+use admin_api::Patch;
+use admin_api::access::invitations::{self, InvitationList, InviteRequest};
+use admin_api::access::owners::OwnerSettings;
+use clap::Args;
+
+/// The arguments of `gateway user invite`.
+#[derive(Debug, Args)]
+pub(crate) struct InviteArgs {
+    /// Email addresses of the people, or names of existing users. The limit is 1,000.
+    #[arg(required = true)]
+    people: Vec<String>,
+    /// Role of the new users.
+    #[arg(long, value_enum)]
+    role: Option<Role>,
+    /// Name or ID of the new users' team.
+    #[arg(long)]
+    team: Option<String>,
+    /// Limit profile (a reusable set of limits) for each new user.
+    #[arg(long)]
+    profile: Option<String>,
+}
+
+impl InviteArgs {
+    pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
+        let Self { people, role, team, profile } = self;
+        let owner = OwnerSettings { profile: Patch::set_if_some(profile), ..OwnerSettings::default() };
+        let body = InviteRequest { users: people, role: role.map(Into::into), team, owner };
+        let list = context.client.call(invitations::CREATE.with_body(&body)).await?;
+        context.output.show(&list, |list| render(list))?;
+        let expiry = text_cell(list.invitations.first().map(|invitation| invitation.expires_at.as_str()));
+        context.output.progress(&format!("Send each link only to its person. It works once, until {expiry}."))?;
+        context.output.print_notes(&list.notes)
+    }
+}
+
+/// A table would wrap the links in a narrow terminal.
+fn render(list: &InvitationList) -> String {
+    let lines = list.invitations.iter().map(|invitation| {
+        let person = invitation.email.as_ref().unwrap_or(&invitation.user);
+        format!("{}  {}", text_cell(invitation.url.as_deref()), text_cell(person.as_str()))
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,253 @@
+//! OAuth grants: the programs that a user has authorized, with their access tokens and rotating refresh tokens.
+//!
+//! An access token is a temporary secret of one of the user's internal API keys. A refresh token is `FAMILY.SECRET`,
+//! where the family is the same for all tokens of a grant, so that a token that was already used is recognized.
+
+use super::invitations::{SESSION_US, renewal};
+use super::keys::keys_where;
+use super::sign_ins::{SecretRecipient, inherit_restrictions, new_secret};
+use super::{Store, commit, new_id, rows};
+use crate::audit::Actor;
+use crate::db::DbTransaction;
+use crate::db::sql::{Query, dynamic_sql, sql};
+use crate::error::{SignInRejection, StoreError};
+use crate::identity::Identity;
+use crate::identity::key::Key;
+use crate::identity::secret::{KeyHash, Secret};
+use base::clock::cluster_wall_us;
+use ledger::model::{KeyId, UserId};
+
+const MINUTE_US: u64 = 60_000_000;
+/// The maximum lifetime of an access token that can be refreshed.
+const ACCESS_US: u64 = 12 * 60 * MINUTE_US;
+/// The minimum lifetime of a refreshed token. Clients would refresh a shorter-lived token before every request.
+const ACCESS_US_MIN: u64 = 5 * MINUTE_US;
+/// The time for which the previous refresh token is only rejected. Two processes of one program can race to refresh,
+/// but a later reuse means that the token has leaked.
+const RACE_US: u64 = 10_000_000;
+/// The maximum number of grants per user. Beyond it, the least recently refreshed grants expire.
+const GRANTS_MAX: u64 = 100;
+
+/// The tokens that a program receives.
+#[derive(Clone, Debug)]
+pub struct IssuedTokens {
+    /// The access token.
+    pub access: Secret,
+    /// The time at which the access token expires, in microseconds since the Unix epoch.
+    pub ends_at: u64,
+    /// The refresh token, which works once.
+    pub refresh: Secret,
+    /// The name of the user.
+    pub user_name: String,
+}
+
+/// The result of presenting a refresh token.
+#[derive(Clone, Debug)]
+pub enum Refresh {
+    /// The token was exchanged for new tokens.
+    Issued(IssuedTokens),
+    /// The token is unknown, or its user has lost access.
+    Rejected,
+    /// The token has been used before, so its grant must be revoked.
+    Replayed,
+}
+
+/// An access token that has not expired.
+#[derive(Clone, Copy, Debug)]
+pub struct AccessToken {
+    /// The hash of the token.
+    pub hash: KeyHash,
+    /// The time at which the token expires, in microseconds since the Unix epoch.
+    pub ends_at: u64,
+}
+
+/// A selection of grants.
+#[derive(Clone, Copy, Debug)]
+pub enum GrantRef<'a> {
+    /// The grant that issued this access token or refresh token.
+    Token(&'a str),
+    /// The grants of the console session with this key and expiration time.
+    Session(KeyId, u64),
+}
+
+impl GrantRef<'_> {
+    /// Returns the statement `start`, followed by the condition that selects the grants.
+    fn select(self, start: &'static str) -> Query {
+        let query = |condition: &str| dynamic_sql(format!("{start} WHERE {condition}"));
+        match self {
+            Self::Token(token) => {
+                query("id = $1 OR id IN (SELECT grant_id FROM oauth_access_tokens WHERE key_hash = $2)")
+                    .bind(grant_id(token))
+                    .bind(KeyHash::from_secret(token).0)
+            }
+            Self::Session(key, ends_at) => query("session_key = $1 AND session_ends_at = $2").bind(key).bind(ends_at),
+        }
+    }
+}
+
+/// Returns the ID of a refresh token's grant. It is a hash, so that the ID does not reveal the token's family.
+fn grant_id(refresh_token: &str) -> [u8; 16] {
+    let hash = KeyHash::from_secret(family(refresh_token));
+    *hash.0.first_chunk().expect("a hash is longer than an ID")
+}
+
+fn family(refresh_token: &str) -> &str {
+    refresh_token.split('.').next().unwrap_or_default()
+}
+
+impl Identity {
+    /// Approves a device login in a console `session` that expires at `ends_at`. The program that presents `code` can
+    /// then call models as the session's user.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn approve_device_login(&self, code: &str, session: &Key, ends_at: u64) -> Result<(), StoreError> {
+        let insert = sql("INSERT INTO device_sign_ins (code, user_id, ends_at, session_key) VALUES ($1, $2, $3, $4) \
+                          ON CONFLICT (code) DO NOTHING");
+        let insert = insert.bind(code).bind(session.caller.user()).bind(ends_at).bind(session.caller.key_id());
+        self.write(async {
+            self.database().run(sql("DELETE FROM device_sign_ins WHERE ends_at <= $1").bind(cluster_wall_us())).await?;
+            self.database().run(insert).await?;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Exchanges an approved device code for tokens. Returns `None` before the approval, and after the first exchange.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn redeem_device_code(&self, code: &str) -> Result<Option<IssuedTokens>, StoreError> {
+        self.write(self.store().redeem_device_code(code)).await
+    }
+
+    /// Exchanges a refresh token for new tokens, for as long as the user has a console session. If `renews_session` is
+    /// true, the exchange counts as a use of an invited session.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn refresh_grant(&self, token: &str, renews_session: bool) -> Result<Refresh, StoreError> {
+        self.write(self.store().refresh_grant(token, renews_session)).await
+    }
+
+    /// Stops grants from issuing tokens. Returns their access tokens, which the caller must revoke in the ledger.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn end_grants(&self, which: GrantRef<'_>) -> Result<Vec<AccessToken>, StoreError> {
+        self.write(async {
+            let mut tokens = Vec::new();
+            // Any client can send a token, so write nothing for an unknown one.
+            for grant in self.database().fetch_all(which.select("SELECT id FROM oauth_grants")).await? {
+                let id: [u8; 16] = grant.bytes("id")?;
+                self.database().run(sql("UPDATE oauth_grants SET expires_at = 0 WHERE id = $1").bind(id)).await?;
+                let live =
+                    sql("SELECT key_hash, ends_at FROM oauth_access_tokens WHERE grant_id = $1 AND ends_at > $2");
+                for row in self.database().fetch_all(live.bind(id).bind(cluster_wall_us())).await? {
+                    tokens
+                        .push(AccessToken { hash: KeyHash(row.bytes("key_hash")?), ends_at: row.unsigned("ends_at")? });
+                }
+            }
+            Ok(tokens)
+        })
+        .await
+    }
+}
+
+impl Store {
+    async fn redeem_device_code(&self, code: &str) -> Result<Option<IssuedTokens>, StoreError> {
+        // Any client can poll, so take no lock until there is a secret to return.
+        if self.fetch_all(sql("SELECT code FROM device_sign_ins WHERE code = $1").bind(code)).await?.is_empty() {
+            return Ok(None);
+        }
+        let mut tx = self.begin().await?;
+        let take = sql("DELETE FROM device_sign_ins WHERE code = $1 RETURNING user_id, ends_at, session_key");
+        let Some(row) = tx.fetch_optional(take.bind(code)).await? else { return Ok(None) };
+        let user: UserId = row.id("user_id")?;
+        let session = match row.optional_id::<KeyId>("session_key")? {
+            Some(key) => keys_where("id = $1").bind(key),
+            None => keys_where("user_id = $1 AND origin = 'sign-in' AND revoked_at IS NULL").bind(user),
+        };
+        let session = usable_key(&mut tx, session).await?.ok_or(SignInRejection::Suspended)?;
+        let now = cluster_wall_us();
+        let session_ends_at = row.unsigned("ends_at")?;
+        // A program that ignores refresh tokens keeps working until the SSO session ends.
+        let ends_at = if session.is_invitation() { session_ends_at.min(now + ACCESS_US) } else { session_ends_at };
+        let (key, access) =
+            new_secret(&mut tx, user, SecretRecipient::Program(&session), ends_at, &Actor::node()).await?;
+        inherit_restrictions(&mut tx, &session, key).await?;
+        let refresh = Secret::refresh_token(&hex::encode(new_id()?)).map_err(StoreError::Random)?;
+        prune(&mut tx, user, now).await?;
+        let insert = sql("INSERT INTO oauth_grants (id, user_id, key_id, session_key, session_ends_at, refresh_hash, \
+                          created_at, refreshed_at, expires_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $7, $8)");
+        let insert = insert.bind(grant_id(refresh.expose())).bind(user).bind(key).bind(session.caller.key_id());
+        tx.run(insert.bind(session_ends_at).bind(refresh.hash().0).bind(now).bind(now + SESSION_US)).await?;
+        let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name.unwrap_or_default() };
+        finish(tx, tokens).await.map(Some)
+    }
+
+    async fn refresh_grant(&self, token: &str, renews_session: bool) -> Result<Refresh, StoreError> {
+        let id = grant_id(token);
+        if self.fetch_all(sql("SELECT id FROM oauth_grants WHERE id = $1").bind(id)).await?.is_empty() {
+            return Ok(Refresh::Rejected);
+        }
+        let now = cluster_wall_us();
+        let mut tx = self.begin().await?;
+        // The update locks the row, so that only one of several concurrent requests can use the token.
+        let lock = sql("UPDATE oauth_grants SET user_id = user_id WHERE id = $1 AND expires_at > $2 RETURNING *");
+        let Some(grant) = tx.fetch_optional(lock.bind(id).bind(now)).await? else { return Ok(Refresh::Rejected) };
+        let hash = KeyHash::from_secret(token);
+        if hash != KeyHash(grant.bytes("refresh_hash")?) {
+            let is_previous = grant.optional_bytes("previous_hash")?.map(KeyHash) == Some(hash);
+            let is_race = is_previous && now < grant.unsigned("refreshed_at")? + RACE_US;
+            return Ok(if is_race { Refresh::Rejected } else { Refresh::Replayed });
+        }
+        let session_key: KeyId = grant.id("session_key")?;
+        if renews_session {
+            tx.run(renewal(session_key)).await?;
+        }
+        let session = usable_key(&mut tx, keys_where("id = $1").bind(session_key)).await?;
+        let program = usable_key(&mut tx, keys_where("id = $1").bind(grant.id::<KeyId>("key_id")?)).await?;
+        let (Some(session), Some(_)) = (session, program) else { return Ok(Refresh::Rejected) };
+        let ends_at = session.caller.expires_at.unwrap_or(0).min(now + ACCESS_US);
+        if ends_at < now + ACCESS_US_MIN {
+            return Ok(Refresh::Rejected);
+        }
+        let recipient = SecretRecipient::Program(&session);
+        let (key, access) = new_secret(&mut tx, grant.id("user_id")?, recipient, ends_at, &Actor::node()).await?;
+        inherit_restrictions(&mut tx, &session, key).await?;
+        let refresh = Secret::refresh_token(family(token)).map_err(StoreError::Random)?;
+        let rotate =
+            sql("UPDATE oauth_grants SET previous_hash = refresh_hash, refresh_hash = $2, refreshed_at = $3, \
+                          expires_at = $4 WHERE id = $1");
+        tx.run(rotate.bind(id).bind(refresh.hash().0).bind(now).bind(now + SESSION_US)).await?;
+        tx.run(sql("DELETE FROM oauth_access_tokens WHERE grant_id = $1 AND ends_at <= $2").bind(id).bind(now)).await?;
+        let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name.unwrap_or_default() };
+        finish(tx, tokens).await.map(Refresh::Issued)
+    }
+}
+
+/// Returns the key that `query` selects, unless the key, its user or its team is revoked or suspended.
+async fn usable_key(tx: &mut DbTransaction, query: Query) -> Result<Option<Key>, StoreError> {
+    let key = tx.fetch_optional(query).await?.as_ref().map(rows::key).transpose()?;
+    Ok(key.filter(|key| key.revoked_at.is_none() && !key.disabled && key.rejected_since.is_none()))
+}
+
+/// Records the access token under its grant, so that it can be revoked, and commits.
+async fn finish(mut tx: DbTransaction, tokens: IssuedTokens) -> Result<IssuedTokens, StoreError> {
+    let insert = sql("INSERT INTO oauth_access_tokens (key_hash, grant_id, ends_at) VALUES ($1, $2, $3)");
+    tx.run(insert.bind(tokens.access.hash().0).bind(grant_id(tokens.refresh.expose())).bind(tokens.ends_at)).await?;
+    commit(tx).await.map(|()| tokens)
+}
+
+/// Makes room for another grant of `user`. A grant is deleted only after its access tokens have expired.
+async fn prune(tx: &mut DbTransaction, user: UserId, now: u64) -> Result<(), StoreError> {
+    let expire =
+        sql("UPDATE oauth_grants SET expires_at = 0 WHERE user_id = $1 AND id NOT IN (SELECT id FROM oauth_grants \
+                      WHERE user_id = $1 AND expires_at > 0 ORDER BY refreshed_at DESC LIMIT $2)");
+    tx.run(expire.bind(user).bind(GRANTS_MAX - 1)).await?;
+    let delete = sql("DELETE FROM oauth_grants WHERE user_id = $1 AND expires_at <= $2 AND NOT EXISTS \
+                      (SELECT 1 FROM oauth_access_tokens WHERE grant_id = oauth_grants.id AND ends_at > $2)");
+    tx.run(delete.bind(user).bind(now)).await?;
+    Ok(())
+}
