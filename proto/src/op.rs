@@ -382,7 +382,7 @@ impl From<pb::ProbeId> for ProbeId {
     }
 }
 
-fn decode_id(bytes: Vec<u8>) -> Result<[u8; 16], DecodeError> {
+pub(crate) fn decode_id(bytes: Vec<u8>) -> Result<[u8; 16], DecodeError> {
     bytes.try_into().map_err(|_| malformed("a hash or an id does not have 16 bytes"))
 }
 

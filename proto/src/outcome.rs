@@ -1,8 +1,9 @@
 //! Protobuf conversions for the outcomes of operations.
 
+use crate::op::decode_id;
 use crate::{DecodeError, peer, required};
 use ledger::entry::{Hold, Outcome, ReplicaId, Retry};
-use ledger::model::{CountedQuotas, Dimension, Epoch, Incarnation, PoolId, QuotaKind, Windows};
+use ledger::model::{CountedQuotas, Dimension, Epoch, Incarnation, PoolId, QuotaKind, TeamId, TeamQuotas, Windows};
 use ledger::time::Stamp;
 use peer::outcome::Kind;
 use peer::retry::When;
@@ -65,6 +66,9 @@ impl From<&Hold> for peer::Hold {
             slice: hold.slice.as_ref().map(Into::into),
             quarter: hold.counted_quotas.windows.quarter,
             replica: hold.replica.map(|replica| replica.0),
+            teams: (hold.counted_quotas.listed_teams())
+                .map(|TeamQuotas { team, kinds }| peer::TeamQuotas { team: team.0.to_vec(), kinds: kinds.into() })
+                .collect(),
         }
     }
 }
@@ -73,6 +77,11 @@ impl TryFrom<peer::Hold> for Hold {
     type Error = DecodeError;
 
     fn try_from(hold: peer::Hold) -> Result<Self, DecodeError> {
+        let windows = Windows { day: hold.day, month: hold.month, quarter: hold.quarter };
+        let mut counted_quotas = CountedQuotas { windows, quotas: hold.quotas, ..CountedQuotas::default() };
+        for peer::TeamQuotas { team, kinds } in hold.teams {
+            counted_quotas.list_team(TeamQuotas { team: TeamId(decode_id(team)?), kinds: kinds as u16 });
+        }
         Ok(Self {
             amounts: required(hold.amounts, "the amounts of a hold")?.into(),
             holds_tenant_limits: hold.tenants,
@@ -80,10 +89,7 @@ impl TryFrom<peer::Hold> for Hold {
             budget_left: hold.budget_left,
             session_left: [hold.session_cost_left, hold.session_tokens_left],
             slot: hold.slot,
-            counted_quotas: CountedQuotas {
-                windows: Windows { day: hold.day, month: hold.month, quarter: hold.quarter },
-                quotas: hold.quotas,
-            },
+            counted_quotas,
             slice: hold.slice.map(Into::into),
             replica: hold.replica.map(ReplicaId),
         })

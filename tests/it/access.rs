@@ -11,6 +11,7 @@ mod isolation;
 pub(crate) mod issuer;
 mod linking;
 mod mcp_tokens;
+mod parents;
 mod programs;
 mod route_table;
 mod sequences;

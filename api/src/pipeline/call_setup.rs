@@ -343,7 +343,7 @@ pub(super) fn build_intent(
             Some(_) => permit.spend.cost_nano_usd,
             None => permit.spend.cost_nano_usd.min(request.estimate.expected_spend().cost_nano_usd),
         },
-        counted: permit.counted_quotas,
+        counted: permit.counted_quotas.for_record(request.caller.team(), request.caller.ancestors()),
         started_wall_us: base::clock::wall_us(),
         served: app.admission.has_release(5).then_some(served),
     }

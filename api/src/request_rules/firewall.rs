@@ -31,6 +31,7 @@ pub(crate) fn rules_for_request<'a>(
     app.firewall.rules_for(RuleSubject {
         key: caller.key_id(),
         team: caller.team(),
+        ancestors: caller.ancestors(),
         model: model.as_strs(),
         other_models: &others,
     })

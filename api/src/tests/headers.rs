@@ -129,6 +129,10 @@ const SECTIONS: &[Section] = &[
         &[
             ("Retry-After", "The time to wait before retrying, in seconds."),
             ("Retry-After-Ms", "The time to wait before retrying, in milliseconds."),
+            (
+                "Anthropic-RateLimit-Unified-*",
+                "For Claude Code only: how much of the tightest budget is used, and when that budget resets.",
+            ),
             ("X-Should-Retry", "`false` if an immediate retry cannot succeed. The OpenAI and Anthropic SDKs honor it."),
             (
                 "X-RateLimit-Limit-Requests",

@@ -333,7 +333,7 @@ pub struct PoolReply {
     #[prost(uint64, tag = "12")]
     pub rest_us: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaderDecision {
     #[prost(uint64, tag = "1")]
     pub seq: u64,
@@ -344,7 +344,7 @@ pub struct LeaderDecision {
 /// Nested message and enum types in `LeaderDecision`.
 pub mod leader_decision {
     /// Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Decision {
         #[prost(message, tag = "2")]
         Granted(super::Granted),
@@ -352,7 +352,7 @@ pub mod leader_decision {
         Refused(super::Refused),
     }
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Granted {
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
@@ -364,7 +364,7 @@ pub struct Granted {
     #[prost(bool, tag = "4")]
     pub aged: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Hold {
     /// Required.
     #[prost(message, optional, tag = "1")]
@@ -395,6 +395,16 @@ pub struct Hold {
     pub quarter: u64,
     #[prost(uint32, optional, tag = "13")]
     pub replica: ::core::option::Option<u32>,
+    /// The quotas of each team, because all teams share their bits in `quotas`.
+    #[prost(message, repeated, tag = "14")]
+    pub teams: ::prost::alloc::vec::Vec<TeamQuotas>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TeamQuotas {
+    #[prost(bytes = "vec", tag = "1")]
+    pub team: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint32, tag = "2")]
+    pub kinds: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refused {
@@ -457,7 +467,7 @@ pub struct Outcomes {
     #[prost(message, repeated, tag = "2")]
     pub outcomes: ::prost::alloc::vec::Vec<Outcome>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Outcome {
     /// Required.
     #[prost(oneof = "outcome::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
@@ -466,7 +476,7 @@ pub struct Outcome {
 /// Nested message and enum types in `Outcome`.
 pub mod outcome {
     /// Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
         #[prost(message, tag = "1")]
         Done(super::Empty),

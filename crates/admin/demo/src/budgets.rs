@@ -32,7 +32,7 @@ impl Charges {
 
     /// Adds an attempt that started at `at_us`. Returns the quotas that it counts toward, for its usage record.
     pub(crate) fn add(&mut self, caller: &Caller, at_us: u64, spend: Spend) -> CountedQuotas {
-        let mut counted = CountedQuotas { windows: self.calendar.windows(at_us), quotas: 0 };
+        let mut counted = CountedQuotas { windows: self.calendar.windows(at_us), ..CountedQuotas::default() };
         for tenant in caller.tenants.iter() {
             for (kind, _) in tenant.quotas.iter() {
                 let window = counted.windows.number_for(kind);

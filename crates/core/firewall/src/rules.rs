@@ -2,7 +2,7 @@
 //! all nodes share.
 
 use crate::builtin;
-use ledger::model::{KeyId, Scope, ScopeKind, TeamId};
+use ledger::model::{ANCESTORS_MAX, KeyId, Scope, ScopeKind, TeamId};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -404,6 +404,8 @@ pub struct RuleSubject<'a> {
     pub key: KeyId,
     /// The ID of the API key's team, or `None` if the key has no team.
     pub team: Option<TeamId>,
+    /// The teams above `team`, starting with its parent.
+    pub ancestors: [Option<TeamId>; ANCESTORS_MAX],
     /// The model that the request is sent to. Model-scoped exceptions (`allow_for`) are looked up for this model only,
     /// and not for `other_models`.
     pub model: ModelNames<'a>,
@@ -422,9 +424,14 @@ impl RuleSubject<'_> {
 
 impl Rule {
     /// Returns the mode in which this rule applies to the request `subject`. If several models are involved, e.g. after
-    /// a fallback, the strictest of their modes is returned.
+    /// a fallback, the strictest of their modes is returned. A mode that is set for an ancestor team is the minimum.
     pub fn mode(&self, subject: RuleSubject<'_>) -> Mode {
-        subject.per_model().map(|subject| self.mode_for_one_model(subject)).max().unwrap_or_default()
+        let inherited = subject.ancestors.into_iter().flatten().map(|team| self.team_mode(team));
+        subject.per_model().map(|subject| self.mode_for_one_model(subject)).chain(inherited).max().unwrap_or_default()
+    }
+
+    fn team_mode(&self, team: TeamId) -> Mode {
+        self.modes.get(&RuleScope::Tenant(team.scope())).copied().unwrap_or(Mode::Disabled)
     }
 
     fn mode_for_one_model(&self, subject: RuleSubject<'_>) -> Mode {
@@ -444,6 +451,11 @@ impl Rule {
     /// Returns the narrowest scope in `allow_for` that covers the request, if any. That scope's exceptions apply in
     /// addition to `allow`.
     pub(crate) fn exception_scope(&self, subject: RuleSubject<'_>) -> Option<&RuleScope> {
+        // The exceptions of a subteam or of its keys must not loosen a rule that an ancestor has.
+        let subject = match subject.ancestors.into_iter().flatten().rfind(|it| self.team_mode(*it) != Mode::Disabled) {
+            Some(team) => RuleSubject { team: Some(team), model: subject.model, ..RuleSubject::default() },
+            None => subject,
+        };
         self.allow_for.keys().rfind(|scope| scope.covers(subject))
     }
 
@@ -562,7 +574,7 @@ mod tests {
             (RuleScope::Tenant(KeyId(key).scope()), Mode::Enforce),
         ];
         let rule = Rule { modes: modes.into(), ..Rule::default() };
-        let mode = |key, team, model| rule.mode(RuleSubject { key, team, model: [model; 3], other_models: &[] });
+        let mode = |key, team, model| rule.mode(RuleSubject { key, team, model: [model; 3], ..RuleSubject::default() });
         assert_eq!(mode(KeyId(key), Some(TeamId(team)), "m"), Mode::Enforce);
         assert_eq!(mode(KeyId([3; 16]), Some(TeamId(team)), "m"), Mode::Redact);
         assert_eq!(mode(KeyId([3; 16]), None, "m"), Mode::Disabled);

@@ -1,6 +1,7 @@
 //! Plain value types for the ledger's IDs, amounts and limits.
 
 mod caller_amounts;
+mod counted_quotas;
 mod derived_scopes;
 mod firewall;
 mod limits_version;
@@ -15,6 +16,7 @@ mod time_rules;
 mod windows;
 
 pub use caller_amounts::CallerAmounts;
+pub use counted_quotas::{ANCESTORS_MAX, CountedQuotas, TeamQuotas};
 pub use firewall::FirewallRules;
 pub use model_list::ModelList;
 pub use quota_kind::{QuotaKind, QuotaUnit, QuotaWindow};
@@ -320,27 +322,6 @@ pub struct CircuitLimits {
 impl Default for CircuitLimits {
     fn default() -> Self {
         Self { failures: 3, open_us: 30_000_000 }
-    }
-}
-
-/// The quotas and quota windows that a reservation counts toward.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CountedQuotas {
-    /// The day, month and quarter hour in which the reservation is counted.
-    pub windows: Windows,
-    /// A bit set of the quotas that the reservation counts toward, with the layout defined by [`CountedQuotas::bit`].
-    pub quotas: u64,
-}
-
-impl CountedQuotas {
-    /// Returns the bit mask that represents the quota `kind` of a key, user or team in [`CountedQuotas::quotas`].
-    ///
-    /// Usage records store these bits, so the layout must never change. It has space for four scope types with 15 quota
-    /// types each.
-    pub fn bit(scope: ScopeKind, kind: QuotaKind) -> u64 {
-        let scope = scope as u32;
-        let kind = u32::from(kind.number());
-        1 << (kind / 4 * 16 + scope * 4 + kind % 4)
     }
 }
 

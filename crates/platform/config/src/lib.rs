@@ -84,7 +84,7 @@ pub use prices::{ImagePrice, Price, Rate};
 pub use public_url::PublicUrl;
 pub use quotas::{AlertFormat, Quotas};
 pub use redis_servers::{RedisServers, TlsFiles};
-pub use regions::{DeploymentType, Location};
+pub use regions::{DeploymentType, Location, common_regions};
 pub use replicas::{ReplicaDiscovery, Replicas, replica_address};
 pub use routing_rules::{RoutingRule, TargetOrder};
 pub use secret::{Secret, SecretError};

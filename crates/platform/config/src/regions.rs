@@ -152,6 +152,20 @@ impl Location {
     }
 }
 
+/// Returns the regions that both lists allow. An empty list allows all regions, so lists that have nothing in common
+/// give a name that no target has.
+pub fn common_regions(one: &[String], other: &[String]) -> Vec<String> {
+    let allows = |list: &[String], region: &str| {
+        list.is_empty() || list.iter().any(|named| named == region || area_for_region(region) == Some(named))
+    };
+    let mut both: Vec<String> = one.iter().filter(|region| allows(other, region)).cloned().collect();
+    both.extend(other.iter().filter(|region| allows(one, region) && !one.contains(region)).cloned());
+    if both.is_empty() && !one.is_empty() {
+        both.push("(none that its parent team allows)".to_owned());
+    }
+    both
+}
+
 /// Returns the geographic area, such as `eu`, that contains a cloud region, or `None` if the region is unknown. The
 /// name of an area maps to itself.
 fn area_for_region(region: &str) -> Option<&'static str> {
@@ -185,6 +199,15 @@ fn is_plain_model(model: &str) -> bool {
 mod tests {
     use super::DeploymentType::{Auto, DataZone, Global, Regional};
     use super::*;
+
+    #[test]
+    fn the_common_regions_of_an_area_and_a_region_in_it_are_that_region() {
+        let list = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
+        let common = |one, other| common_regions(&list(one), &list(other)).join(" ");
+        assert_eq!([common("", ""), common("", "eu"), common("eu", ""), common("eu us", "eu")], ["", "eu", "eu", "eu"]);
+        assert_eq!([common("eu", "eu-central-1 us"), common("eu-central-1 us", "eu")], ["eu-central-1"; 2]);
+        assert!(common("eu", "us").starts_with("(none"));
+    }
 
     #[test]
     fn a_targets_region_is_where_its_deployment_processes_requests() {

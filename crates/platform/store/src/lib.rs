@@ -32,6 +32,7 @@ pub mod role;
 pub mod served_models;
 pub mod setting_copy;
 pub mod state_origins;
+mod team_tree;
 pub mod time_rules;
 pub mod tool_limits;
 pub mod usage;

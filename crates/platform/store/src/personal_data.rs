@@ -103,6 +103,7 @@ pub const DATA_STORES: &[DataStore] = &[
             "state_origins",
             "stats_levels",
             "stats_start",
+            "team_ancestors",
             "teams",
             "tenant_limits",
             "token_metadata",

@@ -232,6 +232,9 @@ async fn check_budget(work: &BatchWork, batch: &Batch) -> Result<(), Error> {
             ScopeKind::User => {
                 caller.user_name().map_or_else(|| "your user account".to_owned(), |name| format!("user \"{name}\""))
             }
+            ScopeKind::Team if caller.ancestor_names().iter().any(|(team, _)| team.owns(scope)) => {
+                "a parent team".to_owned()
+            }
             ScopeKind::Team => {
                 caller.team_name().map_or_else(|| "your team".to_owned(), |name| format!("team \"{name}\""))
             }

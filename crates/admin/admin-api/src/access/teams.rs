@@ -26,7 +26,8 @@ pub const GET: Endpoint<NoQuery, NoBody, Team> =
 /// `PATCH /teams/{team}`
 pub const UPDATE: Endpoint<NoQuery, UpdateTeamRequest, Team> =
     Endpoint::new("patch", "/teams/{team}", TAG, "update_team", "Update a team")
-        .description("Omitted fields keep their values.");
+        .description("Omitted fields keep their values. A team lead can change only the teams below their own.")
+        .access(Access::AdminOrLead);
 
 /// `DELETE /teams/{team}`
 pub const DELETE: Endpoint<NoQuery, NoBody, Team> =
@@ -65,6 +66,9 @@ pub struct UpdateTeamRequest {
 /// The settings that you can specify when you create or update a team.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TeamSettings {
+    /// The name or ID of the parent team, or `null` for none. The parent's limits and rules also apply to this team.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub parent: Patch<String>,
     /// The name of the default limit profile (a reusable set of limits) for the API keys of team members, or `null` for
     /// no profile.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
@@ -99,6 +103,12 @@ pub struct Team {
     pub id: String,
     /// The team's name.
     pub name: String,
+    /// The name of the parent team. It is omitted if the team has no parent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    /// The ID of the parent team. It is omitted if the team has no parent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent_id: Option<String>,
     /// The name of the default limit profile (a reusable set of limits) for the API keys of team members, or `null` if
     /// there is none.
     pub member_profile: Option<String>,
@@ -139,7 +149,7 @@ pub struct Team {
     /// with `used=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fullest_quota: Option<QuotaStatus>,
-    /// The team's spend in the current month, in nano-USD. It is included only when you list teams with `spend=true`.
+    /// The spend of the team and its subteams in the current month, in nano-USD. It is included only when you list teams with `spend=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub month_spend_nano_usd: Option<i64>,
     /// The warnings about settings that are valid but may be a mistake.

@@ -122,13 +122,19 @@ impl Dispatcher {
         }
     }
 
-    /// Queues `alert` for the destinations of its team, except for those in `queued`.
+    /// Queues `alert` for the destinations of its team and of that team's ancestors, except for those in `queued`.
     async fn route_to_team(&self, alert: &Alert, queued: &BTreeSet<String>) -> Result<(), StoreError> {
         let team = match (alert.team, alert.scope) {
             (None, Some(scope)) => self.find_team(scope).await?,
             (team, _) => team,
         };
-        let destinations = self.settings().active().route(&alert.body, team);
+        let ancestors = match team {
+            Some(team) => self.identity().ancestors(team).await?,
+            None => Vec::new(),
+        };
+        let settings = self.settings().active();
+        let teams = ancestors.iter().map(|ancestor| ancestor.scope.team()).chain([team]);
+        let destinations: BTreeSet<String> = teams.flat_map(|team| settings.route(&alert.body, team)).collect();
         self.queues().push(alert.id(), &alert.body, destinations.difference(queued));
         Ok(())
     }

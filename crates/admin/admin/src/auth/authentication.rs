@@ -90,7 +90,7 @@ async fn authenticate(
         return Err(address_not_allowed("The admin API", client, "http.admin_allowed_ips"));
     }
     if is_admin_key && is_admin_network {
-        return Ok(AdminPrincipal { role: Role::RootAdmin, actor: Actor::root(), caller: None, key: None });
+        return Ok(AdminPrincipal::root(Actor::root()));
     }
     let caller = admin.identity.lookup(secret).await.map_err(|error| match error {
         LookupError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
@@ -114,7 +114,12 @@ async fn authenticate(
         false => None,
     };
     let actor = Actor::user(&caller.key_name, &caller.key_prefix).with_role(role);
-    Ok(AdminPrincipal { role, actor, caller: Some(caller), key })
+    let subteams = match caller.team().filter(|_| role == Role::TeamLead) {
+        // Without the database, a lead can still use the routes that need only the ledger, for their own team.
+        Some(team) => admin.identity.subteams(team).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    Ok(AdminPrincipal { role, actor, caller: Some(caller), key, subteams })
 }
 
 fn address_not_allowed(subject: &str, client: Option<IpAddr>, setting: &str) -> AdminError {

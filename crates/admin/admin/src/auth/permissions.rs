@@ -4,11 +4,11 @@
 use super::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
-use ledger::model::{ScopeKind, TeamId, UserId};
+use ledger::model::{Priority, ScopeKind, TeamId, UserId};
 use store::identity::{Key, Owner, OwnerChange, UserMemberships};
 use store::role::Role;
 
-const ADMINS_AFFECTED: &str = "This change could lock out an admin. Only a root_admin can suspend an admin's team or change an admin's allowed IPs.";
+const ADMINS_AFFECTED: &str = "This change could lock out an admin. Only a root_admin can suspend or move an admin's team or change an admin's allowed IPs.";
 
 /// Checks that the caller is allowed to modify the user or team `owner`. If a team lead is modifying a user, returns
 /// the user's `UserMemberships` for reuse in further checks. Otherwise, the returned value is empty.
@@ -34,8 +34,8 @@ pub(crate) async fn check_key_change(admin: &Admin, principal: &AdminPrincipal, 
     }
 }
 
-/// Requires the `root_admin` role for a team change that could lock out an admin, i.e. a change to the suspension or
-/// the allowed IPs of a team that contains an admin.
+/// Checks that a team lead only narrows a subteam's rules. Also requires the `root_admin` role for a change that could
+/// lock out an admin, i.e. a change to the parent, the suspension or the allowed IPs of a team that contains an admin.
 pub(crate) async fn check_team_access(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -45,7 +45,9 @@ pub(crate) async fn check_team_access(
     if team.scope.kind != ScopeKind::Team || principal.role == Role::RootAdmin {
         return Ok(());
     }
-    let mut changes_access = change.suspended.is_some_and(|suspended| suspended != team.suspended_at.is_some())
+    principal.authorize(Action::ChangeTeamRules(team, change, Priority(admin.default_priority)))?;
+    let mut changes_access = change.parent.is_some_and(|parent| parent != team.parent)
+        || change.suspended.is_some_and(|suspended| suspended != team.suspended_at.is_some())
         || change.allowed_ips.as_ref().is_some_and(|list| *list != team.allowed_ips);
     if let Some(name) = &change.profile {
         let profile = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name.trim());

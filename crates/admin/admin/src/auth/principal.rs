@@ -6,7 +6,7 @@ use engine::mcp::servers::CredentialError;
 use ledger::model::{Priority, ScopeKind, TeamId};
 use std::sync::Arc;
 use store::audit::Actor;
-use store::identity::{BudgetRequest, Caller, IdempotentRequest, Key, Owner, RouteGroup, UserMemberships};
+use store::identity::{BudgetRequest, Caller, IdempotentRequest, Key, Owner, OwnerChange, RouteGroup, UserMemberships};
 use store::model_patterns::ModelPatterns;
 use store::role::Role;
 
@@ -16,6 +16,8 @@ const NOT_A_READER: &str = "Reading captured content requires a separate permiss
     root_admin can grant it with `gateway capture grant key:NAME` for an API key, or `gateway capture grant user:NAME` \
     for SSO sessions. It cannot be granted to the admin key.";
 
+const SUBTEAM_RULES: &str = "As a team lead, you can change a subteam's limits, tag and number of personal keys, and \
+    narrow its models, regions, allowed IPs and priority. Ask an admin for other changes.";
 const MCP_PROFILE: &str = "grants access to MCP tools, so only an admin can assign it.";
 const MCP_USER: &str = "An admin granted this user access to MCP tools. Ask an admin to change the email address.";
 const MCP_KEY: &str = "An admin granted this key access to MCP tools. Ask an admin to rotate or reassign it.";
@@ -32,6 +34,8 @@ pub(crate) struct AdminPrincipal {
     /// The full database record of the caller's API key. It is loaded only on the routes where users manage their own
     /// keys.
     pub(crate) key: Option<Arc<Key>>,
+    /// The teams below a team lead's team. The lead manages them too.
+    pub(crate) subteams: Vec<TeamId>,
 }
 
 /// An action that needs authorization.
@@ -52,6 +56,10 @@ pub(crate) enum Action<'a> {
     ChangeOwner(&'a Owner, &'a UserMemberships),
     /// Change a user's email address, which decides who can sign in as that user.
     ChangeEmail(&'a Owner, &'a UserMemberships),
+    /// Change a team's rules, as opposed to its limits. `Priority` is the gateway's default priority.
+    ChangeTeamRules(&'a Owner, &'a OwnerChange, Priority),
+    /// Make the given team a user's primary team.
+    MoveUser(&'a Owner, Option<TeamId>),
     /// Remove a user.
     RemoveUser(&'a Owner),
     /// Create a sign-in link for an existing user. The flag is true if a team lead invited the user, and nobody has used
@@ -113,7 +121,7 @@ impl AdminPrincipal {
             Action::Call(access) => self.check_route(access),
             Action::RootOnly(message) => require(self.role == Role::RootAdmin, message),
             Action::View(team) => require(
-                self.restricted_team()?.is_none_or(|own| Some(own) == team),
+                self.manages(team)?,
                 "As a team lead, you can only access your own team and its users and keys.",
             ),
             Action::IssueKeyFor(owner) => self.check_owner(owner),
@@ -124,6 +132,14 @@ impl AdminPrincipal {
                 let message = "Only an admin can change the email address of a user who has signed in, has a role, or was set up by an admin.";
                 require(!is_lead || is_leads_address && is_unclaimed, message)
             }
+            Action::ChangeTeamRules(team, change, default_priority) => {
+                require(!is_lead || only_narrows(team, change, default_priority), SUBTEAM_RULES)
+            }
+            // A lead's role applies to the primary team, so a move would grant the role for another team.
+            Action::MoveUser(user, team) => require(
+                !is_lead || user.role == Role::GatewayUser || user.team == team,
+                "Only an admin can move a user who has a role.",
+            ),
             Action::RemoveUser(user) => require(
                 !is_lead || !user.admin_settings.has_suspension(),
                 "An admin suspended this user. Ask an admin to delete the user.",
@@ -248,12 +264,12 @@ impl AdminPrincipal {
     }
 
     /// Checks that the caller can change a user or team. Only a root admin can change an admin, and a team lead can
-    /// change only members of their own team.
+    /// change only their subteams, and the members of those and of their own team.
     fn check_owner(&self, owner: &Owner) -> Result<(), AdminError> {
         self.require_view_owner(owner)?;
         let is_lead = self.role == Role::TeamLead;
         require(
-            !is_lead || owner.scope.kind != ScopeKind::Team,
+            !is_lead || owner.scope.team().is_none_or(|team| self.subteams.contains(&team)),
             "Only an admin can change a team's settings and limits.",
         )?;
         let sees_everything = matches!(owner.role, Role::Auditor | Role::Finance);
@@ -265,7 +281,8 @@ impl AdminPrincipal {
     /// of the user's teams.
     fn check_memberships(&self, ties: &UserMemberships) -> Result<(), AdminError> {
         require(
-            self.restricted_team()?.is_none_or(|own_team| ties.teams.iter().all(|team| *team == own_team)),
+            self.restricted_team()?
+                .is_none_or(|own| ties.teams.iter().all(|it| *it == own || self.subteams.contains(it))),
             "This user also belongs to another team. Change the user's keys in your team instead, or ask an admin.",
         )
     }
@@ -304,7 +321,16 @@ impl AdminPrincipal {
         self.key.as_deref().ok_or(AdminError::Unauthorized)
     }
 
-    /// Returns the ID of the only team that the caller may see, or `None` if the caller's role may see all teams. Fails
+    fn manages(&self, team: Option<TeamId>) -> Result<bool, AdminError> {
+        Ok(self.restricted_team()?.is_none_or(|own| team.is_some_and(|it| it == own || self.subteams.contains(&it))))
+    }
+
+    /// Like [`Self::restricted_team`], but returns `team` instead of the caller's own team if it is a subteam.
+    pub(crate) fn restricted_to(&self, team: Option<TeamId>) -> Result<Option<TeamId>, AdminError> {
+        Ok(self.restricted_team()?.map(|own| team.filter(|team| self.subteams.contains(team)).unwrap_or(own)))
+    }
+
+    /// Returns the ID of the only team that the caller may see apart from its subteams, or `None` if the caller's role may see all teams. Fails
     /// if the role is restricted to one team but the caller has no team.
     pub(crate) fn restricted_team(&self) -> Result<Option<TeamId>, AdminError> {
         if !matches!(self.role, Role::TeamLead | Role::GatewayUser) {
@@ -317,6 +343,11 @@ impl AdminPrincipal {
                     .to_owned(),
             )
         })
+    }
+
+    /// Returns the principal for the admin key, or for the gateway itself.
+    pub(crate) fn root(actor: Actor) -> Self {
+        Self { role: Role::RootAdmin, actor, caller: None, key: None, subteams: Vec::new() }
     }
 
     /// Returns a `Forbidden` error with `message` unless the caller is a `root_admin`.
@@ -355,6 +386,24 @@ impl AdminPrincipal {
         let request = [route.as_bytes(), &[0], body].concat();
         Ok(Some(IdempotentRequest::new(&self.actor.to_string(), key, &request)))
     }
+}
+
+/// Returns whether `change` gives `team` no access that it lacks. A name counts as access, because identity providers
+/// assign users to teams by name.
+fn only_narrows(team: &Owner, change: &OwnerChange, default_priority: Priority) -> bool {
+    let is_within =
+        |new: &[String], old: &[String]| old.is_empty() || !new.is_empty() && new.iter().all(|it| old.contains(it));
+    let keeps = |new: &Option<String>, old: &str| new.as_ref().is_none_or(|new| new == old);
+    let members = change.members.apply_to(team.members.clone());
+    keeps(&change.name, &team.name)
+        && keeps(&change.profile, team.profile.as_deref().unwrap_or_default())
+        && members.profile == team.members.profile
+        && change.parent.is_none_or(|parent| parent == team.parent)
+        && change.suspended.is_none_or(|is_suspended| is_suspended == team.suspended_at.is_some())
+        && members.priority.unwrap_or(default_priority) >= team.members.priority.unwrap_or(default_priority)
+        && covers_models(&ModelPatterns::new(&team.members.models), &members.models)
+        && change.regions.as_ref().is_none_or(|regions| is_within(regions, &team.regions))
+        && change.allowed_ips.as_ref().is_none_or(|list| is_within(&list.to_strings(), &team.allowed_ips.to_strings()))
 }
 
 /// Returns whether `credential` is an interactive SSO session, which acts with its user's full rights, or is the same

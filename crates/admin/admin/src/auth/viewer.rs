@@ -10,17 +10,18 @@ use store::usage::decisions;
 /// The user who requests an explanation of a request. The viewer's role determines which requests and names are
 /// visible.
 #[derive(Clone, Copy)]
-pub(crate) enum Viewer {
+pub(crate) enum Viewer<'a> {
     Admin,
-    Lead(TeamId),
+    /// A team lead, with their team and its subteams.
+    Lead(TeamId, &'a [TeamId]),
     /// An ordinary caller without an admin or team lead role, who can see only their own requests.
     Caller(decisions::CallerIds),
 }
 
-impl Viewer {
+impl<'a> Viewer<'a> {
     /// Returns the viewer of an admin route.
-    pub(crate) fn with_role(principal: &AdminPrincipal) -> Result<Self, AdminError> {
-        Ok(principal.restricted_team()?.map_or(Self::Admin, Self::Lead))
+    pub(crate) fn with_role(principal: &'a AdminPrincipal) -> Result<Self, AdminError> {
+        Ok(principal.restricted_team()?.map_or(Self::Admin, |team| Self::Lead(team, &principal.subteams)))
     }
 
     /// Returns the viewer of a self-service route, who is the end user in `headers` if the key has end users. A key
@@ -41,11 +42,12 @@ impl Viewer {
         Ok(Self::Caller(decisions::CallerIds { user: ids.user.filter(|user| Some(*user) != hidden_user), ..ids }))
     }
 
-    /// Returns the IDs of which a request must have at least one to be visible, or `None` if all requests are visible.
+    /// Returns the IDs of which a request must have at least one to be visible, apart from [`Self::subteams`].
+    /// Returns `None` if all requests are visible.
     pub(crate) fn visible_ids(self) -> Option<decisions::CallerIds> {
         match self {
             Self::Admin => None,
-            Self::Lead(team) => Some(decisions::CallerIds { team: Some(team), key: None, user: None }),
+            Self::Lead(team, _) => Some(decisions::CallerIds { team: Some(team), key: None, user: None }),
             // End users share a key, and see only their own requests.
             Self::Caller(viewer) if viewer.user.is_some_and(|id| id.scope().is_end_user()) => {
                 Some(decisions::CallerIds { key: None, team: None, ..viewer })
@@ -54,7 +56,18 @@ impl Viewer {
         }
     }
 
+    pub(crate) fn subteams(self) -> &'a [TeamId] {
+        if let Self::Lead(_, subteams) = self { subteams } else { &[] }
+    }
+
+    pub(crate) fn can_view_team(self, team: TeamId) -> bool {
+        self.can_view(decisions::CallerIds { team: Some(team), key: None, user: None })
+    }
+
     pub(crate) fn can_view(self, request_caller: decisions::CallerIds) -> bool {
-        self.visible_ids().is_none_or(|ids| ids.scopes().any(|own| request_caller.scopes().any(|scope| scope == own)))
+        request_caller.team.is_some_and(|team| self.subteams().contains(&team))
+            || self
+                .visible_ids()
+                .is_none_or(|ids| ids.scopes().any(|own| request_caller.scopes().any(|scope| scope == own)))
     }
 }

@@ -132,7 +132,7 @@ async fn recover(admin: &Admin) -> Result<(), AdminError> {
         None => Actor::root(),
     };
     // Only a root admin can store a plan.
-    let api = LocalApi::new(admin.clone(), AdminPrincipal { role: Role::RootAdmin, actor, caller: None, key: None });
+    let api = LocalApi::new(admin.clone(), AdminPrincipal::root(actor));
     let run = Run { api: &api, plan: &plan };
     for problem in run.while_leased(now + LEASE_US, run.resume()).await? {
         tracing::warn!(problem, "skipped a step of an interrupted configuration change");

@@ -36,6 +36,12 @@ impl Scope {
         [0, 0xff].map(|rest| std::array::from_fn(|at| if at < OWNER_BYTES { self.id[at] } else { rest }))
     }
 
+    /// Returns whether `limit` is this key, user or team, or one of its per-model scopes.
+    pub fn owns(self, limit: Self) -> bool {
+        let [first, last] = if limit.is_per_model() { limit.owner_id_range() } else { [limit.id; 2] };
+        self.kind == limit.kind && (first..=last).contains(&self.id)
+    }
+
     /// Returns the scope that tracks the limits of one end user, a person whom the client identifies in its requests.
     /// `digest` is the hash that identifies the end user.
     pub fn end_user(digest: [u8; 10]) -> Self {

@@ -5,7 +5,7 @@
 
 use super::storage_format;
 use crate::entry::Effect;
-use crate::model::{CountedQuotas, QuotaKind, QuotaLimit, Scope, ScopeKind, Windows};
+use crate::model::{CountedQuotas, QuotaKind, QuotaLimit, Scope, ScopeKind, TeamQuotas, Windows};
 use serde::{Deserialize, Serialize};
 
 /// The percentages of a quota at which an `Effect::QuotaReached` notification is emitted.
@@ -76,7 +76,10 @@ impl HeldQuotas {
         let held = QuotaKind::ALL.into_iter().filter(|&kind| self.window(kind).is_some());
         // A per-model or MCP scope would set the bits of a key, user or team that might not have such a quota.
         if !scope.is_per_model() && !scope.is_mcp() {
-            counted.quotas |= held.fold(0, |bits, kind| bits | CountedQuotas::bit(scope.kind, kind));
+            counted.quotas |= held.clone().fold(0, |bits, kind| bits | CountedQuotas::bit(scope.kind, kind));
+            if let Some(team) = scope.team() {
+                counted.list_team(TeamQuotas { team, kinds: held.fold(0, |bits, kind| bits | TeamQuotas::bit(kind)) });
+            }
         }
         let Windows { day, month, quarter } = self.windows;
         counted.windows = match self.ahead {

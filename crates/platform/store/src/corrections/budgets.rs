@@ -3,9 +3,10 @@
 use super::plan::Call;
 use crate::error::StoreError;
 use crate::identity::{Identity, KeyRef, ModelQuotas, OwnerRef};
-use ledger::model::{CountedQuotas, KeyId, QuotaKind, Scope, ScopeKind, TenantLimits, Windows};
-use std::collections::HashMap;
+use crate::team_tree::TeamLinks;
+use ledger::model::{CountedQuotas, KeyId, QuotaKind, Scope, ScopeKind, TeamId, TeamQuotas, TenantLimits, Windows};
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
 
 pub(super) const KINDS: [ScopeKind; 3] = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team];
 
@@ -30,12 +31,13 @@ type CachedLimits = Option<(TenantLimits, Vec<ModelQuotas>)>;
 pub struct Budgets<'a> {
     identity: &'a Identity,
     cache: HashMap<Scope, CachedLimits>,
+    links: Option<TeamLinks>,
 }
 
 impl<'a> Budgets<'a> {
     /// Creates an empty cache.
     pub fn new(identity: &'a Identity) -> Self {
-        Self { identity, cache: HashMap::new() }
+        Self { identity, cache: HashMap::new(), links: None }
     }
 
     /// Returns the limits that the ledger enforces for a budget's tenant, or `None` if the tenant no longer exists.
@@ -64,8 +66,17 @@ impl<'a> Budgets<'a> {
         if call.counted == CountedQuotas::default() {
             return Ok(all);
         }
-        for (kind, id) in KINDS.into_iter().zip(call.owners) {
-            let Some(owner) = id.map(|id| Scope { kind, id }) else { continue };
+        let mut owners: Vec<Scope> =
+            KINDS.into_iter().zip(call.owners).filter_map(|(kind, id)| Some(Scope { kind, id: id? })).collect();
+        let direct = owners.len();
+        owners.extend(self.ancestors(call).await?);
+        for (index, owner) in owners.into_iter().enumerate() {
+            let is_counted = |kind| match index < direct {
+                true => call.counted.quotas & CountedQuotas::bit(owner.kind, kind) != 0,
+                false => {
+                    call.counted.listed_teams().any(|it| it.team.0 == owner.id && it.kinds & TeamQuotas::bit(kind) != 0)
+                }
+            };
             let Some((own, groups)) = self.load(owner).await? else { continue };
             let [counted_windows, now] = [call.counted.windows, now]
                 .map(|windows| own.clock.map_or(windows, |clock| windows.with_offset(clock.ahead)));
@@ -77,7 +88,7 @@ impl<'a> Budgets<'a> {
                     group.counted_since(kind).is_some_and(|since| since <= call.cursor.started_at)
                         && names.iter().any(|name| group.patterns().allows(name))
                 };
-                let own = (call.counted.quotas & CountedQuotas::bit(owner.kind, kind) != 0).then_some(owner);
+                let own = is_counted(kind).then_some(owner);
                 let scopes = groups.iter().filter(has_counted).map(|group| group.scope(owner)).chain(own);
                 all.extend(scopes.map(|scope| BudgetWindow {
                     owner,
@@ -88,6 +99,20 @@ impl<'a> Budgets<'a> {
             }
         }
         Ok(all)
+    }
+
+    /// Returns the ancestors of the request's team at the time of the request. The record itself lists only those with
+    /// general quotas.
+    async fn ancestors(&mut self, call: &Call) -> Result<BTreeSet<Scope>, StoreError> {
+        if self.links.is_none() {
+            self.links = Some(TeamLinks::load_all(self.identity.database()).await?);
+        }
+        let linked = self
+            .links
+            .iter()
+            .zip(call.owners[2])
+            .flat_map(|(links, team)| links.ancestors(TeamId(team), call.cursor.started_at));
+        Ok(linked.chain(call.counted.listed_teams().map(|it| it.team)).map(TeamId::scope).collect())
     }
 
     async fn load(&mut self, owner: Scope) -> Result<&CachedLimits, StoreError> {

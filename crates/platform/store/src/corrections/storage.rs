@@ -12,7 +12,7 @@ use crate::prices::StoredPrice;
 use crate::usage::{BillingDetails, CORRECTION_LABEL, CORRECTION_PREFIX, ClosedMonth, UsageCursor, lock_totals};
 use base::clock::wall_us;
 use gateway_config::prices::Price;
-use ledger::model::{CountedQuotas, Scope, Windows};
+use ledger::model::{CountedQuotas, Scope, TeamQuotas, Windows};
 use std::collections::BTreeMap;
 
 /// The page size for price corrections: the number of requests that are repriced in one transaction, and the number of
@@ -134,7 +134,8 @@ pub(super) async fn read_page(
     let query = dynamic_sql(format!(
         "SELECT request_id, started_at, key_id, user_id, team_id, pool, model, provider, tag, prompt_tokens, completion_tokens, billed, \
          incomplete, coalesce(cost_nano_usd, 0) + coalesce(carried_nano_usd, 0) AS cost, day, month, quarter, counted, \
-         served_model, upstream_model, via_alias, fallback_price, reported_cost_nano_usd, charged_tokens FROM usage_entries \
+         served_model, upstream_model, via_alias, fallback_price, reported_cost_nano_usd, charged_tokens, \
+         ancestor_1, counted_1, ancestor_2, counted_2 FROM usage_entries \
          WHERE (started_at, request_id) > ($1, $2) AND started_at < $3 AND coalesce(corrected_by, 0) < $4 \
          AND (pool IN ($5, $6) OR model IN ($5, $6{others}) OR served_model IN ($5, $6) OR upstream_model = $5) \
          AND provider NOT LIKE 'marketplace/%' ORDER BY started_at, request_id LIMIT {PAGE_SIZE}"
@@ -146,8 +147,6 @@ pub(super) async fn read_page(
         .bind(correction.id)
         .bind_all(correction.search_names().map(Value::from));
     let read = |row: &Row| {
-        let windows =
-            Windows { day: row.unsigned("day")?, month: row.unsigned("month")?, quarter: row.unsigned("quarter")? };
         let is_set = |column| row.optional_signed(column).map(|value| value.is_some());
         let via_alias = is_set("via_alias")?;
         let upstream = row.optional_text("upstream_model")?;
@@ -168,7 +167,7 @@ pub(super) async fn read_page(
             billing_details: row.optional_text("billed")?.as_deref().and_then(BillingDetails::parse),
             is_unpriced: row.optional_text("incomplete")?.as_deref() == Some("unpriced"),
             cost_nano_usd: row.signed("cost")?,
-            counted: CountedQuotas { windows, quotas: row.unsigned("counted")? },
+            counted: read_counted(row)?,
         })
     };
     database
@@ -282,6 +281,18 @@ async fn mark_corrected(
         [call.cursor.request_id.as_str().into(), call.cost_nano_usd.into(), carried.into()]
     });
     Ok(tx.run(update.bind(correction.id).bind_all(values)).await? == repriced.len() as u64)
+}
+
+fn read_counted(row: &Row) -> Result<CountedQuotas, sqlx::Error> {
+    let windows =
+        Windows { day: row.unsigned("day")?, month: row.unsigned("month")?, quarter: row.unsigned("quarter")? };
+    let mut counted = CountedQuotas { windows, quotas: row.unsigned("counted")?, ..CountedQuotas::default() };
+    for (team, kinds) in crate::usage::ANCESTOR_COLUMNS {
+        if let Some(team) = row.optional_id(team)? {
+            counted.list_team(TeamQuotas { team, kinds: row.unsigned(kinds)? as u16 });
+        }
+    }
+    Ok(counted)
 }
 
 /// Builds the usage record that carries price corrections from a closed month into the current month. Returns the

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// The tables to back up, as `(table, column to sort by)`. They are listed in dependency order, so that each table
 /// references only earlier tables. The `id` column of `outbox` is only used for sorting and is not backed up, because
 /// the database generates it.
-const TABLES: [(&str, &str); 24] = [
+const TABLES: [(&str, &str); 25] = [
     ("teams", "id"),
     ("users", "id"),
     ("api_keys", "id"),
@@ -29,6 +29,7 @@ const TABLES: [(&str, &str); 24] = [
     ("limit_profiles", "name"),
     ("more_teams", "user_id"),
     ("former_team_names", "name"),
+    ("team_ancestors", "team_id"),
     ("extra_limits", "scope_id"),
     ("answer_caches", "scope_id"),
     ("capture_policies", "scope_id"),

@@ -371,6 +371,11 @@ impl DatabaseTransfer {
         self.copy_missing_rows(from, to, "tenant_limits", &limits(&source_id)).await?;
         to.run(dynamic_sql(format!("DELETE FROM more_teams WHERE user_id = {destination_id}"))).await?;
         self.copy_missing_rows(from, to, "more_teams", &format!("user_id = {source_id}")).await?;
+        // Moving a team also changes the links of its subteams.
+        let moved = format!(
+            "team_id = {source_id} OR team_id IN (SELECT team_id FROM team_ancestors WHERE ancestor_id = {source_id})"
+        );
+        self.upsert_rows(from, to, "team_ancestors", &moved, "team_id, level, started_at").await?;
         self.copy_missing_rows(from, to, "outbox", &format!("scope_id = {source_id}")).await
     }
 

@@ -58,7 +58,7 @@ impl Identity {
         self.read(self.store().user_ties(user)).await
     }
 
-    /// Returns whether an admin is a member of this team or has a key in it.
+    /// Returns whether an admin is a member of this team or of one of its subteams, or has a key there.
     ///
     /// # Errors
     /// See [`StoreError`].

@@ -1,5 +1,6 @@
 //! Describes an authenticated API key to the request pipeline. These types contain neither secrets nor hashes.
 
+use super::delegation::common_models;
 use super::owner_list::OwnerList;
 use super::record::{OwnerLimits, Record};
 use super::scopes::Scopes;
@@ -8,8 +9,8 @@ use super::tier::Tier;
 use crate::mcp_subject::McpSubject;
 use crate::model_patterns::ModelPatterns;
 use crate::role::Role;
-use gateway_config::AllowedIps;
-use ledger::model::{KeyId, Priority, Scope, ScopeKind, TeamId, TenantLimits, Tenants, UserId};
+use gateway_config::{AllowedIps, common_regions};
+use ledger::model::{ANCESTORS_MAX, KeyId, Priority, Scope, ScopeKind, TeamId, TenantLimits, Tenants, UserId};
 use market_protocol::pass::Pass;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 /// The identity, permissions and limits of an authenticated API key.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// The key, and its user and team if it has them.
+    /// The key, and its user, its team and that team's ancestors if it has them.
     pub owners: OwnerList,
     /// The key's display name.
     pub key_name: Arc<str>,
@@ -29,7 +30,7 @@ pub struct Caller {
     pub priority: Priority,
     /// The highest priority (lowest number) that a request with this key can specify.
     pub ceiling: Priority,
-    /// The limits of the key, its user and its team. Any of the three that has no limits is omitted.
+    /// The limits of the owners. An owner that has no limits is omitted.
     pub tenants: Tenants,
     /// The limits for each of the caller's sessions (runs of an AI agent), if any are set.
     pub session: Option<SessionTerms>,
@@ -61,6 +62,8 @@ pub struct Caller {
 pub struct CallerDetails {
     pub(super) user_name: Option<Arc<str>>,
     pub(super) team_name: Option<Arc<str>>,
+    /// The teams above the key's team with their names, starting with its parent.
+    pub(super) ancestors: Vec<(Scope, Arc<str>)>,
     /// The per-model quotas of the key, its user and its team.
     pub(super) model_quotas: Vec<(ModelPatterns, TenantLimits)>,
     /// The regions in which requests must be processed, or `None` if the key's team has no region restriction.
@@ -90,6 +93,16 @@ impl Caller {
     /// Returns the team that the key belongs to.
     pub fn team(&self) -> Option<TeamId> {
         self.owners.find(ScopeKind::Team)?.scope.team()
+    }
+
+    /// Returns the teams above the key's team, starting with its parent.
+    pub fn ancestors(&self) -> [Option<TeamId>; ANCESTORS_MAX] {
+        std::array::from_fn(|level| self.details.ancestors.get(level)?.0.team())
+    }
+
+    /// Returns the teams of [`Self::ancestors`] with their names.
+    pub fn ancestor_names(&self) -> &[(Scope, Arc<str>)] {
+        &self.details.ancestors
     }
 
     /// Returns the name of the caller's user, if this node knows it.
@@ -165,28 +178,30 @@ impl Record {
     /// record during a store outage, and is `None` in normal operation.
     pub(super) fn to_caller(&self, degraded: Option<&'static str>) -> Caller {
         let mut owners = OwnerList::for_key(self.id, self.version);
-        self.user_and_team().for_each(|(scope, owner)| owners.push(scope, owner.version));
+        self.owners().for_each(|(scope, owner)| owners.push(scope, owner.version));
+        let most_urgent = self.ancestors.iter().map(|team| team.member_priority).max().unwrap_or(0);
+        let teams = || self.team.iter().chain(&self.ancestors);
+        let regions = teams().fold(Vec::new(), |regions, team| common_regions(&regions, &team.regions));
+        let named = |team: &OwnerLimits| (TeamId(team.id).scope(), team.name.clone().unwrap_or_default());
         Caller {
             owners,
             key_name: self.name.as_str().into(),
             key_prefix: self.prefix.as_str().into(),
             tier: self.tier,
-            priority: Priority(self.priority),
-            ceiling: Priority(self.ceiling),
+            priority: Priority(self.priority.max(most_urgent)),
+            ceiling: Priority(self.ceiling.max(most_urgent)),
             tenants: self.tenant_limits(),
             session: self.session_terms(),
-            models: ModelPatterns::new(match &self.team {
-                Some(team) if self.models.is_empty() => &team.member_models,
-                _ => &self.models,
-            }),
+            models: self.allowed_models(),
             details: CallerDetails {
                 user_name: self.user.as_ref().and_then(|user| user.name.clone()),
                 team_name: self.team.as_ref().and_then(|team| team.name.clone()),
+                ancestors: self.ancestors.iter().map(named).collect(),
                 model_quotas: self.model_quota_limits(),
                 mcp_profiles: self.mcp_profiles(),
                 is_secret_shared: self.is_secret_shared,
-                regions: self.team.as_ref().filter(|team| !team.regions.is_empty()).map(|team| team.regions[..].into()),
-                allowed_ips: [self.allowed_ips.as_slice(), self.team_allowed_ips()].concat(),
+                regions: (!regions.is_empty()).then(|| regions.into()),
+                allowed_ips: self.allowed_ips.iter().chain(teams().flat_map(|it| &it.allowed_ips)).cloned().collect(),
                 record: (self.user.is_some() || self.end_users.is_some()).then(|| Arc::new(self.clone())),
             },
             scopes: self.scopes,
@@ -198,21 +213,35 @@ impl Record {
         }
     }
 
-    /// Returns the key's user and team, if it has them.
-    fn user_and_team(&self) -> impl Iterator<Item = (Scope, &OwnerLimits)> {
-        let owners = [(ScopeKind::User, &self.user), (ScopeKind::Team, &self.team)].into_iter();
-        owners.filter_map(|(kind, owner)| owner.as_ref().map(|owner| (Scope { kind, id: owner.id }, owner)))
+    /// Returns the key's user, its team and that team's ancestors, if it has them.
+    fn owners(&self) -> impl Iterator<Item = (Scope, &OwnerLimits)> + Clone {
+        let teams = self.team.iter().chain(&self.ancestors).map(|team| (TeamId(team.id).scope(), team));
+        self.user.iter().map(|user| (UserId(user.id).scope(), user)).chain(teams)
+    }
+
+    /// A key's own list replaces its team's list, but never exceeds the list of an ancestor.
+    fn allowed_models(&self) -> ModelPatterns {
+        let own = match &self.team {
+            Some(team) if self.models.is_empty() => &team.member_models,
+            _ => &self.models,
+        };
+        let narrow = |models: Vec<String>, team: &OwnerLimits| match models.is_empty() {
+            true => team.member_models.clone(),
+            // An empty list would allow every model. The empty pattern matches none.
+            false => common_models(&models, &team.member_models).unwrap_or_else(|| vec![String::new()]),
+        };
+        ModelPatterns::new(self.ancestors.iter().fold(own.clone(), narrow))
     }
 
     fn mcp_profiles(&self) -> Vec<String> {
         let user = self.user.as_ref().filter(|_| !self.is_secret_shared);
-        let owners = user.into_iter().chain(&self.team).map(|owner| &owner.mcp_profile);
+        let owners = user.into_iter().chain(&self.team).chain(&self.ancestors).map(|owner| &owner.mcp_profile);
         owners.chain([&self.mcp_profile]).flatten().cloned().collect()
     }
 
-    /// Returns the limits of the key, its user and its team. Scopes without any limits are omitted.
+    /// Returns the limits of the key and its owners. Scopes without any limits are omitted.
     pub(super) fn tenant_limits(&self) -> Tenants {
-        let owners = self.user_and_team().map(|(scope, owner)| owner.limits.to_tenant_limits(scope, owner.version));
+        let owners = self.owners().map(|(scope, owner)| owner.limits.to_tenant_limits(scope, owner.version));
         let limited = [self.limits.to_tenant_limits(self.id.scope(), self.version)].into_iter().chain(owners);
         let limited: Vec<_> = limited.filter(|tenant| !tenant.is_unlimited()).collect();
         if limited.is_empty() { Arc::default() } else { limited.into() }
@@ -220,8 +249,7 @@ impl Record {
 
     fn model_quota_limits(&self) -> Vec<(ModelPatterns, TenantLimits)> {
         let key = (self.id.scope(), self.version, &self.limits, &self.model_quotas);
-        let owners =
-            self.user_and_team().map(|(scope, owner)| (scope, owner.version, &owner.limits, &owner.model_quotas));
+        let owners = self.owners().map(|(scope, owner)| (scope, owner.version, &owner.limits, &owner.model_quotas));
         let groups = owners.chain([key]).flat_map(|(scope, version, limits, groups)| {
             groups
                 .iter()
@@ -232,7 +260,7 @@ impl Record {
 
     /// Returns the limits for the key's sessions, if any are set.
     fn session_terms(&self) -> Option<SessionTerms> {
-        let owners = [&self.user, &self.team].into_iter().flatten().map(|owner| (&owner.limits, owner.version));
+        let owners = self.owners().map(|(_, owner)| (&owner.limits, owner.version));
         SessionTerms::from_limits([(&self.limits, self.version)].into_iter().chain(owners))
     }
 }

@@ -75,6 +75,10 @@ pub struct Owner {
     pub team: Option<TeamId>,
     /// The name of the team that the user belongs to.
     pub team_name: Option<String>,
+    /// A team's parent.
+    pub parent: Option<TeamId>,
+    /// The name of a team's parent.
+    pub parent_name: Option<String>,
     /// The rate limits, quotas and budgets that all API keys of this user or team share.
     pub limits: Limits,
     /// The version, which increases with every update.
@@ -130,6 +134,8 @@ pub struct NewOwner {
     pub role: Role,
     /// A user's team.
     pub team: Option<TeamId>,
+    /// A team's parent.
+    pub parent: Option<TeamId>,
     /// The limits that apply to all of the owner's keys combined.
     pub limits: Limits,
     /// The reporting tag for the owner's requests. An empty string means no tag.
@@ -159,6 +165,8 @@ pub struct OwnerChange {
     pub role: Option<Role>,
     /// A user's new team. `Some(None)` removes the team.
     pub team: Option<Option<TeamId>>,
+    /// A team's new parent. `Some(None)` removes the parent.
+    pub parent: Option<Option<TeamId>>,
     /// Whether to keep the user's additional team memberships, which an identity provider assigned, when this update
     /// changes the primary `team`.
     pub keeps_teams: bool,
@@ -191,6 +199,7 @@ impl NewOwner {
             email: None,
             role: Role::GatewayUser,
             team: None,
+            parent: None,
             limits: Limits::default(),
             tag: String::new(),
             profile: String::new(),
@@ -243,6 +252,7 @@ impl Owner {
             email: self.email.clone(),
             role: self.role,
             team: self.team,
+            parent: self.parent,
             limits: self.limits,
             tag: self.tag.clone().unwrap_or_default(),
             profile: self.profile.clone().unwrap_or_default(),
@@ -262,6 +272,7 @@ impl OwnerChange {
             email: self.email.clone().unwrap_or(current.email),
             role: self.role.unwrap_or(current.role),
             team: self.team.unwrap_or(current.team),
+            parent: self.parent.unwrap_or(current.parent),
             limits: self.limits.apply_to(current.limits),
             tag: self.tag.clone().unwrap_or(current.tag),
             profile: self.profile.clone().unwrap_or(current.profile),

@@ -58,6 +58,19 @@ struct Payer {
     limits: OwnerLimits,
     is_rejected: bool,
     priority: Option<Priority>,
+    /// The teams above a team, starting with its parent.
+    ancestors: Vec<OwnerLimits>,
+}
+
+impl Payer {
+    fn with_ancestors(owner: Owner, ancestors: Vec<Owner>) -> Self {
+        let mut payer = Self::from(owner);
+        for Self { limits, is_rejected, priority, .. } in ancestors.into_iter().map(Self::from) {
+            payer.is_rejected |= is_rejected;
+            payer.ancestors.push(OwnerLimits { member_priority: priority.unwrap_or_default().0, ..limits });
+        }
+        payer
+    }
 }
 
 impl From<Owner> for Payer {
@@ -86,11 +99,13 @@ impl From<Owner> for Payer {
                 model_quotas,
                 mcp_profile: profile,
                 member_models: members.models,
+                member_priority: 0,
                 regions,
                 allowed_ips,
             },
             is_rejected: owner.removed_at.is_some() || owner.suspended_at.is_some(),
             priority: members.priority,
+            ancestors: Vec::new(),
         }
     }
 }
@@ -188,6 +203,7 @@ impl Identity {
             priority: record.priority.max(most_urgent),
             ceiling: record.ceiling.max(most_urgent),
             team: Some(payer.limits.clone()),
+            ancestors: payer.ancestors.clone(),
             ..record.clone()
         };
         self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::NotMember)
@@ -204,12 +220,11 @@ impl Identity {
     ) -> CachedPayer {
         let layers = &self.inner.layers;
         let payers = &self.inner.payers;
-        let is_changed = |payer: &Arc<Payer>| {
-            let scope = Scope { kind, id: payer.limits.id };
-            let version = payer.limits.version;
-            let newer = layers.ledger.get().and_then(|ledger| ledger.newer_limits(scope, version));
+        let is_outdated = |&OwnerLimits { id, version, .. }: &OwnerLimits| {
+            let newer = layers.ledger.get().and_then(|ledger| ledger.newer_limits(Scope { kind, id }, version));
             newer.is_some_and(|limits| limits.store_version() > version)
         };
+        let is_changed = |payer: &Arc<Payer>| is_outdated(&payer.limits) || payer.ancestors.iter().any(is_outdated);
         let known = payers.0.lock().get(&cache_key).cloned();
         if let Some(known) = &known
             && boot_us() < known.fresh_until_boot_us
@@ -218,8 +233,14 @@ impl Identity {
             return known.clone();
         }
         let timeout = self.add_latency_allowance(QUERY_TIMEOUT);
-        let (payer, is_unconfirmed) = match tokio::time::timeout(timeout, Box::pin(self.read(query))).await {
-            Ok(Ok(owner)) => (owner.map(|owner| Arc::new(Payer::from(owner))), false),
+        let load = async {
+            let Some(owner) = query.await? else { return Ok(None) };
+            let ancestors =
+                if owner.parent.is_some() { self.store().ancestors(TeamId(owner.scope.id)).await? } else { Vec::new() };
+            Ok(Some(Arc::new(Payer::with_ancestors(owner, ancestors))))
+        };
+        let (payer, is_unconfirmed) = match tokio::time::timeout(timeout, Box::pin(self.read(load))).await {
+            Ok(Ok(payer)) => (payer, false),
             Ok(Err(error)) => {
                 tracing::debug!(%error, "using the cached user and team for a request");
                 (known.and_then(|known| known.payer), true)

@@ -26,6 +26,8 @@ const VERSION_EXTENDED: u8 = 5;
 /// The format version for key records with IP allow-lists or a limit on tool calls. Older releases reject this
 /// version, which keeps them from serving the key while ignoring those settings.
 const VERSION_WITH_IPS: u8 = 6;
+/// The format version for key records whose team has a parent.
+const VERSION_WITH_ANCESTORS: u8 = 7;
 const OLDEST_VERSION: u8 = 2;
 
 /// The index of the time zone's bit in the bit set that marks which limits are present in an encoded record. The bits
@@ -45,6 +47,8 @@ pub(super) struct Record {
     pub(super) limits: Limits,
     pub(super) user: Option<OwnerLimits>,
     pub(super) team: Option<OwnerLimits>,
+    /// The teams above `team`, starting with its parent.
+    pub(super) ancestors: Vec<OwnerLimits>,
     pub(super) role: Option<Role>,
     pub(super) scopes: Scopes,
     pub(super) models: Vec<String>,
@@ -76,8 +80,8 @@ pub(super) struct EndUserSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OwnerLimits {
     pub(super) id: [u8; 16],
-    /// The name of the user or team, for use in error messages. It is not serialized, so it is `None` in a record
-    /// decoded from Redis or the snapshot.
+    /// The name of the user or team, for use in error messages. It is serialized only for ancestors, so it is otherwise
+    /// `None` in a record decoded from Redis or the snapshot.
     pub(super) name: Option<Arc<str>>,
     pub(super) version: u64,
     pub(super) limits: Limits,
@@ -86,6 +90,8 @@ pub(super) struct OwnerLimits {
     pub(super) mcp_profile: Option<String>,
     /// For a team, the models that its API keys can use if a key has no model list of its own.
     pub(super) member_models: Vec<String>,
+    /// For an ancestor, the most urgent priority that its subteams' keys can use.
+    pub(super) member_priority: u8,
     /// The regions in which a team's requests must stay. An empty list allows all regions.
     pub(super) regions: Vec<String>,
     /// The IP allow-lists of a team and its profile. Empty lists are omitted.
@@ -136,21 +142,24 @@ impl Record {
                 put_limits(&mut out, owner.version, &owner.limits);
             }
         }
-        put_varint(&mut out, self.models.len() as u64);
-        self.models.iter().for_each(|model| put_text(&mut out, model));
+        put_texts(&mut out, &self.models);
         let more = self.encode_extended();
         let allowed_ips = [self.allowed_ips.as_slice(), self.team_allowed_ips()];
         let owners = [&self.user, &self.team].into_iter().flatten().map(|owner| &owner.limits);
         let mut all_limits = owners.chain(self.end_users.iter().map(|users| &users.limits)).chain([&self.limits]);
         let mcp = self.encode_mcp();
         let uses_mcp = mcp.iter().any(|byte| *byte > 0) || all_limits.any(|limits| limits.session_tool_calls > 0);
-        if uses_mcp || allowed_ips.iter().any(|lists| !lists.is_empty()) {
+        if uses_mcp || !self.ancestors.is_empty() || allowed_ips.iter().any(|lists| !lists.is_empty()) {
             out[0] = VERSION_WITH_IPS;
             out.extend(more);
             out.extend(mcp);
             for lists in allowed_ips {
-                put_varint(&mut out, lists.len() as u64);
-                lists.iter().for_each(|list| put_text(&mut out, &list.encode().unwrap_or_default()));
+                put_allow_lists(&mut out, lists);
+            }
+            if !self.ancestors.is_empty() {
+                out[0] = VERSION_WITH_ANCESTORS;
+                put_varint(&mut out, self.ancestors.len() as u64);
+                self.ancestors.iter().for_each(|ancestor| put_ancestor(&mut out, ancestor));
             }
             return out;
         }
@@ -167,10 +176,8 @@ impl Record {
         put_text(&mut out, &model_quotas::encode(&self.model_quotas).unwrap_or_default());
         for owner in [&self.user, &self.team].into_iter().flatten() {
             put_text(&mut out, &model_quotas::encode(&owner.model_quotas).unwrap_or_default());
-            for names in [&owner.member_models, &owner.regions] {
-                put_varint(&mut out, names.len() as u64);
-                names.iter().for_each(|name| put_text(&mut out, name));
-            }
+            put_texts(&mut out, &owner.member_models);
+            put_texts(&mut out, &owner.regions);
         }
         out.push(u8::from(self.end_users.is_some()));
         if let Some(end_users) = &self.end_users {
@@ -184,9 +191,8 @@ impl Record {
         self.model_quotas = model_quotas::decode(&fields.text()?)?;
         for owner in [&mut self.user, &mut self.team].into_iter().flatten() {
             owner.model_quotas = model_quotas::decode(&fields.text()?)?;
-            for names in [&mut owner.member_models, &mut owner.regions] {
-                *names = (0..fields.varint()?).map(|_| fields.text()).collect::<Option<_>>()?;
-            }
+            owner.member_models = fields.texts()?;
+            owner.regions = fields.texts()?;
         }
         if fields.byte()? > 0 {
             self.end_users = Some(EndUserSettings { source: fields.text()?, limits: fields.limits()?.1 });
@@ -198,7 +204,7 @@ impl Record {
     pub(super) fn decode(hash: &KeyHash, bytes: &[u8]) -> Option<Self> {
         let mut fields = FieldReader(bytes);
         let format_version = fields.byte()?;
-        if !(OLDEST_VERSION..=VERSION_WITH_IPS).contains(&format_version) || KeyHash(fields.array()?) != *hash {
+        if !(OLDEST_VERSION..=VERSION_WITH_ANCESTORS).contains(&format_version) || KeyHash(fields.array()?) != *hash {
             return None;
         }
         let id = fields.array()?;
@@ -209,7 +215,7 @@ impl Record {
         let (version, limits) = fields.limits()?;
         let user = fields.owner()?;
         let team = fields.owner()?;
-        let models = (0..fields.varint()?).map(|_| fields.text()).collect::<Option<Vec<_>>>()?;
+        let models = fields.texts()?;
         let role = match role {
             0 => None,
             role => Some(*Role::ALL.get(usize::from(role) - 1)?),
@@ -227,6 +233,7 @@ impl Record {
             limits,
             user,
             team,
+            ancestors: Vec::new(),
             role,
             scopes,
             models,
@@ -248,6 +255,9 @@ impl Record {
                 team.allowed_ips = team_lists;
             }
         }
+        if format_version >= VERSION_WITH_ANCESTORS {
+            record.ancestors = (0..fields.varint()?).map(|_| fields.ancestor()).collect::<Option<_>>()?;
+        }
         fields.0.is_empty().then_some(record)
     }
 }
@@ -263,6 +273,28 @@ fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 fn put_text(out: &mut Vec<u8>, text: &str) {
     put_varint(out, text.len() as u64);
     out.extend_from_slice(text.as_bytes());
+}
+
+fn put_texts(out: &mut Vec<u8>, texts: &[String]) {
+    put_varint(out, texts.len() as u64);
+    texts.iter().for_each(|text| put_text(out, text));
+}
+
+fn put_allow_lists(out: &mut Vec<u8>, lists: &[AllowedIps]) {
+    put_varint(out, lists.len() as u64);
+    lists.iter().for_each(|list| put_text(out, &list.encode().unwrap_or_default()));
+}
+
+fn put_ancestor(out: &mut Vec<u8>, team: &OwnerLimits) {
+    put_limits(out, team.version, &team.limits);
+    out.extend_from_slice(&team.id);
+    put_text(out, team.name.as_deref().unwrap_or_default());
+    put_text(out, &model_quotas::encode(&team.model_quotas).unwrap_or_default());
+    put_text(out, team.mcp_profile.as_deref().unwrap_or_default());
+    put_texts(out, &team.member_models);
+    out.push(team.member_priority);
+    put_texts(out, &team.regions);
+    put_allow_lists(out, &team.allowed_ips);
 }
 
 /// Returns the bit that marks the limit at `index` of [`Limits::values`] as present.
@@ -311,6 +343,26 @@ impl FieldReader<'_> {
         let (text, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
         String::from_utf8(text.to_vec()).ok()
+    }
+
+    fn texts(&mut self) -> Option<Vec<String>> {
+        (0..self.varint()?).map(|_| self.text()).collect()
+    }
+
+    fn ancestor(&mut self) -> Option<OwnerLimits> {
+        let (version, limits) = self.limits()?;
+        Some(OwnerLimits {
+            version,
+            limits,
+            id: self.array()?,
+            name: Some(self.text()?.into()),
+            model_quotas: model_quotas::decode(&self.text()?)?,
+            mcp_profile: Some(self.text()?).filter(|name| !name.is_empty()),
+            member_models: self.texts()?,
+            member_priority: self.byte()?,
+            regions: self.texts()?,
+            allowed_ips: self.allow_lists()?,
+        })
     }
 
     fn allow_lists(&mut self) -> Option<Vec<AllowedIps>> {
@@ -367,6 +419,7 @@ mod tests {
             limits,
             user: Some(OwnerLimits { id: [2; 16], version: 1, ..OwnerLimits::default() }),
             team: Some(OwnerLimits { id: [3; 16], version: 2, limits, ..OwnerLimits::default() }),
+            ancestors: Vec::new(),
             role: Some(Role::GatewayAdmin),
             scopes: Scopes::parse(["chat", "admin"]).unwrap(),
             models: vec!["gpt-*".into(), String::new()],
@@ -390,6 +443,22 @@ mod tests {
         ] {
             assert_eq!(Record::decode(&HASH, &record.encode(&HASH)), Some(record));
         }
+    }
+
+    #[test]
+    fn ancestors_round_trip_in_a_version_that_earlier_releases_reject() {
+        let parent = OwnerLimits {
+            name: Some("eng".into()),
+            mcp_profile: Some("dev".into()),
+            member_models: vec!["gpt-5".into()],
+            member_priority: 4,
+            regions: vec!["eu".into()],
+            allowed_ips: vec![AllowedIps::decode(r#"["10.0.0.0/8"]"#).unwrap()],
+            ..record().team.unwrap()
+        };
+        let record = Record { ancestors: vec![parent.clone(), OwnerLimits { id: [5; 16], ..parent }], ..record() };
+        let bytes = record.encode(&HASH);
+        assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (7, Some(record)));
     }
 
     const HASH: KeyHash = KeyHash([9; 32]);

@@ -23,7 +23,8 @@ use reader::RecordReader;
 /// - Version 7 added tags and quarter hours.
 /// - Version 8 added provider request IDs, billing details and decisions.
 /// - Version 9 added request log entries and the words of [`BillingDetails`], and is written only for those.
-/// - Version 10 added the served model and the reported cost, and is written only for attempts with a served model.
+/// - Version 10 added the served model, the reported cost and the quotas of ancestor teams, and is written only for
+///   attempts with a served model or such quotas.
 const VERSION: u8 = 10;
 const VERSION_WITH_WORDS: u8 = 9;
 const VERSION_WITH_TERMS: u8 = 8;
@@ -101,7 +102,7 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
     buffer.extend_from_slice(&[0; HEADER_LEN]);
     buffer.extend_from_slice(&synced.to_le_bytes());
     let version = match write {
-        RecordRef::Intent(intent) | RecordRef::Settled(intent, _) if intent.served.is_some() => VERSION,
+        RecordRef::Intent(intent) | RecordRef::Settled(intent, _) if needs_newest_version(intent) => VERSION,
         RecordRef::Settled(_, SettledAttempt { billing_details: Some(billed), .. }) if !billed.words.is_empty() => {
             VERSION_WITH_WORDS
         }
@@ -256,11 +257,24 @@ fn put_intent(buffer: &mut Vec<u8>, intent: &Intent) {
     put_id(buffer, intent.session);
     put_string(buffer, intent.tag.as_deref().unwrap_or_default());
     put(buffer, intent.counted.windows.quarter);
+    if !needs_newest_version(intent) {
+        return;
+    }
+    buffer.push(u8::from(intent.served.is_some()));
     if let Some(served) = &intent.served {
         put_string(buffer, &served.model);
         put_string(buffer, &served.upstream_model);
         buffer.extend([served.via_alias, served.has_fallback_price].map(u8::from));
     }
+    buffer.push(intent.counted.listed_teams().count() as u8);
+    for ancestor in intent.counted.listed_teams() {
+        buffer.extend_from_slice(&ancestor.team.0);
+        buffer.extend_from_slice(&ancestor.kinds.to_le_bytes());
+    }
+}
+
+fn needs_newest_version(intent: &Intent) -> bool {
+    intent.served.is_some() || intent.counted.listed_teams().next().is_some()
 }
 
 /// The reasons why an attempt's recorded cost can be incomplete, with `None` for a complete cost. The journal stores a
@@ -322,7 +336,11 @@ mod tests {
         full.epoch = Epoch(4);
         full.spent = 1_234;
         full.cost_reserved_nano_usd = 11;
-        full.counted = CountedQuotas { windows: Windows { day: 20_000, month: 680, quarter: 0 }, quotas: 0x0fff };
+        full.counted = CountedQuotas {
+            windows: Windows { day: 20_000, month: 680, quarter: 0 },
+            quotas: 0x0fff,
+            ..CountedQuotas::default()
+        };
         let mut many = full.clone();
         many.counted.quotas = 1 << 60;
         let mut of_session = full.clone();
@@ -331,7 +349,8 @@ mod tests {
         let found = SettledAttempt { guardrail_matches: Some("card=monitor:1 email=redact:2".into()), ..settled(8) };
         let (model, upstream_model) = ("large".into(), "acme-9".into());
         let served = crate::usage::ServedAs { model, upstream_model, via_alias: true, has_fallback_price: false };
-        let served = Intent { served: Some(served), ..full.clone() };
+        let mut served = Intent { served: Some(served), ..full.clone() };
+        served.counted.list_team(ledger::model::TeamQuotas { team: TeamId([4; 16]), kinds: 0x4008 });
         let tagged = Intent { tag: Some("größer".into()), ..full.clone() };
         let mut of_hour = full.clone();
         of_hour.counted.windows.quarter = 1_992_763;

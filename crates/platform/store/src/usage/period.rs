@@ -145,6 +145,13 @@ impl Period {
         [self.from, self.to].iter().all(|bound| bound.day.is_some() || matches!(bound.wall_us, 0 | u64::MAX))
     }
 
+    /// Splits the period at each of the ascending `times` that is inside it.
+    pub(super) fn split_at(self, times: impl IntoIterator<Item = u64>) -> Vec<Self> {
+        let inside = times.into_iter().filter(|at| self.from.wall_us < *at && *at < self.to.wall_us).map(Bound::at);
+        let bounds: Vec<Bound> = [self.from].into_iter().chain(inside).chain([self.to]).collect();
+        bounds.windows(2).map(|pair| Self { from: pair[0], to: pair[1] }).collect()
+    }
+
     /// Returns the intersection with another period, or `None` if it is empty.
     pub(super) fn intersect(self, other: Self) -> Option<Self> {
         let from = if self.from.wall_us > other.from.wall_us { self.from } else { other.from };

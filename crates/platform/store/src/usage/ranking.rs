@@ -6,6 +6,7 @@ use super::period::Period;
 use super::rollups;
 use crate::db::Database;
 use crate::db::sql::{Value, dynamic_sql, name_patterns};
+use crate::team_tree::with_subteams_sql;
 use ledger::model::{ScopeKind, TeamId, UserId};
 use std::collections::HashMap;
 
@@ -67,7 +68,7 @@ impl SortField {
 pub struct SpendFilter {
     /// The period, which must be aligned to quarter hours.
     pub period: Period,
-    /// If set, only the usage that was billed to this team counts.
+    /// If set, only the usage that was billed to this team or to its current subteams counts.
     pub team: Option<TeamId>,
 }
 
@@ -76,12 +77,12 @@ impl SpendFilter {
     /// to `values`. `condition` further restricts the usage groups.
     fn sql(self, kind: ScopeKind, condition: &str, values: &mut Vec<Value>) -> String {
         let column = owner_column(kind);
-        let team = self.team.map(|team| format!(" AND team_id = {}", bind(values, PERIOD_PARAMETERS, team.into())));
+        let team = self.team.map(|team| with_subteams_sql(&bind(values, PERIOD_PARAMETERS, team.into())));
         format!(
             "SELECT {column} AS owner, CAST(sum(cost_nano_usd) AS BIGINT) AS spend FROM ({}) AS parts \
              JOIN usage_groups ON id = group_id WHERE 1 = 1{condition}{} GROUP BY {column}",
             rollups::period_sql(self.period),
-            team.unwrap_or_default()
+            team.map(|teams| format!(" AND team_id IN ({teams})")).unwrap_or_default()
         )
     }
 }
@@ -99,7 +100,7 @@ pub struct SortedList {
     pub with_revoked: bool,
     /// A substring that names must contain.
     pub name_contains: String,
-    /// If set, only this team, or only its keys or users, are listed.
+    /// If set, only this team and its subteams, or only their keys or users, are listed.
     pub team: Option<TeamId>,
     /// If set, only the keys of this user are listed.
     pub user: Option<UserId>,
@@ -128,8 +129,7 @@ impl SortedList {
         let is_by_spend = self.field == SortField::Spend;
         let skipped = if is_by_spend { PERIOD_PARAMETERS } else { 0 };
         let mut values = Vec::new();
-        let join = is_by_spend
-            .then(|| format!("LEFT JOIN ({}) AS s ON s.owner = o.id", self.spend.sql(self.kind, "", &mut values)));
+        let join = is_by_spend.then(|| format!("LEFT JOIN ({}) AS s ON s.owner = o.id", self.spend_sql(&mut values)));
         let text = format!(
             "SELECT o.id FROM {} AS o {} {} ORDER BY {} {} NULLS LAST, o.name, o.id LIMIT {} OFFSET {}",
             self.source(),
@@ -142,6 +142,19 @@ impl SortedList {
         );
         let query = if is_by_spend { self.spend.period.bind_quarters(dynamic_sql(text)) } else { dynamic_sql(text) };
         database.fetch_all(query.bind_all(values)).await?.iter().map(|row| row.bytes("id")).collect()
+    }
+
+    /// Returns a query for the `spend` of each `owner`. A team is sorted by the spend of its current subteams too.
+    fn spend_sql(&self, values: &mut Vec<Value>) -> String {
+        let own = self.spend.sql(self.kind, "", values);
+        if self.kind != ScopeKind::Team {
+            return own;
+        }
+        format!(
+            "SELECT r.top AS owner, sum(spend) AS spend FROM ({own}) AS own JOIN (SELECT id AS member, id AS top FROM teams \
+             UNION ALL SELECT team_id, ancestor_id FROM team_ancestors WHERE ended_at IS NULL) AS r ON r.member = own.owner \
+             GROUP BY r.top"
+        )
     }
 
     fn source(&self) -> &'static str {
@@ -168,9 +181,9 @@ impl SortedList {
             let [lower, exact] = name_patterns(&self.name_contains).map(|pattern| bind(values, skipped, pattern));
             text += &format!(" AND (lower(o.name) LIKE {lower} ESCAPE '!' OR o.name LIKE {exact} ESCAPE '!')");
         }
-        for (column, id) in [("team_id", self.team.map(Value::from)), ("user_id", self.user.map(Value::from))] {
-            text.extend(id.map(|id| format!(" AND o.{column} = {}", bind(values, skipped, id))));
-        }
+        let teams = self.team.map(|team| with_subteams_sql(&bind(values, skipped, team.into())));
+        text.extend(teams.map(|teams| format!(" AND o.team_id IN ({teams})")));
+        text.extend(self.user.map(|user| format!(" AND o.user_id = {}", bind(values, skipped, user.into()))));
         text
     }
 

@@ -3,7 +3,6 @@
 //! They read the same totals as [`super::summary`], and read individual records only for partly covered quarter hours.
 
 use super::daily_totals::{Aggregates, daily_sql};
-use super::decisions::CallerIds;
 use super::local_days::{LocalDays, format_day};
 use super::month::Month;
 use super::period::{Period, QUARTER_US, period_condition};
@@ -14,10 +13,12 @@ use super::summary::{
 };
 use crate::db::Database;
 use crate::db::sql::{Query, Row, Value, dynamic_sql};
+use crate::format::parse_id;
+use crate::team_tree::TeamLinks;
 use gateway_config::calendar::Calendar;
 use ledger::model::{KeyId, TeamId, UserId};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// The maximum number of rows in a report. It is ten times the size of a monthly report by user and day for a company
 /// with a thousand users.
@@ -32,6 +33,8 @@ pub struct ReportFilter {
     pub user: Option<UserId>,
     /// The ID of the team to filter by.
     pub team: Option<TeamId>,
+    /// Whether `team` includes the teams that were below it when each request started.
+    pub with_subteams: bool,
     /// The requested model to filter by.
     pub model: Option<String>,
     /// The target to filter by.
@@ -44,17 +47,35 @@ pub struct ReportFilter {
 
 impl ReportFilter {
     /// Returns this filter as SQL conditions (`AND column = $n`), and the values to bind to them. Parameter numbers
-    /// start at `first`.
-    pub(super) fn sql_conditions(&self, first: usize) -> (String, Vec<Value>) {
-        let ids = CallerIds { key: self.key, user: self.user, team: self.team }.to_bytes();
-        let ids = ["key_id", "user_id", "team_id"].into_iter().zip(ids);
+    /// start at `first`. `subteams` count as the filter's team.
+    pub(super) fn sql_conditions(&self, subteams: &[TeamId], first: usize) -> (String, Vec<Value>) {
+        let ids = [("key_id", self.key.map(Value::from)), ("user_id", self.user.map(Value::from))];
         let texts = [("model", &self.model), ("provider", &self.provider), ("tag", &self.tag)];
-        let ids = ids.filter_map(|(column, id)| Some((column, Value::from(id?))));
-        let texts = texts.into_iter().filter_map(|(column, text)| Some((column, Value::from(text.as_deref()?))));
-        let (columns, values): (Vec<&str>, Vec<Value>) = ids.chain(texts).unzip();
-        let conditions =
-            columns.iter().enumerate().map(|(index, column)| format!(" AND {column} = ${}", first + index));
-        (conditions.collect(), values)
+        let texts = texts.map(|(column, text)| (column, text.as_deref().map(Value::from)));
+        let (columns, mut values): (Vec<&str>, Vec<Value>) =
+            ids.into_iter().chain(texts).filter_map(|(column, value)| Some((column, value?))).unzip();
+        let mut conditions: Vec<String> =
+            columns.iter().enumerate().map(|(index, column)| format!(" AND {column} = ${}", first + index)).collect();
+        if let Some(team) = self.team {
+            let places: Vec<String> =
+                (0..=subteams.len()).map(|at| format!("${}", first + values.len() + at)).collect();
+            conditions.push(format!(" AND team_id IN ({})", places.join(", ")));
+            values.extend([team].iter().chain(subteams).map(|team| Value::from(*team)));
+        }
+        (conditions.concat(), values)
+    }
+
+    /// Returns the links between teams that this filter depends on.
+    pub(super) async fn load_links(&self, database: &Database) -> Result<TeamLinks, sqlx::Error> {
+        match self.team.filter(|_| self.with_subteams) {
+            Some(team) => TeamLinks::read(&database.fetch_all(TeamLinks::query(team)).await?),
+            None => Ok(TeamLinks::default()),
+        }
+    }
+
+    /// Returns the teams that count as the filter's team during `part`, a period in which `links` do not change.
+    pub(super) fn subteams(&self, links: &TeamLinks, part: Period) -> Vec<TeamId> {
+        self.team.filter(|_| self.with_subteams).map(|team| links.subteams(team, part.from.wall_us)).unwrap_or_default()
     }
 }
 
@@ -71,6 +92,9 @@ pub struct ReportRow {
     pub sum: UsageSum,
     /// Usage in units other than tokens. Only [`usage_charges`] fills it.
     pub quantities: Quantities,
+    /// The row's team and the teams that were above it, with the top level first. It is empty for a team that had no
+    /// parent and no subteams. Only [`usage_charges`] fills it.
+    pub team_path: Vec<TeamId>,
 }
 
 /// Returns usage grouped by several dimensions. Rows are sorted by day and month, and then by descending cost.
@@ -84,7 +108,7 @@ pub async fn usage_report(
     period: Period,
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, SummaryError> {
-    report(database, Layout { by, has_quantities: false }, filter, period, calendar).await
+    report(database, Layout { by, has_quantities: false, has_paths: false }, filter, period, calendar).await
 }
 
 /// Returns usage by day, team, key, model, target and tag, with its quantities in units other than tokens.
@@ -98,7 +122,31 @@ pub async fn usage_charges(
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, SummaryError> {
     let by = &[GroupBy::Day, GroupBy::Team, GroupBy::Key, GroupBy::Model, GroupBy::Provider, GroupBy::Tag];
-    report(database, Layout { by, has_quantities: true }, filter, period, calendar).await
+    report(database, Layout { by, has_quantities: true, has_paths: true }, filter, period, calendar).await
+}
+
+/// Returns the spend in nano-USD of each team, including that of its subteams. It is empty if no team ever had a parent.
+///
+/// # Errors
+/// See [`SummaryError`].
+pub async fn spend_with_subteams(
+    database: &Database,
+    period: Period,
+    calendar: &Calendar,
+) -> Result<HashMap<TeamId, i64>, SummaryError> {
+    let mut spend: HashMap<TeamId, i64> = HashMap::new();
+    if TeamLinks::load_all(database).await?.is_empty() {
+        return Ok(spend);
+    }
+    let layout = Layout { by: &[GroupBy::Team], has_quantities: false, has_paths: true };
+    for row in report(database, layout, &ReportFilter::default(), period, calendar).await? {
+        let alone = parse_id(&row.group[0]).map(TeamId).filter(|_| row.team_path.is_empty());
+        for team in row.team_path.into_iter().chain(alone) {
+            let total = spend.entry(team).or_default();
+            *total = total.saturating_add(row.sum.cost_nano_usd);
+        }
+    }
+    Ok(spend)
 }
 
 /// The columns that a report query produces: the grouping dimensions, and optionally the usage in units other than
@@ -109,6 +157,8 @@ struct Layout<'a> {
     /// Whether the report includes usage in units other than tokens, such as images. It requires [`GroupBy::Day`],
     /// because only the quarter-hour totals store those units.
     has_quantities: bool,
+    /// Whether the rows have a [`ReportRow::team_path`]. It requires [`GroupBy::Team`].
+    has_paths: bool,
 }
 
 async fn report(
@@ -120,36 +170,35 @@ async fn report(
 ) -> Result<Vec<ReportRow>, SummaryError> {
     let by = layout.by;
     let days = LocalDays::load(database, period, calendar).await?;
-    let partial = period.partial_quarters();
+    let links = load_links(database, layout, filter, period).await?;
+    let parts = period.split_at(links.changes());
     // The database can only apply the row limit if a single query produces the whole report.
-    let top =
-        filter.top.filter(|_| partial.is_empty() && !by.iter().any(|by| matches!(by, GroupBy::Day | GroupBy::Month)));
-    let whole_queries =
-        totals_queries(layout, &ReportFilter { top, ..filter.clone() }, period.whole_quarters(), &days, calendar);
-    let partial_queries = partial.iter().map(|&quarter| records_query(layout, filter, period, quarter, &days));
-    let mut queries: Vec<(Query, bool)> =
-        whole_queries.into_iter().chain(partial_queries).map(|query| (query, false)).collect();
-    for quarter in period.partial_periods() {
-        let unsent = totals_queries(layout, &ReportFilter { top: None, ..filter.clone() }, quarter, &days, calendar);
-        queries.extend(unsent.into_iter().map(|query| (query, true)));
-    }
-    let mut rows: BTreeMap<Vec<String>, ReportRow> = BTreeMap::new();
-    for (query, only_unsent) in queries {
-        let found = database.fetch_all(query).await?;
-        if rows.len().max(found.len()) > REPORT_ROWS_MAX {
-            return Err(SummaryError::TooManyRows);
-        }
-        for row in &found {
-            let mut row = read(row, layout)?;
-            if only_unsent {
-                let Some(sum) = row.sum.unsent_counts() else { continue };
-                row = ReportRow { sum, quantities: Quantities::default(), ..row };
+    let is_one_query = parts.len() == 1 && period.partial_quarters().is_empty();
+    let top = filter.top.filter(|_| is_one_query && !by.iter().any(|by| matches!(by, GroupBy::Day | GroupBy::Month)));
+    let mut rows: BTreeMap<(Vec<String>, Vec<TeamId>), ReportRow> = BTreeMap::new();
+    let mut partial = BTreeSet::new();
+    for part in parts {
+        let selection =
+            Selection { filter: ReportFilter { top, ..filter.clone() }, subteams: filter.subteams(&links, part) };
+        let path = path_finder(layout, &links, part.from.wall_us);
+        for (query, only_unsent) in part_queries(layout, &selection, part, (&days, calendar), &mut partial) {
+            let found = database.fetch_all(query).await?;
+            if rows.len().max(found.len()) > REPORT_ROWS_MAX {
+                return Err(SummaryError::TooManyRows);
             }
-            let ReportRow { group: of, names, sum, quantities } = row;
-            let total =
-                rows.entry(of.clone()).or_insert_with(|| ReportRow { group: of, names, ..ReportRow::default() });
-            total.sum.add(&sum);
-            total.quantities.add(&quantities);
+            for row in &found {
+                let mut row = read(row, layout)?;
+                if only_unsent {
+                    let Some(sum) = row.sum.unsent_counts() else { continue };
+                    row = ReportRow { sum, quantities: Quantities::default(), ..row };
+                }
+                let ReportRow { group, names, sum, quantities, .. } = row;
+                let team_path = path(&group);
+                let total = rows.entry((group.clone(), team_path.clone()));
+                let total = total.or_insert_with(|| ReportRow { group, names, team_path, ..ReportRow::default() });
+                total.sum.add(&sum);
+                total.quantities.add(&quantities);
+            }
         }
     }
     for quarter in partial {
@@ -165,6 +214,69 @@ async fn report(
     });
     rows.truncate(filter.top.unwrap_or(usize::MAX));
     Ok(rows)
+}
+
+/// Returns the links between teams that a report depends on. A move counts from the start of its quarter hour once the
+/// records that could split that quarter hour are deleted.
+async fn load_links(
+    database: &Database,
+    layout: Layout<'_>,
+    filter: &ReportFilter,
+    period: Period,
+) -> Result<TeamLinks, sqlx::Error> {
+    let mut links =
+        if layout.has_paths { TeamLinks::load_all(database).await? } else { filter.load_links(database).await? };
+    let mut deleted = BTreeSet::new();
+    let quarters: BTreeSet<u64> =
+        period.split_at(links.changes())[1..].iter().map(|it| it.from.wall_us / QUARTER_US).collect();
+    for quarter in quarters {
+        if !has_all_records(database, quarter).await? {
+            deleted.insert(quarter);
+        }
+    }
+    links.move_changes(|at| if deleted.contains(&(at / QUARTER_US)) { at - at % QUARTER_US } else { at });
+    Ok(links)
+}
+
+/// Returns a function that gives the [`ReportRow::team_path`] of a row's group at `at_us`.
+fn path_finder<'a>(
+    layout: Layout<'_>,
+    links: &'a TeamLinks,
+    at_us: u64,
+) -> impl Fn(&[String]) -> Vec<TeamId> + use<'a> {
+    let column = layout.by.iter().position(|by| *by == GroupBy::Team).filter(|_| layout.has_paths);
+    let parents: HashSet<TeamId> = links.teams().flat_map(|team| links.ancestors(team, at_us)).collect();
+    move |group| {
+        let Some(team) = column.and_then(|column| parse_id(&group[column])).map(TeamId) else { return Vec::new() };
+        let path: Vec<TeamId> = links.ancestors(team, at_us).chain([team]).collect();
+        if path.len() > 1 || parents.contains(&team) { path } else { Vec::new() }
+    }
+}
+
+/// A filter, and the teams that count as its team during one part of a report's period.
+struct Selection {
+    filter: ReportFilter,
+    subteams: Vec<TeamId>,
+}
+
+/// Returns the queries for one part of a report's period, each with whether only its unsent requests count. `partial`
+/// collects the quarter hours that are covered in part.
+fn part_queries(
+    layout: Layout<'_>,
+    selection: &Selection,
+    part: Period,
+    (days, calendar): (&LocalDays, &Calendar),
+    partial: &mut BTreeSet<u64>,
+) -> Vec<(Query, bool)> {
+    let whole = totals_queries(layout, selection, part.whole_quarters(), days, calendar);
+    let records = part.partial_quarters().into_iter().map(|at| records_query(layout, selection, part, at, days));
+    let mut queries: Vec<(Query, bool)> = whole.into_iter().chain(records).map(|query| (query, false)).collect();
+    // Unsent requests are stored by quarter hour, so only the first part that touches one counts them.
+    for quarter in part.partial_periods().into_iter().filter(|it| !partial.contains(&(it.from.wall_us / QUARTER_US))) {
+        queries.extend(totals_queries(layout, selection, quarter, days, calendar).into_iter().map(|it| (it, true)));
+    }
+    partial.extend(part.partial_quarters());
+    queries
 }
 
 fn group_columns_sql(days: &LocalDays, by: &[GroupBy]) -> String {
@@ -192,7 +304,7 @@ fn column_positions(by: &[GroupBy]) -> String {
 
 fn totals_queries(
     layout: Layout<'_>,
-    filter: &ReportFilter,
+    Selection { filter, subteams }: &Selection,
     period: Period,
     days: &LocalDays,
     calendar: &Calendar,
@@ -206,7 +318,7 @@ fn totals_queries(
     let columns = group_columns_sql(days, by);
     let added_up = sum_columns_sql(&sums);
     let numbers = column_positions(by);
-    let (condition, values) = filter.sql_conditions(7);
+    let (condition, values) = filter.sql_conditions(subteams, 7);
     let query = |period: Period, rows: String| {
         let text = format!("SELECT {columns}, {added_up} FROM {rows} GROUP BY {numbers} {HAS_ANY}");
         let text = match filter.top {
@@ -247,8 +359,8 @@ fn totals_queries(
 
 /// Builds the query that aggregates the individual usage records of the quarter hour `quarter` that are within
 /// `period`. It is used when the period covers only part of that quarter hour.
-fn records_query(layout: Layout<'_>, filter: &ReportFilter, period: Period, quarter: u64, days: &LocalDays) -> Query {
-    let (condition, values) = filter.sql_conditions(9);
+fn records_query(layout: Layout<'_>, selection: &Selection, period: Period, quarter: u64, days: &LocalDays) -> Query {
+    let (condition, values) = selection.filter.sql_conditions(&selection.subteams, 9);
     let by = layout.by;
     let more =
         if layout.has_quantities { format!(", {}", sum_columns_sql(&quantities::COLUMNS)) } else { String::new() };

@@ -7,7 +7,7 @@ use super::record::{CallId, IncompleteReason, Intent, SettledAttempt};
 use super::tags;
 use crate::db::sql::{Query, Row, Value, dynamic_sql, positional_sql, sql, sql_with_list};
 use crate::db::{Database, DbTransaction};
-use ledger::model::KeyId;
+use ledger::model::{ANCESTORS_MAX, KeyId, TeamQuotas};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::OnceLock;
@@ -24,7 +24,11 @@ const COLUMNS: &str = "request_id, status, incarnation, key_id, user_id, team_id
                        reserved_tokens, prompt_tokens, completion_tokens, charged_tokens, http_status, streamed, \
                        latency_us, queue_wait_us, started_at, cost_nano_usd, day, month, counted, session_id, incomplete, \
                        findings, quarter, tag, provider_request_id, billed, served_model, upstream_model, via_alias, \
-                       fallback_price, reported_cost_nano_usd";
+                       fallback_price, reported_cost_nano_usd, ancestor_1, counted_1, ancestor_2, counted_2";
+
+/// The columns for the ancestor teams whose quotas an attempt counted toward: the team's ID and its quota bits.
+pub(crate) const ANCESTOR_COLUMNS: [(&str, &str); ANCESTORS_MAX] =
+    [("ancestor_1", "counted_1"), ("ancestor_2", "counted_2")];
 
 /// Returns the SQL statement that inserts `rows` usage records, with numbered (`$N`) placeholders.
 fn numbered_sql(rows: usize) -> String {
@@ -131,6 +135,8 @@ fn statement(rows: usize, is_summed: bool) -> Query {
 fn insert_query(rows: &[(Intent, SettledAttempt)], is_summed: bool) -> Query {
     rows.iter().fold(statement(rows.len(), is_summed), |query, (intent, settled)| {
         let served = intent.served.as_ref();
+        let ancestors = intent.counted.teams[..ANCESTORS_MAX].iter().map(|it| Some(it).filter(|it| it.kinds != 0));
+        let columns = |it: Option<&TeamQuotas>| [it.map(|it| it.team).into(), it.map(|it| u64::from(it.kinds)).into()];
         query
             .bind(intent.call.to_string().as_str())
             .bind(settled.status.as_str())
@@ -167,6 +173,7 @@ fn insert_query(rows: &[(Intent, SettledAttempt)], is_summed: bool) -> Query {
             .bind(served.is_some_and(|served| served.via_alias).then_some(1_u64))
             .bind(super::fallback_charges::is_charged(intent, settled).then_some(1_u64))
             .bind(settled.reported_nano_usd)
+            .bind_all(ancestors.flat_map(columns))
     })
 }
 

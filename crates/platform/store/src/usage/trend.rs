@@ -6,14 +6,15 @@
 use super::daily_totals::{Aggregates, daily_sql};
 use super::local_days::{LocalDays, format_day};
 use super::month::Month;
-use super::period::Period;
+use super::period::{Period, QUARTER_US};
 use super::report::ReportFilter;
 use super::rollups;
 use super::summary::GroupBy;
 use crate::db::Database;
 use crate::db::sql::{Row, Value, dynamic_sql};
 use gateway_config::calendar::Calendar;
-use std::collections::BTreeMap;
+use ledger::model::TeamId;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of the first SQL parameter after the period's six parameters.
 const FIRST_PARAMETER: usize = 7;
@@ -90,14 +91,37 @@ impl TrendQuery {
     /// # Errors
     /// Returns an error if the database rejects a query or is unavailable.
     pub async fn run(&self, database: &Database, calendar: &Calendar) -> Result<Vec<TrendSeries>, sqlx::Error> {
-        let (mut series, groups): (Vec<TrendSeries>, Vec<Value>) = self.rank(database).await?.into_iter().unzip();
-        if series.is_empty() {
-            return Ok(series);
+        let mut links = self.filter.load_links(database).await?;
+        // A trend reads only totals, so a move counts from the start of its quarter hour.
+        links.move_changes(|at| at - at % QUARTER_US);
+        let parts = self.period.split_at(links.changes());
+        let subteams: BTreeSet<TeamId> = parts.iter().flat_map(|part| self.filter.subteams(&links, *part)).collect();
+        let ranked = self.rank(database, &Vec::from_iter(subteams)).await?;
+        let (mut series, groups): (Vec<TrendSeries>, Vec<Value>) = ranked.into_iter().unzip();
+        for period in parts.into_iter().filter(|_| !groups.is_empty()) {
+            let subteams = self.filter.subteams(&links, period);
+            Self { period, ..self.clone() }.add_values(database, calendar, &subteams, (&mut series, &groups)).await?;
         }
-        let (filter, mut values) = self.filter.sql_conditions(FIRST_PARAMETER);
+        for series in &mut series {
+            series.values.retain(|_, value| *value != 0);
+        }
+        // The ranking can include a subteam's usage from before it was moved here.
+        series.retain(|series| !series.values.is_empty());
+        Ok(series)
+    }
+
+    /// Adds the usage in the query's period to each series. `groups` has the SQL value that selects each series.
+    async fn add_values(
+        &self,
+        database: &Database,
+        calendar: &Calendar,
+        subteams: &[TeamId],
+        (series, groups): (&mut [TrendSeries], &[Value]),
+    ) -> Result<(), sqlx::Error> {
+        let (filter, mut values) = self.filter.sql_conditions(subteams, FIRST_PARAMETER);
         let first = FIRST_PARAMETER + values.len();
         let places: Vec<String> = (first..first + groups.len()).map(|number| format!("${number}")).collect();
-        values.extend(groups);
+        values.extend_from_slice(groups);
         let sum = |place| format!("sum({}) FILTER (WHERE {} = {place})", self.metric_column(), self.column);
         let aggregates = Aggregates {
             columns: places.iter().enumerate().map(|(index, place)| (format!("s{index}"), sum(place))).collect(),
@@ -116,10 +140,7 @@ impl TrendQuery {
                 }
             }
         }
-        for series in &mut series {
-            series.values.retain(|_, value| *value != 0);
-        }
-        Ok(series)
+        Ok(())
     }
 
     fn metric_column(&self) -> &'static str {
@@ -144,8 +165,8 @@ impl TrendQuery {
     }
 
     /// Returns an empty series for each of the highest groups, with the value that selects the group in SQL.
-    async fn rank(&self, database: &Database) -> Result<Vec<(TrendSeries, Value)>, sqlx::Error> {
-        let (filter, values) = self.filter.sql_conditions(FIRST_PARAMETER);
+    async fn rank(&self, database: &Database, subteams: &[TeamId]) -> Result<Vec<(TrendSeries, Value)>, sqlx::Error> {
+        let (filter, values) = self.filter.sql_conditions(subteams, FIRST_PARAMETER);
         let text = format!(
             "SELECT what, {name} AS name FROM (SELECT {what} AS what, sum({metric}) AS total FROM ({parts}) AS parts \
              CROSS JOIN usage_groups WHERE id = group_id{filter} GROUP BY 1 HAVING sum({metric}) <> 0 \

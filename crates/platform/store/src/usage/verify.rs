@@ -3,9 +3,12 @@
 //! The ledger counts usage for every key, user or team that has a quota, including quotas that only warn. Each record
 //! lists the quotas and windows in which it was counted.
 
+use super::ANCESTOR_COLUMNS;
 use crate::db::Database;
-use crate::db::sql::dynamic_sql;
-use ledger::model::{CountedQuotas, LocalClock, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, Windows};
+use crate::db::sql::{dynamic_sql, sql};
+use ledger::model::{
+    CountedQuotas, LocalClock, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, TeamQuotas, Windows,
+};
 use ledger::state::QuotaTotal;
 use std::collections::BTreeMap;
 
@@ -38,6 +41,21 @@ pub struct Difference {
 
 type WindowKey = (Scope, QuotaKind, u64);
 
+/// The columns of a usage record that have one of its owners and that owner's quota bits.
+#[derive(Clone, Copy)]
+struct OwnerColumns {
+    kind: ScopeKind,
+    id: &'static str,
+    counted: &'static str,
+}
+
+const COUNTED: &str = "counted";
+const OWN_COLUMNS: [OwnerColumns; 3] = [
+    OwnerColumns { kind: ScopeKind::Key, id: "key_id", counted: COUNTED },
+    OwnerColumns { kind: ScopeKind::User, id: "user_id", counted: COUNTED },
+    OwnerColumns { kind: ScopeKind::Team, id: "team_id", counted: COUNTED },
+];
+
 /// Compares the ledger's quota counters (`totals`) with the sums of the usage records in the database, for the current
 /// and the previous window of each quota. The following are skipped:
 ///
@@ -55,14 +73,18 @@ pub async fn compare(
     let clocks: BTreeMap<Scope, LocalClock> =
         totals().iter().filter_map(|total| Some((total.scope, total.clock?))).collect();
     let mut rows = BTreeMap::new();
-    for scope in [ScopeKind::Key, ScopeKind::User, ScopeKind::Team] {
-        for (window, column) in DAY_BASED_WINDOWS {
-            sum_day_windows(database, scope, (window, column), windows, &mut rows).await?;
-        }
-        rows.retain(|(scope, ..), _| !clocks.contains_key(scope));
+    let mut owners = OWN_COLUMNS.to_vec();
+    if database.fetch_optional(sql("SELECT level FROM team_ancestors LIMIT 1")).await?.is_some() {
+        owners.extend(ANCESTOR_COLUMNS.map(|(id, counted)| OwnerColumns { kind: ScopeKind::Team, id, counted }));
     }
-    for scope in [ScopeKind::Key, ScopeKind::User, ScopeKind::Team] {
-        sum_quarters(database, scope, windows, &clocks, &mut rows).await?;
+    for owner in &owners {
+        for (window, column) in DAY_BASED_WINDOWS {
+            sum_day_windows(database, *owner, (window, column), windows, &mut rows).await?;
+        }
+    }
+    rows.retain(|(scope, ..), _| !clocks.contains_key(scope));
+    for owner in owners {
+        sum_quarters(database, owner, windows, &clocks, &mut rows).await?;
     }
     // Read the ledger last, so that the usage in every record has either been reported to the ledger or is pending.
     let is_compared = |total: &QuotaTotal| {
@@ -101,10 +123,10 @@ const DAY_BASED_WINDOWS: [(QuotaWindow, &str); 3] =
 
 /// Sums the usage records of the current and the previous `window` (a day, week or month) and adds the results to
 /// `sums`. There is one sum per quota (tokens, cost or requests) for each key, user or team, as selected by
-/// `scope_kind`.
+/// `owner`.
 async fn sum_day_windows(
     database: &Database,
-    scope_kind: ScopeKind,
+    owner: OwnerColumns,
     (window, column): (QuotaWindow, &str),
     windows: Windows,
     sums: &mut BTreeMap<WindowKey, u64>,
@@ -117,14 +139,14 @@ async fn sum_day_windows(
         QuotaWindow::Week => ("day", windows.day.saturating_sub(13), windows.day),
         _ => ("day", now.saturating_sub(1), now),
     };
-    let id = id_column(scope_kind);
+    let OwnerColumns { id, counted, .. } = owner;
     let text = format!(
         "SELECT {id} AS id, {column} AS number, {} FROM usage_entries \
-         WHERE counted > 0 AND {by} >= $1 AND {by} <= $2 AND {id} IS NOT NULL GROUP BY 1, 2",
-        amounts_sql(scope_kind, &kinds)
+         WHERE {counted} > 0 AND {by} >= $1 AND {by} <= $2 AND {id} IS NOT NULL GROUP BY 1, 2",
+        amounts_sql(owner, &kinds)
     );
     for row in database.fetch_all(dynamic_sql(text).bind(first).bind(last)).await? {
-        let scope = Scope { kind: scope_kind, id: row.bytes("id")? };
+        let scope = Scope { kind: owner.kind, id: row.bytes("id")? };
         let number = row.unsigned("number")?;
         for kind in kinds.iter().filter(|_| number + 1 >= now) {
             *sums.entry((scope, *kind, number)).or_default() += row.unsigned(&column_alias(*kind))?;
@@ -138,24 +160,24 @@ async fn sum_day_windows(
 /// with a custom time zone.
 async fn sum_quarters(
     database: &Database,
-    scope_kind: ScopeKind,
+    owner: OwnerColumns,
     windows: Windows,
     clocks: &BTreeMap<Scope, LocalClock>,
     sums: &mut BTreeMap<WindowKey, u64>,
 ) -> Result<(), sqlx::Error> {
-    let has_clocks = clocks.keys().any(|scope| scope.kind == scope_kind);
+    let has_clocks = clocks.keys().any(|scope| scope.kind == owner.kind);
     let quarters = if has_clocks { QUARTERS_IN_TWO_MONTHS } else { QUARTERS_IN_TWO_HOURS };
     let first = windows.quarter.saturating_sub(quarters);
-    let id = id_column(scope_kind);
+    let OwnerColumns { id, counted, .. } = owner;
     let text = format!(
         "SELECT {id} AS id, quarter, {} FROM usage_entries \
-         WHERE started_at >= $1 AND counted > 0 AND quarter >= $2 AND {id} IS NOT NULL GROUP BY 1, 2",
-        amounts_sql(scope_kind, &QuotaKind::ALL)
+         WHERE started_at >= $1 AND {counted} > 0 AND quarter >= $2 AND {id} IS NOT NULL GROUP BY 1, 2",
+        amounts_sql(owner, &QuotaKind::ALL)
     );
     // By the ledger's clocks, an attempt is counted soon after it starts.
     let start_us = first.saturating_sub(4) * 900_000_000;
     for row in database.fetch_all(dynamic_sql(text).bind(start_us).bind(first.max(1))).await? {
-        let scope = Scope { kind: scope_kind, id: row.bytes("id")? };
+        let scope = Scope { kind: owner.kind, id: row.bytes("id")? };
         let quarter = row.unsigned("quarter")?;
         let clock = clocks.get(&scope);
         let at = |quarter| {
@@ -179,31 +201,22 @@ async fn sum_quarters(
 const QUARTERS_IN_TWO_HOURS: u64 = 8;
 const QUARTERS_IN_TWO_MONTHS: u64 = 62 * 96;
 
-fn id_column(scope_kind: ScopeKind) -> &'static str {
-    match scope_kind {
-        ScopeKind::Key => "key_id",
-        ScopeKind::User => "user_id",
-        ScopeKind::Team => "team_id",
-        ScopeKind::Session => "session_id",
-    }
-}
-
 fn column_alias(kind: QuotaKind) -> String {
     format!("quota_{}", kind.number())
 }
 
 /// Returns one SQL sum expression per quota in `kinds`. Each sums the tokens, cost or requests of the usage records
 /// that counted against that quota.
-fn amounts_sql(scope_kind: ScopeKind, kinds: &[QuotaKind]) -> String {
+fn amounts_sql(OwnerColumns { kind: scope_kind, counted, .. }: OwnerColumns, kinds: &[QuotaKind]) -> String {
     let sums = kinds.iter().map(|&kind| {
         let amount = match kind.unit() {
             QuotaUnit::Tokens => "charged_tokens",
             QuotaUnit::Money => "cost_nano_usd",
             QuotaUnit::Requests => "1",
         };
-        let bit = CountedQuotas::bit(scope_kind, kind);
+        let bit = if counted == COUNTED { CountedQuotas::bit(scope_kind, kind) } else { TeamQuotas::bit(kind).into() };
         let name = column_alias(kind);
-        format!("CAST(coalesce(sum(CASE WHEN counted & {bit} > 0 THEN {amount} END), 0) AS BIGINT) AS {name}")
+        format!("CAST(coalesce(sum(CASE WHEN {counted} & {bit} > 0 THEN {amount} END), 0) AS BIGINT) AS {name}")
     });
     sums.collect::<Vec<_>>().join(", ")
 }

@@ -5,6 +5,7 @@ use crate::error::rejection::{FREE_TIER, LimitOwner, Oversize, Rejection, Shortf
 use base::clock::wall_us;
 use base::format::{self, money, plural};
 use ledger::model::{BucketLimit, Dimension, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, TenantLimits};
+use std::sync::Arc;
 use std::time::Duration;
 
 const SECOND_US: u64 = 1_000_000;
@@ -21,6 +22,8 @@ pub struct Subject<'a> {
     pub(crate) key: Option<&'a str>,
     pub(crate) user: Option<&'a str>,
     pub(crate) team: Option<&'a str>,
+    /// The teams above the caller's team, with their names.
+    pub(crate) ancestors: &'a [(Scope, Arc<str>)],
     pub(crate) model: Option<&'a str>,
     /// The model whose missing price made the request reserve a fallback price.
     pub(crate) missing_price: Option<&'a str>,
@@ -49,7 +52,10 @@ impl Subject<'_> {
             (ScopeKind::User, _) => {
                 self.user.map_or_else(|| "your user account".to_owned(), |name| format!("user \"{name}\""))
             }
-            (ScopeKind::Team, _) => self.team(),
+            (ScopeKind::Team, _) => match self.ancestors.iter().find(|(team, _)| team.owns(scope)) {
+                Some((_, name)) => format!("parent team \"{name}\""),
+                None => self.team(),
+            },
             (ScopeKind::Session, _) => "this session".to_owned(),
         };
         if scope.is_per_model() { format!("{owner} (on {})", self.model()) } else { owner }

@@ -234,6 +234,7 @@ impl RequestContext {
             }
             _ => self.content.model.as_deref(),
         };
-        Subject { key, user, team, model, missing_price, limits, base_url }
+        let ancestors = named.map_or(&[][..], Caller::ancestor_names);
+        Subject { key, user, team, ancestors, model, missing_price, limits, base_url }
     }
 }

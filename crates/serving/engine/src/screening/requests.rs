@@ -15,7 +15,7 @@ use firewall::placeholder::Placeholders;
 use firewall::rules::{Mode, Rule, RuleSubject, UnreadablePolicy};
 use firewall::scan::{Direction, Modes, RuleMatch, Scanner};
 use firewall::text_stream::merge_overlaps;
-use ledger::model::{KeyId, TeamId};
+use ledger::model::{ANCESTORS_MAX, KeyId, TeamId};
 use sha2::{Digest, Sha256};
 use simdutf8::basic::from_utf8;
 use std::collections::BTreeMap;
@@ -99,13 +99,14 @@ impl Firewall {
         }
         let active = active.clone();
         let examples = self.examples.clone();
-        let RuleSubject { key, team, .. } = subject;
+        let RuleSubject { key, team, ancestors, .. } = subject;
         Ok(Some(RequestScreen {
             rules: active,
             request_modes: request,
             response_modes,
             key,
             team,
+            ancestors,
             is_coding_agent,
             examples,
             is_unreadable: false,
@@ -123,6 +124,7 @@ pub struct RequestScreen {
     /// The ID of the API key's team, if any. All keys of a team get the same placeholder for a given redacted value. A
     /// key without a team gets placeholders that are unique to that key.
     team: Option<TeamId>,
+    ancestors: [Option<TeamId>; ANCESTORS_MAX],
     is_coding_agent: bool,
     examples: Arc<Examples>,
     /// Whether the request has content that guardrails cannot scan and that does not appear in its JSON body, such as
@@ -193,7 +195,8 @@ impl RequestScreen {
     /// rule.
     pub(super) fn for_capture(&self) -> Option<Self> {
         let scanner = self.rules.scanner.as_ref()?;
-        let subject = RuleSubject { key: self.key, team: self.team, ..RuleSubject::default() };
+        let subject =
+            RuleSubject { key: self.key, team: self.team, ancestors: self.ancestors, ..RuleSubject::default() };
         let [request, response] = [Direction::Request, Direction::Response].map(|it| scanner.modes(subject, it));
         let configured = request.iter().zip(response.iter()).map(|(one, other)| *one.max(other));
         let modes = configured.zip(self.request_modes.iter()).map(|modes| match modes {

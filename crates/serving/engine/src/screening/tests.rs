@@ -11,7 +11,8 @@ use ledger::model::KeyId;
 use serde_json::{Value, json};
 
 const WIRES: [Wire; 4] = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini];
-const WHOSE: RuleSubject<'static> = RuleSubject { key: KeyId([1; 16]), team: None, model: ["m"; 3], other_models: &[] };
+const WHOSE: RuleSubject<'static> =
+    RuleSubject { key: KeyId([1; 16]), team: None, ancestors: [None; 2], model: ["m"; 3], other_models: &[] };
 
 pub(super) fn firewall(rules: &[(&str, Mode)]) -> Firewall {
     let rule = |name: &str, mode| {

@@ -53,7 +53,12 @@ impl ToolScreen {
         tool: &str,
         request: RequestId,
     ) -> Result<Option<Self>, Error> {
-        let subject = RuleSubject { key: caller.key_id(), team: caller.team(), ..RuleSubject::default() };
+        let subject = RuleSubject {
+            key: caller.key_id(),
+            team: caller.team(),
+            ancestors: caller.ancestors(),
+            ..RuleSubject::default()
+        };
         Ok(firewall.rules_for(subject)?.map(|screen| Self {
             screens: screen.for_tool(tool),
             services: services.clone(),

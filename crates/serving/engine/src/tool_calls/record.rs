@@ -122,7 +122,7 @@ impl ToolCall {
             priority: target.priority,
             tokens_reserved: 0,
             cost_reserved_nano_usd: target.price_nano_usd,
-            counted: permit.counted_quotas,
+            counted: permit.counted_quotas.for_record(caller.team(), caller.ancestors()),
             started_wall_us: wall_us(),
         };
         let open = app.journal.record_intent(intent).map_err(|cause| {

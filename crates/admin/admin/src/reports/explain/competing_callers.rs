@@ -57,14 +57,20 @@ impl Competitors {
         (head, entry): &(Head, Entry),
     ) -> Result<Self, AdminError> {
         let Some(limit) = &head.limit else { return Ok(Self::default()) };
-        match (limit.dimension(), limit.scope().map(|scope| (scope, head.caller.limit_owner(scope)))) {
+        let mut owner = limit.scope().and_then(|scope| head.caller.limit_owner(scope));
+        let mut subteams = Vec::new();
+        if let Some(team) = limit.scope().and_then(Scope::team) {
+            subteams = identity.subteams(team).await?;
+            owner = owner.or(limit.scope().filter(|_| !subteams.is_empty()));
+        }
+        match (limit.dimension(), limit.scope().map(|scope| (scope, owner))) {
             // The limit belongs to a session, or is one of the gateway's own allowances.
             // A quota without a scope belongs to an MCP server or tool.
             (_, Some((_, None))) | (Dimension::Quota(_), None) => Ok(Self::default()),
             (Dimension::Quota(kind), Some((scope, Some(owner)))) => {
                 find_for_quota(identity, calendar, (scope, owner, kind), entry.decided_us()).await
             }
-            _ => find_in_records(identity, head, limit, entry).await,
+            _ => find_in_records(identity, head, (limit, &subteams), entry).await,
         }
     }
 }
@@ -72,7 +78,7 @@ impl Competitors {
 async fn find_in_records(
     identity: &Identity,
     request_head: &Head,
-    limit: &ReachedLimit,
+    (limit, subteams): (&ReachedLimit, &[TeamId]),
     entry: &Entry,
 ) -> Result<Competitors, AdminError> {
     let at_us = entry.at_us;
@@ -87,6 +93,7 @@ async fn find_in_records(
             head.params.model.as_ref() == Some(name)
         }
         (ReachedLimitOwner::Pool(_), _) => head.params.pool == request_head.params.pool,
+        _ if head.caller.team.is_some_and(|team| subteams.contains(&team)) => true,
         (_, scope) => scope.is_some_and(|scope| head.caller.limit_owner(scope).is_some()),
     };
     let mut holders = Shares::new();
@@ -125,7 +132,13 @@ async fn find_for_quota(
     let models = groups.into_iter().find(|group| group.scope(owner) == scope).map(|group| group.patterns());
     let since_us = window_start_us(calendar, clock, kind, at_us);
     let calendar = calendar.clone();
-    let only = ReportFilter { key: owner.key(), user: owner.user(), team: owner.team(), ..ReportFilter::default() };
+    let only = ReportFilter {
+        key: owner.key(),
+        user: owner.user(),
+        team: owner.team(),
+        with_subteams: true,
+        ..ReportFilter::default()
+    };
     let rows = identity.run_report(ReportSize::Page, async move |database| {
         totals_between(
             &database,

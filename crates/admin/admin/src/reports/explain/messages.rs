@@ -7,7 +7,7 @@ use crate::format::{self, amount, capitalize, ensure_period, money, several, spa
 use engine::admission::Admission;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use ledger::model::{Dimension, ScopeKind, Spend};
+use ledger::model::{Dimension, Scope, ScopeKind, Spend};
 use store::tool_limits::{MCP_PREFIX, is_mcp_name};
 use store::usage::decisions::{Amounts, AttemptEnd, Entry, Head, ReachedLimit, ReachedLimitOwner, RejectionDetails};
 
@@ -185,11 +185,15 @@ fn explain_caller_limit(
     let details =
         if let AttemptEnd::Rejected(details) = entry.details.end { details } else { RejectionDetails::default() };
     let dimension = limit.dimension();
-    let scope = limit.scope().filter(|scope| head.caller.limit_owner(*scope).is_some());
+    let is_own = |scope: &Scope| head.caller.limit_owner(*scope).is_some();
+    // The gateway's own allowances also have the kind of a team, but no name.
+    let is_parent = |scope: &Scope| !is_own(scope) && scope.kind == ScopeKind::Team && names.owner.is_some();
+    let scope = limit.scope().filter(|scope| is_own(scope) || is_parent(scope));
     let name = names.owner.map(|name| format!(" \"{name}\"")).unwrap_or_default();
     let (owner_label, contact) = match (scope.map(|scope| scope.kind), limit.scope().map(|scope| scope.kind)) {
         (Some(ScopeKind::Key), _) => (format!("API key{name}"), "your team lead or an admin"),
         (Some(ScopeKind::User), _) => (format!("User{name}"), "your team lead or an admin"),
+        _ if scope.as_ref().is_some_and(is_parent) => (format!("Parent team{name}"), "an admin"),
         (Some(_), _) => (format!("Team{name}"), "an admin"),
         (None, Some(ScopeKind::Session)) => ("The session".to_owned(), "an admin"),
         (None, _) => ("This type of request".to_owned(), "an admin"),

@@ -78,10 +78,7 @@ pub(crate) async fn approve(
     let ApproveDeviceRequest { code } = input.body().await?;
     let code = code.to_uppercase().replace(['-', ' '], "");
     if code.len() != CODE_CHARS || !code.bytes().all(|letter| CODE_ALPHABET.contains(&letter)) {
-        return Err(AdminError::invalid(
-            "code",
-            "Enter the 12-letter code that `gateway login` or your application shows.",
-        ));
+        return Err(AdminError::invalid("code", "Enter the 12-letter code that your application shows."));
     }
     let ends_at = principal.caller.as_ref().and_then(|caller| caller.expires_at).ok_or(AdminError::Unauthorized)?;
     admin.identity.approve_device_login(&code, principal.own_key()?, ends_at).await?;

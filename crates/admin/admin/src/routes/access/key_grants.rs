@@ -60,7 +60,7 @@ pub(crate) fn update_delegation(
     } else if changes_owner {
         principal.authorize(Action::ReissueKey(key, default_priority))?;
         delegation = delegation.restricted_to(principal.role, default_priority);
-        change.team = Some(principal.restricted_team()?);
+        change.team = Some(principal.restricted_to(change.team.flatten().or(key.caller.team()))?);
     }
     if delegation != key.delegation {
         change.delegation = Some(delegation);

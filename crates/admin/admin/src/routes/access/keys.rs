@@ -49,9 +49,10 @@ pub(crate) async fn create(
         return Ok(reply);
     }
     let mut change = parse_settings(&admin, &principal, None, settings).await?;
-    if let Some(own_team) = principal.restricted_team()? {
-        // A key that a team lead creates stays in the lead's team, whichever teams its user has or joins.
-        change.team = Some(Some(own_team));
+    if principal.restricted_team()?.is_some() {
+        // A key that a team lead creates stays in one of the lead's teams, whichever teams its user has or joins.
+        let team = effective_team(&admin, change.team.flatten(), change.user.flatten()).await?;
+        change.team = Some(principal.restricted_to(team.and_then(|team| team.scope.team()))?);
     }
     let team = effective_team(&admin, change.team.flatten(), change.user.flatten()).await?;
     let has_team_priority = team.as_ref().is_some_and(|team| team.members.priority.is_some());
@@ -111,7 +112,7 @@ pub(crate) async fn update(
     if (current.disabled || current.revoked_at.is_none()) && (change.user.is_some() || change.team.is_some()) {
         dependents::reject_reassignment(&admin, current.caller.key_id()).await?;
     }
-    if let Some(own_team) = principal.restricted_team()? {
+    if let Some(own_team) = principal.restricted_to(change.team.flatten().or(current.caller.team()))? {
         if current.is_sign_in() && change.team.is_some() {
             principal.require_root("Only an admin can change the team of a key that belongs to an SSO session.")?;
         }
@@ -156,7 +157,8 @@ pub(crate) async fn rotate(
     principal.authorize(Action::ReissueKey(&current, default_priority))?;
     super::mcp_delegation::check_reissue(&admin, &principal, &current).await?;
     let delegation = current.delegation.restricted_to(principal.role, default_priority);
-    key_grants::restrict_delegation(&admin, &principal, &current, delegation, principal.restricted_team()?).await?;
+    let team = principal.restricted_to(current.caller.team())?;
+    key_grants::restrict_delegation(&admin, &principal, &current, delegation, team).await?;
     rotate_secret(&admin, &principal, &current, rotation).await
 }
 

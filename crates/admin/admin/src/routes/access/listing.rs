@@ -4,6 +4,7 @@ use crate::auth::principal::AdminPrincipal;
 use crate::auth::viewer::Viewer;
 use crate::error::AdminError;
 use crate::routes::shared::callers::find_callers;
+use crate::routes::spend::usage_report::to_store_error;
 use crate::state::Admin;
 use admin_api::access::owners::ListOwnersQuery;
 use base::clock::{cluster_wall_us, wall_us};
@@ -12,7 +13,7 @@ use std::collections::HashMap;
 use store::format::parse_id;
 use store::identity::{Key, ListPage, Owner, PAGE_SIZE, ReportSize};
 use store::usage::decisions::CallerIds;
-use store::usage::{Month, SortField, SortedList, SpendFilter, spend_by_id};
+use store::usage::{Month, SortField, SortedList, SpendFilter, spend_by_id, spend_with_subteams};
 
 type Id = [u8; 16];
 
@@ -56,7 +57,7 @@ impl<'a> ListRequest<'a> {
             is_descending,
             with_revoked: false,
             name_contains: find.unwrap_or_default(),
-            team: own_team.or(team),
+            team: team.or(own_team),
             user,
             // A team lead does not see what a key or user spent for other teams.
             spend: SpendFilter { period: month.period, team: own_team },
@@ -90,7 +91,7 @@ impl<'a> ListRequest<'a> {
     fn unsorted_page(&self) -> Result<ListPage, AdminError> {
         let after = self.after.as_deref().map(|text| parse_id(text).ok_or_else(invalid_cursor)).transpose()?;
         let SortedList { name_contains, team, user, .. } = self.list.clone();
-        Ok(ListPage { after, name_contains, team, user })
+        Ok(ListPage { after, name_contains, team, with_subteams: true, user })
     }
 
     fn offset(&self) -> Result<u64, AdminError> {
@@ -121,7 +122,15 @@ impl<'a> ListRequest<'a> {
             None => ids.last().filter(|_| ids.len() as u64 == self.limit).map(hex::encode),
         };
         let SortedList { kind, spend: filter, .. } = self.list;
-        let read_spend = move |database| async move { Ok(spend_by_id(&database, kind, &ids, filter).await?) };
+        let calendar = self.admin.quotas.calendar.clone();
+        let read_spend = move |database| async move {
+            let mut spend = spend_by_id(&database, kind, &ids, filter).await?;
+            if kind == ScopeKind::Team {
+                let totals = spend_with_subteams(&database, filter.period, &calendar).await.map_err(to_store_error)?;
+                spend.extend(totals.into_iter().map(|(team, total)| (team.0, total)));
+            }
+            Ok(spend)
+        };
         let spend = match self.has_spend {
             true => Some(self.admin.identity.run_report(ReportSize::Page, read_spend).await?),
             false => None,

@@ -72,6 +72,7 @@ fn new_owner(
         email,
         role,
         mut team,
+        parent,
         limits,
         tag,
         profile,
@@ -96,6 +97,7 @@ fn new_owner(
         email: email.flatten(),
         role,
         team: team.flatten(),
+        parent: parent.flatten(),
         limits: limits.apply_to(Limits::default()),
         tag: tag.unwrap_or_default(),
         profile: profile.unwrap_or_default(),
@@ -179,6 +181,9 @@ async fn remove_owner(
     let owner = find(admin, kind, reference).await?;
     permissions::check_owner_change(admin, principal, &owner).await?;
     principal.authorize(Action::RemoveUser(&owner))?;
+    if let Some(team) = owner.scope.team() {
+        admin.identity.check_no_subteams(team).await?;
+    }
     admin.keys.revoke(vec![Credential::Scope(owner.scope)], None).await?;
     admin.identity.invalidate_outdated();
     admin.identity.remove_owner(&owner, &principal.actor).await?;

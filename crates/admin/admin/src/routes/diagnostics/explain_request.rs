@@ -46,7 +46,7 @@ pub(crate) async fn explain_own(
     explain_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, input.query()?).await
 }
 
-async fn explain_for(admin: &Admin, viewer: Viewer, query: ExplainRequestQuery) -> Outcome<RequestExplanation> {
+async fn explain_for(admin: &Admin, viewer: Viewer<'_>, query: ExplainRequestQuery) -> Outcome<RequestExplanation> {
     let ExplainRequestQuery { id, key, at } = query;
     let at = relative_time::read_instant(admin, at.as_deref(), "at")?;
     let (history, nearby) = match id {
@@ -85,7 +85,7 @@ pub(crate) fn parse_request_id(typed: &str) -> Result<[u8; 16], AdminError> {
     })
 }
 
-async fn find_by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<RequestHistory, AdminError> {
+async fn find_by_id(admin: &Admin, viewer: Viewer<'_>, typed: &str) -> Result<RequestHistory, AdminError> {
     let id = parse_request_id(typed)?;
     let found = RequestHistory::find_by_id(&admin.identity, id).await?;
     if let Some(history) = found.filter(|history| viewer.can_view(history.attempts[0].0.caller)) {
@@ -120,7 +120,7 @@ async fn find_by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Reques
 
 async fn find_near(
     admin: &Admin,
-    viewer: Viewer,
+    viewer: Viewer<'_>,
     key: Option<String>,
     at_us: u64,
 ) -> Result<(RequestHistory, NearbyStats), AdminError> {
@@ -160,10 +160,10 @@ async fn find_near(
     })
 }
 
-pub(crate) fn owner_phrase(viewer: Viewer) -> &'static str {
+pub(crate) fn owner_phrase(viewer: Viewer<'_>) -> &'static str {
     match viewer {
         Viewer::Admin => "",
-        Viewer::Lead(_) => " in your team",
+        Viewer::Lead(..) => " in your team",
         Viewer::Caller(_) => " among your requests",
     }
 }
@@ -180,7 +180,7 @@ fn not_found_error(admin: &Admin, problem: &str) -> AdminError {
 
 async fn build_explanation(
     admin: &Admin,
-    viewer: Viewer,
+    viewer: Viewer<'_>,
     history: &RequestHistory,
     others: &Competitors,
     nearby: Option<NearbyStats>,

@@ -72,7 +72,7 @@ pub(crate) async fn show_own(
     show_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, &id).await
 }
 
-async fn list_for(admin: &Admin, viewer: Viewer, query: ListLogsQuery) -> Outcome<RequestLogList> {
+async fn list_for(admin: &Admin, viewer: Viewer<'_>, query: ListLogsQuery) -> Outcome<RequestLogList> {
     require_log(admin)?;
     if query.limit == Some(0) {
         return Err(AdminError::invalid("limit", "must be a whole number from 1 to 1000"));
@@ -84,7 +84,7 @@ async fn list_for(admin: &Admin, viewer: Viewer, query: ListLogsQuery) -> Outcom
     Ok(Reply::ok(&RequestLogList { requests, next: next.map(hex::encode) }))
 }
 
-async fn tail_for(admin: &Admin, viewer: Viewer, query: ListLogsQuery) -> Outcome<RequestLogTail> {
+async fn tail_for(admin: &Admin, viewer: Viewer<'_>, query: ListLogsQuery) -> Outcome<RequestLogTail> {
     require_log(admin)?;
     let cursor = query.after.as_deref().map(|after| TailCursor::parse(after).ok_or_else(invalid_cursor)).transpose()?;
     let search = new_search(admin, viewer, query).await?;
@@ -99,10 +99,15 @@ async fn tail_for(admin: &Admin, viewer: Viewer, query: ListLogsQuery) -> Outcom
     Ok(Reply::ok(&RequestLogTail { requests, next: cursor.to_string(), has_more }))
 }
 
-async fn show_for(admin: &Admin, viewer: Viewer, id: &str) -> Outcome<RequestLogEntry> {
+async fn show_for(admin: &Admin, viewer: Viewer<'_>, id: &str) -> Outcome<RequestLogEntry> {
     let request = RequestId(parse_request_id(id)?);
     require_log(admin)?;
-    let filter = LogFilter { visible: viewer.visible_ids(), request: Some(request.0), ..LogFilter::default() };
+    let filter = LogFilter {
+        visible: viewer.visible_ids(),
+        subteams: viewer.subteams().to_vec(),
+        request: Some(request.0),
+        ..LogFilter::default()
+    };
     let found = run(admin, LogSearch::new(filter, 1)).await?.requests;
     let Some(mut entry) = view::entries(admin, viewer, &found).await?.pop() else {
         return Err(AdminError::NotFoundWithMessage(format!(
@@ -122,7 +127,7 @@ async fn show_for(admin: &Admin, viewer: Viewer, id: &str) -> Outcome<RequestLog
     Ok(Reply::ok(&entry))
 }
 
-async fn new_search(admin: &Admin, viewer: Viewer, query: ListLogsQuery) -> Result<LogSearch, AdminError> {
+async fn new_search(admin: &Admin, viewer: Viewer<'_>, query: ListLogsQuery) -> Result<LogSearch, AdminError> {
     let limit = usize::try_from(query.limit.unwrap_or(LIMIT_DEFAULT)).unwrap_or(usize::MAX);
     Ok(LogSearch::new(filter::from_query(admin, viewer, query).await?, limit))
 }

@@ -33,7 +33,7 @@ pub(crate) async fn show(
     let StatsQuery { key, user, team, options } = input.query()?;
     let names = [&key, &user, &team].map(Option::as_deref);
     let CallerIds { key, user, team } = find_callers(&admin, Viewer::with_role(&principal)?, names).await?;
-    let team = principal.restricted_team()?.or(team);
+    let team = team.or(principal.restricted_team()?);
     let shows_model_limits = principal.role.is_admin() || principal.role == Role::Auditor;
     let filter = StatsFilter { key, user, team, ..StatsFilter::default() };
     Ok(Reply::ok(&load(&admin, options, filter, shows_model_limits).await?))

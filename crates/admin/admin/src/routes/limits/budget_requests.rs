@@ -19,7 +19,7 @@ use base::clock::{cluster_wall_us, wall_us};
 use base::format::money;
 use engine::error::reset_time_s;
 use http::StatusCode;
-use ledger::model::{KeyId, Scope, ScopeKind};
+use ledger::model::{KeyId, Scope, ScopeKind, TeamId};
 use serde_json::json;
 use std::time::Duration;
 use store::format::{self, parse_id, rfc3339};
@@ -53,6 +53,7 @@ pub(crate) async fn create(
     if amount > LIMIT_MAX.saturating_sub(budget.limit) {
         return Err(AdminError::invalid("amount_nano_usd", "The amount is too large. Request less."));
     }
+    let approving_team = approving_team(&admin, caller, &tenant).await?;
     let now = cluster_wall_us();
     let resets_at = budget.resets_in_us.map(|wait_us| reset_time_s(Duration::from_micros(wait_us)) * 1_000_000);
     let new = BudgetRequest {
@@ -63,14 +64,15 @@ pub(crate) async fn create(
         reason,
         requester: requester(caller),
         team: tenant.team,
-        needs_admin: needs_admin(&admin, caller, &tenant).await?,
+        needs_admin: approving_team.is_none(),
         status: BudgetRequestStatus::Pending,
         created_at: now,
         expires_at: resets_at.unwrap_or(now + DURATION_US_MAX),
     };
     let request = admin.identity.create_budget_request(new, &principal.actor).await?;
     let shown = views(&admin, std::slice::from_ref(&request)).await.remove(0);
-    admin.alerts.publish_to_approver(alert(&admin, &request, &shown, budget.limit), request.needs_admin).await;
+    let alert = Alert { team: approving_team.or(request.team), ..alert(&admin, &request, &shown, budget.limit) };
+    admin.alerts.publish_to_approver(alert, request.needs_admin).await;
     Ok(Reply::with_status(StatusCode::CREATED, &shown))
 }
 
@@ -104,14 +106,15 @@ async fn find_own_tenant(admin: &Admin, caller: &Caller, scope: &str) -> Result<
     is_own.then_some(tenant).ok_or_else(not_own_budget)
 }
 
-/// Returns whether the budget's owner is beyond a team lead's reach, whoever has set the budget.
-async fn needs_admin(admin: &Admin, caller: &Caller, tenant: &Tenant) -> Result<bool, AdminError> {
-    if tenant.scope.kind == ScopeKind::Team || tenant.team.is_none() {
-        return Ok(true);
+/// Returns the team whose lead can decide, or `None` if the budget's owner is beyond every lead's reach.
+async fn approving_team(admin: &Admin, caller: &Caller, tenant: &Tenant) -> Result<Option<TeamId>, AdminError> {
+    if tenant.scope.kind == ScopeKind::Team {
+        return Ok(admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(tenant.scope.id)).await?.parent);
     }
-    let Some(user) = caller.user() else { return Ok(false) };
+    let Some(user) = caller.user() else { return Ok(tenant.team) };
     let has_role = admin.identity.owner(ScopeKind::User, &OwnerRef::Id(user.0)).await?.role != Role::GatewayUser;
-    Ok(has_role || admin.identity.user_memberships(user).await?.teams.len() > 1)
+    let needs_admin = has_role || admin.identity.user_memberships(user).await?.teams.len() > 1;
+    Ok(tenant.team.filter(|_| !needs_admin))
 }
 
 fn budgets(admin: &Admin, tenant: &Tenant) -> Vec<QuotaUse> {
@@ -144,7 +147,8 @@ pub(crate) async fn list_own(
     let Some(caller) = &principal.caller else { return Ok(Reply::ok(&BudgetRequestList::default())) };
     let mut requests = admin.identity.budget_requests(BudgetRequestFilter::Requester(requester(caller))).await?;
     // A key without the scope `own` must not reveal what its user does in other teams.
-    requests.retain(|request| caller.scopes.allows(RouteGroup::SelfService) || request.team == caller.team());
+    let is_own_team = |team| team == caller.team() || team.is_some() && caller.ancestors().contains(&team);
+    requests.retain(|request| caller.scopes.allows(RouteGroup::SelfService) || is_own_team(request.team));
     Ok(Reply::ok(&BudgetRequestList { requests: views(&admin, &requests).await }))
 }
 
@@ -175,7 +179,8 @@ async fn spend(
     let Some(budget) = budget.filter(|_| principal.require_view(tenant.team).is_ok()) else { return Ok(None) };
     let scope = request.scope;
     let key = (scope.kind == ScopeKind::Key).then_some(KeyId(scope.id));
-    let only = ReportFilter { key, user: scope.user(), team: scope.team(), ..ReportFilter::default() };
+    let only =
+        ReportFilter { key, user: scope.user(), team: scope.team(), with_subteams: true, ..ReportFilter::default() };
     // Totals are stored by quarter hour.
     let from = Bound::at(wall_us().saturating_sub(WEEK_US) / QUARTER_HOUR_US * QUARTER_HOUR_US);
     let calendar = admin.quotas.calendar.clone();

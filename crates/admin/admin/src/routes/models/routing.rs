@@ -70,8 +70,12 @@ async fn sample_request(admin: &Admin, query: ExplainRouteQuery) -> Result<Sampl
     tenants.retain(|limits| limits.scope.kind != ScopeKind::Team);
     let mut team = None;
     if let Some(id) = team_id {
-        let owner = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(id.0)).await?;
+        let mut owner = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(id.0)).await?;
         tenants.push(owner.limits.to_tenant_limits(id.scope(), owner.version));
+        for ancestor in admin.identity.ancestors(id).await? {
+            tenants.push(ancestor.limits.to_tenant_limits(ancestor.scope, ancestor.version));
+            owner.regions = gateway_config::common_regions(&owner.regions, &ancestor.regions);
+        }
         team = Some(owner);
     }
     Ok(SampleRequest {

@@ -17,7 +17,7 @@ pub(crate) type Id = [u8; 16];
 /// Resolves the filters `[key, user, team]`.
 pub(crate) async fn find_callers(
     admin: &Admin,
-    viewer: Viewer,
+    viewer: Viewer<'_>,
     [key, user, team]: [Option<&str>; 3],
 ) -> Result<CallerIds, AdminError> {
     let mut ids = CallerIds::default();
@@ -33,7 +33,7 @@ pub(crate) async fn find_callers(
     Ok(ids)
 }
 
-async fn find_key(admin: &Admin, viewer: Viewer, name: &str) -> Result<KeyId, AdminError> {
+async fn find_key(admin: &Admin, viewer: Viewer<'_>, name: &str) -> Result<KeyId, AdminError> {
     match KeyRef::parse(name)? {
         KeyRef::Id(id) => Ok(id),
         reference => {
@@ -44,30 +44,34 @@ async fn find_key(admin: &Admin, viewer: Viewer, name: &str) -> Result<KeyId, Ad
 }
 
 /// Returns the key, or `None` if it does not exist or cannot send requests that `viewer` can see.
-pub(crate) async fn visible_key(admin: &Admin, viewer: Viewer, reference: &KeyRef) -> Result<Option<Key>, AdminError> {
+pub(crate) async fn visible_key(
+    admin: &Admin,
+    viewer: Viewer<'_>,
+    reference: &KeyRef,
+) -> Result<Option<Key>, AdminError> {
     let Some(key) = optional(admin.identity.key(reference).await)? else { return Ok(None) };
     let mut is_visible = viewer.can_view(engine::request::decisions::caller_ids(&key.caller));
     // A key without its own team can bill any team of its user.
-    if let (false, Viewer::Lead(team), None, Some(user)) = (is_visible, viewer, key.own_team, key.caller.user()) {
-        is_visible = is_member(admin, user, team).await?;
+    if let (false, Viewer::Lead(..), None, Some(user)) = (is_visible, viewer, key.own_team, key.caller.user()) {
+        is_visible = is_member(admin, user, viewer).await?;
     }
     Ok(is_visible.then_some(key))
 }
 
-async fn find_user(admin: &Admin, viewer: Viewer, name: &str) -> Result<UserId, AdminError> {
+async fn find_user(admin: &Admin, viewer: Viewer<'_>, name: &str) -> Result<UserId, AdminError> {
     let found = find_owner(admin, viewer, ScopeKind::User, name).await?.map(UserId);
     let id = found.ok_or_else(|| AdminError::not_found("user", name))?;
     match viewer {
-        Viewer::Lead(team) if parse_id(name).is_none() && !is_member(admin, id, team).await? => {
+        Viewer::Lead(..) if parse_id(name).is_none() && !is_member(admin, id, viewer).await? => {
             Err(AdminError::not_found("user", name))
         }
         _ => Ok(id),
     }
 }
 
-async fn find_team(admin: &Admin, viewer: Viewer, name: &str) -> Result<TeamId, AdminError> {
+async fn find_team(admin: &Admin, viewer: Viewer<'_>, name: &str) -> Result<TeamId, AdminError> {
     match (find_owner(admin, viewer, ScopeKind::Team, name).await?.map(TeamId), viewer) {
-        (found, Viewer::Lead(own)) if found != Some(own) => {
+        (found, Viewer::Lead(..)) if !found.is_some_and(|team| viewer.can_view_team(team)) => {
             Err(AdminError::Forbidden("As a team lead, you can only see your own team's requests.".to_owned()))
         }
         (found, _) => found.ok_or_else(|| AdminError::not_found("team", name)),
@@ -75,7 +79,7 @@ async fn find_team(admin: &Admin, viewer: Viewer, name: &str) -> Result<TeamId, 
 }
 
 /// Returns the ID of a user or team, or `None` if no such name exists.
-async fn find_owner(admin: &Admin, viewer: Viewer, kind: ScopeKind, name: &str) -> Result<Option<Id>, AdminError> {
+async fn find_owner(admin: &Admin, viewer: Viewer<'_>, kind: ScopeKind, name: &str) -> Result<Option<Id>, AdminError> {
     if matches!(viewer, Viewer::Caller(_)) {
         let field = store::format::kind(kind);
         let problem = format!("Only team leads and admins can filter by {field}. Omit it to see your own requests.");
@@ -87,8 +91,8 @@ async fn find_owner(admin: &Admin, viewer: Viewer, kind: ScopeKind, name: &str) 
     })
 }
 
-async fn is_member(admin: &Admin, user: UserId, team: TeamId) -> Result<bool, AdminError> {
-    Ok(admin.identity.user_teams(user).await?.iter().any(|(id, _)| *id == team))
+async fn is_member(admin: &Admin, user: UserId, lead: Viewer<'_>) -> Result<bool, AdminError> {
+    Ok(admin.identity.user_teams(user).await?.iter().any(|(team, _)| lead.can_view_team(*team)))
 }
 
 fn optional<T>(lookup: Result<T, StoreError>) -> Result<Option<T>, StoreError> {

@@ -8,8 +8,9 @@ use engine::routing::price_lookup::first_target_price;
 use gateway_config::calendar::Calendar;
 use jiff::ToSpan;
 use jiff::civil::Date;
+use ledger::model::Scope;
 use serde_json::json;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use store::error::StoreError;
 use store::identity::ReportSize;
 use store::usage::{Period, ReportFilter, ReportRow, usage_charges};
@@ -39,11 +40,14 @@ pub(crate) async fn export(admin: &Admin, only: ReportFilter, period: Period) ->
         let price = served.or_else(|| admin.app.prices.get(model));
         price.is_some_and(|price| price.has_token_price() && !price.has_unit_price(unit))
     };
-    Ok(as_csv(&rows, &admin.quotas.calendar, &cluster, is_priced_by_tokens))
+    let teams: BTreeSet<Scope> = rows.iter().flat_map(|row| &row.team_path).map(|team| team.scope()).collect();
+    let names = admin.identity.try_names(&Vec::from_iter(teams)).await?;
+    Ok(as_csv(&rows, &names, &admin.quotas.calendar, &cluster, is_priced_by_tokens))
 }
 
 fn as_csv(
     rows: &[ReportRow],
+    team_names: &BTreeMap<Scope, String>,
     calendar: &Calendar,
     cluster: &str,
     is_priced_by_tokens: impl Fn(&str, Unit) -> bool,
@@ -55,7 +59,7 @@ fn as_csv(
         let name = |index: usize| row.names[index].as_deref().unwrap_or_default();
         let [day, day_end, month, month_end] = &*periods.entry(day).or_insert_with(|| period_bounds(day, calendar));
         let cost = format_e_notation(row.sum.cost_nano_usd.into(), 9);
-        let tags = if tag.is_empty() { "{}".to_owned() } else { json!({ "tag": tag }).to_string() };
+        let tags = format_tags(tag, row, team_names);
         let calls = row.sum.calls;
         let corrected = model.rsplit_once(store::usage::CORRECTION_LABEL).filter(|_| calls == 0);
         let description = if corrected.is_some() { model.clone() } else { format!("{calls} calls to {model}") };
@@ -110,6 +114,15 @@ fn as_csv(
     csv.finish()
 }
 
+/// Returns the `Tags` column. FOCUS has only one level of subaccounts, so the levels of teams are tags.
+fn format_tags(tag: &str, row: &ReportRow, team_names: &BTreeMap<Scope, String>) -> String {
+    let levels = (1..)
+        .zip(&row.team_path)
+        .map(|(level, team)| (format!("team_level_{level}"), json!(team_names.get(&team.scope()))));
+    let tag = (!tag.is_empty()).then(|| ("tag".to_owned(), json!(tag)));
+    tag.into_iter().chain(levels).collect::<serde_json::Value>().to_string()
+}
+
 /// Returns `[day start, day end, month start, month end]` for `day` in the calendar's time zone, as RFC 3339 timestamps
 /// in UTC.
 fn period_bounds(day: &str, calendar: &Calendar) -> [String; 4] {
@@ -162,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_teams_daily_usage_is_a_charge_in_its_billing_month() {
-        let text = as_csv(&[row()], &Calendar::for_zone("Europe/Berlin").unwrap(), "c1", |_, _| true);
+        let text = as_csv(&[row()], &BTreeMap::new(), &Calendar::for_zone("Europe/Berlin").unwrap(), "c1", |_, _| true);
         let (head, line) = text.trim_end().split_once('\n').unwrap();
         assert_eq!(head.split(',').count(), 35);
         let start = "15E-4,c1,Tokligence Gateway,USD,2026-12-31T23:00:00Z,2026-11-30T23:00:00Z,Usage,,2 calls to gpt-5,Usage-Based,\
@@ -178,7 +191,7 @@ mod tests {
         let mut row = row();
         row.group[3] = "mcp:wiki/search".to_owned();
         row.sum.charged_tokens = 0;
-        let text = as_csv(&[row], &Calendar::utc(), "c1", |_, _| false);
+        let text = as_csv(&[row], &BTreeMap::new(), &Calendar::utc(), "c1", |_, _| false);
         assert!(text.contains("Z,2E0,Requests,15E-4,15E-4,azure,15E-4,2E0,Requests,azure"), "{text}");
     }
 
@@ -196,7 +209,7 @@ mod tests {
             ([3, 0, 90, 0, 0], 2, false, "30E0,Tokens", "30E0,Tokens"),
         ] {
             let row = ReportRow { quantities: Quantities { amounts, measured }, ..row() };
-            let text = as_csv(&[row], &Calendar::utc(), "c1", |_, _| by_tokens);
+            let text = as_csv(&[row], &BTreeMap::new(), &Calendar::utc(), "c1", |_, _| by_tokens);
             assert!(text.contains(&format!("Z,{consumed},15E-4,15E-4,azure,15E-4,{priced},azure")), "{text}");
         }
     }

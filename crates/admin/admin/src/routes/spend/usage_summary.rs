@@ -116,7 +116,8 @@ pub(crate) async fn resolve_filter(
     let CallerIds { key, user, team } = match principal.restricted_team()? {
         Some(own_team) => {
             let names = [&key, &user, &team].map(Option::as_deref);
-            CallerIds { team: Some(own_team), ..find_callers(admin, Viewer::Lead(own_team), names).await? }
+            let ids = find_callers(admin, Viewer::with_role(principal)?, names).await?;
+            CallerIds { team: ids.team.or(Some(own_team)), ..ids }
         }
         None => CallerIds {
             key: key_id(admin, key).await?,
@@ -124,7 +125,16 @@ pub(crate) async fn resolve_filter(
             team: owner_id(admin, ScopeKind::Team, team).await?.map(TeamId),
         },
     };
-    Ok(ReportFilter { key, user, team, model, provider, tag, top: top.map(|top| top as usize) })
+    Ok(ReportFilter {
+        key,
+        user,
+        team,
+        with_subteams: team.is_some(),
+        model,
+        provider,
+        tag,
+        top: top.map(|top| top as usize),
+    })
 }
 
 async fn key_id(admin: &Admin, name: Option<String>) -> Result<Option<KeyId>, AdminError> {

@@ -3,11 +3,12 @@
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-pub(super) const TABLES: [&str; 67] = [
+pub(super) const TABLES: [&str; 68] = [
     "teams",
     "users",
     "more_teams",
     "former_team_names",
+    "team_ancestors",
     "device_sign_ins",
     "invitations",
     "oauth_grants",

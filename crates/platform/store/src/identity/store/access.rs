@@ -22,6 +22,13 @@ const IS_ADMIN: &str = "u.role IN ('root_admin', 'gateway_admin') AND u.disabled
 const USER_TEAMS_SQL: &str = "SELECT u.team_id UNION SELECT team_id FROM more_teams WHERE user_id = u.id \
                              UNION SELECT team_id FROM api_keys WHERE user_id = u.id AND revoked_at IS NULL";
 
+/// Returns [`USER_TEAMS_SQL`] extended by the ancestors of those teams, whose rules also apply to the user.
+fn ruling_teams_sql() -> String {
+    format!(
+        "{USER_TEAMS_SQL} UNION SELECT ancestor_id FROM team_ancestors WHERE ended_at IS NULL AND team_id IN ({USER_TEAMS_SQL})"
+    )
+}
+
 impl Store {
     pub(in crate::identity) async fn user_ties(&self, user: UserId) -> Result<UserMemberships, StoreError> {
         let query = dynamic_sql(format!(
@@ -37,8 +44,10 @@ impl Store {
     }
 
     pub(in crate::identity) async fn team_has_admin(&self, team: TeamId) -> Result<bool, StoreError> {
-        let query =
-            dynamic_sql(format!("SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND $1 IN ({USER_TEAMS_SQL}) LIMIT 1"));
+        let query = dynamic_sql(format!(
+            "SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND $1 IN ({}) LIMIT 1",
+            ruling_teams_sql()
+        ));
         Ok(self.database.fetch_optional(query.bind(team)).await?.is_some())
     }
 
@@ -46,7 +55,8 @@ impl Store {
         let query = dynamic_sql(format!(
             "SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND (u.profile = $1 \
              OR EXISTS (SELECT 1 FROM api_keys WHERE user_id = u.id AND profile = $1 AND revoked_at IS NULL) \
-             OR EXISTS (SELECT 1 FROM teams AS t WHERE t.profile = $1 AND t.id IN ({USER_TEAMS_SQL}))) LIMIT 1"
+             OR EXISTS (SELECT 1 FROM teams AS t WHERE t.profile = $1 AND t.id IN ({}))) LIMIT 1",
+            ruling_teams_sql()
         ));
         Ok(self.database.fetch_optional(query.bind(profile)).await?.is_some())
     }

@@ -10,6 +10,7 @@ use crate::error::StoreError;
 use crate::format;
 use crate::identity::{Identity, parse_quota, quota_name};
 use crate::role::Role;
+use crate::team_tree::with_subteams_sql;
 use base::clock::cluster_wall_us;
 use ledger::model::{QuotaKind, Scope, TeamId};
 use serde_json::json;
@@ -77,7 +78,7 @@ pub enum BudgetRequestFilter {
     All,
     /// The request with this ID.
     Id([u8; 16]),
-    /// The requests for the budgets of a team and its members.
+    /// The requests for the budgets of a team, its subteams and their members.
     Team(TeamId),
     /// The requests that a user or key made.
     Requester(Scope),
@@ -97,10 +98,11 @@ impl Identity {
     /// # Errors
     /// See [`StoreError`].
     pub async fn budget_requests(&self, filter: BudgetRequestFilter) -> Result<Vec<BudgetRequest>, StoreError> {
+        let in_team = format!("team_id IN ({})", with_subteams_sql("$3"));
         let (condition, id) = match filter {
             BudgetRequestFilter::All => ("id <> $3", [0; 16]),
             BudgetRequestFilter::Id(id) => ("id = $3", id),
-            BudgetRequestFilter::Team(team) => ("team_id = $3", team.0),
+            BudgetRequestFilter::Team(team) => (in_team.as_str(), team.0),
             BudgetRequestFilter::Requester(requester) => ("requester_id = $3", requester.id),
         };
         let query = dynamic_sql(format!(

@@ -31,11 +31,11 @@ impl Store {
             let budgets = BUDGET_COLUMNS.map(|column| format!("{prefix}{column} > 0")).join(" OR ");
             format!("{budgets} OR {prefix}model_quotas IS NOT NULL")
         };
-        let has_budget = ["", "user_", "team_"].map(budget_condition).join(" OR ");
+        let has_budget = ["", "user_", "team_", "parent_", "grandparent_"].map(budget_condition).join(" OR ");
         let owner_condition = match owner.map(|owner| owner.kind) {
             None => "",
             Some(ScopeKind::User) => "AND user_id = $4",
-            Some(ScopeKind::Team) => "AND team_id = $4",
+            Some(ScopeKind::Team) => "AND $4 IN (team_id, parent_id, grandparent_id)",
             Some(ScopeKind::Key | ScopeKind::Session) => "AND id = $4",
         };
         let condition = format!(

@@ -112,7 +112,7 @@ struct TokenHolder {
 }
 
 fn token_key_query(hash: &KeyHash) -> Query {
-    sql("SELECT * FROM callers_with_access WHERE key_hash = $1").bind(hash.0)
+    sql("SELECT * FROM callers_with_parents WHERE key_hash = $1").bind(hash.0)
 }
 
 fn is_enabled(key: &Row) -> Result<bool, StoreError> {

@@ -80,7 +80,15 @@ impl GrantRef<'_> {
                     .bind(grant_id(token))
                     .bind(KeyHash::from_secret(token).0)
             }
-            Self::Session(key, ends_at) => query("session_key = $1 AND session_ends_at = $2").bind(key).bind(ends_at),
+            // A grant whose own session has expired is refreshed under any later session, so it ends with that one. An
+            // invited user has only one session, whose end moves.
+            Self::Session(key, ends_at) => {
+                let grants = query(
+                    "session_key = $1 AND (session_ends_at = $2 OR session_ends_at <= $3 \
+                     OR (SELECT origin FROM api_keys WHERE id = $1) = 'sign-in:link')",
+                );
+                grants.bind(key).bind(ends_at).bind(cluster_wall_us())
+            }
         }
     }
 }

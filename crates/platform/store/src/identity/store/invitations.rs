@@ -34,7 +34,9 @@ const VALID_INVITATIONS: &str = "SELECT i.*, u.name, u.email, t.name AS team_nam
     JOIN users AS u ON u.id = i.user_id LEFT JOIN teams AS t ON t.id = u.team_id LEFT JOIN users AS v ON v.id = i.inviter_id \
     WHERE u.disabled_at IS NULL AND u.role = i.role \
     AND (i.inviter_id IS NULL OR v.disabled_at IS NULL AND v.suspended_at IS NULL AND v.role = i.inviter_role) \
-    AND (i.inviter_role <> 'team_lead' OR u.team_id = i.team_id AND v.team_id = i.team_id AND u.sign_in IS NULL \
+    AND (i.inviter_role <> 'team_lead' OR u.team_id = i.team_id AND u.sign_in IS NULL \
+    AND (v.team_id = i.team_id \
+    OR v.team_id IN (SELECT ancestor_id FROM team_ancestors WHERE team_id = i.team_id AND ended_at IS NULL)) \
          AND NOT EXISTS (SELECT 1 FROM api_keys WHERE user_id = u.id AND coalesce(creator_role, '') <> 'team_lead'))";
 
 /// A person to invite.

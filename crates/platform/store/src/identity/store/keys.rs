@@ -4,7 +4,7 @@ use super::admin_settings::{self, Update};
 use super::rows::{self, KeyMatch, LIMIT_COLUMNS};
 use super::{
     IdempotentRequest, ListPage, PAGE_SIZE, Store, check_version, commit, idempotency, name_filter, new_id, outbox,
-    owner_filter, page_cursor, profiles,
+    owner_filter, page_cursor, profiles, team_filter,
 };
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
@@ -29,8 +29,8 @@ impl Store {
         let mut found = HashMap::with_capacity(hashes.len());
         let wanted: HashSet<&KeyHash> = hashes.iter().collect();
         let query = sql_with_list(
-            "SELECT * FROM callers_with_access WHERE key_hash IN ({}) UNION ALL \
-             SELECT * FROM callers_with_access WHERE previous_hash IN ({})",
+            "SELECT * FROM callers_with_parents WHERE key_hash IN ({}) UNION ALL \
+             SELECT * FROM callers_with_parents WHERE previous_hash IN ({})",
             hashes.iter().map(|hash| hash.0),
         );
         for row in self.fetch_all(query).await? {
@@ -60,7 +60,7 @@ impl Store {
         });
         let earlier = earlier.collect::<Result<Vec<_>, StoreError>>()?;
         let ids = earlier.iter().map(|(id, ..)| *id);
-        let rows = self.fetch_all(sql_with_list("SELECT * FROM callers_with_access WHERE id IN ({})", ids)).await?;
+        let rows = self.fetch_all(sql_with_list("SELECT * FROM callers_with_parents WHERE id IN ({})", ids)).await?;
         let mut found = Vec::new();
         for row in rows {
             let id: KeyId = row.id("id")?;
@@ -98,7 +98,7 @@ impl Store {
         let mut found = Vec::new();
         for chunk in hashes.chunks(PAGE_SIZE as usize) {
             let query = sql_with_list(
-                "SELECT * FROM callers_with_access WHERE key_hash IN ({})",
+                "SELECT * FROM callers_with_parents WHERE key_hash IN ({})",
                 chunk.iter().map(|hash| hash.0),
             );
             for row in self.fetch_all(query).await? {
@@ -116,7 +116,7 @@ impl Store {
 
     /// Returns the keys with these IDs, in any order. `ids` must not be empty.
     pub(in crate::identity) async fn keys_by_id(&self, ids: &[KeyId]) -> Result<Vec<Key>, StoreError> {
-        let query = sql_with_list("SELECT * FROM callers_with_access WHERE id IN ({})", ids.iter().copied());
+        let query = sql_with_list("SELECT * FROM callers_with_parents WHERE id IN ({})", ids.iter().copied());
         self.fetch_all(query).await?.iter().map(rows::key).collect()
     }
 
@@ -124,12 +124,13 @@ impl Store {
     pub(in crate::identity) async fn list_keys(
         &self,
         with_revoked: bool,
-        ListPage { after, name_contains: part, team, user }: &ListPage,
+        page: &ListPage,
     ) -> Result<Vec<Key>, StoreError> {
-        let (created_at, id) = page_cursor(self, "SELECT created_at FROM api_keys WHERE id = $1", *after).await?;
+        let (created_at, id) = page_cursor(self, "SELECT created_at FROM api_keys WHERE id = $1", page.after).await?;
         let active_condition = if with_revoked { "" } else { "AND revoked_at IS NULL " };
-        let (name_condition, mut values) = name_filter(part);
-        let team_condition = owner_filter("team_id", *team, &mut values) + &owner_filter("user_id", *user, &mut values);
+        let (name_condition, mut values) = name_filter(&page.name_contains);
+        let team_condition =
+            team_filter("team_id", page, &mut values) + &owner_filter("user_id", page.user, &mut values);
         let query = keys_where(&format!(
             "(created_at, id) > ($1, $2) {active_condition}{name_condition}{team_condition}ORDER BY created_at, id LIMIT $3"
         ));
@@ -145,7 +146,7 @@ impl Store {
         limit: u64,
     ) -> Result<Vec<(KeyHash, Record, Option<(KeyHash, u64)>)>, StoreError> {
         let query = sql(
-            "SELECT * FROM callers_with_access WHERE key_hash > $1 AND revoked_at IS NULL AND disabled_at IS NULL \
+            "SELECT * FROM callers_with_parents WHERE key_hash > $1 AND revoked_at IS NULL AND disabled_at IS NULL \
                          ORDER BY key_hash LIMIT $2",
         )
         .bind(after.map_or(&[][..], |hash| &hash.0[..]))
@@ -466,7 +467,7 @@ fn key_query(which: &KeyRef) -> Query {
 
 /// Returns a query for the keys that match a condition. The condition must be built from constants only.
 pub(super) fn keys_where(condition: &str) -> Query {
-    dynamic_sql(format!("SELECT * FROM callers_with_access WHERE {condition}"))
+    dynamic_sql(format!("SELECT * FROM callers_with_parents WHERE {condition}"))
 }
 
 /// Trims a string for storage. Returns `None` if the result is empty.

@@ -20,6 +20,7 @@ mod model_quotas;
 mod name_history;
 mod outbox;
 mod owners;
+mod parents;
 mod payers;
 mod personal_accounts;
 pub(crate) mod profiles;
@@ -44,6 +45,7 @@ pub(super) use rows::KeyMatch;
 use crate::db::sql::{Query, Row, Value, name_patterns, sql};
 use crate::db::{Database, DbTransaction};
 use crate::error::StoreError;
+use crate::team_tree::with_subteams_sql;
 use ledger::model::{TeamId, UserId};
 
 /// The maximum number of rows on one page of a list.
@@ -77,6 +79,8 @@ pub struct ListPage {
     pub name_contains: String,
     /// If set, only items that belong to this team are listed.
     pub team: Option<TeamId>,
+    /// Whether the items of the subteams of `team` are listed too.
+    pub with_subteams: bool,
     /// If set, only items that belong to this user are listed.
     pub user: Option<UserId>,
 }
@@ -94,6 +98,13 @@ fn owner_filter(column: &str, id: Option<impl Into<Value>>, values: &mut Vec<Val
     let Some(id) = id else { return String::new() };
     values.push(id.into());
     format!("AND {column} = ${} ", 3 + values.len())
+}
+
+/// Like [`owner_filter`], for the team of `page` and optionally its subteams.
+fn team_filter(column: &str, page: &ListPage, values: &mut Vec<Value>) -> String {
+    let Some(team) = page.team.filter(|_| page.with_subteams) else { return owner_filter(column, page.team, values) };
+    values.push(team.into());
+    format!("AND {column} IN ({}) ", with_subteams_sql(&format!("${}", 3 + values.len())))
 }
 
 /// The database-backed store of keys, users and teams.

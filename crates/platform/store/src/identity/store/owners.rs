@@ -5,7 +5,7 @@ use super::keys::non_empty;
 use super::rows::{self, LIMIT_COLUMNS};
 use super::{
     IdempotentRequest, ListPage, PAGE_SIZE, Store, check_version, commit, idempotency, name_filter, new_id, outbox,
-    owner_filter, page_cursor, profiles,
+    page_cursor, parents, profiles, team_filter,
 };
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
@@ -29,7 +29,9 @@ static USERS: LazyLock<String> = LazyLock::new(|| {
 static TEAMS: LazyLock<String> = LazyLock::new(|| {
     let from = "FROM teams AS t LEFT JOIN tenant_limits ON scope_kind = 'team' AND scope_id = t.id";
     let profile = "(SELECT allowed_ips FROM limit_profiles WHERE name = t.profile) AS profile_allowed_ips";
-    format!("SELECT t.*, {}, {profile} {from}", *LIMIT_COLUMNS)
+    let link = "SELECT ancestor_id FROM team_ancestors WHERE team_id = t.id AND level = 1 AND ended_at IS NULL";
+    let parent = format!("({link}) AS parent_id, (SELECT name FROM teams AS p WHERE p.id = ({link})) AS parent_name");
+    format!("SELECT t.*, {}, {profile}, {parent} {from}", *LIMIT_COLUMNS)
 });
 
 impl Store {
@@ -134,18 +136,14 @@ impl Store {
         self.fetch_all(query).await?.iter().map(|row| rows::read_owner(kind, row)).collect()
     }
 
-    pub(in crate::identity) async fn owners(
-        &self,
-        kind: ScopeKind,
-        ListPage { after, name_contains: part, team, user: _ }: &ListPage,
-    ) -> Result<Vec<Owner>, StoreError> {
+    pub(in crate::identity) async fn owners(&self, kind: ScopeKind, page: &ListPage) -> Result<Vec<Owner>, StoreError> {
         let made = match kind {
             ScopeKind::Team => "SELECT created_at FROM teams WHERE id = $1",
             _ => "SELECT created_at FROM users WHERE id = $1",
         };
-        let (made, id) = page_cursor(self, made, *after).await?;
-        let (name_condition, mut values) = name_filter(part);
-        let team_condition = owner_filter(if kind == ScopeKind::Team { "id" } else { "team_id" }, *team, &mut values);
+        let (made, id) = page_cursor(self, made, page.after).await?;
+        let (name_condition, mut values) = name_filter(&page.name_contains);
+        let team_condition = team_filter(if kind == ScopeKind::Team { "id" } else { "team_id" }, page, &mut values);
         let query = dynamic_sql(format!(
             "{} WHERE (created_at, id) > ($1, $2) AND disabled_at IS NULL {name_condition}{team_condition}ORDER BY created_at, id LIMIT $3",
             select_sql(kind)
@@ -184,6 +182,9 @@ impl Store {
         };
         let mut tx = self.begin().await?;
         if tx.run(sql(query).bind(scope.id).bind(wall_us())).await? > 0 {
+            if let Some(team) = scope.team() {
+                parents::detach(&mut tx, team).await?;
+            }
             // The key that represents an issuer's tokens is not revoked, because the next token can name another team.
             let revoke = sql("UPDATE api_keys SET revoked_at = $2 WHERE (user_id = $1 OR team_id = $1) \
                               AND revoked_at IS NULL AND coalesce(origin, '') NOT LIKE 'issuer:%'");
@@ -208,6 +209,9 @@ pub(super) async fn insert(
     let scope = Scope { kind: new.kind, id };
     check_team_exists(tx, new.team).await?;
     profiles::check_exists(tx, "member_profile", &new.members.profile).await?;
+    if new.parent.is_some() {
+        parents::set_parent(tx, TeamId(id), new.parent, 0).await?;
+    }
     release_name(tx, new.kind, &new.name).await?;
     let profile = non_empty(&new.profile);
     let limits = profiles::apply_profile(tx, [None, profile], &LimitsChange::default(), new.limits).await?;
@@ -278,6 +282,9 @@ pub(super) async fn update(
         record_admin_settings(tx, &old, &new, requested, actor).await?;
     } else {
         super::team_names::record(tx, old.scope.id, Some(&old.name), &new.name).await?;
+    }
+    if new.parent != old.parent {
+        parents::set_parent(tx, TeamId(old.scope.id), new.parent, wall_us()).await?;
     }
     if requested.team.is_some() && new.team != old.team && !requested.keeps_teams {
         tx.run(sql("DELETE FROM more_teams WHERE user_id = $1").bind(old.scope.id)).await?;
@@ -445,7 +452,10 @@ async fn record_audit(
 }
 
 /// Returns the audit details of an update. A setting that `previous` omits was empty.
-fn audit_change(mut previous: Value, current: Value) -> Value {
+fn audit_change(mut previous: Value, mut current: Value) -> Value {
+    if previous.get("parent").is_some() && current.get("parent").is_none() {
+        current["parent"] = Value::Null;
+    }
     for (name, value) in current.as_object().into_iter().flatten() {
         if previous.get(name).is_none() {
             previous[name] = if value.is_array() { json!([]) } else { Value::Null };
@@ -468,6 +478,9 @@ fn audit_detail(new: &NewOwner) -> Value {
         detail["member_models"] = models.clone().into();
         detail["member_priority"] = priority.map(|priority| priority.0).into();
         detail["member_keys"] = (*most).into();
+    }
+    if let Some(parent) = new.parent {
+        detail["parent"] = hex::encode(parent).into();
     }
     if !new.regions.is_empty() {
         detail["regions"] = new.regions.clone().into();

@@ -1,4 +1,4 @@
-//! Decodes rows of the `callers_with_access` view and of the user and team tables.
+//! Decodes rows of the `callers_with_parents` view and of the user and team tables.
 
 use crate::db::sql::{Row, Value};
 use crate::error::StoreError;
@@ -19,7 +19,7 @@ use crate::identity::store::rows;
 use crate::identity::tier::Tier;
 use crate::role::Role;
 use gateway_config::AllowedIps;
-use ledger::model::{Priority, Scope, ScopeKind};
+use ledger::model::{ANCESTORS_MAX, Priority, Scope, ScopeKind};
 use serde_json::Map;
 use std::sync::{Arc, LazyLock};
 use subtle::ConstantTimeEq;
@@ -28,6 +28,9 @@ use subtle::ConstantTimeEq;
 /// it is exceeded. The remaining flags are stored in `EXTRA_SOFT_COLUMN`.
 pub(super) const BASE_SOFT_BITS: u64 = 4;
 pub(super) const EXTRA_SOFT_COLUMN: &str = "more_soft_quotas";
+
+/// The prefixes of the columns for a team's ancestors, starting with its parent.
+pub(super) const ANCESTOR_PREFIXES: [&str; ANCESTORS_MAX] = ["parent_", "grandparent_"];
 
 /// The comma-separated list of limit columns for SQL statements.
 pub(super) static LIMIT_COLUMNS: LazyLock<String> =
@@ -92,7 +95,7 @@ pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
         revoked_at: row.optional_unsigned("revoked_at")?,
         profile: row.optional_text("profile")?,
         suspended_at: row.optional_unsigned("own_suspended_at")?,
-        rejected_since: row.optional_unsigned("suspended_at")?,
+        rejected_since: suspended_since(row, &record)?,
         source: source(row)?,
         end_user_profile: row.optional_text("people_profile")?,
         model_quotas: record.model_quotas.clone(),
@@ -104,7 +107,7 @@ pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
 /// The record counts as expired while the key is suspended or its user's last sign-in is too old.
 pub(super) fn effective_record(row: &Row) -> Result<Record, StoreError> {
     let mut record = record(row)?;
-    let suspended_at = row.optional_unsigned("suspended_at")?;
+    let suspended_at = suspended_since(row, &record)?;
     // If sign-ins must be renewed, a user's keys stop working when the sign-in lapses. A token counts as a sign-in.
     let origin = row.optional_text("origin")?.unwrap_or_default();
     let has_token = origin.starts_with("issuer:");
@@ -114,12 +117,28 @@ pub(super) fn effective_record(row: &Row) -> Result<Record, StoreError> {
         team.regions = optional_strings(row, "team_regions")?;
         team.allowed_ips = allow_lists(row, &["team_allowed_ips", "team_profile_allowed_ips"])?;
     }
+    for (team, prefix) in record.ancestors.iter_mut().zip(ANCESTOR_PREFIXES) {
+        let column = |name: &str| format!("{prefix}{name}");
+        team.member_models = optional_strings(row, &column("member_models"))?;
+        team.member_priority = optional_priority(row, &column("member_priority"))?.unwrap_or_default().0;
+        team.regions = optional_strings(row, &column("regions"))?;
+        team.allowed_ips = allow_lists(row, &[&column("allowed_ips"), &column("profile_allowed_ips")])?;
+    }
     record.allowed_ips = allow_lists(row, &["allowed_ips", "profile_allowed_ips", "user_profile_allowed_ips"])?;
     let is_sign_in = has_token || origin.starts_with("sign-in");
     let has_rights = delegation(row)?.apply(&mut record, &owner_state(row)?, is_sign_in);
     let lost_team_at = (!has_rights).then_some(1);
     record.expires_at = [record.expires_at, suspended_at, signed_in_until, lost_team_at].into_iter().flatten().min();
     Ok(record)
+}
+
+/// Returns the time at which the key or one of its owners was suspended.
+fn suspended_since(row: &Row, record: &Record) -> Result<Option<u64>, StoreError> {
+    let mut since = row.optional_unsigned("suspended_at")?;
+    for prefix in ANCESTOR_PREFIXES.iter().take(record.ancestors.len()) {
+        since = since.or(row.optional_unsigned(&format!("{prefix}suspended_at"))?);
+    }
+    Ok(since)
 }
 
 fn delegation(row: &Row) -> Result<Delegation, StoreError> {
@@ -181,6 +200,7 @@ fn source(row: &Row) -> Result<Option<Source>, StoreError> {
 fn record(row: &Row) -> Result<Record, StoreError> {
     let role = optional_role(row, "user_role")?;
     let user = owner_limits(row, "user_id", "user_")?;
+    let ancestors = [owner_limits(row, "parent_id", "parent_")?, owner_limits(row, "grandparent_id", "grandparent_")?];
     // A shared secret needs the newest record format, and matters only for a key that can act as a user.
     let has_user = user.is_some() || row.optional_text("people_by")?.is_some();
     Ok(Record {
@@ -194,6 +214,7 @@ fn record(row: &Row) -> Result<Record, StoreError> {
         limits: limits(row, "")?,
         user,
         team: owner_limits(row, "team_id", "team_")?,
+        ancestors: ancestors.into_iter().flatten().collect(),
         role,
         scopes: Scopes::parse(strings(row, "scopes")?).map_err(|_| StoreError::Corrupt("scopes".to_owned()))?,
         models: strings(row, "models")?,
@@ -238,6 +259,8 @@ pub(super) fn read_owner(kind: ScopeKind, row: &Row) -> Result<Owner, StoreError
         role: of_user("role")?.map_or(Ok(Role::GatewayUser), |name| role(&name))?,
         team: if is_user { row.optional_id("team_id")? } else { None },
         team_name: of_user("team_name")?,
+        parent: if is_user { None } else { row.optional_id("parent_id")? },
+        parent_name: if is_user { None } else { row.optional_text("parent_name")? },
         limits: limits(row, "")?,
         version: row.unsigned("version")?,
         created_at: row.unsigned("created_at")?,
@@ -288,9 +311,7 @@ fn owner_limits(row: &Row, id: &str, prefix: &str) -> Result<Option<OwnerLimits>
         limits: limits(row, prefix)?,
         model_quotas: model_quotas(row, prefix)?,
         mcp_profile: row.optional_text(&format!("{prefix}mcp_profile"))?,
-        member_models: Vec::new(),
-        regions: Vec::new(),
-        allowed_ips: Vec::new(),
+        ..OwnerLimits::default()
     }))
 }
 

@@ -3,7 +3,7 @@
 use super::{INCOMPLETE, KIND_DECISION, KIND_HEADER, KIND_INTENT, KIND_LOG, KIND_SETTLED, KIND_VOID, Record};
 use crate::usage::billing_details::{BillingDetails, JOURNAL_ORDER};
 use crate::usage::record::{CallId, Intent, RequestId, ServedAs, SettledAttempt, Status};
-use ledger::model::{CountedQuotas, Epoch, Incarnation, KeyId, Priority, TeamId, UserId, Windows};
+use ledger::model::{CountedQuotas, Epoch, Incarnation, KeyId, Priority, TeamId, TeamQuotas, UserId, Windows};
 use std::sync::Arc;
 
 /// A cursor over the remaining bytes of a record, with the record's version.
@@ -91,11 +91,14 @@ impl<'a> RecordReader<'a> {
             served: None,
         };
         intent.counted.windows.quarter = self.since_version(7, Self::u64)?;
-        if self.version >= 10 {
+        if self.since_version(10, Self::u8)? > 0 {
             let model = self.string()?.into();
             let upstream_model = self.string()?.into();
             let [via_alias, has_fallback_price] = self.array()?.map(|flag| flag > 0);
             intent.served = Some(ServedAs { model, upstream_model, via_alias, has_fallback_price });
+        }
+        for _ in 0..self.since_version(10, Self::u8)? {
+            intent.counted.list_team(TeamQuotas { team: TeamId(self.array()?), kinds: self.u16()? });
         }
         Some(intent)
     }
@@ -163,6 +166,6 @@ impl<'a> RecordReader<'a> {
     fn read_counted(&mut self) -> Option<CountedQuotas> {
         let windows = Windows { day: self.u64()?, month: self.u64()?, quarter: 0 };
         let quotas = if self.version > 3 { self.u64()? } else { self.u16()?.into() };
-        Some(CountedQuotas { windows, quotas })
+        Some(CountedQuotas { windows, quotas, ..CountedQuotas::default() })
     }
 }

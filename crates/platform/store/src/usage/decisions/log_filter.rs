@@ -2,6 +2,7 @@
 
 use super::log_record::{CacheStatus, LogEntry, LogHead, Outcome};
 use super::record::CallerIds;
+use ledger::model::TeamId;
 
 /// The conditions that a request log entry must meet. The default value matches every entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -10,6 +11,8 @@ pub struct LogFilter {
     pub visible: Option<CallerIds>,
     /// The API key, user and team. An entry must have all IDs that are set.
     pub caller: CallerIds,
+    /// The teams that count as the team in `visible` and in `caller`.
+    pub subteams: Vec<TeamId>,
     /// The request ID.
     pub request: Option<[u8; 16]>,
     /// The earliest arrival time, in microseconds since the Unix epoch.
@@ -120,7 +123,11 @@ impl LogFilter {
 
     /// Returns whether the fields that are specific to one request meet the conditions.
     pub(super) fn matches_entry(&self, entry: &LogEntry) -> bool {
-        let pairs = |ids: CallerIds| ids.to_bytes().into_iter().zip(entry.caller.to_bytes());
+        let subteam = entry.caller.team.filter(|team| self.subteams.contains(team));
+        let pairs = |ids: CallerIds| {
+            let ids = CallerIds { team: ids.team.map(|team| subteam.unwrap_or(team)), ..ids };
+            ids.to_bytes().into_iter().zip(entry.caller.to_bytes())
+        };
         let details = &entry.details;
         let usage = details.usage();
         self.visible.is_none_or(|ids| pairs(ids).any(|(wanted, id)| wanted.is_some() && wanted == id))

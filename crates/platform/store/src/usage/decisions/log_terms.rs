@@ -181,8 +181,10 @@ impl TermCondition {
 /// Returns the caller hashes to search for. In each inner list, one hash must be found. The outer list is empty if the
 /// filter has no indexed condition.
 fn caller_clauses(filter: &LogFilter) -> Vec<Vec<u32>> {
-    let mut clauses: Vec<Vec<u32>> = caller_hashes(filter.caller).map(|caller| vec![caller]).collect();
-    clauses.extend(filter.visible.map(|ids| caller_hashes(ids).collect()));
+    // A clause with many alternatives is slower than reading the pages, so a parent team is not searched in the index.
+    let searched = |ids: CallerIds| CallerIds { team: ids.team.filter(|_| filter.subteams.is_empty()), ..ids };
+    let mut clauses: Vec<Vec<u32>> = caller_hashes(searched(filter.caller)).map(|caller| vec![caller]).collect();
+    clauses.extend(filter.visible.filter(|ids| searched(*ids) == *ids).map(|ids| caller_hashes(ids).collect()));
     if clauses.is_empty() && (filter.model.is_some() || result_clauses(filter) != [[ANY_RESULT]]) {
         clauses.push(vec![ANY_CALLER]);
     }

@@ -266,8 +266,7 @@ impl CallerIds {
     /// them does. A per-model quota has a separate scope, which is mapped back to the key, user or team that owns the
     /// quota.
     pub fn limit_owner(self, limit: Scope) -> Option<Scope> {
-        let [first, last] = if limit.is_per_model() { limit.owner_id_range() } else { [limit.id; 2] };
-        self.scopes().find(|scope| scope.kind == limit.kind && (first..=last).contains(&scope.id))
+        self.scopes().find(|scope| scope.owns(limit))
     }
 }
 

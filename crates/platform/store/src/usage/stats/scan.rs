@@ -8,11 +8,13 @@ use super::timeline::{Cover, LENGTHS, Run};
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::model_patterns::ModelPatterns;
+use crate::team_tree::TeamLinks;
 use crate::usage::decisions::CallerIds;
 use crate::usage::tags::OTHER;
 use jobs::blocking;
 use ledger::model::{KeyId, TeamId, UserId};
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The maximum number of periods that one statement reads from a sharded layout, which limits a query's memory.
@@ -44,7 +46,7 @@ pub struct StatsFilter {
     pub key: Option<KeyId>,
     /// The ID of the user.
     pub user: Option<UserId>,
-    /// The ID of the team.
+    /// The ID of the team. A subteam's stored period counts if the subteam was below this team at the period's end.
     pub team: Option<TeamId>,
     /// The model name, as in usage reports.
     pub model: Option<String>,
@@ -89,6 +91,8 @@ struct Scan {
     layout: Layout,
     cover: Cover,
     tag_names: Arc<HashMap<u64, String>>,
+    /// The links that lead to the filter's team.
+    links: TeamLinks,
     purpose: Purpose,
     /// One bit for each shard to read, if an earlier scan has found them.
     shards: Option<u64>,
@@ -178,6 +182,9 @@ impl Snapshot {
         if scan.tag.is_some_and(|tag| !scan.tag_names.contains_key(&tag)) {
             return Ok(scan);
         }
+        if let Some(team) = scan.filter.team {
+            scan.links = TeamLinks::read(&self.tx.fetch_all(TeamLinks::query(team)).await?)?;
+        }
         let shards = self.shards(&scan).await?;
         let is_narrow = scan.layout == Layout::Routes || shards.as_ref().is_some_and(|shards| shards.len() == 1);
         let periods_max = if is_narrow { 8 * PERIODS_MAX } else { PERIODS_MAX };
@@ -189,7 +196,8 @@ impl Snapshot {
                 let add_rows = move || {
                     for row in rows {
                         let StoredPage { minute, shard, page } = StoredPage::read(&row)?;
-                        scan.add_page(page, Some((minute, shard))).ok_or_else(corrupt_page)?;
+                        scan.add_page(page, Some((minute..minute + LENGTHS[part.level], shard)))
+                            .ok_or_else(corrupt_page)?;
                     }
                     Ok::<_, sqlx::Error>(scan)
                 };
@@ -208,7 +216,9 @@ impl Snapshot {
         }
         let StatsFilter { key, user, team, .. } = scan.filter;
         Ok(match (scan.layout, key) {
-            (Layout::Teams, _) if team.is_some() => Some([id_shard(team.map(|id| id.0))].into()),
+            (Layout::Teams, _) if team.is_some() => {
+                Some(scan.links.teams().chain(team).map(|id| id_shard(Some(id.0))).collect())
+            }
             (Layout::Tags, _) if scan.tag.is_some() => Some(scan.tag.map(tag_shard).into_iter().collect()),
             _ if user.is_some() => Some([id_shard(user.map(|id| id.0))].into()),
             (_, Some(key)) => Some(self.key_shards(key).await?),
@@ -244,6 +254,7 @@ impl Scan {
             by,
             cover,
             tag_names: Arc::default(),
+            links: TeamLinks::default(),
             purpose,
             shards: None,
             indexes: HashMap::new(),
@@ -251,19 +262,26 @@ impl Scan {
         }
     }
 
-    /// Adds the matching cells of a page. `place` is the start of the page's period and its shard, or `None` for a page
+    /// Adds the matching cells of a page. `place` is the page's minutes and its shard, or `None` for a page
     /// of the inbox. Returns `None` if the page is malformed.
-    fn add_page(&mut self, page: &[u8], place: Option<(u64, u64)>) -> Option<()> {
+    fn add_page(&mut self, page: &[u8], place: Option<(Range<u64>, u64)>) -> Option<()> {
         let page = PageReader::open(page)?;
         let sources: Vec<Selection> = page.sources.iter().map(|source| self.select_source(source)).collect();
         if sources.iter().all(|source| matches!(source, Selection::Skip)) {
             return Some(());
         }
         let routes: Vec<Selection> = page.routes.iter().map(|route| self.select_route(route)).collect();
-        let page_slice = place.and_then(|(minute, _)| self.cover.slice_at(minute));
-        let shard_bit = place.map_or(Some(0), |(_, shard)| 1_u64.checked_shl(shard.try_into().ok()?))?;
+        let page_slice = place.as_ref().and_then(|(minutes, _)| self.cover.slice_at(minutes.start));
+        let shard_bit = place.as_ref().map_or(Some(0), |(_, shard)| 1_u64.checked_shl((*shard).try_into().ok()?))?;
         for cell in page.cells() {
             let cell = cell?;
+            let team = page.sources.get(cell.source)?.caller.team.filter(|team| Some(*team) != self.filter.team);
+            if let Some(subteam) = team.filter(|_| self.filter.team.is_some()) {
+                let end_us = place.as_ref().map_or(cell.minute + 1, |(minutes, _)| minutes.end) * 60_000_000;
+                if self.links.ancestors(subteam, end_us - 1).next().is_none() {
+                    continue;
+                }
+            }
             let group = match (*sources.get(cell.source)?, *routes.get(cell.route)?) {
                 (Selection::Group(index), Selection::Match) | (Selection::Match, Selection::Group(index)) => {
                     &mut self.groups[index]
@@ -287,7 +305,7 @@ impl Scan {
         let [wanted_key, wanted_user, wanted_team] = wanted.to_bytes();
         if differs(wanted_key, key)
             || differs(wanted_user, user)
-            || differs(wanted_team, team)
+            || differs(wanted_team, team) && !source.caller.team.is_some_and(|team| self.links.has_team(team))
             || self.tag.is_some_and(|tag| tag != source.tag)
         {
             return Selection::Skip;

@@ -141,8 +141,11 @@ async fn records_are_checked_against_the_ledger_by_scope_quota_and_window_on_bot
             of.team = Some(TeamId([3; 16]));
             // The first attempt counts against no quota, and the last counts in the previous day.
             let day = if number == 5 { WINDOWS.day - 1 } else { WINDOWS.day };
-            of.counted =
-                CountedQuotas { windows: Windows { day, ..WINDOWS }, quotas: if number == 0 { 0 } else { quotas } };
+            of.counted = CountedQuotas {
+                windows: Windows { day, ..WINDOWS },
+                quotas: if number == 0 { 0 } else { quotas },
+                ..CountedQuotas::default()
+            };
             journal.record_intent(of).unwrap().settle(&settled(10 + u64::from(number))).unwrap();
         }
         Shipper::new(journal, database.clone()).ship().await.unwrap();
@@ -189,7 +192,11 @@ async fn hours_weeks_and_other_zones_days_are_checked_against_the_ledger_on_both
         for (number, quarter) in [(1, 93), (2, 92), (3, 88), (4, 56)] {
             let mut of = intent(number);
             of.team = Some(TeamId([3; 16]));
-            of.counted = CountedQuotas { windows: Windows { quarter: WINDOWS.day * 96 + quarter, ..WINDOWS }, quotas };
+            of.counted = CountedQuotas {
+                windows: Windows { quarter: WINDOWS.day * 96 + quarter, ..WINDOWS },
+                quotas,
+                ..CountedQuotas::default()
+            };
             of.started_wall_us = of.counted.windows.quarter * 900_000_000;
             journal.record_intent(of).unwrap().settle(&settled(10 + u64::from(number))).unwrap();
         }

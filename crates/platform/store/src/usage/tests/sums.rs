@@ -41,7 +41,7 @@ pub(super) fn calls(count: u64, calendar: &Calendar, random: &mut Random) -> Vec
         };
         let shown = of.started_wall_us + random.below(2 * 600_000_000) - 600_000_000;
         if random.below(3) > 0 {
-            of.counted = CountedQuotas { windows: calendar.windows(shown), quotas: 1 };
+            of.counted = CountedQuotas { windows: calendar.windows(shown), quotas: 1, ..CountedQuotas::default() };
         }
         of.key_id = KeyId(random.id(4).unwrap_or([9; 16]));
         (of.user, of.team) = (random.id(3).map(UserId), random.id(3).map(TeamId));

@@ -27,8 +27,12 @@ pub(crate) async fn list_keys(
     _: Input,
 ) -> Outcome<UserKeys> {
     let user = find_visible(&admin, &principal, ScopeKind::User, &reference).await?;
-    let own_page =
-        ListPage { user: Some(UserId(user.scope.id)), team: principal.restricted_team()?, ..ListPage::default() };
+    let own_page = ListPage {
+        user: Some(UserId(user.scope.id)),
+        team: principal.restricted_team()?,
+        with_subteams: true,
+        ..ListPage::default()
+    };
     let stop = collect_keys(&admin, own_page, |_| true).await?;
     let mut kept = Vec::new();
     for (team, _) in admin.identity.user_teams(UserId(user.scope.id)).await? {

@@ -4,10 +4,11 @@ use crate::error::AdminError;
 use crate::routes::shared::limit_fields;
 use crate::routes::shared::tenants::team_id;
 use crate::state::Admin;
+use admin_api::Patch;
 use admin_api::access::owners::OwnerSettings;
 use admin_api::access::teams::TeamSettings;
 use admin_api::access::users::{self as api, UserSettings};
-use ledger::model::Priority;
+use ledger::model::{Priority, TeamId};
 use store::identity::{MemberKeysChange, OwnerChange};
 use store::role::Role;
 
@@ -36,9 +37,17 @@ pub(super) async fn parse_user_settings(admin: &Admin, settings: UserSettings) -
     })
 }
 
-pub(super) fn parse_team_settings(admin: &Admin, settings: TeamSettings) -> Result<OwnerChange, AdminError> {
-    let TeamSettings { member_profile, member_models, member_priority, member_keys, regions, allowed_ips, owner } =
-        settings;
+pub(super) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -> Result<OwnerChange, AdminError> {
+    let TeamSettings {
+        parent,
+        member_profile,
+        member_models,
+        member_priority,
+        member_keys,
+        regions,
+        allowed_ips,
+        owner,
+    } = settings;
     let change = parse_owner_settings(owner)?;
     let members = MemberKeysChange {
         profile: member_profile.into_value_or_empty(),
@@ -51,7 +60,21 @@ pub(super) fn parse_team_settings(admin: &Admin, settings: TeamSettings) -> Resu
         // A node of an earlier release would route the team's requests anywhere.
         admin.require_upgrade("team regions")?;
     }
-    Ok(OwnerChange { members, regions, allowed_ips: admin.parse_allowed_ips(allowed_ips)?, ..change })
+    let parent = parse_parent(admin, parent).await?;
+    Ok(OwnerChange { parent, members, regions, allowed_ips: admin.parse_allowed_ips(allowed_ips)?, ..change })
+}
+
+#[expect(clippy::option_option, reason = "the parent is kept, removed or set")]
+pub(super) async fn parse_parent(admin: &Admin, parent: Patch<String>) -> Result<Option<Option<TeamId>>, AdminError> {
+    let change = parent.into_text_change();
+    let Some(Some(name)) = change else { return Ok(change.map(|_| None)) };
+    require_parents(admin)?;
+    Ok(Some(Some(team_id(admin, &name).await?)))
+}
+
+/// A node of an earlier release would ignore the parent's limits.
+pub(super) fn require_parents(admin: &Admin) -> Result<(), AdminError> {
+    admin.require_release("parent teams", 5)
 }
 
 fn stored_role(role: api::Role) -> Role {

@@ -30,7 +30,7 @@ pub(crate) async fn create(
     if let Some(team) = find_created(&admin, &principal, ScopeKind::Team, idempotency.as_ref()).await? {
         return Ok(Reply::ok(&team_view(&team)));
     }
-    let new = new_owner(&admin, &principal, ScopeKind::Team, name, parse_team_settings(&admin, settings)?)?;
+    let new = new_owner(&admin, &principal, ScopeKind::Team, name, parse_team_settings(&admin, settings).await?)?;
     let team = admin.identity.create_owner(new, idempotency.as_ref(), &principal.actor).await?;
     Ok(Reply::with_status(StatusCode::CREATED, &team_view(&team)))
 }
@@ -71,7 +71,7 @@ pub(crate) async fn update(
     permissions::check_owner_change(&admin, &principal, &current).await?;
     let UpdateTeamRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &input.head.headers)?;
-    let change = OwnerChange { name, version, ..parse_team_settings(&admin, settings)? };
+    let change = OwnerChange { name, version, ..parse_team_settings(&admin, settings).await? };
     let (team, notes) = apply_change(&admin, &principal, &current, &change, keep).await?;
     Ok(Reply::ok(&Team { notes, ..team_view(&team) }))
 }

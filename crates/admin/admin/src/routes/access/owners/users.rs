@@ -72,6 +72,7 @@ pub(crate) async fn update(
     let change = OwnerChange { name, version, ..parse_user_settings(&admin, settings).await? };
     if let Some(team) = change.team {
         principal.require_view(team)?;
+        principal.authorize(Action::MoveUser(&current, team))?;
     }
     if change.email.as_ref().is_some_and(|email| email.as_deref().map(str::to_lowercase) != current.email) {
         principal.authorize(Action::ChangeEmail(&current, &ties))?;

@@ -40,6 +40,8 @@ pub(super) fn team_view(team: &Owner) -> Team {
     Team {
         id: hex::encode(team.scope.id),
         name: team.name.clone(),
+        parent: team.parent_name.clone(),
+        parent_id: team.parent.map(hex::encode),
         member_profile: Some(profile.clone()).filter(|profile| !profile.is_empty()),
         member_models: models.clone(),
         member_priority: priority.map(|priority| priority.0),

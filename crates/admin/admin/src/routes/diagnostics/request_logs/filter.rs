@@ -12,7 +12,11 @@ use serde_json::Value;
 use store::identity::parse_nano_usd;
 use store::usage::decisions::{CacheStatus, LogFilter, LogThresholds, Outcome, StatusFilter};
 
-pub(super) async fn from_query(admin: &Admin, viewer: Viewer, query: ListLogsQuery) -> Result<LogFilter, AdminError> {
+pub(super) async fn from_query(
+    admin: &Admin,
+    viewer: Viewer<'_>,
+    query: ListLogsQuery,
+) -> Result<LogFilter, AdminError> {
     let (from_us, to_us) = read_times(admin, &query.time)?;
     let invalid_status = || AdminError::invalid("status", "must be an HTTP status such as 429, or a class such as 5xx");
     let status =
@@ -23,8 +27,14 @@ pub(super) async fn from_query(admin: &Admin, viewer: Viewer, query: ListLogsQue
         Some(name) => Some(find_session(admin, viewer, name, caller.key).await?),
         None => None,
     };
+    let subteams = match caller.team {
+        Some(team) => admin.identity.subteams(team).await?,
+        None => viewer.subteams().to_vec(),
+    };
     Ok(LogFilter {
-        visible: viewer.visible_ids(),
+        // The viewer can see all requests of a team that `find_callers` has accepted.
+        visible: viewer.visible_ids().filter(|_| caller.team.is_none()),
+        subteams,
         caller,
         request: None,
         from_us,

@@ -12,7 +12,7 @@ use store::identity::KeyRef;
 /// Resolves a session's name, among the sessions of `key` if it is set.
 pub(super) async fn find_session(
     admin: &Admin,
-    viewer: Viewer,
+    viewer: Viewer<'_>,
     name: &str,
     key: Option<KeyId>,
 ) -> Result<Id, AdminError> {

@@ -19,7 +19,7 @@ type Names = BTreeMap<Scope, String>;
 
 pub(super) async fn entries(
     admin: &Admin,
-    viewer: Viewer,
+    viewer: Viewer<'_>,
     requests: &[LoggedRequest],
 ) -> Result<Vec<RequestLogEntry>, AdminError> {
     let mut scopes = BTreeSet::new();
@@ -47,7 +47,7 @@ fn charged_attempts(LoggedRequest { head, entry }: &LoggedRequest) -> impl Itera
     sent.map(|(attempt, _)| CallId { request: RequestId(entry.request), attempt: attempt.number }.to_string())
 }
 
-fn entry(LoggedRequest { head, entry }: &LoggedRequest, viewer: Viewer, names: &Names) -> RequestLogEntry {
+fn entry(LoggedRequest { head, entry }: &LoggedRequest, viewer: Viewer<'_>, names: &Names) -> RequestLogEntry {
     let name = |scope: Option<Scope>| names.get(&scope?).cloned();
     let details = &entry.details;
     let usage = details.usage();
@@ -92,7 +92,7 @@ fn entry(LoggedRequest { head, entry }: &LoggedRequest, viewer: Viewer, names: &
 }
 
 /// Describes a limit. A model's limits are hidden from callers without a role, as in `gateway why`.
-fn limit(reached: &ReachedLimit, viewer: Viewer, names: &Names) -> Option<LimitDescription> {
+fn limit(reached: &ReachedLimit, viewer: Viewer<'_>, names: &Names) -> Option<LimitDescription> {
     let owner = match &reached.owner {
         ReachedLimitOwner::Pool(_) if matches!(viewer, Viewer::Caller(_)) => return None,
         ReachedLimitOwner::Pool(label) => label.to_string(),

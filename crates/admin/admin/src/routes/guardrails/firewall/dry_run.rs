@@ -15,7 +15,7 @@ use firewall::rules::{Detector, Mode, Rule, RuleScope, RuleSet, RuleSubject, Sca
 use firewall::scan::{Direction, RuleMatch, Scanner};
 use firewall::text_stream::merge_overlaps;
 use firewall::{builtin, rules::BadRule};
-use ledger::model::{KeyId, ScopeKind, TeamId};
+use ledger::model::{ANCESTORS_MAX, KeyId, ScopeKind, TeamId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::identity::{KeyRef, OwnerRef};
@@ -28,6 +28,7 @@ const BODY_MAX: usize = 1 << 20;
 struct SimulatedCaller {
     key: KeyId,
     team: Option<TeamId>,
+    ancestors: [Option<TeamId>; ANCESTORS_MAX],
     model: [String; 3],
 }
 
@@ -68,20 +69,20 @@ async fn resolve_caller(admin: &Admin, text: Option<String>) -> Result<Simulated
     match text.split_once(':') {
         Some(("key", name)) => {
             let caller = admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::from_lookup(name))?.caller;
-            Ok(SimulatedCaller { key: caller.key_id(), team: caller.team(), ..SimulatedCaller::default() })
+            Ok(SimulatedCaller {
+                key: caller.key_id(),
+                team: caller.team(),
+                ancestors: caller.ancestors(),
+                ..SimulatedCaller::default()
+            })
         }
-        Some(("team", name)) => Ok(SimulatedCaller {
-            team: Some(TeamId(
-                admin
-                    .identity
-                    .owner(ScopeKind::Team, &OwnerRef::parse(name))
-                    .await
-                    .map_err(AdminError::from_lookup(name))?
-                    .scope
-                    .id,
-            )),
-            ..SimulatedCaller::default()
-        }),
+        Some(("team", name)) => {
+            let team = admin.identity.owner(ScopeKind::Team, &OwnerRef::parse(name)).await;
+            let team = TeamId(team.map_err(AdminError::from_lookup(name))?.scope.id);
+            let above = admin.identity.ancestors(team).await?;
+            let ancestors = std::array::from_fn(|level| above.get(level)?.scope.team());
+            Ok(SimulatedCaller { team: Some(team), ancestors, ..SimulatedCaller::default() })
+        }
         Some(("model", name)) => {
             let found = admin.app.pools.find(name);
             let names = found.as_ref().map_or([name; 3], |found| [name, &found.model, &found.pool.label]);
@@ -101,7 +102,8 @@ fn scan_text(
 ) -> Result<GuardrailTest, AdminError> {
     let bad = |bad: BadRule| AdminError::from(bad);
     let model = caller.model.each_ref().map(String::as_str);
-    let subject = RuleSubject { key: caller.key, team: caller.team, model, other_models: &[] };
+    let subject =
+        RuleSubject { key: caller.key, team: caller.team, ancestors: caller.ancestors, model, other_models: &[] };
     let mut all: BTreeMap<String, Rule> = builtin::names().map(|name| (name.to_owned(), Rule::default())).collect();
     all.extend(rules.rules.clone());
     let modes: BTreeMap<String, Mode> = all.iter().map(|(name, rule)| (name.clone(), rule.mode(subject))).collect();
