@@ -13,11 +13,11 @@ PREVIOUS ?= HEAD~1
 	qualify upgrade-check soak soak-load bench-overload sim-replicas sim-groups sdk dist-check containers \
 	console-check clippy-sabotage sim bench bench-compare bench-disk bench-mcp bench-rivals bench-company \
 	bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth \
-	admin-client monitoring backup-alerts tracing kubernetes
+	admin-client monitoring backup-alerts tracing kubernetes scim
 
 # The suites of `make test-long`. CONTRIBUTING.md lists their areas, and the suites that need more than these tools.
 LONG = slow-tests doc-tests sim access budgets books distance month jepsen-load growth-short console-check sdk agents \
-	rollout frameworks clouds converse mcp-conformance ollama real-servers admin-client prices models-check litellm tracing
+	rollout frameworks clouds converse mcp-conformance ollama real-servers admin-client prices models-check litellm tracing scim
 
 test-long: services ## Run the long suites, which takes hours (needs pip, micromamba and Node.js 22)
 	@$(MAKE) --no-print-directory --keep-going --jobs 1 $(LONG)
@@ -52,6 +52,9 @@ distance: services ## Send traffic to providers 150 and 400 ms away, over HTTP/1
 
 access: services ## Try random actions by all roles on three nodes, with PostgreSQL and Redis outages, for RUNS (30) seeds
 	ACCESS_SEEDS=$(or $(RUNS),30) $(CARGO) test --workspace --test it -- --include-ignored access::sequences --nocapture
+
+scim: ## Run the SCIM conformance suites scim2-tester and scim-sanity against a node (needs pip; BIN=prebuilt binaries)
+	@CARGO="$(CARGO)" BIN="$(BIN)" sh tests/scim/run.sh
 
 prices: ## Price over 300 combinations of model and usage, and compare the charges with LiteLLM and genai-prices
 	@CARGO="$(CARGO)" sh tests/prices/run.sh

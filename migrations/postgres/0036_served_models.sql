@@ -119,3 +119,38 @@ CREATE TABLE budget_requests (
 );
 CREATE UNIQUE INDEX budget_requests_pending ON budget_requests (requester_id, scope_id) WHERE status = 'pending';
 CREATE INDEX budget_requests_by_time ON budget_requests (created_at);
+
+-- The users and groups that each issuer's directory has provisioned with SCIM.
+CREATE TABLE scim_resources (
+    id BYTEA NOT NULL PRIMARY KEY,
+    issuer TEXT NOT NULL,
+    -- 'User' or 'Group'.
+    kind TEXT NOT NULL,
+    -- The next three columns repeat parts of `attributes`, for filters.
+    lowercase_name TEXT NOT NULL,
+    external_id TEXT,
+    email TEXT,
+    attributes TEXT NOT NULL,
+    -- NULL: a group.
+    user_id BYTEA UNIQUE REFERENCES users (id),
+    created_at BIGINT NOT NULL,
+    updated_at BIGINT NOT NULL
+);
+CREATE UNIQUE INDEX scim_resources_by_name ON scim_resources (issuer, kind, lowercase_name);
+CREATE INDEX scim_resources_by_external_id ON scim_resources (issuer, kind, external_id);
+CREATE INDEX scim_resources_by_email ON scim_resources (issuer, kind, email);
+CREATE INDEX scim_resources_by_time ON scim_resources (issuer, kind, created_at, id);
+
+CREATE TABLE scim_members (
+    group_id BYTEA NOT NULL REFERENCES scim_resources (id) ON DELETE CASCADE,
+    member_id BYTEA NOT NULL REFERENCES scim_resources (id) ON DELETE CASCADE,
+    PRIMARY KEY (group_id, member_id)
+);
+CREATE INDEX scim_members_by_member ON scim_members (member_id);
+
+CREATE TABLE scim_activity (
+    issuer TEXT NOT NULL PRIMARY KEY,
+    last_request_at BIGINT NOT NULL,
+    -- The latest rejections, as a JSON list.
+    rejections TEXT NOT NULL
+);

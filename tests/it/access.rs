@@ -13,6 +13,7 @@ mod linking;
 mod mcp_tokens;
 mod programs;
 mod route_table;
+mod scim;
 mod sequences;
 mod sign_out;
 mod slow_secret;

@@ -164,7 +164,7 @@ async fn export(company: &Company) -> String {
 }
 
 /// Backs up the node, kills it, and replaces it with a node that has only the backup. Clients need [`reconnect`].
-async fn restore_from_backup(company: &mut Company) {
+pub(crate) async fn restore_from_backup(company: &mut Company) {
     let node = &mut company.app.gateway;
     let [backup, data, file] = ["backup", "restored", "restored-config"]
         .map(|name| node.data_dir().with_file_name(name).display().to_string());

@@ -6,6 +6,7 @@ pub mod keys;
 pub mod me;
 pub mod owners;
 pub mod profiles;
+pub mod scim;
 pub mod sign_in;
 pub mod sync;
 pub mod teams;

@@ -14,6 +14,8 @@ use store::error::StoreError;
 /// longer name could be a complete secret, so it is omitted.
 const KEY_PREFIX_CHARS_MAX: usize = 16;
 
+const SCIM_TYPES: [&str; 5] = ["invalidFilter", "invalidPath", "invalidSyntax", "mutability", "noTarget"];
+
 /// An error from an admin API request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AdminError {
@@ -26,6 +28,12 @@ pub(crate) enum AdminError {
     /// The request has a key, but the key is not valid.
     #[error("The admin key or API key is invalid. Check that it is correct and has not expired or been revoked.")]
     InvalidKey,
+    /// A request to a SCIM endpoint has no valid token.
+    #[error("The SCIM token is missing or invalid. Send the issuer's `scim_token` as a bearer token.")]
+    InvalidScimToken,
+    /// The request uses an optional part of SCIM that the gateway lacks.
+    #[error("This SCIM endpoint is not supported.")]
+    NotImplemented,
     /// The admin's role does not permit the request.
     #[error("{0}")]
     Forbidden(String),
@@ -135,9 +143,32 @@ impl AdminError {
         }
     }
 
+    /// Returns the error in SCIM's format (RFC 7644, 3.12). The field of an invalid request can be a `scimType`.
+    pub(crate) fn into_scim_response(self) -> Response {
+        let (status, scim_type) = match self.status_code_and_field() {
+            // A directory would take a conflict to mean that the resource exists.
+            (StatusCode::CONFLICT, _, Some("level")) => (StatusCode::SERVICE_UNAVAILABLE, None),
+            (status @ StatusCode::CONFLICT, ..) => (status, Some("uniqueness")),
+            (status @ StatusCode::BAD_REQUEST, _, field) => {
+                (status, field.filter(|field| SCIM_TYPES.contains(field)).or(Some("invalidValue")))
+            }
+            (status, ..) => (status, None),
+        };
+        let schemas = ["urn:ietf:params:scim:api:messages:2.0:Error"];
+        let mut body = serde_json::json!({ "schemas": schemas, "status": status.as_str(), "detail": self.to_string() });
+        if let Some(scim_type) = scim_type {
+            body["scimType"] = scim_type.into();
+        }
+        let challenge = (status == StatusCode::UNAUTHORIZED).then_some([(WWW_AUTHENTICATE, "Bearer")]);
+        (challenge, scim_json(status, &body)).into_response()
+    }
+
     fn status_code_and_field(&self) -> (StatusCode, &'static str, Option<&str>) {
         match self {
-            Self::Unauthorized | Self::InvalidKey => (StatusCode::UNAUTHORIZED, "unauthorized", None),
+            Self::Unauthorized | Self::InvalidKey | Self::InvalidScimToken => {
+                (StatusCode::UNAUTHORIZED, "unauthorized", None)
+            }
+            Self::NotImplemented => (StatusCode::NOT_IMPLEMENTED, "not_implemented", None),
             Self::Forbidden(_) => (StatusCode::FORBIDDEN, "forbidden", None),
             Self::Invalid { field, .. } => (StatusCode::BAD_REQUEST, "invalid", Some(field)),
             Self::NotFound(_) | Self::NotFoundWithMessage(_) | Self::UnknownPool { .. } => {
@@ -301,6 +332,11 @@ pub(super) fn json(status: StatusCode, body: &impl serde::Serialize) -> Response
             StatusCode::INTERNAL_SERVER_ERROR.into_response()
         }
     }
+}
+
+/// Builds a SCIM response that must not be cached.
+pub(crate) fn scim_json(status: StatusCode, body: &serde_json::Value) -> Response {
+    (status, [(CONTENT_TYPE, "application/scim+json"), (CACHE_CONTROL, "no-store")], body.to_string()).into_response()
 }
 
 #[cfg(test)]

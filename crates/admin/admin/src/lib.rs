@@ -24,6 +24,7 @@ mod plans;
 mod reports;
 mod router;
 mod routes;
+mod scim;
 mod settings;
 mod shared_settings;
 mod startup;

@@ -4,10 +4,12 @@
 
 mod claims;
 mod discovery;
+mod scim_client;
 mod sign_in;
 mod token;
 mod vendors;
 
+pub(crate) use scim_client::ScimClient;
 pub use sign_in::{SignInError, SignedInUser};
 
 use base::clock::cluster_wall_us;
@@ -17,7 +19,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use store::identity::{FederatedIdentity, KeyExpiry, LookupError};
+use store::identity::{FederatedIdentity, KeyExpiry, KeyHash, LookupError};
 
 /// The allowed difference between the clocks of a token issuer and this node, in seconds.
 const CLOCK_SKEW_S: u64 = 90;
@@ -38,6 +40,7 @@ struct Issuer {
     name: String,
     config: gateway_config::Issuer,
     documents: DiscoveryCache,
+    scim: Option<ScimClient>,
 }
 
 impl fmt::Debug for Issuers {
@@ -55,7 +58,12 @@ impl Issuers {
         let issuers = issuers.iter().map(|(name, config)| {
             let documents = DiscoveryCache::from_config(config)
                 .map_err(|reason| IssuerConfigError { issuer: name.clone(), reason })?;
-            Ok(Issuer { name: name.clone(), config: config.clone(), documents })
+            Ok(Issuer {
+                name: name.clone(),
+                config: config.clone(),
+                documents,
+                scim: ScimClient::from_config(name, issuers),
+            })
         });
         issuers.collect::<Result<_, IssuerConfigError>>().map(|issuers| Self(Arc::new(issuers)))
     }
@@ -63,6 +71,21 @@ impl Issuers {
     /// Returns whether no issuers are configured.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns the directories that can call the SCIM endpoints.
+    pub(crate) fn scim_clients(&self) -> Vec<&ScimClient> {
+        self.0.iter().filter_map(|issuer| issuer.scim.as_ref()).collect()
+    }
+
+    /// Returns the directory that has this SCIM token. The comparison runs in constant time.
+    pub(crate) async fn authenticate_scim(&self, token: &str) -> Option<ScimClient> {
+        for client in self.scim_clients() {
+            if client.token_hash().await.is_ok_and(|hash| hash == KeyHash::from_secret(token)) {
+                return Some(client.clone());
+            }
+        }
+        None
     }
 
     async fn verify_token(&self, token: &str) -> Result<(FederatedIdentity, u64), LookupError> {

@@ -11,6 +11,7 @@ use super::failure::Failure;
 use super::output::{sanitize, table, text_cell, time_text};
 use admin_api::Response;
 use admin_api::access::audit::{self, AuditEntry, ListAuditQuery};
+use admin_api::access::scim;
 use admin_api::diagnostics::doctor::{self, DoctorReport, Issue};
 use admin_api::diagnostics::rejections::{self, ListRejectionsQuery, Rejection};
 use admin_api::limits::pools;
@@ -124,13 +125,27 @@ pub(super) async fn fetch_issues(context: &Context) -> Result<Vec<Issue>, Failur
 /// Prints the active issues, and fails with exit code 3 if there are any.
 async fn show_issues(context: &Context) -> Result<(), Failure> {
     let all = fetch_issues(context).await?;
-    let notes = if context.output.is_table() { fetch_override_notes(context).await } else { String::new() };
+    let mut notes = String::new();
+    if context.output.is_table() {
+        notes += &fetch_override_notes(context).await;
+        notes += &fetch_scim_notes(context).await;
+    }
     context.output.show(&all, |all| format!("{}{notes}", render_issues(all)))?;
     match all.len() {
         0 => Ok(()),
         1 => Err(Failure::Unhealthy("Found 1 active issue.".to_owned())),
         many => Err(Failure::Unhealthy(format!("Found {many} active issues. The most severe is listed first."))),
     }
+}
+
+/// Returns a note with the time of each SCIM directory's last request. An idle directory sends none, so it is no issue.
+async fn fetch_scim_notes(context: &Context) -> String {
+    let status = context.client.call(scim::GET_STATUS.request()).await.unwrap_or_default();
+    let note = |directory: &scim::DirectoryStatus| {
+        let time = directory.last_request_at.as_deref().map_or_else(|| "never".to_owned(), time_text);
+        format!("\n\nLast SCIM request from \"{}\": {time}.", sanitize(&directory.issuer))
+    };
+    status.directories.iter().map(note).collect()
 }
 
 /// Returns notes about the limits, model settings and provider API keys that were changed at runtime and override the

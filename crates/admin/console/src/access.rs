@@ -17,5 +17,6 @@ mod my_requests;
 pub(crate) mod my_usage;
 pub(crate) mod new_key;
 mod parts;
+mod scim_status;
 mod settings;
 mod setup_steps;

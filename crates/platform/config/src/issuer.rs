@@ -27,6 +27,8 @@ pub struct Issuer {
     pub client_id: String,
     /// The client secret, if the client has one.
     pub client_secret: Secret,
+    /// The token with which the issuer's directory calls the SCIM endpoints. SCIM is off if it is empty.
+    pub scim_token: Secret,
     /// The scopes that are requested when a user signs in.
     pub scopes: Vec<String>,
     /// The console's URL as seen by browsers, for deployments in which it cannot be derived from the request.
@@ -99,6 +101,7 @@ impl Default for Issuer {
             audiences: Vec::new(),
             client_id: String::new(),
             client_secret: Secret::default(),
+            scim_token: Secret::default(),
             scopes: ["openid", "email", "profile"].map(str::to_owned).into(),
             address: String::new(),
             required_claims: BTreeMap::new(),

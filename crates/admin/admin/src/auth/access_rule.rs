@@ -15,6 +15,8 @@ pub(crate) enum AccessRule {
     OwnScope,
     /// An interactive SSO session. API keys are not accepted.
     SignIn,
+    /// An issuer's SCIM token, which no other rule accepts.
+    ScimToken,
     /// An API key or token with the `admin` scope, whose user has one of the listed roles.
     Roles(Vec<Role>),
 }

@@ -28,6 +28,9 @@ pub(crate) async fn guard(
     if access == AccessRule::Public {
         return next.run(request).await;
     }
+    if access == AccessRule::ScimToken {
+        return guard_scim(&admin, request, next).await;
+    }
     let (mut head, body) = request.into_parts();
     let client = head.extensions.get::<Arrival>().and_then(|arrival| arrival.client);
     // The layer around all admin routes has identified the caller already.
@@ -51,6 +54,20 @@ pub(crate) async fn guard(
             error.into_response()
         }
     }
+}
+
+/// Runs the handler only for a directory's token. Hosted directories call from outside `http.admin_allowed_ips`.
+async fn guard_scim(admin: &Admin, mut request: Request, next: Next) -> Response {
+    let token = bearer(request.headers()).unwrap_or_default().to_owned();
+    if let Some(directory) = admin.issuers.authenticate_scim(&token).await {
+        request.extensions_mut().insert(directory);
+        return next.run(request).await;
+    }
+    let error = AdminError::InvalidScimToken;
+    if let Some(client) = request.extensions().get::<Arrival>().and_then(|arrival| arrival.client) {
+        admin.rejected_clients.log(client, "rejected a SCIM request", &error);
+    }
+    error.into_scim_response()
 }
 
 impl Admin {

@@ -221,6 +221,7 @@ impl AdminPrincipal {
         };
         match access {
             AccessRule::Public | AccessRule::AnyKey => Ok(()),
+            AccessRule::ScimToken => Err(AdminError::InvalidScimToken),
             AccessRule::OwnScope => require(
                 has_own_scope(),
                 "This API key cannot manage other keys. Sign in to the console or run `gateway login` first.",

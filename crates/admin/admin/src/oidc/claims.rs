@@ -10,6 +10,10 @@ use store::role::Role;
 /// The Kubernetes claim that contains a pod's namespace. Source: kubernetes.io, "Managing Service Accounts", 2026-12.
 const NAMESPACE: &str = "kubernetes.io.namespace";
 
+/// The roles from the least to the most privileged.
+pub(super) const ROLE_ORDER: [Role; 6] =
+    [Role::GatewayUser, Role::Finance, Role::Auditor, Role::TeamLead, Role::GatewayAdmin, Role::RootAdmin];
+
 /// Maps a token's verified claims to the identity of a user or service, or returns the reason why the claims are
 /// rejected.
 pub(super) fn to_identity(issuer: &str, config: &Issuer, claims: &Value) -> Result<FederatedIdentity, &'static str> {
@@ -97,9 +101,7 @@ fn map_group<'a>(names: &'a std::collections::BTreeMap<String, String>, group: &
 
 /// Returns the most privileged role in `roles`, or `GatewayUser` if there are none.
 fn highest_role(roles: impl Iterator<Item = Role>) -> Role {
-    const ORDER: [Role; 6] =
-        [Role::GatewayUser, Role::Finance, Role::Auditor, Role::TeamLead, Role::GatewayAdmin, Role::RootAdmin];
-    let rank = |role: &Role| ORDER.iter().position(|other| other == role);
+    let rank = |role: &Role| ROLE_ORDER.iter().position(|other| other == role);
     roles.max_by_key(rank).unwrap_or(Role::GatewayUser)
 }
 

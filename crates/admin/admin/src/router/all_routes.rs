@@ -1,7 +1,7 @@
 //! The complete route table. The operator router and the manual's table of roles are both generated from it.
 
 use super::audit::audit_middleware;
-use super::route::{ADMIN_PREFIX, Route, serve, user_route};
+use super::route::{ADMIN_PREFIX, Route, method_filter, serve, user_route};
 use super::{openapi, route_table};
 use crate::auth::access_rule::AccessRule;
 use crate::auth::authentication::guard;
@@ -18,7 +18,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get, post};
+use axum::routing::{any, get, on, post};
 use dialects::endpoints::{KINDS, RequestEncoding};
 use store::role::Role;
 
@@ -62,6 +62,7 @@ fn user_routes() -> Vec<Route> {
         ),
     ];
     routes.extend(protocol_routes());
+    routes.extend(scim_routes());
     routes
 }
 
@@ -93,6 +94,13 @@ fn protocol_routes() -> Vec<Route> {
         telemetry("/v1/logs"),
         telemetry("/v1/traces"),
     ]
+}
+
+fn scim_routes() -> [Route; 5] {
+    ["get", "post", "put", "patch", "delete"].map(|method| {
+        let handler = on(method_filter(method), crate::scim::serve);
+        user_route(AccessRule::ScimToken, method, "/scim/v2/{*path}", "Provision users and groups with SCIM", handler)
+    })
 }
 
 /// Returns all management routes: the admin API routes, and the self-service and sign-in routes for users.
@@ -232,6 +240,7 @@ fn route_rules() -> Vec<RouteRule> {
             AccessRule::AnyKey => Requirement::Credential("Any key or token"),
             AccessRule::OwnScope => Requirement::Credential("An SSO session, or a key with the scope `own`"),
             AccessRule::SignIn => Requirement::Credential("An SSO session"),
+            AccessRule::ScimToken => Requirement::Credential("A SCIM token"),
             AccessRule::Roles(roles) => Requirement::Roles(roles),
         };
         RouteRule { method: route.method, path: route.full_path(), requirement }

@@ -111,7 +111,7 @@ fn operation(
             operation["x-role"] = least_admin.as_str().into();
             operation["x-roles"] = roles.into_iter().map(Role::as_str).collect();
         }
-        AccessRule::AnyKey | AccessRule::OwnScope | AccessRule::SignIn => {}
+        AccessRule::AnyKey | AccessRule::OwnScope | AccessRule::SignIn | AccessRule::ScimToken => {}
     }
     if !route.body_fields().is_empty() {
         let name = (contract.body_name)();
@@ -131,6 +131,7 @@ fn describe_access(access: &AccessRule) -> String {
         AccessRule::Public => "No credential is required.".to_owned(),
         AccessRule::AnyKey => "Any API key or SSO token can call this endpoint.".to_owned(),
         AccessRule::OwnScope => "This endpoint requires an SSO session, or an API key with the `own` scope.".to_owned(),
+        AccessRule::ScimToken => "This endpoint requires a SCIM token.".to_owned(),
         AccessRule::SignIn => "This endpoint requires an SSO session.".to_owned(),
         AccessRule::Roles(roles) => {
             let names: Vec<_> = roles.iter().map(|role| format!("`{}`", role.as_str())).collect();

@@ -94,7 +94,7 @@ where
     on(method_filter(method), move |extractors: Extractors, request: Request| handler(extractors, request))
 }
 
-fn method_filter(method: &str) -> MethodFilter {
+pub(super) fn method_filter(method: &str) -> MethodFilter {
     match method {
         "get" => MethodFilter::GET,
         "post" => MethodFilter::POST,

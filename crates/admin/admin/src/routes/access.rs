@@ -15,4 +15,5 @@ pub(crate) mod own_budget;
 pub(crate) mod own_keys;
 pub(crate) mod owners;
 pub(crate) mod profiles;
+pub(crate) mod scim_status;
 pub(crate) mod sign_in;

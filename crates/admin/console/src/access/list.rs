@@ -46,7 +46,12 @@ pub(crate) async fn page(view: &View, kind: TenantKind) -> Page {
         }
     };
     let (table, dialog) = tokio::join!(table(view, kind, None), dialog);
-    Page::new(title, table)
+    let scim = if kind == TenantKind::User {
+        super::scim_status::notice(view).await
+    } else {
+        html! {}
+    };
+    Page::new(title, html! { (scim) (table) })
         .with_description(description)
         .with_actions(html! {
             @if can_create && kind == TenantKind::User {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// The tables to back up, as `(table, column to sort by)`. They are listed in dependency order, so that each table
 /// references only earlier tables. The `id` column of `outbox` is only used for sorting and is not backed up, because
 /// the database generates it.
-const TABLES: [(&str, &str); 24] = [
+const TABLES: [(&str, &str); 26] = [
     ("teams", "id"),
     ("users", "id"),
     ("api_keys", "id"),
@@ -40,6 +40,8 @@ const TABLES: [(&str, &str); 24] = [
     ("mcp_servers", "name"),
     ("mcp_grants", "server_id, subject, tool"),
     ("mcp_tokens", "server_id, user_id"),
+    ("scim_resources", "id"),
+    ("scim_members", "group_id, member_id"),
     ("outbox", "id"),
 ];
 const GENERATED_COLUMN: (&str, &str) = ("outbox", "id");

@@ -12,6 +12,13 @@ pub(super) const ALLOWED_IPS: &str = "allowed_ips";
 pub(super) const EXPIRY: &str = "expires_at";
 pub(super) const END_USERS: &str = "people_by";
 
+/// The entry for a user whom the SCIM directory has deactivated. Its value is one of the next two constants.
+const DIRECTORY: &str = "directory";
+/// The directory is the only source of the suspension.
+const DIRECTORY_ONLY: u64 = 1;
+/// An admin or a team lead has suspended the user too.
+const DIRECTORY_AND_LOCAL: u64 = 2;
+
 /// The restrictions that an admin has set on a key or a user, and that a team lead therefore cannot loosen.
 ///
 /// The map is keyed by field name. For a limit or the expiration time, the value is the maximum that a team lead can
@@ -53,9 +60,38 @@ impl AdminSettings {
         self.0.is_empty()
     }
 
-    /// Returns whether an admin suspended the key or the user.
+    /// Returns whether an admin or the SCIM directory suspended the key or the user.
     pub fn has_suspension(&self) -> bool {
-        self.0.contains_key(SUSPENDED)
+        self.0.contains_key(SUSPENDED) || self.0.contains_key(DIRECTORY)
+    }
+
+    /// Records that the directory has deactivated a user, who may have been suspended already.
+    pub(super) fn add_directory_suspension(&mut self, is_suspended: bool) {
+        self.0.entry(DIRECTORY.to_owned()).or_insert(if is_suspended { DIRECTORY_AND_LOCAL } else { DIRECTORY_ONLY });
+    }
+
+    /// Records that the directory has reactivated a user, and returns whether that ends the suspension.
+    pub(super) fn remove_directory_suspension(&mut self) -> bool {
+        self.0.remove(DIRECTORY) == Some(DIRECTORY_ONLY)
+    }
+
+    /// Converts the directory's suspension, if there is one, to an admin's.
+    pub(super) fn release_directory_suspension(&mut self) {
+        if self.0.remove(DIRECTORY).is_some() {
+            self.0.insert(SUSPENDED.to_owned(), 1);
+        }
+    }
+
+    /// Records that an admin or a team lead suspends or resumes a user. Fails if that would lift the directory's
+    /// suspension, which a configuration file or a spreadsheet could otherwise do by accident.
+    pub(super) fn set_local_suspension(&mut self, is_suspended: bool) -> Result<(), StoreError> {
+        let Some(sources) = self.0.get_mut(DIRECTORY) else { return Ok(()) };
+        if !is_suspended {
+            let message = "The SCIM directory deactivated this user. Reactivate the user in the directory.";
+            return Err(StoreError::Forbidden(message.to_owned()));
+        }
+        *sources = DIRECTORY_AND_LOCAL;
+        Ok(())
     }
 
     /// Records the restrictions in `new` that an admin has just set, so that a team lead cannot loosen them. `is_set`

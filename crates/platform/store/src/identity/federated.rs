@@ -83,13 +83,13 @@ impl FederatedIdentity {
     /// Returns the hash of the internal API key under which the gateway stores this subject's settings and limits. A
     /// client cannot present that key directly, because it does not have the prefix of a real API key.
     pub(super) fn hash(&self) -> KeyHash {
-        KeyHash::from_secret(&format!("vouched {}", self.id))
+        subject_hash(&self.id)
     }
 
     /// Returns the internal key hash that the subject had under [`FederatedIdentity::former_id`], if it has a former
     /// ID.
     pub(super) fn former_hash(&self) -> Option<KeyHash> {
-        self.former_id.as_ref().map(|id| KeyHash::from_secret(&format!("vouched {id}")))
+        self.former_id.as_deref().map(subject_hash)
     }
 
     /// Returns whether these claims are newer (`Greater`) or older (`Less`) than the last stored change, made at
@@ -118,6 +118,11 @@ impl FederatedIdentity {
     pub(super) fn actor(&self) -> Actor {
         Actor::user("sign-in", &self.issuer)
     }
+}
+
+/// Returns the hash that identifies a subject, given its ID as `ISSUER SUBJECT`.
+pub(super) fn subject_hash(id: &str) -> KeyHash {
+    KeyHash::from_secret(&format!("vouched {id}"))
 }
 
 /// The configured number of days for which a user's API keys keep working after the user's last sign-in. `None` selects

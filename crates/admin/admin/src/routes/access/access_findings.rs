@@ -10,10 +10,10 @@ use store::format::rfc3339;
 /// team allows.
 const LISTED_MAX: usize = 50;
 
-/// Returns `gateway doctor` warnings about personal API keys that never expire and keys with more access than their
-/// team.
+/// Returns `gateway doctor` warnings about SCIM, personal API keys that never expire, and keys with more access than
+/// their team.
 pub(crate) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> {
-    let mut found = Vec::new();
+    let mut found = super::scim_status::findings(admin).await?;
     let warning = |kind: &str, summary: String, impact: &str, next: String| Finding {
         kind: kind.to_owned(),
         severity: "warning".to_owned(),

@@ -3,7 +3,7 @@
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-pub(super) const TABLES: [&str; 67] = [
+pub(super) const TABLES: [&str; 70] = [
     "teams",
     "users",
     "more_teams",
@@ -13,6 +13,9 @@ pub(super) const TABLES: [&str; 67] = [
     "oauth_grants",
     "oauth_access_tokens",
     "budget_requests",
+    "scim_resources",
+    "scim_members",
+    "scim_activity",
     "api_keys",
     "token_metadata",
     "earlier_secrets",

@@ -49,6 +49,9 @@ impl Update<'_> {
             binding.check(&self.old, &self.new)?;
         }
         let mut settings = self.settings.clone();
+        if is_set(SUSPENDED) {
+            settings.set_local_suspension(self.new.suspended)?;
+        }
         settings.record(&self.new, |name| actor.is_admin() && is_set(name));
         Ok(settings)
     }

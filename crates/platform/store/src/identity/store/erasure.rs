@@ -64,6 +64,8 @@ async fn anonymize_user(tx: &mut DbTransaction, owner: &Owner) -> Result<BTreeSe
     let clear = "UPDATE users SET name = $2, email = NULL, tag = NULL, origin = $3, origin_said = NULL WHERE id = $1";
     tx.run(sql(clear).bind(user).bind(replacement.as_str()).bind(origin.as_deref())).await?;
     tx.run(sql("DELETE FROM device_sign_ins WHERE user_id = $1").bind(user)).await?;
+    // Deleting the user removed its SCIM attributes, but a rejection can still contain any of them.
+    tx.run(sql("UPDATE scim_activity SET rejections = '[]'")).await?;
     crate::db::config_plans::erase_user(tx, user).await?;
     crate::mcp_cleanup::remove_user_tokens(tx, user).await?;
     anonymize_keys(tx, user, &replacement).await?;

@@ -299,23 +299,35 @@ async fn create_user(
     teams: &[TeamId],
     actor: &Actor,
 ) -> Result<UserId, StoreError> {
-    let id = new_id()?;
-    let mut new = NewOwner {
+    let new = NewOwner {
         email: claims.email.clone(),
         role: claims.role().unwrap_or(Role::GatewayUser),
         team: teams.first().copied(),
         profile: claims.user_profile.clone(),
-        ..NewOwner::named(ScopeKind::User, &sanitize_name(&claims.name, NAME_CHARS_MAX))
+        ..NewOwner::named(ScopeKind::User, &claims.name)
     };
+    let id = insert_user(tx, new, actor).await?;
+    bind_subject(tx, id, &claims.hash()).await?;
+    Ok(id)
+}
+
+/// Creates a user whose name comes from an identity provider, and may therefore be invalid or in use.
+pub(super) async fn insert_user(
+    tx: &mut DbTransaction,
+    mut new: NewOwner,
+    actor: &Actor,
+) -> Result<UserId, StoreError> {
+    let id = new_id()?;
     // A team lead can give a user any name, and must not be able to block a sign-in that way.
-    let unique = format!("{} {}", sanitize_name(&claims.name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]);
-    for name in claims.email.iter().map(|email| sanitize_name(email, NAME_CHARS_MAX)).chain([unique]) {
+    let unique = format!("{} {}", sanitize_name(&new.name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]);
+    let email = new.email.as_deref().map(|email| sanitize_name(email, NAME_CHARS_MAX));
+    new.name = sanitize_name(&new.name, NAME_CHARS_MAX);
+    for name in email.into_iter().chain([unique]) {
         if conflicting_field(tx, None, &new).await? == Some("name") {
             new.name = name;
         }
     }
     insert(tx, id, &new.validate()?, actor).await?;
-    bind_subject(tx, UserId(id), claims).await?;
     Ok(UserId(id))
 }
 
@@ -330,7 +342,7 @@ async fn record_claims_time(
     Ok(())
 }
 
-async fn set_teams(tx: &mut DbTransaction, user: UserId, teams: &[TeamId]) -> Result<(), StoreError> {
+pub(super) async fn set_teams(tx: &mut DbTransaction, user: UserId, teams: &[TeamId]) -> Result<(), StoreError> {
     let previous_teams =
         tx.fetch_all(sql("DELETE FROM more_teams WHERE user_id = $1 RETURNING team_id").bind(user)).await?;
     let previous_teams: BTreeSet<TeamId> =

@@ -2,7 +2,7 @@
 //! only a root admin can remove it.
 
 use super::keys::{keys_where, replace_hash};
-use super::owners::update;
+use super::owners::{load, update};
 use super::{Store, commit, outbox, rows};
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
@@ -63,7 +63,7 @@ pub(super) async fn linked_user(
         let Some(row) = row else { continue };
         let user = KnownUser::from_row(&row)?;
         if hash != claims.hash() {
-            bind_subject(tx, user.id, claims).await?;
+            bind_subject(tx, user.id, &claims.hash()).await?;
         }
         return Ok(Some(user));
     }
@@ -120,22 +120,18 @@ pub(super) async fn find_or_link(
         }
     }
     let gains_rights = has_other_role || teams.iter().any(|team| Some(*team) != user.team);
-    pin_existing_keys(tx, &user, gains_rights, actor).await?;
-    bind_subject(tx, user.id, claims).await?;
+    pin_existing_keys(tx, user.id, user.role, gains_rights, actor).await?;
+    bind_subject(tx, user.id, &claims.hash()).await?;
     let id = hex::encode(user.id);
     let target = Target { kind: "user", id: &id, name: &claims.name };
     audit::record_event(tx, actor, "user.link", target, &json!({ "issuer": claims.issuer })).await?;
     Ok(Some(KnownUser { is_newly_linked: true, ..user }))
 }
 
-/// Links the identity provider's subject in `claims` to `user`, and unlinks it from any other user. Unlinking lets the
+/// Links the identity provider's `subject` to `user`, and unlinks it from any other user. Unlinking lets the
 /// subject move from a removed user to a replacement user that an admin created.
-pub(super) async fn bind_subject(
-    tx: &mut DbTransaction,
-    user: UserId,
-    claims: &FederatedIdentity,
-) -> Result<(), StoreError> {
-    let subject = hex::encode(claims.hash().0);
+pub(super) async fn bind_subject(tx: &mut DbTransaction, user: UserId, subject: &KeyHash) -> Result<(), StoreError> {
+    let subject = hex::encode(subject.0);
     for text in [
         "UPDATE users SET sign_in = NULL WHERE sign_in = $2 AND id <> $1",
         "UPDATE users SET sign_in = $2 WHERE id = $1",
@@ -152,25 +148,26 @@ pub(super) async fn bind_subject(
 ///
 /// Keys that an admin created are exempt, unless `gains_rights` is set, which means that the link gives the user a role
 /// or a team.
-async fn pin_existing_keys(
+pub(super) async fn pin_existing_keys(
     tx: &mut DbTransaction,
-    user: &KnownUser,
+    user: UserId,
+    role: Role,
     gains_rights: bool,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    for row in tx.fetch_all(keys_where("user_id = $1 AND revoked_at IS NULL").bind(user.id)).await? {
+    for row in tx.fetch_all(keys_where("user_id = $1 AND revoked_at IS NULL").bind(user)).await? {
         let key = rows::key(&row)?;
         if !gains_rights && key.delegation.creator.is_some_and(Role::is_admin) {
             continue;
         }
-        let role_limit = key.delegation.with_role_limit(user.role).role_limit;
+        let role_limit = key.delegation.with_role_limit(role).role_limit;
         let freeze = sql("UPDATE api_keys SET team_id = $2, team_fixed = 1, role_limit = $3 WHERE id = $1");
         tx.run(freeze.bind(key.caller.key_id()).bind(key.caller.team()).bind(role_limit.map(Role::as_str))).await?;
         let target = Target { kind: "key", id: &hex::encode(key.caller.key_id()), name: &key.caller.key_name };
         let detail = json!({ "team": key.team_name, "role": role_limit.map(Role::as_str) });
         audit::record_event(tx, actor, "key.restrict", target, &detail).await?;
     }
-    outbox::increment_version(tx, user.id.scope()).await
+    outbox::increment_version(tx, user.scope()).await
 }
 
 /// Revokes the internal API key that represents a subject's SSO sign-ins or JWTs. Its hash is replaced with a random
@@ -197,6 +194,11 @@ impl Store {
         let mut tx = self.begin().await?;
         let unlink = sql("UPDATE users SET sign_in = NULL, email_set_by = $2 WHERE id = $1");
         tx.run(unlink.bind(id).bind(actor.stored_role().as_str())).await?;
+        // A suspension remains, but an admin can now lift it, even if the directory no longer exists.
+        let mut settings = load(&mut tx, ScopeKind::User, id).await?.admin_settings;
+        settings.release_directory_suspension();
+        let release = sql("UPDATE users SET admin_settings = $2 WHERE id = $1");
+        tx.run(release.bind(id).bind(settings.encode().as_str())).await?;
         tx.run(sql("DELETE FROM device_sign_ins WHERE user_id = $1").bind(id)).await?;
         let mut hashes = Vec::new();
         for row in tx.fetch_all(sql(SIGN_IN_KEYS).bind(id)).await? {

@@ -25,6 +25,7 @@ mod personal_accounts;
 pub(crate) mod profiles;
 mod quota_increases;
 mod rows;
+mod scim;
 mod sign_ins;
 mod team_names;
 

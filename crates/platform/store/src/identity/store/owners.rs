@@ -189,7 +189,7 @@ impl Store {
                               AND revoked_at IS NULL AND coalesce(origin, '') NOT LIKE 'issuer:%'");
             tx.run(revoke.bind(scope.id).bind(cluster_wall_us())).await?;
             crate::mcp_cleanup::remove_user_tokens(&mut tx, UserId(scope.id)).await?;
-            for table in ["invitations", "device_sign_ins", "oauth_grants"] {
+            for table in ["invitations", "device_sign_ins", "oauth_grants", "scim_resources"] {
                 tx.run(dynamic_sql(format!("DELETE FROM {table} WHERE user_id = $1")).bind(scope.id)).await?;
             }
             tx.run(sql("DELETE FROM budget_requests WHERE requester_id = $1 OR scope_id = $1").bind(scope.id)).await?;
@@ -318,7 +318,11 @@ async fn record_admin_settings(
 
 /// Returns the limits of a user or a team.
 pub(super) async fn load_limits(tx: &mut DbTransaction, kind: ScopeKind, id: [u8; 16]) -> Result<Limits, StoreError> {
-    Ok(rows::read_owner(kind, &single_row(tx.fetch_all(owner_query(kind, &OwnerRef::Id(id))).await?, kind)?)?.limits)
+    Ok(load(tx, kind, id).await?.limits)
+}
+
+pub(super) async fn load(tx: &mut DbTransaction, kind: ScopeKind, id: [u8; 16]) -> Result<Owner, StoreError> {
+    rows::read_owner(kind, &single_row(tx.fetch_all(owner_query(kind, &OwnerRef::Id(id))).await?, kind)?)
 }
 
 /// Binds the user-only or team-only columns of `new`, depending on its kind, as the next parameters of `query`. The

@@ -1,0 +1,197 @@
+//! SQL storage for SCIM resources. Each change updates the affected gateway users in the same transaction.
+
+mod accounts;
+mod activity;
+mod memberships;
+mod user_row;
+
+use super::{Store, commit, new_id};
+use crate::audit::{self, Target};
+use crate::db::DbTransaction;
+use crate::db::sql::{Query, Row, Value, dynamic_sql, sql};
+use crate::error::StoreError;
+use crate::identity::scim::{ScimCondition, ScimDirectory, ScimEdit, ScimKind, ScimPage, ScimQuery, ScimResource};
+use base::clock::wall_us;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+impl Store {
+    pub(in crate::identity) async fn scim_resources(
+        &self,
+        issuer: &str,
+        query: &ScimQuery,
+    ) -> Result<ScimPage, StoreError> {
+        let mut values: Vec<Value> = vec![issuer.into(), query.kind.as_str().into()];
+        let mut from = "FROM scim_resources WHERE issuer = $1 AND kind = $2".to_owned();
+        for condition in &query.conditions {
+            let (text, value) = condition_sql(condition);
+            values.push(value);
+            from += &text.replace('?', &format!("${}", values.len()));
+        }
+        let count = dynamic_sql(format!("SELECT count(*) AS total {from}")).bind_all(values.clone());
+        let total = self.database.fetch_optional(count).await?.map_or(Ok(0), |row| row.unsigned("total"))?;
+        let range = format!("LIMIT ${} OFFSET ${}", values.len() + 1, values.len() + 2);
+        let page = dynamic_sql(format!("SELECT * {from} ORDER BY created_at, id {range}")).bind_all(values);
+        let mut resources = Vec::new();
+        for row in self.fetch_all(page.bind(query.limit).bind(query.offset)).await? {
+            let mut resource = read_resource(&row)?;
+            if query.kind == ScimKind::Group && query.with_members {
+                resource.members = read_members(&self.fetch_all(members_query(resource.id)).await?)?;
+            }
+            resources.push(resource);
+        }
+        Ok(ScimPage { resources, total })
+    }
+
+    pub(in crate::identity) async fn save_scim_resource(
+        &self,
+        directory: &ScimDirectory,
+        kind: ScimKind,
+        id: Option<[u8; 16]>,
+        edit: ScimEdit<'_>,
+    ) -> Result<ScimResource, StoreError> {
+        let mut tx = self.begin().await?;
+        activity::lock_directory(&mut tx, &directory.issuer).await?;
+        let old = match id {
+            Some(id) => load(&mut tx, directory, kind, id).await?,
+            None => ScimResource { id: new_id()?, created_at: wall_us(), ..ScimResource::default() },
+        };
+        let mut new = old.clone();
+        edit(&mut new)?;
+        check_name_is_free(&mut tx, directory, kind, &new).await?;
+        if kind == ScimKind::User {
+            new.user = Some(accounts::provision(&mut tx, directory, &old, &new).await?);
+        }
+        if new != old {
+            new.updated_at = wall_us();
+            write(&mut tx, directory, kind, &new).await?;
+            memberships::update(&mut tx, directory, &old, &mut new).await?;
+            record_audit(&mut tx, directory, if id.is_some() { "update" } else { "create" }, &new).await?;
+        }
+        commit(tx).await?;
+        Ok(new)
+    }
+
+    pub(in crate::identity) async fn delete_scim_resource(
+        &self,
+        directory: &ScimDirectory,
+        kind: ScimKind,
+        id: [u8; 16],
+    ) -> Result<ScimResource, StoreError> {
+        let mut tx = self.begin().await?;
+        activity::lock_directory(&mut tx, &directory.issuer).await?;
+        let old = load(&mut tx, directory, kind, id).await?;
+        if let Some(user) = old.user {
+            accounts::set_active(&mut tx, directory, user, false).await?;
+        }
+        tx.run(sql("DELETE FROM scim_members WHERE group_id = $1 OR member_id = $1").bind(id)).await?;
+        for member in old.members.iter().chain(old.user.is_some().then_some(&id)) {
+            memberships::apply_groups(&mut tx, directory, *member).await?;
+        }
+        tx.run(sql("DELETE FROM scim_resources WHERE id = $1").bind(id)).await?;
+        record_audit(&mut tx, directory, "remove", &old).await?;
+        commit(tx).await?;
+        Ok(old)
+    }
+}
+
+/// Returns the SQL for a condition, in which `?` stands for the returned value.
+fn condition_sql(condition: &ScimCondition) -> (&'static str, Value) {
+    match condition {
+        ScimCondition::Id(id) => (" AND id = ?", (*id).into()),
+        ScimCondition::Name(name) => (" AND lowercase_name = ?", name.to_lowercase().as_str().into()),
+        ScimCondition::ExternalId(id) => (" AND external_id = ?", id.as_str().into()),
+        ScimCondition::Email(email) => (" AND email = ?", email.to_lowercase().as_str().into()),
+        ScimCondition::Member(id) => {
+            (" AND id IN (SELECT group_id FROM scim_members WHERE member_id = ?)", (*id).into())
+        }
+    }
+}
+
+fn read_resource(row: &Row) -> Result<ScimResource, StoreError> {
+    let attributes = serde_json::from_str(&row.text("attributes")?);
+    Ok(ScimResource {
+        id: row.bytes("id")?,
+        attributes: attributes.map_err(|_| StoreError::Corrupt("scim_resources.attributes".into()))?,
+        members: BTreeSet::new(),
+        user: row.optional_id("user_id")?,
+        created_at: row.unsigned("created_at")?,
+        updated_at: row.unsigned("updated_at")?,
+    })
+}
+
+fn members_query(group: [u8; 16]) -> Query {
+    sql("SELECT member_id FROM scim_members WHERE group_id = $1").bind(group)
+}
+
+fn read_members(rows: &[Row]) -> Result<BTreeSet<[u8; 16]>, StoreError> {
+    rows.iter().map(|row| Ok(row.bytes("member_id")?)).collect()
+}
+
+async fn load(
+    tx: &mut DbTransaction,
+    directory: &ScimDirectory,
+    kind: ScimKind,
+    id: [u8; 16],
+) -> Result<ScimResource, StoreError> {
+    let query = sql("SELECT * FROM scim_resources WHERE id = $1 AND issuer = $2 AND kind = $3");
+    let row = tx.fetch_optional(query.bind(id).bind(directory.issuer.as_str()).bind(kind.as_str())).await?;
+    let resource = read_resource(&row.ok_or(StoreError::NotFound("resource"))?)?;
+    Ok(ScimResource { members: read_members(&tx.fetch_all(members_query(id)).await?)?, ..resource })
+}
+
+async fn check_name_is_free(
+    tx: &mut DbTransaction,
+    directory: &ScimDirectory,
+    kind: ScimKind,
+    resource: &ScimResource,
+) -> Result<(), StoreError> {
+    let field = kind.name_attribute();
+    let name = resource.text(field).ok_or_else(|| StoreError::invalid(field, format!("`{field}` is required.")))?;
+    let query =
+        sql("SELECT id FROM scim_resources WHERE issuer = $1 AND kind = $2 AND lowercase_name = $3 AND id <> $4");
+    let query = query.bind(directory.issuer.as_str()).bind(kind.as_str()).bind(name.to_lowercase().as_str());
+    match tx.fetch_optional(query.bind(resource.id)).await? {
+        Some(_) => Err(StoreError::Conflict { field, problem: format!("The `{field}` {name:?} is already in use.") }),
+        None => Ok(()),
+    }
+}
+
+async fn write(
+    tx: &mut DbTransaction,
+    directory: &ScimDirectory,
+    kind: ScimKind,
+    resource: &ScimResource,
+) -> Result<(), StoreError> {
+    let upsert =
+        sql("INSERT INTO scim_resources (id, issuer, kind, lowercase_name, external_id, email, attributes, user_id, \
+         created_at, updated_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) ON CONFLICT (id) DO UPDATE \
+         SET lowercase_name = $4, external_id = $5, email = $6, attributes = $7, updated_at = $10")
+        .bind(resource.id)
+        .bind(directory.issuer.as_str())
+        .bind(kind.as_str())
+        .bind(resource.text(kind.name_attribute()).map(str::to_lowercase).as_deref())
+        .bind(resource.text("externalId"))
+        .bind(resource.email().map(str::to_lowercase).as_deref())
+        .bind(json!(resource.attributes).to_string().as_str())
+        .bind(resource.user)
+        .bind(resource.created_at)
+        .bind(resource.updated_at);
+    tx.run(upsert).await?;
+    Ok(())
+}
+
+/// Records a change without a user's attributes, under the gateway user's name, which an erasure replaces.
+async fn record_audit(
+    tx: &mut DbTransaction,
+    directory: &ScimDirectory,
+    action: &str,
+    resource: &ScimResource,
+) -> Result<(), StoreError> {
+    let (kind, id, name) = match resource.user {
+        Some(user) => ("user", user.0, user_row::lock(tx, user).await?.name),
+        None => ("group", resource.id, resource.text("displayName").unwrap_or_default().to_owned()),
+    };
+    let target = Target { kind, id: &hex::encode(id), name: &name };
+    audit::record_event(tx, &directory.actor(), &format!("scim.{kind}.{action}"), target, &json!({})).await
+}
