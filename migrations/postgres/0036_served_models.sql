@@ -188,3 +188,38 @@ LEFT JOIN tenant_limits AS pl ON pl.scope_kind = 'team' AND pl.scope_id = p.id
 LEFT JOIN team_ancestors AS a2 ON a2.team_id = c.team_id AND a2.level = 2 AND a2.ended_at IS NULL
 LEFT JOIN teams AS g ON g.id = a2.ancestor_id
 LEFT JOIN tenant_limits AS gl ON gl.scope_kind = 'team' AND gl.scope_id = g.id;
+
+-- The users and groups that each issuer's directory has provisioned with SCIM.
+CREATE TABLE scim_resources (
+    id BYTEA NOT NULL PRIMARY KEY,
+    issuer TEXT NOT NULL,
+    -- 'User' or 'Group'.
+    kind TEXT NOT NULL,
+    -- The next three columns repeat parts of `attributes`, for filters.
+    lowercase_name TEXT NOT NULL,
+    external_id TEXT,
+    email TEXT,
+    attributes TEXT NOT NULL,
+    -- NULL: a group.
+    user_id BYTEA UNIQUE REFERENCES users (id),
+    created_at BIGINT NOT NULL,
+    updated_at BIGINT NOT NULL
+);
+CREATE UNIQUE INDEX scim_resources_by_name ON scim_resources (issuer, kind, lowercase_name);
+CREATE INDEX scim_resources_by_external_id ON scim_resources (issuer, kind, external_id);
+CREATE INDEX scim_resources_by_email ON scim_resources (issuer, kind, email);
+CREATE INDEX scim_resources_by_time ON scim_resources (issuer, kind, created_at, id);
+
+CREATE TABLE scim_members (
+    group_id BYTEA NOT NULL REFERENCES scim_resources (id) ON DELETE CASCADE,
+    member_id BYTEA NOT NULL REFERENCES scim_resources (id) ON DELETE CASCADE,
+    PRIMARY KEY (group_id, member_id)
+);
+CREATE INDEX scim_members_by_member ON scim_members (member_id);
+
+CREATE TABLE scim_activity (
+    issuer TEXT NOT NULL PRIMARY KEY,
+    last_request_at BIGINT NOT NULL,
+    -- The latest rejections, as a JSON list.
+    rejections TEXT NOT NULL
+);

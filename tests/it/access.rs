@@ -14,6 +14,7 @@ mod mcp_tokens;
 mod parents;
 mod programs;
 mod route_table;
+mod scim;
 mod sequences;
 mod sign_out;
 mod slow_secret;

@@ -163,6 +163,7 @@ pub struct Backlog {
 
 /// The leader's decision on a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a grant is the usual case, so a box would add an allocation")]
 pub enum LeaderDecision {
     /// The request is admitted. The node may send it upstream only while its lease with the given `epoch` is valid.
     Granted {

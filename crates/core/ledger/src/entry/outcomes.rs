@@ -42,6 +42,7 @@ pub enum Effect {
 
 /// The result of applying one operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a grant is the usual case, so a box would add an allocation")]
 pub enum Outcome {
     /// The operation succeeded.
     Done,
