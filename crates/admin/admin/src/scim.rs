@@ -82,7 +82,7 @@ async fn record_request(
     if client.should_record(rejection.is_some())
         && let Err(error) = admin.identity.record_scim_request(&client.directory.issuer, rejection).await
     {
-        tracing::debug!(%error, "failed to record a SCIM request");
+        tracing::warn!(%error, "failed to record a SCIM request");
     }
 }
 

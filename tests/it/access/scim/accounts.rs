@@ -79,6 +79,20 @@ async fn groups_assign_existing_teams_and_mapped_roles() {
 }
 
 #[tokio::test]
+async fn a_group_named_after_another_groups_object_id_gets_no_role() {
+    let object_id = "3c9d51e2-7b40-4a6f-9e18-5d2f0c7a84b6";
+    let settings = format!("scim_token = '{TOKEN}'\nroles = {{ '{object_id}' = 'gateway_admin' }}");
+    let company = Company::start_with(&settings, |app| app).await;
+    let directory = Directory::new(&company);
+    let ann = directory.create("/Users", person("ann")).await;
+    for (name, external_id, role) in [(object_id, "other", "gateway_user"), ("Admins", object_id, "gateway_admin")] {
+        let group = json!({ "displayName": name, "externalId": external_id, "members": members(&[&ann]) });
+        directory.create("/Groups", group).await;
+        assert_eq!(team_and_role(&company, "ann").await[1], role);
+    }
+}
+
+#[tokio::test]
 async fn groups_change_nothing_that_the_issuers_tokens_assign() {
     let company = Company::start_with(&format!("{GROUPS}\nscim_token = '{TOKEN}'"), |app| app).await;
     let directory = Directory::new(&company);

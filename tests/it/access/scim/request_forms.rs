@@ -1,4 +1,7 @@
 //! The request forms that Okta and Microsoft Entra ID document, and requests that are invalid.
+//!
+//! Sources: developer.okta.com, "Okta and SCIM Version 2.0", and learn.microsoft.com, the Entra ID articles
+//! `use-scim-to-provision-users-and-groups` and `application-provisioning-config-problem-scim-compatibility`.
 
 use super::{id, members, patch_body, person, start};
 use serde_json::{Value, json};
@@ -45,6 +48,29 @@ async fn okta_provisions_users() {
 }
 
 #[tokio::test]
+async fn okta_can_omit_the_external_id() {
+    let (company, okta) = start().await;
+    let ann = okta.create("/Users", person("ann")).await;
+    okta.create_group("platform", &[&ann]).await;
+    let update = json!({
+        "id": id(&ann), "userName": "ann@example.com", "active": true, "groups": [], "meta": { "resourceType": "User" },
+        "name": { "givenName": "Anna", "middleName": "", "familyName": "Lee" },
+        "emails": [{ "primary": true, "value": "ann@example.com", "type": "work", "display": "ann@example.com" }],
+    });
+    let updated = okta.expect(200, &format!("PUT {ann}"), update).await;
+    assert!(updated["externalId"] == "id-ann" && updated["name"]["givenName"] == "Anna");
+    assert_eq!(company.root.get("~/users/ann").await["role"], "gateway_admin");
+    assert_eq!(okta.patch(&ann, json!([{ "op": "replace", "value": { "password": "not-stored" } }])).await, updated);
+
+    let bob = okta.create("/Users", json!({ "userName": "bob@example.com", "active": true })).await;
+    let session = company.sign_in("bob", &[]).await;
+    okta.set_active(&bob, false).await;
+    assert_eq!(session.chat("small", &[]).await, 401);
+    let lookup = "GET /Users?filter=userName%20eq%20%22bob%40example.com%22&startIndex=1&count=100";
+    assert_eq!(okta.expect(200, lookup, Value::Null).await["Resources"][0]["active"], false);
+}
+
+#[tokio::test]
 async fn okta_pushes_groups() {
     let (_company, okta) = start().await;
     let ann = okta.create("/Users", person("ann")).await;
@@ -62,6 +88,9 @@ async fn okta_pushes_groups() {
     assert_eq!(member_ids(&okta.patch(&group, push).await), [id(&ann)]);
     let whole = json!({ "displayName": "Support", "members": members(&[&bob]) });
     assert_eq!(member_ids(&okta.expect(200, &format!("PUT {group}"), whole).await), [id(&bob)]);
+    let empty = okta.create_group("Legal", &[]).await;
+    let page = okta.expect(200, "GET /Groups?startIndex=2&count=100", Value::Null).await;
+    assert!(page["totalResults"] == 2 && page["startIndex"] == 2 && page["Resources"][0]["id"] == id(&empty));
     okta.expect(204, &format!("DELETE {group}"), Value::Null).await;
     okta.expect(404, &format!("GET {group}"), Value::Null).await;
 }
@@ -101,8 +130,40 @@ async fn entra_provisions_users() {
     let changed = entra.patch(&format!("{ann}?aadOptscim062020"), dotted).await;
     assert!(changed["name"]["givenName"] == "Anna" && changed["name"]["familyName"] == "Ray");
     assert!(company.root.get("~/users/ann").await["suspended_at"].is_null());
+    let operations = json!([
+        { "op": "Replace", "path": "userName", "value": "Anna_Ray" },
+        { "op": "Replace", "path": "externalId", "value": "id-ann" },
+        { "op": "Add", "path": "nickName", "value": "Annie" },
+        { "op": "replace", "value": { "displayName": "Anna Ray", (format!("{ENTERPRISE}:employeeNumber")): "42" } },
+        { "op": "Replace", "path": "active", "value": false },
+    ]);
+    let changed = entra.patch(&ann, operations).await;
+    assert!(changed["userName"] == "Anna_Ray" && changed["externalId"] == "id-ann");
+    assert!(changed["displayName"] == "Anna Ray" && changed["active"] == false);
+    assert_eq!(entra.expect(200, &format!("GET {ann}"), Value::Null).await, changed);
     entra.expect(204, &format!("DELETE {ann}"), Value::Null).await;
     entra.expect(404, &format!("GET {ann}"), Value::Null).await;
+}
+
+#[tokio::test]
+async fn entra_discovers_schemas_and_provisions_groups() {
+    let (_company, entra) = start().await;
+    assert_eq!(entra.expect(200, "GET /Schemas", Value::Null).await["totalResults"], 2);
+    let ann = entra.create("/Users", person("ann")).await;
+    let vendor_schema = "http://schemas.microsoft.com/2006/11/ResourceManagement/ADSCIM/2.0/Group";
+    let body = json!({
+        "schemas": ["urn:ietf:params:scim:schemas:core:2.0:Group", vendor_schema],
+        "displayName": "Sales", "externalId": "object-id-3", "meta": { "resourceType": "Group" },
+    });
+    let group = entra.create("/Groups", body).await;
+    let operations = json!([
+        { "op": "Add", "path": "members", "value": [{ "$ref": null, "value": id(&ann) }] },
+        { "op": "Replace", "path": "displayName", "value": "Support" },
+    ]);
+    assert_eq!(member_ids(&entra.patch(&group, operations).await), [id(&ann)]);
+    let lookup = "GET /Groups?excludedAttributes=members&filter=displayName+eq+%22Support%22";
+    let list = entra.expect(200, lookup, Value::Null).await;
+    assert!(list["Resources"][0]["id"] == id(&group) && list["Resources"][0].get("members").is_none());
 }
 
 #[tokio::test]
@@ -132,6 +193,7 @@ async fn an_invalid_request_gets_a_scim_error_and_changes_nothing() {
     for (operation, scim_type) in [
         (json!({ "op": "move" }), "invalidSyntax"),
         (json!({ "op": "remove" }), "noTarget"),
+        (json!({ "op": "replace", "path": "active" }), "invalidValue"),
         (json!({ "op": "remove", "path": "userName" }), "mutability"),
         (json!({ "op": "replace", "path": "active", "value": "no" }), "invalidValue"),
         (json!({ "op": "replace", "path": "displayName", "value": "x".repeat(513) }), "invalidValue"),

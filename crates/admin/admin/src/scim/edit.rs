@@ -39,7 +39,9 @@ fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
 
 /// Replaces all attributes with those in `body`.
 pub(super) fn replace(kind: ScimKind, resource: &mut ScimResource, body: &Value) -> Result<(), StoreError> {
-    resource.attributes.clear();
+    // Okta's PUT can omit the `externalId` of its POST, and a user without one would lose their teams and role.
+    // Source: developer.okta.com, "Okta and SCIM Version 2.0".
+    resource.attributes.retain(|name, _| kind == ScimKind::User && name == "externalId");
     resource.members.clear();
     apply_each(kind, resource, Operation::Add, body)
 }
@@ -55,6 +57,10 @@ pub(super) fn patch(kind: ScimKind, resource: &mut ScimResource, body: &Value) -
             Some("remove") => Operation::Remove,
             _ => return Err(syntax()),
         };
+        let mut names = entry.as_object().into_iter().flat_map(|object| object.keys());
+        if operation != Operation::Remove && !names.any(|name| name.eq_ignore_ascii_case("value")) {
+            return Err(invalid("invalidValue", "`add` and `replace` require a `value`."));
+        }
         let value = field(entry, "value");
         match field(entry, "path").as_str().filter(|path| !path.is_empty()) {
             Some(path) => apply(kind, resource, operation, path, value)?,

@@ -4,6 +4,7 @@ use super::user_row;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
+use crate::format::parse_id;
 use crate::identity::owners::Owner;
 use crate::identity::scim::{ScimDirectory, ScimResource};
 use crate::identity::store::federated::set_teams;
@@ -21,7 +22,9 @@ struct Group {
 impl Group {
     /// Returns the values by which the issuer's `teams` and `roles` settings can refer to the group.
     fn keys(&self) -> impl Iterator<Item = &String> {
-        self.external_id.iter().chain([&self.name])
+        // A group's owner can rename it to the object ID of another group, and must not get that group's role.
+        let imitates_id = self.external_id.is_some() && parse_id(&self.name.replace('-', "")).is_some();
+        self.external_id.iter().chain((!imitates_id).then_some(&self.name))
     }
 }
 
