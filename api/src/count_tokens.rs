@@ -7,6 +7,7 @@ use crate::cost::prompt_tokens;
 use crate::prompt_files::{FileOwner, inline_files};
 use crate::{credential, pipeline, responses};
 use axum::body::Body;
+use base::clock::boot_us;
 use dialects::Route;
 use dialects::json_limits::Input;
 use engine::app::App;
@@ -22,7 +23,8 @@ use store::identity::RouteGroup;
 /// Counts the input tokens of a request.
 ///
 /// # Errors
-/// Returns an error if an inference request with the same content would fail before admission.
+/// Returns an error if an inference request with the same content would fail before admission, or if the API key
+/// has exceeded its allowance of stored content.
 pub(crate) async fn count(
     app: &App,
     route: Route,
@@ -45,8 +47,12 @@ pub(crate) async fn count(
     let file_owner = FileOwner::new(&caller);
     // The stored responses that the request continues belong to its end user.
     pipeline::take_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;
+    let allowances = &app.activity.count_allowances;
+    allowances.check(caller.key_id(), boot_us())?;
+    let sent_bytes = body.len();
     let (body, _) = responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
     let (body, _) = inline_files(app, &route, file_owner, body, &mut parsing).await?;
+    allowances.charge(caller.key_id(), body.len().saturating_sub(sent_bytes), boot_us());
     let wire = route.wire;
     let outline = scan_off_reactor(&body, move |body| wire.parse_count_outline(body)).await??;
     let model = route.model.as_deref().unwrap_or(&outline.params.model);

@@ -23,6 +23,7 @@ use crate::request::abandoned_reads::AbandonedReads;
 use crate::request::body::BodyLimits;
 use crate::request::decisions::DecisionRecorder;
 use crate::request::rejected_requests::RejectedRequests;
+use crate::resources::count_allowance::CountAllowances;
 use crate::resources::overload::Overload;
 use crate::routing::circuits::Circuits;
 use crate::routing::replicas::Replicas;
@@ -237,6 +238,8 @@ pub struct Activity {
     pub running_calls: RunningCalls,
     /// The upstream responses that are still being read although their clients have left.
     pub abandoned_reads: AbandonedReads,
+    /// The stored content that each API key has recently loaded for token counting.
+    pub count_allowances: CountAllowances,
     pub firewall_counts: Arc<Counts>,
     /// The names of client headers that were not forwarded to a provider, remembered so that each name is logged only
     /// once.
@@ -269,6 +272,7 @@ impl App {
             request_log: Arc::new(RequestLogger::new(parts.metrics.clone())),
             running_calls: RunningCalls::default(),
             abandoned_reads: AbandonedReads::default(),
+            count_allowances: CountAllowances::default(),
             firewall_counts: Arc::new(Counts::new(parts.metrics.registry())?),
             withheld_headers: WithheldHeaders::default(),
             tool_uses: ToolUses::new(parts.circuits.leader().cloned()),

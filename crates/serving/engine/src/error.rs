@@ -275,6 +275,15 @@ pub enum Error {
         /// The time until memory might be available.
         retry_after: Duration,
     },
+    /// The API key has counted the tokens of too many stored files and conversations.
+    #[error(
+        "This API key has counted the tokens of too many large files or stored conversations. {}",
+        retry_hint(*retry_after)
+    )]
+    CountRateLimited {
+        /// The time until the key can count tokens again.
+        retry_after: Duration,
+    },
     /// The client did not send its body in time.
     #[error("The gateway timed out while waiting for the request body. Check your connection and try again.")]
     BodyTimeout,
@@ -445,6 +454,7 @@ impl Error {
             )
             | Self::UpstreamBusy { retry_after }
             | Self::NoMemory { retry_after, .. }
+            | Self::CountRateLimited { retry_after }
             | Self::CircuitOpen { retry_after } => Some(*retry_after),
             Self::Rejected(Rejection::UpgradePending)
             | Self::KeysUnavailable

@@ -2,5 +2,6 @@
 
 pub mod blocking_work;
 pub mod core_runtimes;
+pub mod count_allowance;
 pub mod memory;
 pub mod overload;

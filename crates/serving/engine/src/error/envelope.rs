@@ -232,7 +232,7 @@ fn classify(error: &Error) -> ErrorClass {
         Error::BodyTooLarge { .. } | Error::NeedsTooMuchMemory { .. } => {
             (StatusCode::PAYLOAD_TOO_LARGE, invalid, Some("request_too_large"))
         }
-        Error::NoMemory { is_key_limit: true, .. } => {
+        Error::NoMemory { is_key_limit: true, .. } | Error::CountRateLimited { .. } => {
             (StatusCode::TOO_MANY_REQUESTS, "requests", Some("rate_limit_exceeded"))
         }
         Error::NoMemory { is_key_limit: false, .. } => {
