@@ -87,6 +87,23 @@ async fn a_lifetime_request_quota_is_exact_across_three_nodes_until_it_is_raised
 }
 
 #[tokio::test]
+async fn a_time_zone_change_is_not_a_usage_discrepancy() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let team = json!({ "name": "core", "tokens_per_week": 9_000_000 });
+    assert_eq!(app.client.admin(reqwest::Method::POST, "/teams", Some(&team)).await.unwrap().0, 201);
+    let client = crate::rig::client_with(&app, json!({ "name": "app", "team": "core" })).await;
+    assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
+    run_line_json(&app, &["team", "update", "core", "--time-zone", "Asia/Tokyo"]).await;
+    assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
+    crate::rig::usage_rows(&app.client, 2).await;
+    // Monday starts in Tokyo at 15:00 UTC.
+    let show = async || run_line_json(&app, &["quota", "show", "team:core"]).await.to_string();
+    wait_until(async || show().await.contains("T15:00:00")).await;
+    let verify = async || app.client.admin(reqwest::Method::GET, "/usage/verify", None).await.unwrap().1;
+    wait_until(async || verify().await["agree"] == true).await;
+}
+
+#[tokio::test]
 async fn a_keys_input_and_output_tokens_are_limited_separately() {
     let app =
         app().pool("m", |pool| pool).script(Reply::tokens(50).prompt_tokens(prompt_tokens("x"))).start().await.unwrap();

@@ -42,6 +42,7 @@ mod tags;
 mod trend;
 mod verify;
 mod writer;
+mod zone_changes;
 
 pub use billing_details::BillingDetails;
 pub use imported_usage::{ImportedDay, set_imported_days};

@@ -3,6 +3,7 @@
 //! The ledger counts usage for every key, user or team that has a quota, including quotas that only warn. Each record
 //! lists the quotas and windows in which it was counted.
 
+use super::zone_changes;
 use crate::db::Database;
 use crate::db::sql::dynamic_sql;
 use ledger::model::{CountedQuotas, LocalClock, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, Windows};
@@ -42,7 +43,8 @@ type WindowKey = (Scope, QuotaKind, u64);
 /// and the previous window of each quota. The following are skipped:
 ///
 /// - Lifetime quotas, because their earliest records may have been deleted.
-/// - Windows that started before the tenant's time zone was changed.
+/// - Windows that started before the tenant's UTC offset changed, or that can have started before its time zone was
+///   set, replaced or removed.
 /// - Per-model quotas, because records do not list them.
 ///
 /// # Errors
@@ -70,7 +72,22 @@ pub async fn compare(
         let has_records = !total.scope.is_per_model() && !total.scope.is_mcp();
         !total.kind.is_lifetime() && has_records && total.clock.is_none_or(is_of_clock)
     };
-    Ok(differences(rows, totals().into_iter().filter(is_compared).collect()))
+    let mut compared = differences(rows, totals().into_iter().filter(is_compared).collect());
+    if !compared.differences.is_empty() {
+        skip_zone_changes(&mut compared, &zone_changes::last_changes(database).await?);
+    }
+    Ok(compared)
+}
+
+/// Removes the differences in windows that can span a change of time zone. A record does not contain the time zone in
+/// which it was counted, so it cannot be assigned to such a window.
+fn skip_zone_changes(compared: &mut ComparisonResult, changes_us: &BTreeMap<[u8; 16], u64>) {
+    let spans_change = |found: &mut Difference| {
+        let start = EARLIEST_CLOCK.next_window_start(found.kind, found.window.saturating_sub(1));
+        changes_us.get(&found.scope.id).is_some_and(|at_us| start <= at_us / QUARTER_US)
+    };
+    let skipped = compared.differences.extract_if(.., spans_change).filter(|found| found.ledger.is_some()).count();
+    compared.windows -= skipped;
 }
 
 fn differences(mut rows: BTreeMap<WindowKey, u64>, totals: Vec<QuotaTotal>) -> ComparisonResult {
@@ -153,7 +170,7 @@ async fn sum_quarters(
         amounts_sql(scope_kind, &QuotaKind::ALL)
     );
     // By the ledger's clocks, an attempt is counted soon after it starts.
-    let start_us = first.saturating_sub(4) * 900_000_000;
+    let start_us = first.saturating_sub(4) * QUARTER_US;
     for row in database.fetch_all(dynamic_sql(text).bind(start_us).bind(first.max(1))).await? {
         let scope = Scope { kind: scope_kind, id: row.bytes("id")? };
         let quarter = row.unsigned("quarter")?;
@@ -176,6 +193,9 @@ async fn sum_quarters(
     Ok(())
 }
 
+/// UTC+14, the time zone in which every window starts first.
+const EARLIEST_CLOCK: LocalClock = LocalClock { ahead: 56, since: 0 };
+const QUARTER_US: u64 = 900_000_000;
 const QUARTERS_IN_TWO_HOURS: u64 = 8;
 const QUARTERS_IN_TWO_MONTHS: u64 = 62 * 96;
 
