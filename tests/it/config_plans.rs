@@ -177,6 +177,20 @@ async fn end_users_are_neither_exported_nor_pruned() {
 }
 
 #[tokio::test]
+async fn a_diff_names_the_sso_users_that_prune_deletes() {
+    let company = crate::access::company::Company::start().await;
+    let node = &company.app.gateway;
+    company.sign_in("ann", &["red"]).await;
+    let file = export(node).await;
+    company.sign_in("lea", &["red"]).await;
+    for (args, expected, effect) in [(&["diff"][..], 0, "would delete"), (&["diff", "--prune"][..], 3, "deletes")] {
+        let (code, output) = run_on_file(node, args, &file).await;
+        let warning = format!("SSO or an invitation: \"lea\". `--prune` {effect} them");
+        assert!(code == expected && output.contains(&warning), "{code}: {output}");
+    }
+}
+
+#[tokio::test]
 async fn a_model_is_deleted_only_together_with_the_settings_that_refer_to_it() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let kept = "[provider.local.kept]\ndialect = \"loopback\"\n";

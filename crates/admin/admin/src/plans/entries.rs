@@ -120,6 +120,8 @@ pub(super) struct Settings {
     sections: BTreeMap<Section, BTreeMap<String, Entry>>,
     /// The names of the models and targets that a schedule could mistake for a key, user or team, e.g. `team:coder`.
     pub(super) ambiguous_models: BTreeSet<String>,
+    /// The names of the users who are linked to SSO or have accepted an invitation.
+    pub(super) signed_in_users: BTreeSet<String>,
 }
 
 impl Settings {

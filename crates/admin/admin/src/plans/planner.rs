@@ -2,7 +2,7 @@
 
 use super::entries::{Section, Settings, entry_error, items, to_object};
 use super::references::{Directory, REFERRING_SECTIONS, TENANT_SECTIONS, dependencies, referrers};
-use super::{capacity, guardrails, prices, tenants};
+use super::{capacity, guardrails, prices, tenants, warnings};
 use crate::error::AdminError;
 use crate::format::join_list;
 use crate::input::validation::parse;
@@ -54,6 +54,8 @@ pub(super) fn plan(
     let mut sections = sections(document, current);
     let mut target = Target { settings: current.clone(), ..Target::default() };
     skip_unknown_end_users(current, &mut sections, &mut target.notes);
+    let listed_users = sections.get(&Section::Users).filter(|_| is_complete);
+    target.notes.extend(listed_users.and_then(|listed| warnings::for_unlisted_users(current, listed, prune)));
     for (section, entries) in sections.iter().filter(|(section, _)| prune || !section.needs_prune()) {
         target.settings.entries_mut(*section).retain(|name, entry| {
             let is_kept =

@@ -7,6 +7,7 @@ use crate::routes::models::definitions::ignored_setting_notes;
 use crate::settings::model_edits::origins;
 use crate::state::{Admin, unknown_model_warning};
 use crate::targets::key_setter::{HttpTarget, pool_targets};
+use admin_api::JsonObject;
 use engine::routing::ServedConfig;
 use gateway_config::{Config, nearest};
 use serde_json::Value;
@@ -118,6 +119,26 @@ pub(super) fn for_new_users(steps: &[Step]) -> Option<String> {
     (!names.is_empty()).then(|| {
         format!(
             "The file creates these new users: {}. If you deleted or erased one of them, remove it from the file.",
+            join_list(&names, LISTED_MAX)
+        )
+    })
+}
+
+/// Returns a warning if the file's `listed` users omit users who have signed in. SSO and invitations create users
+/// without a change to the file, so its author may not expect that pruning deletes them.
+pub(super) fn for_unlisted_users(
+    current: &Settings,
+    listed: &BTreeMap<String, JsonObject>,
+    prune: bool,
+) -> Option<String> {
+    let is_prunable = |name: &&String| current.get(Section::Users, name).is_some_and(|user| !user.is_automatic);
+    let unlisted = current.signed_in_users.iter().filter(|name| !listed.contains_key(*name)).filter(is_prunable);
+    let names: Vec<String> = unlisted.map(|name| format!("\"{name}\"")).collect();
+    let effect = if prune { "deletes" } else { "would delete" };
+    (!names.is_empty()).then(|| {
+        format!(
+            "The file omits these users, who signed in with SSO or an invitation: {}. `--prune` {effect} them and \
+             revokes their API keys. To keep them, add them to the file or remove its `users` section.",
             join_list(&names, LISTED_MAX)
         )
     })

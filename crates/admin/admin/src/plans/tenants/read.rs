@@ -66,6 +66,8 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
         loop {
             let owners = identity.owners(kind, page(after)).await?;
             after = owners.last().map(|owner| owner.scope.id).filter(|_| owners.len() == PAGE_SIZE as usize);
+            let linked = owners.iter().filter(|owner| owner.is_linked);
+            settings.signed_in_users.extend(linked.map(|owner| owner.name.clone()));
             settings.entries_mut(section).extend(owners.into_iter().map(|owner| attachments.owner_entry(owner)));
             if after.is_none() {
                 break;
@@ -78,6 +80,7 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
         after = keys.last().map(|key| key.caller.key_id()).filter(|_| keys.len() == PAGE_SIZE as usize).map(|id| id.0);
         // The keys of a deleted user or team are disabled permanently.
         for key in keys.iter().filter(|key| !key.disabled) {
+            settings.signed_in_users.extend(key.user_name.clone().filter(|_| key.is_sign_in()));
             let fields = attachments.key_fields(key);
             let entry = Entry { fields, id: Some(key.caller.key_id().0), is_automatic: key.is_sign_in() };
             settings.entries_mut(Section::Keys).insert(key.caller.key_name.to_string(), entry);
