@@ -160,7 +160,7 @@ mod tests {
         let pass = CallFacts { is_supplier: true, ..answer(402) };
         let closed = facts(UpstreamResult::Closed);
         let late = CallFacts { gate_status: GateStatus::Expired, ..closed };
-        assert_eq!(until_the_end(pass), (1, Verdict::Reroute), "another supplier");
+        assert_eq!(until_the_end(pass), (2, Verdict::Reroute), "another supplier");
         assert_eq!(until_the_end(closed), (3, Verdict::Reroute), "another target");
         assert_eq!(until_the_end(late), (7, Verdict::Deliver), "503");
         let unprocessed = |why| CallFacts { gate_status: GateStatus::Unprocessed(why), ..closed };

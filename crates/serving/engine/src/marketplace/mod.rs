@@ -288,7 +288,7 @@ impl Marketplace {
     /// rejected a pass because its spending limit was reached.
     pub async fn renew_passes(&self, model: &Arc<str>) {
         if let Some(member) = self.member() {
-            member.supplier_cache.renew_passes(model).await;
+            member.supplier_cache.replace_spent_passes(model).await;
         }
     }
 

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use store::private_file;
 
 /// The time for which a model's supplier list from the marketplace is cached, in microseconds.
@@ -34,6 +35,13 @@ fn result_ttl_us(suppliers: &[Arc<Target>], fresh_us: u64) -> u64 {
 
 /// The minimum interval between two renewals of the passes (access tokens) for a model's suppliers.
 const RENEWAL_INTERVAL_US: u64 = 500_000;
+
+/// The time that a request waits if its pass was spent just after a renewal. The marketplace tops up a pass only by the
+/// usage that both gateways have reported, which they do every 500 ms.
+const TOP_UP_WAIT: Duration = Duration::from_millis(700);
+
+/// The maximum age of a renewal that the requests share after `TOP_UP_WAIT`, in microseconds.
+const SHARED_RENEWAL_US: u64 = 100_000;
 
 /// The marketplace's response to a discovery request, which lists the suppliers of one model.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -193,6 +201,18 @@ impl SupplierCache {
             // `discover` logs any failure. The current passes stay in use for as long as they are valid.
             let _ = self.discover(model, RENEWAL_INTERVAL_US).await;
         }
+    }
+
+    /// Fetches new passes after a supplier rejected one as spent. Waits first if they were just renewed, because the
+    /// request would otherwise be resent with the same pass.
+    pub(super) async fn replace_spent_passes(&self, model: &Arc<str>) {
+        let age_us = clock::wall_us().saturating_sub(self.cached_entry(model).at_us);
+        if self.0.is_offline || age_us >= RENEWAL_INTERVAL_US {
+            return self.renew_passes(model).await;
+        }
+        tokio::time::sleep(TOP_UP_WAIT).await;
+        // `discover` logs any failure.
+        let _ = self.discover(model, SHARED_RENEWAL_US).await;
     }
 
     /// Returns and resets each supplier's request statistics, in the format of the marketplace's health reports.
@@ -355,6 +375,21 @@ mod tests {
             "provider_id": id, "endpoint": endpoint, "model": "llama", "region": region, "pass": pass.sign(&key),
             "input_usd_per_million": usd_per_million[0], "output_usd_per_million": usd_per_million[1],
         })
+    }
+
+    #[tokio::test]
+    async fn a_pass_that_is_spent_just_after_a_renewal_is_renewed_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let service = support::WebhookReceiver::start(&[]).await.unwrap();
+        let client = MarketplaceClient::new(service.url(), "key").unwrap();
+        let cache = SupplierCache::open(client, &gateway_config::Marketplace::default(), dir.path().join("found.json"));
+        let model: Arc<str> = "llama".into();
+        let provider = serde_json::from_value(supplier("near", "eu", [1.0, 2.0])).unwrap();
+        let suppliers = to_targets(&[provider], &[]);
+        let renewed = CachedSuppliers { at_us: clock::wall_us(), suppliers, last_failure: None };
+        cache.0.cached.lock().insert(model.clone(), renewed);
+        cache.replace_spent_passes(&model).await;
+        assert_eq!(tokio::time::timeout(Duration::from_secs(30), service.wait_calls(1)).await.unwrap().len(), 1);
     }
 
     #[tokio::test]

@@ -26,7 +26,8 @@ impl ResendReason {
             // A node that is late more often than this is overloaded.
             Self::NewAdmission => 7,
             Self::OtherConnection => 3,
-            Self::NewPass => 1,
+            // An immediate renewal can precede the usage reports that top up the pass. The second renewal waits for them.
+            Self::NewPass => 2,
             // A server that closes connections after every few requests rejects most of a burst several times.
             Self::ConnectionClosing => 30,
             Self::StreamRefused => 5,
