@@ -4,6 +4,7 @@ use super::Context;
 use super::failure::Failure;
 use super::output::{list_cell, number, table, text_cell};
 use super::scope::ScopeArgs;
+use admin_api::access::{keys, teams};
 use admin_api::cluster::marketplace::{
     self, CreateMarketplaceAccountRequest, MarketplaceStatus, PublishMarketplaceModelRequest,
     SetMarketplaceAccessRequest, SetMarketplaceAgreementRequest,
@@ -13,6 +14,7 @@ use admin_api::{Dollars, Patch, Response};
 use base::format::signed_money;
 use clap::Subcommand;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::io::{BufRead, IsTerminal, Write, stderr, stdin};
 
 #[derive(Debug, Subcommand)]
@@ -161,8 +163,32 @@ impl MarketplaceCommand {
                 return context.output.show(&spend, |spend| render_spend(spend));
             }
         };
-        context.output.show(&status, |status| render_status(status))
+        let names = if context.output.is_table() { scope_names(context, &status).await } else { BTreeMap::new() };
+        context.output.show(&status, |status| render_status(status, &names))
     }
+}
+
+/// Returns `key:NAME` or `team:NAME` for each `key:ID` and `team:ID` that can use suppliers. The status is also useful
+/// without the database, so the lookups stop at the first one that gets no response.
+async fn scope_names(context: &Context, status: &MarketplaceStatus) -> BTreeMap<String, String> {
+    let mut names = BTreeMap::new();
+    for scope in status.settings.allowed.iter().flat_map(BTreeMap::keys) {
+        let name = match scope.split_once(':') {
+            Some(("key", id)) => {
+                context.client.call(keys::GET.request().at(id)).await.map(|key| format!("key:{}", key.name))
+            }
+            Some(("team", id)) => {
+                context.client.call(teams::GET.request().at(id)).await.map(|team| format!("team:{}", team.name))
+            }
+            _ => continue,
+        };
+        match name {
+            Ok(name) => drop(names.insert(scope.clone(), name)),
+            Err(Failure::Rejected(_)) => {}
+            Err(_) => break,
+        }
+    }
+    names
 }
 
 /// Offers `model` for sale on the marketplace. If the model was already listed, prints a note that buyers who have
@@ -280,7 +306,7 @@ fn prompt_line(question: &str) -> Result<String, Failure> {
     Ok(typed)
 }
 
-fn render_status(status: &MarketplaceStatus) -> String {
+fn render_status(status: &MarketplaceStatus, names: &BTreeMap<String, String>) -> String {
     let settings = &status.settings;
     let terms = &settings.terms;
     let mut lines = vec![match (status.account, settings.buys, settings.sells) {
@@ -300,7 +326,8 @@ fn render_status(status: &MarketplaceStatus) -> String {
         (true, false, true) => "Selling is enabled. Buying is disabled.".to_owned(),
     }];
     let allowed = settings.allowed.iter().flatten();
-    let allowed: Vec<_> = allowed.map(|(scope, suppliers)| [scope.clone(), list_cell(suppliers)]).collect();
+    let name = |scope: &String| text_cell(names.get(scope).unwrap_or(scope).as_str());
+    let allowed: Vec<_> = allowed.map(|(scope, suppliers)| [name(scope), list_cell(suppliers)]).collect();
     if !allowed.is_empty() {
         lines.push(table(&["SCOPE", "ALLOWED SUPPLIERS"], allowed));
     } else if settings.buys {
@@ -371,7 +398,7 @@ mod tests {
 
     #[test]
     fn terms_are_shown_before_consent_and_missing_steps_after() {
-        let render = |json: Value| render_status(&serde_json::from_value(json).unwrap());
+        let render = |json: Value| render_status(&serde_json::from_value(json).unwrap(), &BTreeMap::new());
         let terms = json!({ "version": "1", "buying": "Buying: a.", "selling": "Selling: b." });
         let text = render(json!({ "account": true, "buys": false, "sells": false, "terms": terms }));
         assert!(text.contains("Buying: a.") && text.contains("gateway marketplace enable"), "{text}");
