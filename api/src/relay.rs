@@ -210,6 +210,7 @@ async fn relay_buffered(
     let is_passed = terms.is_passed_through();
     let mut seen = ResponseSummary::new(terms.meter);
     seen.done = true;
+    seen.labels = call.new_labels();
     let wire = terms.upstream;
     let http_status = status.as_u16();
     let mut reader = Reader::new(wire, &terms.meta.id).with_rewrites(terms.rewrites).with_rules(terms.rules);
@@ -226,6 +227,7 @@ async fn relay_buffered(
             return Err(Error::UpstreamBroken(cause));
         }
     };
+    call.record_labels(&mut seen);
     call.compare_token_counts(&seen);
     let usage = call.usage(&mut seen);
     let written = if is_passed {

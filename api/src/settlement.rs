@@ -18,7 +18,7 @@ pub(crate) use interruption::InterruptionTerms;
 use crate::cost::tool_costs::ToolCosts;
 use crate::cost::usage_learner::UsageLearner;
 use bytes::Bytes;
-use dialects::chat::{ResponseSummary, Usage, UsageBasis};
+use dialects::chat::{ResponseLabels, ResponseSummary, Usage, UsageBasis};
 use dialects::endpoints::{EndpointKind, ReportedUsage, UsageEstimate};
 use engine::admission::AdmissionPermit;
 use engine::admission::running_calls::RunningCalls;
@@ -271,6 +271,18 @@ impl Call {
     pub(crate) fn mark_responded(&mut self, provider_request_id: Option<&str>) {
         self.provider_request_id = provider_request_id.map(Arc::from);
         self.terms.trace.iter_mut().for_each(CallTrace::mark_responded);
+    }
+
+    /// Returns an empty collector for the response's ID and finish reasons, or `None` if the call is not traced.
+    pub(crate) fn new_labels(&self) -> Option<Box<ResponseLabels>> {
+        self.terms.trace.is_some().then(Box::default)
+    }
+
+    /// Moves the response's ID and finish reasons from `seen` to the call's trace span.
+    pub(crate) fn record_labels(&mut self, seen: &mut ResponseSummary) {
+        if let Some(trace) = &mut self.terms.trace {
+            trace.labels = seen.labels.take();
+        }
     }
 
     /// Records that this call is not the request's final attempt, so that its result is not counted as the request's

@@ -191,6 +191,7 @@ async fn retries_and_rejections_are_traced_with_the_user_and_the_export_headers(
         "gen_ai.usage.input_tokens": 100, "gen_ai.usage.cache_read.input_tokens": 60,
         "gen_ai.usage.cache_write.input_tokens": 30, "gen_ai.usage.cache_creation.input_tokens": 30,
         "gen_ai.request.stream": null, "gen_ai.response.time_to_first_chunk": null,
+        "gen_ai.response.id": "msg_1", "gen_ai.response.finish_reasons": { "values": [{ "stringValue": "stop" }] },
     });
     assert_attributes(served, &expected);
     let details = attributes(served)["langfuse.observation.usage_details"].take();

@@ -2,7 +2,7 @@
 
 use super::{MALFORMED_TOOL_CALL, RelayOptions};
 use bytes::Bytes;
-use dialects::chat::{Event, EventAction, Failure, ResponseSummary, StopReason, Usage};
+use dialects::chat::{Event, EventAction, Failure, ResponseLabels, ResponseSummary, StopReason, Usage};
 use dialects::endpoints::{self, EndpointKind};
 use dialects::gemini::reply::Framing;
 use dialects::openai::summary;
@@ -54,7 +54,7 @@ pub(super) enum ForwardMode {
 }
 
 impl Reader {
-    pub(super) fn new(terms: RelayOptions, buffered_bytes_max: usize) -> Self {
+    pub(super) fn new(terms: RelayOptions, labels: Option<Box<ResponseLabels>>, buffered_bytes_max: usize) -> Self {
         let is_passed = terms.is_passed_through();
         let reader = dialects::Reader::new(terms.upstream, &terms.meta.id)
             .with_rewrites(terms.rewrites)
@@ -65,8 +65,10 @@ impl Reader {
             true => ForwardMode::Passthrough,
             false => ForwardMode::Translated(Box::new(Writer::new(terms.client, terms.meta))),
         };
+        let mut summary = ResponseSummary::new(terms.meter);
+        summary.labels = labels;
         Self {
-            summary: ResponseSummary::new(terms.meter),
+            summary,
             client: terms.client,
             family: terms.client.family(),
             id: terms.id,

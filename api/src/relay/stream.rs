@@ -91,6 +91,7 @@ impl Relay {
         mut terms: RelayOptions,
     ) -> Self {
         let now = Instant::now();
+        let labels = call.new_labels();
         let screened = |rules| Box::new(StreamScreener::new(rules, terms.client, terms.meta.is_array));
         Self {
             screening: terms.screening.take().map(screened),
@@ -114,7 +115,7 @@ impl Relay {
             ping_after: client.ping_after,
             last_sent: now,
             timer: Box::pin(tokio::time::sleep_until(terms.deadline.min(now + client.idle_max.min(client.ping_after)))),
-            reader: Reader::new(terms, client.response_bytes_max),
+            reader: Reader::new(terms, labels, client.response_bytes_max),
         }
     }
 
@@ -337,6 +338,7 @@ impl Relay {
         if let Some(part) = self.reader.untranslatable_part {
             call.set_error(&Error::UntranslatableResponse(part));
         }
+        call.record_labels(&mut self.reader.summary);
         call.compare_token_counts(&self.reader.summary);
         let usage = call.usage(&mut self.reader.summary);
         let http_status = self.http_status;

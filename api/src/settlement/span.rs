@@ -4,8 +4,7 @@
 //! <https://github.com/langfuse/langfuse>.
 
 use super::{CallEnding, InterruptSource};
-use dialects::chat::Usage;
-use dialects::chat::UsageBasis;
+use dialects::chat::{ResponseLabels, Usage, UsageBasis};
 use engine::observability::request_log::AttemptSummary;
 use engine::observability::traces::{Attribute, AttributeValue, CallTrace};
 use engine::routing::Target;
@@ -13,7 +12,7 @@ use store::usage::Intent;
 
 /// Ends the call's trace span and records its attributes.
 pub(super) fn end_call_span(
-    trace: CallTrace,
+    mut trace: CallTrace,
     intent: &Intent,
     target: &Target,
     (ending, usage): (&CallEnding, &Usage),
@@ -48,6 +47,9 @@ pub(super) fn end_call_span(
         let first_token = AttributeValue::TimeUs(trace.started_us() + ttft_us);
         attributes.push(("langfuse.observation.completion_start_time", first_token));
     }
+    if let Some(labels) = trace.labels.take() {
+        add_labels(&mut attributes, *labels);
+    }
     if status > 0 || usage.total() > 0 {
         add_usage(&mut attributes, usage);
     }
@@ -66,6 +68,13 @@ pub(super) fn end_call_span(
         ));
     }
     trace.end(model, attributes, is_stream, is_error);
+}
+
+fn add_labels(attributes: &mut Vec<Attribute>, ResponseLabels { id, finish_reasons }: ResponseLabels) {
+    attributes.extend(id.map(|id| ("gen_ai.response.id", AttributeValue::Text(id.into()))));
+    if !finish_reasons.is_empty() {
+        attributes.push(("gen_ai.response.finish_reasons", AttributeValue::StaticTexts(finish_reasons.into())));
+    }
 }
 
 fn add_usage(attributes: &mut Vec<Attribute>, usage: &Usage) {

@@ -8,6 +8,7 @@
 mod event;
 mod image;
 mod items;
+mod labels;
 mod logprobs;
 mod request;
 mod text;
@@ -18,6 +19,7 @@ pub use event::{Block, BlockContent, Event, Failure, ModelResponse, StopReason, 
 pub use image::GeneratedImage;
 pub(crate) use image::ImageRequest;
 pub use items::{CacheState, ImageOption, ImageOptions, Item, ItemUnit, Modality};
+pub use labels::ResponseLabels;
 pub(crate) use logprobs::LogprobsRequest;
 pub use logprobs::TokenLogprob;
 pub(crate) use request::{
@@ -116,6 +118,8 @@ pub struct ResponseSummary {
     pub finished: bool,
     /// A finish reason that the API format does not define.
     pub other_finish_reason: Option<Box<str>>,
+    /// The response's ID and finish reasons, or `None` if they are not collected.
+    pub labels: Option<Box<ResponseLabels>>,
     /// Whether the end-of-stream marker has arrived.
     pub done: bool,
     /// Whether the open block is reasoning, of which the stream may contain only a summary.
@@ -141,6 +145,7 @@ impl ResponseSummary {
             endpoint_usage: ReportedUsage::default(),
             finished: false,
             other_finish_reason: None,
+            labels: None,
             done: false,
             is_reasoning: false,
             output_meter: written,
@@ -158,6 +163,7 @@ impl ResponseSummary {
         match event {
             Event::Open(Block::Tool { name, .. }) => self.output_meter.add_buffered(TokenSource::Text(name)),
             Event::Delta(text) => self.output_meter.add_buffered(TokenSource::Text(text)),
+            Event::Start { id: Some(id), .. } => self.labels.iter_mut().for_each(|labels| labels.record_id(id)),
             Event::Stop(stop) => self.record_stop(stop),
             Event::Usage(usage) => self.record_usage(usage.clone()),
             Event::ProviderTool(tool) => self.tools_started.add(*tool),
@@ -168,6 +174,7 @@ impl ResponseSummary {
 
     pub(crate) fn record_stop(&mut self, stop: &StopReason) {
         self.finished = true;
+        self.labels.iter_mut().for_each(|labels| labels.record_stop(stop));
         if let StopReason::Other(reason) = stop {
             self.other_finish_reason = Some(reason.clone());
         }

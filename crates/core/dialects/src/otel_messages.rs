@@ -71,13 +71,7 @@ pub fn from_response(from: Wire, body: &Bytes) -> Option<String> {
         }
     }
     let response = ModelResponse::from_events(read.events);
-    let end = match response.stop {
-        None | Some(StopReason::Malformed | StopReason::Other(_)) => "error",
-        Some(StopReason::End | StopReason::Sequence(_) | StopReason::Pause) => "stop",
-        Some(StopReason::Length | StopReason::Context) => "length",
-        Some(StopReason::Tool) => "tool_call",
-        Some(StopReason::Filter | StopReason::Refusal) => "content_filter",
-    };
+    let end = response.stop.as_ref().and_then(StopReason::name_in_traces).unwrap_or("error");
     let put_all =
         |all: &mut Array<'_>| response.blocks.iter().for_each(|block_content| write_block(all, block_content));
     let put = |message: &mut Object<'_>| {

@@ -3,9 +3,10 @@
 use super::super::json::{self, Cursor, Field, range_in};
 use super::event;
 use super::usage::{has_audio, parse_usage, record_citations, record_tier};
-use crate::chat::{EventAction, ResponseSummary};
+use crate::chat::{EventAction, ResponseLabels, ResponseSummary};
 use crate::tokens::TokenSource;
 use memchr::memmem;
+use serde::Deserialize;
 use simdutf8::basic::from_utf8;
 use std::ops::Range;
 
@@ -85,11 +86,33 @@ fn read_response(body: &[u8], summary: &mut ResponseSummary, always_counts: bool
     record_citations(body, &mut summary.extras);
     record_usage(last(ResponseField::Usage), summary);
     summary.done = true;
+    if let Some(labels) = &mut summary.labels {
+        read_labels(body, labels);
+    }
     if always_counts || summary.usage.as_ref().is_none_or(|usage| usage.completion == 0) {
         let choices = members.iter().filter(|member| member.field == ResponseField::Choices);
         choices.for_each(|member| read_choices(member.raw, summary));
     }
     true
+}
+
+/// Reads the ID and finish reasons in a separate pass, so that requests without a trace never parse them.
+fn read_labels(body: &[u8], labels: &mut ResponseLabels) {
+    #[derive(Deserialize)]
+    struct Response {
+        id: Option<String>,
+        #[serde(default)]
+        choices: Vec<Choice>,
+    }
+    #[derive(Deserialize)]
+    struct Choice {
+        finish_reason: Option<String>,
+    }
+    let Ok(response) = serde_json::from_slice::<Response>(body) else { return };
+    labels.record_id(&response.id.unwrap_or_default());
+    for reason in response.choices.into_iter().filter_map(|choice| choice.finish_reason) {
+        labels.record_stop(&super::stream::parse_stop(&reason));
+    }
 }
 
 fn record_usage(raw: Option<&str>, summary: &mut ResponseSummary) {
@@ -109,6 +132,9 @@ pub fn read_event(data: &[u8], injected: bool, summary: &mut ResponseSummary) ->
     let Some(fields) = event::parse_single_pass(text, summary).or_else(|| parse_by_field(text, summary)) else {
         return EventAction::Forward;
     };
+    if let Some(labels) = summary.labels.as_mut().filter(|labels| labels.id.is_none()) {
+        read_labels(data, labels);
+    }
     record_citations(data, &mut summary.extras);
     if has_audio(data) {
         summary.audio_bytes += data.len() as u64;
@@ -186,6 +212,23 @@ mod tests {
     use crate::chat::{Usage, UsageBasis};
     use crate::tokens::Meter;
     use crate::tokens::Tokenizer;
+
+    #[test]
+    fn the_id_and_finish_reasons_are_collected_on_request() {
+        let last = br#"{"id":"c1","choices":[{"finish_reason":"length"},{"finish_reason":"tool_calls"}]}"#;
+        let mut whole = seen();
+        whole.labels = Some(Box::default());
+        assert!(read(last, &mut whole));
+        let mut streamed = seen();
+        streamed.labels = Some(Box::default());
+        for event in [&br#"{"id":"","choices":[]}"#[..], br#"{"id":"c1","choices":[{"finish_reason":null}]}"#, last] {
+            read_event(event, false, &mut streamed);
+        }
+        for labels in [whole.labels.unwrap(), streamed.labels.unwrap()] {
+            assert_eq!(labels.id.as_deref(), Some("c1"));
+            assert_eq!(labels.finish_reasons, ["length", "tool_call"]);
+        }
+    }
 
     fn seen() -> ResponseSummary {
         ResponseSummary::new(Meter::new(Tokenizer::O200kBase))

@@ -27,6 +27,7 @@ use base::clock::boot_us;
 use bytes::Bytes;
 use content::{CapturingBody, ContentBudget};
 use dialects::Wire;
+use dialects::chat::ResponseLabels;
 use gateway_config::TraceUser;
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use parking_lot::Mutex;
@@ -303,12 +304,14 @@ pub struct CallTrace {
     started_us: u64,
     operation: &'static str,
     first_byte_us: Option<u64>,
+    /// The ID and finish reasons of the response, once it has ended.
+    pub labels: Option<Box<ResponseLabels>>,
 }
 
 impl CallTrace {
     pub fn start(request: &Arc<RequestTrace>, operation: &'static str) -> Self {
         let id = request.exporter.next_span_id();
-        Self { request: request.clone(), id, started_us: boot_us(), operation, first_byte_us: None }
+        Self { request: request.clone(), id, started_us: boot_us(), operation, first_byte_us: None, labels: None }
     }
 
     /// Returns the `traceparent` header value with which the upstream continues this trace.
@@ -336,7 +339,7 @@ impl CallTrace {
     /// Ends the span of the upstream call. For a streamed response, also adds a `stream` child span that
     /// covers the time from the first byte to the end.
     pub fn end(self, model: Arc<str>, attributes: Vec<Attribute>, is_stream: bool, is_error: bool) {
-        let Self { request, id, started_us: began_us, operation, first_byte_us } = self;
+        let Self { request, id, started_us: began_us, operation, first_byte_us, labels: _ } = self;
         let span = request.span((operation, Some(model)), SpanKind::Client, began_us);
         let children = &mut request.data.lock().children;
         if let Some(first) = first_byte_us.filter(|_| is_stream) {

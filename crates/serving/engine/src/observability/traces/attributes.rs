@@ -13,6 +13,7 @@ use store::usage::RequestId;
 pub enum AttributeValue {
     Text(Arc<str>),
     StaticText(&'static str),
+    StaticTexts(Box<[&'static str]>),
     Request(RequestId),
     /// An ID, which is exported in hexadecimal.
     Id([u8; 16]),
@@ -38,6 +39,7 @@ pub type Attribute = (&'static str, AttributeValue);
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OtlpValue<'a> {
     String(&'a str),
+    Strings(&'a [&'static str]),
     Bool(bool),
     Int(u64),
     Double(f64),
@@ -67,6 +69,7 @@ impl ExportContext<'_> {
         match value {
             AttributeValue::Text(text) => write(name, OtlpValue::String(text)),
             AttributeValue::StaticText(text) => write(name, OtlpValue::String(text)),
+            AttributeValue::StaticTexts(texts) => write(name, OtlpValue::Strings(texts)),
             AttributeValue::Request(id) => write(name, OtlpValue::String(&id.to_string())),
             AttributeValue::Id(id) => write(name, OtlpValue::String(&hex::encode(id))),
             AttributeValue::Name(scope) => match self.names.get(scope) {

@@ -227,6 +227,16 @@ fn put_attribute(text: &mut Vec<u8>, name: &str, value: OtlpValue<'_>) {
             text.extend_from_slice(br#"stringValue":"#);
             put_json_string(text, word);
         }
+        OtlpValue::Strings(words) => {
+            text.extend_from_slice(br#"arrayValue":{"values":["#);
+            for (index, word) in words.iter().enumerate() {
+                text.extend((index > 0).then_some(b','));
+                text.extend_from_slice(br#"{"stringValue":"#);
+                put_json_string(text, word);
+                text.push(b'}');
+            }
+            text.extend_from_slice(b"]}");
+        }
         OtlpValue::Bool(flag) => {
             text.extend_from_slice(if flag { br#"boolValue":true"# } else { br#"boolValue":false"# });
         }

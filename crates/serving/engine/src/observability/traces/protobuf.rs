@@ -56,6 +56,11 @@ fn put_attribute(out: &mut Vec<u8>, field: u8, name: &str, value: OtlpValue<'_>)
         put_bytes(key_value, 1, name.as_bytes());
         put_message(key_value, 2, |any_value| match value {
             OtlpValue::String(text) => put_bytes(any_value, 1, text.as_bytes()),
+            OtlpValue::Strings(texts) => put_message(any_value, 5, |array| {
+                for text in texts {
+                    put_message(array, 1, |element| put_bytes(element, 1, text.as_bytes()));
+                }
+            }),
             OtlpValue::Bool(flag) => put_integer(any_value, 2, flag.into()),
             OtlpValue::Int(number) => put_integer(any_value, 3, number),
             OtlpValue::Double(number) => put_fixed(any_value, 4, number.to_bits()),
@@ -110,6 +115,13 @@ mod tests {
     use super::super::{AttributeValue, SpanKind};
     use super::*;
     use std::sync::Arc;
+
+    #[test]
+    fn a_list_is_encoded_as_an_array_of_strings() {
+        let mut out = Vec::new();
+        put_attribute(&mut out, 9, "a", OtlpValue::Strings(&["stop"]));
+        assert_eq!(hex::encode(out), "4a0f0a0161120a2a080a060a0473746f70");
+    }
 
     /// The expected bytes were produced by the official `opentelemetry-proto` package for Python.
     #[test]
