@@ -91,6 +91,10 @@ fn build(outline: &RequestOutline, body: &Bytes, to: Wire, changes: RequestChang
     }
     if to == Wire::Converse {
         converse::write::remove_unsupported(&mut request, changes.profile, &mut fitted.omitted);
+        // Bedrock's own tiers have other prices than the gateway reserves.
+        if outline.params.service_tier != chat::RequestedTier::Standard {
+            fitted.omitted.push("service_tier".into());
+        }
         if converse::turns::arrange(&mut request, changes.profile) && !changed.contains(&"messages") {
             changed.push("messages");
         }

@@ -284,6 +284,14 @@ fn a_converse_signature_returns_only_to_the_model_that_issued_it() {
 }
 
 #[test]
+fn a_service_tier_is_reported_as_omitted() {
+    for (tier, expected) in [("flex", "service_tier"), ("priority", "service_tier"), ("auto", "")] {
+        let body = json!({"model": "m", "service_tier": tier, "messages": [{"role": "user", "content": "hi"}]});
+        assert_eq!(translate(Wire::Chat, (Wire::Converse, NOVA), &body).unwrap().omitted.join(","), expected);
+    }
+}
+
+#[test]
 fn bedrock_embeddings_are_split_into_requests_and_joined() {
     let titan = (Wire::BedrockEmbed, "amazon.titan-embed-text-v2:0");
     let cohere = (Wire::BedrockEmbed, "us.cohere.embed-v4:0");
