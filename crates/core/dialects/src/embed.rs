@@ -122,6 +122,8 @@ struct Request {
     input_type: Option<String>,
     /// The `input_type` that corresponds to a Gemini client's task type.
     task_input_type: Option<&'static str>,
+    /// The client's `truncate`, which tells a Cohere or Nova model how to shorten a text that is too long.
+    truncate: Option<String>,
 }
 
 /// Translates an embeddings request from one format to another.
@@ -149,6 +151,9 @@ pub(super) fn translate(from: Wire, to: Wire, body: &str, model: &str) -> Result
     }
     if request.input_type.is_some() {
         return Err(unsupported_error("input_type"));
+    }
+    if request.truncate.is_some() {
+        return Err(unsupported_error("truncate"));
     }
     let mut out = Vec::new();
     object(&mut out, |o| match to {
@@ -199,6 +204,7 @@ fn parse_openai(body: &str) -> Result<Request, Error> {
         user: top.text("user")?,
         input_type: top.text("input_type")?,
         task_input_type: None,
+        truncate: top.text("truncate")?,
     };
     top.finish()?;
     Ok(request)

@@ -172,7 +172,7 @@ pub fn embeddings(bytes: &[u8]) {
     }
     for from in forms {
         let text = String::from_utf8_lossy(bytes);
-        for model in ["amazon.titan-embed-text-v2:0", "cohere.embed-v4:0"] {
+        for model in ["amazon.titan-embed-text-v2:0", "amazon.nova-2-multimodal-embeddings-v1:0", "cohere.embed-v4:0"] {
             let Ok(requests) = embed::translate(from, Wire::BedrockEmbed, &text, model) else { continue };
             requests.split(|byte| *byte == b'\n').for_each(|line| assert_json(line, "a request", model));
         }

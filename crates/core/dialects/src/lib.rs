@@ -151,7 +151,7 @@ pub enum Wire {
     GeminiEmbedBatch,
     /// Bedrock Converse. Only upstreams use this format.
     Converse,
-    /// Titan or Cohere embeddings on Bedrock. Only upstreams use this format.
+    /// Titan, Nova or Cohere embeddings on Bedrock. Only upstreams use this format.
     BedrockEmbed,
 }
 

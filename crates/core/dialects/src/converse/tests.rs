@@ -308,7 +308,16 @@ fn bedrock_embeddings_are_split_into_requests_and_joined() {
     assert_eq!(sent[1..], [json!({"texts": ["a"], "input_type": "clustering", "embedding_types": ["float"]})]);
     let query = json!({"content": {"parts": [{"text": "a"}]}, "taskType": "RETRIEVAL_QUERY"});
     assert_eq!(lines(Wire::GeminiEmbed, cohere, query)[0]["input_type"], "search_query");
+    let truncated = json!({"model": "m", "input": "a", "truncate": "END"});
+    assert_eq!(lines(Wire::Embeddings, cohere, truncated.clone())[0]["truncate"], "END");
+    let nova = (Wire::BedrockEmbed, "amazon.nova-2-multimodal-embeddings-v1:0");
+    let query = json!({"model": "m", "input": ["a", "b"], "input_type": "search_query", "dimensions": 256});
+    let text = json!({"truncationMode": "NONE", "value": "b"});
+    let params = json!({"embeddingPurpose": "GENERIC_RETRIEVAL", "embeddingDimension": 256, "text": text});
+    let expected = json!({"taskType": "SINGLE_EMBEDDING", "singleEmbeddingParams": params});
+    assert_eq!(lines(Wire::Embeddings, nova, query)[1..], [expected]);
     for (to, body, field) in [
+        (titan, truncated, "truncate"),
         (titan, json!({"model": "m", "input": vec!["a"; 2_049]}), "input"),
         (titan, json!({"model": "m", "input": "a", "input_type": "search_query"}), "input_type"),
         (cohere, json!({"model": "m", "input": "a", "input_type": "query"}), "input_type"),
@@ -321,10 +330,11 @@ fn bedrock_embeddings_are_split_into_requests_and_joined() {
     collector.add(br#"{"embedding":[1],"inputTextTokenCount":2}"#, None).unwrap();
     collector.add(br#"{"embeddings":{"float":[[2],[3]]}}"#, Some(5)).unwrap();
     collector.add(br#"{"embeddings":[[4]]}"#, Some(1)).unwrap();
+    collector.add(br#"{"embeddings":[{"embeddingType":"TEXT","embedding":[5]}]}"#, Some(1)).unwrap();
     assert_eq!(collector.add(br#"{"embeddings":[]}"#, Some(1)), Err("contains no embeddings"));
     let joined = collector.finish();
     let usage = embed::reported_usage(&joined).unwrap();
     let response = embed::translate_response(Wire::GeminiEmbedBatch, Wire::BedrockEmbed, &joined, "m", &usage, false);
-    let expected = br#"{"embeddings":[{"values":[1]},{"values":[2]},{"values":[3]},{"values":[4]}]}"#;
-    assert_eq!((usage.prompt, response.unwrap()), (8, expected.to_vec()));
+    let expected = br#"{"embeddings":[{"values":[1]},{"values":[2]},{"values":[3]},{"values":[4]},{"values":[5]}]}"#;
+    assert_eq!((usage.prompt, response.unwrap()), (9, expected.to_vec()));
 }

@@ -1,10 +1,11 @@
-//! The embeddings formats of Amazon Titan and Cohere on Bedrock's `InvokeModel` API.
+//! The embeddings formats of Amazon Titan, Amazon Nova and Cohere on Bedrock's `InvokeModel` API.
 //!
-//! One client request can need several upstream requests, because Titan embeds one text at a time and Cohere at most
-//! 96. The translated body therefore has one upstream request per line, and [`ResponseCollector`] joins the responses.
+//! One client request can need several upstream requests, because Titan and Nova embed one text at a time and Cohere at
+//! most 96. The translated body therefore has one upstream request per line, and [`ResponseCollector`] joins the
+//! responses.
 //!
 //! Sources: AWS, "Amazon Titan Embeddings G1 - Text" and "Cohere Embed and Cohere Embed v4 models" in the Bedrock user
-//! guide.
+//! guide, and AWS's samples for Nova Multimodal Embeddings.
 
 use super::Request;
 use crate::error::Error;
@@ -22,6 +23,28 @@ const TEXTS_MAX: usize = 2_048;
 const COHERE_TEXTS_MAX: usize = 96;
 /// The values of Cohere's `input_type` for text.
 const INPUT_TYPES: [&str; 4] = ["search_document", "search_query", "classification", "clustering"];
+/// Nova's `embeddingPurpose` for each of `INPUT_TYPES`.
+const NOVA_PURPOSES: [&str; 4] = ["GENERIC_INDEX", "GENERIC_RETRIEVAL", "CLASSIFICATION", "CLUSTERING"];
+
+/// The models that share a request format.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ModelFamily {
+    Titan,
+    Nova,
+    Cohere,
+}
+
+impl ModelFamily {
+    fn from_model(model: &str) -> Option<Self> {
+        let name = bedrock_model_name(model);
+        let prefixes = [
+            ("amazon.titan-embed", Self::Titan),
+            ("amazon.nova-2-multimodal-embeddings", Self::Nova),
+            ("cohere.embed", Self::Cohere),
+        ];
+        prefixes.into_iter().find(|(prefix, _)| name.starts_with(prefix)).map(|(_, family)| family)
+    }
+}
 
 /// Returns the Cohere `input_type` that corresponds to a Gemini `taskType`, if there is one.
 pub(super) fn input_type_for_task(task: &str) -> Option<&'static str> {
@@ -38,11 +61,12 @@ pub(super) fn input_type_for_task(task: &str) -> Option<&'static str> {
 /// # Errors
 /// Returns an error if the model is not a supported embedding model, or if it cannot serve the request.
 pub(super) fn write_requests(request: &Request, model: &str) -> Result<Vec<u8>, Error> {
-    let name = bedrock_model_name(model);
-    let is_cohere = name.starts_with("cohere.embed");
-    if !is_cohere && !name.starts_with("amazon.titan-embed") {
-        let message = "This Bedrock model does not support embeddings. Use an Amazon Titan or Cohere embedding model.";
+    let Some(family) = ModelFamily::from_model(model) else {
+        let message = "This Bedrock model does not support embeddings. Use a Titan, Nova or Cohere embedding model.";
         return Err(Error::invalid("model", message));
+    };
+    if family == ModelFamily::Titan && request.truncate.is_some() {
+        return Err(unsupported_error("truncate"));
     }
     let count = request.texts.len();
     if !(1..=TEXTS_MAX).contains(&count) {
@@ -50,7 +74,7 @@ pub(super) fn write_requests(request: &Request, model: &str) -> Result<Vec<u8>, 
         return Err(Error::invalid("input", message));
     }
     let input_type = match request.input_type.as_deref() {
-        Some(_) if !is_cohere => return Err(unsupported_error("input_type")),
+        Some(_) if family == ModelFamily::Titan => return Err(unsupported_error("input_type")),
         Some(input_type) if !INPUT_TYPES.contains(&input_type) => {
             let message = format!("'input_type' must be one of {}.", INPUT_TYPES.join(", "));
             return Err(Error::invalid("input_type", message));
@@ -58,20 +82,41 @@ pub(super) fn write_requests(request: &Request, model: &str) -> Result<Vec<u8>, 
         input_type => input_type.or(request.task_input_type).unwrap_or(INPUT_TYPES[0]),
     };
     let mut out = Vec::new();
-    for texts in request.texts.chunks(if is_cohere { COHERE_TEXTS_MAX } else { 1 }) {
+    for texts in request.texts.chunks(if family == ModelFamily::Cohere { COHERE_TEXTS_MAX } else { 1 }) {
         out.extend((!out.is_empty()).then_some(b'\n'));
-        object(&mut out, |o| {
-            if is_cohere {
-                o.texts("texts", texts).text("input_type", input_type).raw("embedding_types", r#"["float"]"#);
-            } else {
-                o.text("inputText", &texts[0]);
-            }
-            if let Some(dimensions) = request.dimensions {
-                o.raw(if is_cohere { "output_dimension" } else { "dimensions" }, &dimensions.to_string());
-            }
+        object(&mut out, |o| match family {
+            ModelFamily::Titan => write_dimensions(o.text("inputText", &texts[0]), "dimensions", request),
+            ModelFamily::Nova => write_nova(o, request, &texts[0], input_type),
+            ModelFamily::Cohere => write_cohere(o, request, texts, input_type),
         });
     }
     Ok(out)
+}
+
+fn write_cohere(o: &mut Object<'_>, request: &Request, texts: &[String], input_type: &str) {
+    o.texts("texts", texts).text("input_type", input_type).raw("embedding_types", r#"["float"]"#);
+    // The values differ between Cohere's versions, so Bedrock validates them.
+    if let Some(truncate) = &request.truncate {
+        o.text("truncate", truncate);
+    }
+    write_dimensions(o, "output_dimension", request);
+}
+
+fn write_nova(o: &mut Object<'_>, request: &Request, text: &str, input_type: &str) {
+    let purpose = INPUT_TYPES.iter().position(|known| *known == input_type).unwrap_or(0);
+    // Nova requires a mode. `NONE` rejects a text that is too long, as OpenAI does.
+    let truncation = request.truncate.as_deref().unwrap_or("NONE");
+    o.text("taskType", "SINGLE_EMBEDDING").object("singleEmbeddingParams", |o| {
+        o.text("embeddingPurpose", NOVA_PURPOSES[purpose]);
+        o.object("text", |o| _ = o.text("truncationMode", truncation).text("value", text));
+        write_dimensions(o, "embeddingDimension", request);
+    });
+}
+
+fn write_dimensions(o: &mut Object<'_>, name: &'static str, request: &Request) {
+    if let Some(dimensions) = request.dimensions {
+        o.raw(name, &dimensions.to_string());
+    }
 }
 
 /// Joins the upstream responses to one client request.
@@ -84,7 +129,7 @@ pub struct ResponseCollector {
     lacks_count: bool,
 }
 
-/// A Titan or Cohere response.
+/// A Titan, Nova or Cohere response.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Response<'a> {
@@ -102,6 +147,21 @@ struct VectorsByType<'a> {
     float: Vec<&'a RawValue>,
 }
 
+#[derive(Deserialize)]
+struct NovaVector<'a> {
+    #[serde(borrow)]
+    embedding: &'a RawValue,
+}
+
+/// Parses a list of vectors, each of which Nova wraps in an object.
+fn parse_list(raw: &str) -> Vec<&RawValue> {
+    if !raw[1..].trim_start().starts_with('{') {
+        return serde_json::from_str(raw).unwrap_or_default();
+    }
+    let wrapped: Vec<NovaVector<'_>> = serde_json::from_str(raw).unwrap_or_default();
+    wrapped.into_iter().map(|vector| vector.embedding).collect()
+}
+
 impl ResponseCollector {
     /// Adds the response to the next upstream request. `header_tokens` is the input token count from its headers.
     ///
@@ -111,7 +171,7 @@ impl ResponseCollector {
         let response: Response<'_> = serde_json::from_slice(body).map_err(|_| UNREADABLE)?;
         let vectors = match (response.embedding, response.embeddings.map(RawValue::get)) {
             (Some(vector), _) => vec![vector],
-            (None, Some(raw)) if raw.starts_with('[') => serde_json::from_str(raw).unwrap_or_default(),
+            (None, Some(raw)) if raw.starts_with('[') => parse_list(raw),
             (None, Some(raw)) => {
                 serde_json::from_str::<VectorsByType<'_>>(raw).map(|all| all.float).unwrap_or_default()
             }
