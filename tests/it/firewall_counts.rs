@@ -47,5 +47,6 @@ async fn findings_are_reported_by_key_and_team() {
         let output = crate::command::gateway(&app.gateway, &["firewall", "stats", "--by", by]).await;
         let shown = crate::command::output_text(&output);
         assert!(shown.contains(&format!("{name:<5}  email  monitor  2         4")), "{shown}");
+        assert!(shown.contains("These counts omit blocked requests."), "{shown}");
     }
 }

@@ -154,8 +154,9 @@ impl FirewallCommand {
                 context.output.show(&test, |test| display::render_matches(test))
             }
             FirewallCommand::Stats { since, until, by } => {
+                let note = if by.is_some() { display::GROUPED_STATS_NOTE } else { "" };
                 let stats = client.call(stats::GET.with_query(&GuardrailStatsQuery { since, until, by })).await?;
-                context.output.show(&stats, |stats| display::render_stats(stats))
+                context.output.show(&stats, |stats| display::render_stats(stats) + note)
             }
             FirewallCommand::CodingAgent { scope, off } => {
                 let unnamed = || {

@@ -192,6 +192,10 @@ pub(super) fn render_matches(test: &GuardrailTest) -> String {
     lines.join("\n")
 }
 
+/// The end of the output for counts by key or team. They come from usage records, which blocked requests do not have.
+pub(super) const GROUPED_STATS_NOTE: &str =
+    "\nThese counts omit blocked requests. To count them, omit `--by`. To list them, run `gateway logs --errors`.";
+
 pub(super) fn render_stats(stats: &GuardrailStats) -> String {
     let is_grouped = stats.rules.iter().any(|rule| !rule.of.is_keep());
     let rows: Vec<[String; 5]> = stats.rules.iter().flat_map(count_rows).collect();
