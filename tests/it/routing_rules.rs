@@ -172,6 +172,17 @@ async fn rules_match_their_conditions_and_never_bypass_policy() {
 }
 
 #[tokio::test]
+async fn a_rejected_provider_key_is_blamed_on_the_model_that_a_rule_selected() {
+    let rules = json!([{ "name": "save", "tags": ["nightly"], "use_model": "mini" }]);
+    let app = app().script(Reply::status(401)).pool("mini", |pool| pool);
+    let app = app.pool("big", move |pool| pool.set("rules", toml_value(&rules))).start().await.unwrap();
+    let reply = app.client.chat_with(&body("big"), &[("x-tokligence-tag", "nightly")]).await.unwrap();
+    assert_eq!(reply.error_code(), "upstream_key_refused");
+    let message = reply.json()["error"]["message"].as_str().unwrap().to_owned();
+    assert!(message.contains("credentials for model \"mini\"."), "{message}");
+}
+
+#[tokio::test]
 async fn a_threshold_holds_for_soft_budgets_fallbacks_and_restricted_keys() {
     let rules = json!([
         { "name": "last", "budget_percent": 90, "use_model": "tiny" },
