@@ -72,6 +72,14 @@ fn missing_key_variable(target: &Target) -> Option<&'static str> {
     preset.key_variables.first().copied().filter(|_| preset.is_own_url(&target.base_url, &process_variable))
 }
 
+impl Target {
+    /// Returns advice for a 404 from this target, if its base URL probably lacks an API version.
+    pub fn missing_version_hint(&self) -> Option<String> {
+        let base = redact::url(self.base_url.trim_end_matches('/'));
+        lacks_version(self).then(|| format!("The base URL has no API version. Try `{base}/v1`."))
+    }
+}
+
 /// Returns whether a target's base URL probably lacks an API version such as `/v1`. For providers whose SDK appends the
 /// version itself, such as Anthropic, this is any URL that does not end in a version. For other providers, it is a URL
 /// with no path or query.
@@ -94,6 +102,16 @@ fn lacks_version(target: &Target) -> bool {
 mod tests {
     use super::super::{Dialect, Pool, Price};
     use super::*;
+
+    #[test]
+    fn a_base_url_without_a_version_gets_a_hint() {
+        let hint = |base_url: &str| {
+            let pool = crate::Pool { base_url: base_url.into(), ..crate::Pool::default() };
+            pool.targets("m")[0].missing_version_hint()
+        };
+        assert_eq!(hint("http://a:1/").as_deref(), Some("The base URL has no API version. Try `http://a:1/v1`."));
+        assert_eq!(hint("http://a:1/v1"), None);
+    }
 
     #[test]
     fn probably_unintended_settings_are_reported() {

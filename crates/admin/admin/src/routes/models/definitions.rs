@@ -224,11 +224,21 @@ async fn test_before_change(
         if test.calls.iter().all(|call| !call.works)
             && let Some(cause) = test.calls.first().and_then(|call| call.why.as_ref())
         {
-            return Err(AdminError::invalid("target", test_failure_message(&target.name, cause)));
+            let cause = add_version_hint(cause, pools.get(name).map(|pool| pool.targets(name)), &target.name);
+            return Err(AdminError::invalid("target", test_failure_message(&target.name, &cause)));
         }
         all.push(test);
     }
     Ok(all)
+}
+
+/// Returns `cause`, followed by advice if it is a 404 and the base URL of the target `name` lacks an API version.
+fn add_version_hint(cause: &str, targets: Option<Vec<Target>>, name: &str) -> String {
+    let failed = targets.into_iter().flatten().find(|target| target.name == name);
+    match failed.and_then(|target| target.missing_version_hint()).filter(|_| cause.starts_with("HTTP status 404")) {
+        Some(hint) => format!("{} {hint}", crate::format::ensure_period(cause)),
+        None => cause.to_owned(),
+    }
 }
 
 async fn test_target(admin: &Admin, target: &routing::Target, model: &str) -> TargetTest {

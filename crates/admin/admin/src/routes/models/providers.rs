@@ -214,6 +214,8 @@ async fn fetch_models(
     admin.identity.record_audit(entry).await;
     admin.app.client.discover_models(pool.first_target(), path).await.map_err(|error| {
         let field = if matches!(error, DiscoveryError::KeyRejected(_)) { "api_key" } else { "base_url" };
-        AdminError::invalid(field, format!("Failed to list the models at {url}: {error}."))
+        let hint = draft.targets(DRAFT).first().and_then(gateway_config::Target::missing_version_hint);
+        let hint = hint.filter(|_| error == DiscoveryError::Status(404)).map(|hint| format!(" {hint}"));
+        AdminError::invalid(field, format!("Failed to list the models at {url}: {error}.{}", hint.unwrap_or_default()))
     })
 }
