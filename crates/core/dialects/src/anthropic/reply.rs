@@ -229,8 +229,11 @@ fn write_usage(o: &mut Object<'_>, usage: &Usage) {
 
 /// Writes the usage fields that a `message_delta` event also has.
 fn write_token_counts(o: &mut Object<'_>, usage: &Usage) {
-    o.integer("input_tokens", usage.prompt.saturating_sub(usage.cached).saturating_sub(usage.cache_written));
-    o.integer("cache_creation_input_tokens", usage.cache_written).integer("cache_read_input_tokens", usage.cached);
+    let uncached = usage.prompt.saturating_sub(usage.cached);
+    // Clients add up the three counts, and OpenRouter can report the same tokens as both read and written.
+    let written = usage.cache_written.min(uncached);
+    o.integer("input_tokens", uncached - written);
+    o.integer("cache_creation_input_tokens", written).integer("cache_read_input_tokens", usage.cached);
     o.integer("output_tokens", usage.completion);
     if usage.reasoning > 0 {
         o.object("output_tokens_details", |o| _ = o.integer("thinking_tokens", usage.reasoning));
@@ -238,4 +241,17 @@ fn write_token_counts(o: &mut Object<'_>, usage: &Usage) {
         o.null("output_tokens_details");
     }
     o.null("server_tool_use");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_that_were_both_read_and_written_count_once() {
+        let usage = Usage { prompt: 2_168, cached: 2_161, cache_written: 2_161, ..Usage::default() };
+        let text = object_text(|o| write_token_counts(o, &usage));
+        let expected = r#"{"input_tokens":0,"cache_creation_input_tokens":7,"cache_read_input_tokens":2161,"#;
+        assert!(text.starts_with(expected), "{text}");
+    }
 }
