@@ -135,7 +135,7 @@ async fn a_link_lasts_a_week_and_a_session_30_days_from_its_last_use() {
 
 #[tokio::test]
 async fn with_sso_only_the_identity_provider_signs_an_invited_user_in() {
-    let company = Company::start_with("", |app| app).await;
+    let company = Company::start_with("domains = ['example.com']", |app| app).await;
     let token = company.root.invite("lena@example.com", json!({ "team": "red", "role": "team_lead" })).await;
     company.root.expect_rejection(&accept(&token), Value::Null, 403, "SSO").await;
     let lead = company.sign_in_with(&employee("lena", &[])).await;

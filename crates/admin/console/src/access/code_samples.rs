@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn a_model_name_cannot_end_its_quotes() {
-        assert!(curl("", "a'; rm \"b", None).contains(r#""model": "a'\''; rm \"b","#));
-        assert!(python("", "a\"b", None).contains(r#"model="a\"b","#));
+        let connection = |model| Connection { origin: "", model, secret: None };
+        assert!(curl(&connection("a'; rm \"b"), Shell::Posix).contains(r#""model": "a'\''; rm \"b","#));
+        assert!(python(&connection("a\"b")).contains(r#"model="a\"b","#));
     }
 }
