@@ -257,6 +257,52 @@ fn many_caller_seeds() -> std::ops::Range<u64> {
 }
 
 #[test]
+fn parents_limits_hold_under_all_faults_while_subteams_compete_and_a_team_moves() {
+    let mut exercised = [0; 5];
+    for nodes in [1, 3, 5] {
+        for seed in first_seed()..first_seed() + seeds().div_ceil(2) {
+            let crashes = seed % 2 == 0;
+            let report = run(Setup { faults: Faults { crashes, ..Faults::all() }, ..parent_teams(nodes, seed) });
+            report.assert_sound();
+            let parents = &report.parents;
+            assert_eq!(parents.rejected_far_from_limits, 0, "{report:?}");
+            assert!(crashes || parents.overcharged == 0, "{report:?}");
+            exercised[0] += parents.served_of_moving_team[0];
+            exercised[1] += parents.served_of_moving_team[1];
+            exercised[2] += parents.rejected_for_rate.iter().sum::<u64>();
+            exercised[3] += parents.rejected_for_budget.iter().sum::<u64>();
+            exercised[4] += report.served_from_quota_slices();
+        }
+    }
+    assert!(!exercised.contains(&0), "served in each parent, rate limited, over budget, from slices: {exercised:?}");
+}
+
+#[test]
+fn subteams_are_served_until_their_parents_budgets_are_spent() {
+    for nodes in [1, 3, 5] {
+        for seed in first_seed()..first_seed() + seeds().div_ceil(4) {
+            let report = run(parent_teams(nodes, seed));
+            report.assert_sound();
+            let parents = &report.parents;
+            assert!(parents.spent_percent.iter().all(|&percent| percent >= 99), "{report:?}");
+            for counts in [parents.served_of_moving_team, parents.rejected_for_rate, parents.rejected_for_budget] {
+                assert!(!counts.contains(&0), "{report:?}");
+            }
+            assert_eq!([parents.rejected_far_from_limits, parents.overcharged], [0, 0], "{report:?}");
+        }
+    }
+}
+
+#[test]
+fn a_run_breaks_a_parents_limits_when_nodes_ignore_a_move() {
+    assert!(!run(Setup { ignores_moves: true, ..parent_teams(3, 1) }).is_sound());
+}
+
+fn parent_teams(nodes: usize, seed: u64) -> Setup {
+    Setup { nodes, plenty: true, parent_teams: true, ..Setup::new(seed) }
+}
+
+#[test]
 fn shares_and_the_common_part_never_add_up_to_more_than_the_limit() {
     let mut from_shares = 0;
     for nodes in [1, 3, 5] {

@@ -4,6 +4,7 @@ mod breaking;
 mod calendar;
 mod consensus;
 mod many_callers;
+mod parent_teams;
 mod rare_callers;
 mod requests;
 mod shares;
@@ -27,6 +28,7 @@ use crate::state::Digest;
 use crate::time::{SEND_TIMEOUT_US, Stamp};
 pub(super) use calendar::Membership;
 use many_callers::{CallerCounts, CallerUse};
+use parent_teams::{ParentCounts, TreeUse};
 use requests::{LARGE_MAX, SESSION_BUDGET, TENANT_REQUESTS, TENANT_TOKENS, TenantUse, monthly, session, tenant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -81,6 +83,10 @@ pub(super) struct Setup {
     pub(super) rare_callers: bool,
     /// Whether the requests come from enough callers for long-lived slices. Requires `plenty`.
     pub(super) many_callers: bool,
+    /// Whether the requests come from subteams, one of which moves between two parents. Requires `plenty`.
+    pub(super) parent_teams: bool,
+    /// Whether nodes keep charging a moved team's first parent, which is a defect that the checks must detect.
+    pub(super) ignores_moves: bool,
     /// Whether faults occur one at a time, with throughput measured after each fault.
     pub(super) useful: bool,
     /// The changes of the voters. Without them, every node is a voter.
@@ -124,6 +130,8 @@ impl Setup {
             large,
             rare_callers: false,
             many_callers: false,
+            parent_teams: false,
+            ignores_moves: false,
             useful,
             membership: None,
             busy_us,
@@ -162,6 +170,7 @@ pub(super) struct Report {
     /// The size in tokens of the largest request served for a rare caller.
     largest_of_rare_callers: u64,
     pub(super) callers: CallerCounts,
+    pub(super) parents: ParentCounts,
     used_percent: u64,
     /// The lowest percentage of the allowed throughput that was served after any fault.
     least_served_percent: u64,
@@ -283,6 +292,7 @@ pub(super) struct World {
     upstream: BTreeSet<u64>,
     tenant: TenantUse,
     callers: CallerUse,
+    tree: TreeUse,
     next_job: u64,
     gap_us: u64,
     digests: BTreeMap<usize, Digest>,
@@ -342,6 +352,7 @@ impl World {
             upstream: BTreeSet::new(),
             tenant: TenantUse::default(),
             callers: CallerUse::default(),
+            tree: TreeUse::default(),
             next_job: 0,
             gap_us: gap_us * setup.nodes as u64,
             digests: BTreeMap::new(),
@@ -406,6 +417,7 @@ impl World {
             self.report.excess_requests += limit(Some(TENANT_REQUESTS), &self.tenant.requests);
         }
         self.check_many_callers();
+        self.check_parent_teams();
         // A large request leaves a debt in the bucket, so measure the request and its repayment together.
         let from = if self.setup.large { 0 } else { WARM_US };
         let filled = RATE * (self.setup.busy_us - from) / 1_000_000;
@@ -614,6 +626,7 @@ impl World {
                 self.watch_inversion(&job);
                 self.go(to, ticket, job);
             } else {
+                self.record_subteam_rejection(&outcome);
                 self.record_caller_rejection(&job, outcome);
             }
         }

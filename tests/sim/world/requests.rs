@@ -58,6 +58,7 @@ impl World {
         let job = Job { id: self.next_job, request, arrived_us: self.now, used, runs_us };
         let job = self.maybe_of_rare_caller(job);
         let job = self.assign_one_of_many_callers(job);
+        let job = self.assign_subteam(node, job);
         self.admit(node, job);
     }
 
@@ -133,6 +134,7 @@ impl World {
         }
         self.check_rare_caller(&running.job);
         self.record_caller_usage(&running.job);
+        self.record_subteam_usage(&running.job);
         if self.setup.tenants && !running.job.request.tenants.is_empty() {
             self.report.cost += monthly(self.setup.plenty).0.units_for_request(spent(&running.job));
             self.report.session_cost += u64::from(self.setup.sessions) * spent(&running.job).cost_nano_usd;
