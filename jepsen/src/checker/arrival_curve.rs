@@ -122,7 +122,7 @@ fn requested_tokens(history: &RunHistory, arrival: &Arrival) -> Option<u64> {
 /// Returns the indexes of the upstream requests that are exempt from the rate limit check, because a node was paused
 /// just as it was about to send them. For each pause, these are the first requests to reach the upstream after the node
 /// resumed, up to one per worker thread.
-fn late_arrivals(history: &RunHistory) -> BTreeSet<usize> {
+pub(super) fn late_arrivals(history: &RunHistory) -> BTreeSet<usize> {
     let mut late = BTreeSet::new();
     for fault in
         history.faults.iter().filter(|fault| fault.nemesis.starts_with("pause") && fault.took_effect_us.is_some())
@@ -138,6 +138,12 @@ fn late_arrivals(history: &RunHistory) -> BTreeSet<usize> {
         late.extend(in_hand.map(|(place, _)| place).take(threads));
     }
     late
+}
+
+/// Returns whether `events`, which are `(time in microseconds, units)` in order of time, respect the token bucket.
+pub(super) fn is_within_rate(history: &RunHistory, limit: Bucket, events: &[(u64, u64)]) -> bool {
+    let allowed_us = SEND_DELAY_US + history.stall_us;
+    worst_interval(limit, events).is_none_or(|worst| required_slack_us(limit, &worst) <= allowed_us)
 }
 
 fn worst_interval(limit: Bucket, events: &[(u64, u64)]) -> Option<WorstInterval> {

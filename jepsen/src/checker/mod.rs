@@ -10,6 +10,7 @@ mod inversion;
 mod limit_usage;
 mod linearizability;
 mod order;
+mod parent_teams;
 mod permits;
 mod probes;
 mod quiescence;
@@ -129,11 +130,12 @@ impl Checker {
 }
 
 /// All checkers. To add a checker, create a file in this folder and add a row to this table.
-pub(crate) const CHECKERS: [Checker; 19] = [
+pub(crate) const CHECKERS: [Checker; 20] = [
     arrival_curve::CHECKER,
     permits::CHECKER,
     usage::CHECKER,
     quota::CHECKER,
+    parent_teams::CHECKER,
     quota_linearizability::CHECKER,
     inversion::CHECKER,
     order::CHECKER,

@@ -83,7 +83,11 @@ fn registers(history: &RunHistory) -> BTreeSet<&Register> {
             Call::SetLimit { register, .. } | Call::SwapLimit { register, .. } | Call::GetLimit { register } => {
                 Some(register)
             }
-            Call::Chat(_) | Call::Refill { .. } | Call::CreateKey { .. } | Call::RevokeKey { .. } => None,
+            Call::Chat(_)
+            | Call::Refill { .. }
+            | Call::MoveTeam { .. }
+            | Call::CreateKey { .. }
+            | Call::RevokeKey { .. } => None,
         }
     }
     history.ops.iter().filter_map(op_register).collect()

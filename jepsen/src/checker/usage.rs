@@ -110,7 +110,7 @@ fn arrivals_by_operation(history: &RunHistory) -> BTreeMap<u64, Vec<&Arrival>> {
 
 /// Returns the number of tokens that the upstream request `arrival` certainly used. Interrupted and failed requests
 /// count as zero, because their output may not have been delivered.
-fn known_tokens(arrival: &Arrival) -> u64 {
+pub(super) fn known_tokens(arrival: &Arrival) -> u64 {
     if arrival.closed_early || arrival.status >= 400 { 0 } else { arrival.tokens(0) }
 }
 

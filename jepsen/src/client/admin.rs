@@ -109,6 +109,9 @@ impl Admin {
         let node = self.nodes.first().context("there is no node")?;
         let mut fields = serde_json::json!({"name": owner.name});
         set_limits(&mut fields, owner);
+        if let Some(parent) = &owner.parent {
+            fields["parent"] = parent.as_str().into();
+        }
         let (status, reply) =
             self.request(node, reqwest::Method::POST, &format!("/{}s", owner.kind), Some(&fields)).await?;
         anyhow::ensure!((200..300).contains(&status), "cannot create {}: {status} {reply}", owner.title());
@@ -119,18 +122,23 @@ impl Admin {
     /// negative `delta` refunds tokens.
     pub(crate) async fn adjust_usage(&self, node: &Node, key: &str, delta: i64) -> Outcome {
         let body = serde_json::json!({"quota": "tokens_per_day", "delta": delta});
-        match self.request(node, reqwest::Method::POST, &format!("/quotas/key:{key}/adjust"), Some(&body)).await {
-            Ok((200, _)) => Outcome::Ok(Held::Set),
-            Ok((status @ 400..=499, _)) => Outcome::Fail(status.to_string()),
-            Ok((status, _)) => Outcome::Unknown(status.to_string()),
-            Err(error) if error.is_connect() => Outcome::Fail("not connected".to_owned()),
-            Err(_) => Outcome::Unknown("interrupted".to_owned()),
-        }
+        self.write(node, reqwest::Method::POST, &format!("/quotas/key:{key}/adjust"), Some(&body)).await
+    }
+
+    /// Moves `team` below `parent` through the admin API of `node`.
+    pub(crate) async fn move_team(&self, node: &Node, team: &str, parent: &str) -> Outcome {
+        let body = serde_json::json!({"parent": parent});
+        self.write(node, reqwest::Method::PATCH, &format!("/teams/{team}"), Some(&body)).await
     }
 
     /// Revokes the API key with the ID `id` through the admin API of `node`.
     pub(crate) async fn revoke(&self, node: &Node, id: &str) -> Outcome {
-        match self.request(node, reqwest::Method::DELETE, &format!("/keys/{id}"), None).await {
+        self.write(node, reqwest::Method::DELETE, &format!("/keys/{id}"), None).await
+    }
+
+    /// Sends a change whose response body is not needed, and returns whether the change took effect.
+    async fn write(&self, node: &Node, method: reqwest::Method, path: &str, body: Option<&Value>) -> Outcome {
+        match self.request(node, method, path, body).await {
             Ok((200..=299, _)) => Outcome::Ok(Held::Set),
             Ok((status @ 400..=499, _)) => Outcome::Fail(status.to_string()),
             Ok((status, _)) => Outcome::Unknown(status.to_string()),

@@ -6,6 +6,7 @@ mod purses;
 mod registers;
 mod revocation;
 mod sticky;
+mod team_moves;
 mod waves;
 
 pub(crate) use mix::Mix;
@@ -14,6 +15,7 @@ pub(crate) use purses::PurseGenerator;
 pub(crate) use registers::Registers;
 pub(crate) use revocation::RevocationGenerator;
 pub(crate) use sticky::StickyClient;
+pub(crate) use team_moves::TeamMoves;
 pub(crate) use waves::Waves;
 
 use crate::history::Call;

@@ -14,6 +14,12 @@ pub(crate) struct Tenant {
     /// The names of the API keys whose requests count toward the limits. After the run, the harness sends a request
     /// with the last key to read the remaining quotas.
     pub(crate) keys: Vec<String>,
+    /// The name of a team's parent at the start of the run.
+    #[serde(default)]
+    pub(crate) parent: Option<String>,
+    /// The name of a team that is below this team for only a part of the run. `keys` omits the keys of that team.
+    #[serde(default)]
+    pub(crate) moving_team: Option<String>,
     /// The rate limit in tokens per second.
     pub(crate) tokens_per_sec: u64,
     /// The burst capacity in tokens.

@@ -287,6 +287,13 @@ pub(crate) enum Call {
         /// The number of tokens to refund.
         tokens: u64,
     },
+    /// Moves a team below another parent.
+    MoveTeam {
+        /// The name of the team.
+        team: String,
+        /// The name of the new parent.
+        parent: String,
+    },
     /// Creates a key.
     CreateKey {
         /// The name of the key.
@@ -339,7 +346,8 @@ pub(crate) struct Chat {
 pub(crate) enum Value {
     /// A complete chat completion response.
     Chat(ChatResponse),
-    /// The operation succeeded and returned no data. It set a limit, refilled a quota, or created or revoked a key.
+    /// The operation succeeded and returned no data. It set a limit, refilled a quota, moved a team, or created or
+    /// revoked a key.
     Set,
     /// A pool limit was written, and the response included the version of the pool's limits.
     Written {

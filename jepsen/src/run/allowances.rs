@@ -38,6 +38,8 @@ pub(super) struct Quota {
 pub(super) fn allowances(plan: &Plan) -> Vec<Allowance> {
     let keys: Vec<Key> = plan.workloads.iter().flat_map(|workload| (workload.keys)()).collect();
     let tenants = plan.workloads.iter().flat_map(|workload| (workload.tenants)());
+    // The usage records do not show which parent a moving team's request was charged to.
+    let tenants = tenants.filter(|tenant| tenant.moving_team.is_none());
     let of_tenant = |tenant: Tenant| {
         let probe_key = tenant.keys.last()?.clone();
         let model = keys.iter().find(|key| key.name == probe_key)?.model;

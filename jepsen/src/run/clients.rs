@@ -99,6 +99,7 @@ impl Client {
                 Call::Refill { key, tokens } => {
                     self.admin.adjust_usage(&node, key, -i64::try_from(*tokens).unwrap_or(0)).await
                 }
+                Call::MoveTeam { team, parent } => self.admin.move_team(&node, team, parent).await,
                 Call::CreateKey { key } => self.create_key(&node, key).await,
                 Call::RevokeKey { key } => match self.created_keys.get(key) {
                     Some(secret) => self.admin.revoke(&node, &secret.id).await,

@@ -7,6 +7,7 @@ mod circuit;
 mod contended;
 mod degraded;
 mod oversized;
+mod parent_teams;
 mod priority;
 mod purse;
 mod quota;
@@ -62,7 +63,7 @@ pub(crate) struct Workload {
 }
 
 /// All workloads. To add a workload, create a file in this folder and add a row to this table.
-pub(crate) const WORKLOADS: [Workload; 14] = [
+pub(crate) const WORKLOADS: [Workload; 15] = [
     capacity::WORKLOAD,
     burst::WORKLOAD,
     quota::WORKLOAD,
@@ -77,6 +78,7 @@ pub(crate) const WORKLOADS: [Workload; 14] = [
     register::WORKLOAD,
     revocation::WORKLOAD,
     priority::WORKLOAD,
+    parent_teams::WORKLOAD,
 ];
 
 /// Parses a comma-separated list of workloads. `all` selects every workload, and `all-except:LIST` selects every

@@ -46,8 +46,7 @@ fn tenants() -> Vec<Tenant> {
         concurrent: 1 + size,
         tokens_per_day: LARGE_QUOTA * size,
         budget_per_day: LARGE_QUOTA * size * NANO_USD_PER_TOKEN,
-        is_ample: false,
-        is_contended: false,
+        ..Tenant::default()
     };
     // Raise the rate limits far above the load. The quotas cannot be made much larger.
     let roomy = |tenant: Tenant| Tenant {
