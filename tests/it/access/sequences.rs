@@ -4,6 +4,7 @@
 mod actions;
 mod checks;
 mod mcp;
+mod parents;
 mod rollout;
 mod world;
 

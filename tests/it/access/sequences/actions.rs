@@ -11,8 +11,9 @@ const JOINERS: [&[&str]; 3] = [&["owners"], &["blue"], &["platform"]];
 const RECENT: usize = 12;
 
 impl World {
-    /// Takes one random action and checks all properties.
+    /// Takes one random action on the team tree and one other random action, and checks all properties.
     pub(in crate::access) async fn step(&mut self) {
+        self.act_on_tree().await;
         let before = self.snapshot().await;
         let actor = match self.random_below(26) {
             0 | 1 => self.join().await,

@@ -9,8 +9,8 @@ use std::time::Duration;
 use support::ChatReply;
 
 /// The time within which every node must apply a loss of rights. Rights that a person never had are checked without any delay.
-const PROPAGATION_POLLS: u32 = 100;
-const POLL: Duration = Duration::from_millis(100);
+pub(super) const PROPAGATION_POLLS: u32 = 100;
+pub(super) const POLL: Duration = Duration::from_millis(100);
 
 /// Requests that change nothing, each with the groups that can pass its authorization.
 const ROLE_PROBES: [(&str, &[&str]); 3] = [
@@ -183,7 +183,7 @@ impl World {
     }
 }
 
-fn listed_models(reply: &ChatReply) -> Vec<String> {
+pub(super) fn listed_models(reply: &ChatReply) -> Vec<String> {
     let listed = reply.json()["data"].as_array().cloned().unwrap_or_default();
     listed.iter().map(|model| model["id"].as_str().unwrap().to_owned()).collect()
 }

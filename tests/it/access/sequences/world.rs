@@ -1,5 +1,6 @@
 //! The reference model: the rights that each person was given, and the credentials that each person holds.
 
+use super::parents::Tree;
 use crate::access::company::{Caller, employee};
 use crate::access::issuer::Issuer;
 use serde_json::{Value, json};
@@ -39,6 +40,7 @@ pub(super) struct World {
     /// Whether employees sign in through the issuer. Otherwise, the root admin invites them.
     pub(super) uses_sso: bool,
     pub(super) mcp_server: McpServer,
+    pub(super) tree: Tree,
     pub(super) people: BTreeMap<String, Person>,
     pub(super) credentials: Vec<Credential>,
     pub(super) keys: Vec<String>,
@@ -63,6 +65,7 @@ impl World {
             nodes,
             issuer,
             mcp_server: McpServer::start(Generation::Modern).await,
+            tree: Tree::default(),
             people: BTreeMap::new(),
             credentials: Vec::new(),
             keys: Vec::new(),
@@ -110,6 +113,7 @@ impl World {
             world.keys.push(name);
         }
         world.add_mcp_server().await;
+        world.add_tree().await;
         world
     }
 
