@@ -12,7 +12,7 @@ PREVIOUS ?= HEAD~1
 	jepsen-previous agents rollout clouds converse conformance mcp-conformance frameworks kinds names models-check ollama real-servers replicas \
 	qualify upgrade-check soak soak-load bench-overload sim-replicas sim-groups sdk dist-check containers \
 	console-check clippy-sabotage sim bench bench-compare bench-disk bench-mcp bench-rivals bench-company \
-	bench-console bench-preview bench-cluster bench-distance bench-logs bench-reports bench-stats stats-load growth \
+	bench-console bench-preview bench-cluster bench-parents bench-distance bench-logs bench-reports bench-stats stats-load growth \
 	admin-client monitoring backup-alerts tracing kubernetes
 
 # The suites of `make test-long`. CONTRIBUTING.md lists their areas, and the suites that need more than these tools.
@@ -222,6 +222,9 @@ bench-cluster: ## Measure key limits on three nodes, then compare with one node 
 	bash tests/bench/limits.sh
 	@[ -n "$(BENCH_SHORT)" ] || $(CARGO) bench -p tokligence-api --bench pairs
 	@[ -n "$(BENCH_SHORT)" ] || bash tests/bench/cluster.sh
+
+bench-parents: ## Measure the CPU time that one company-wide budget adds for 1,000 busy keys on three nodes
+	@bash tests/bench/parents.sh
 
 bench-distance: ## Measure decision time, usable concurrency and failover with nodes up to 150 ms apart
 	SPEED_AIMS=1 $(CARGO) test --workspace --test it -- --include-ignored cluster_distance::benchmark --nocapture
