@@ -111,7 +111,7 @@ def copied(place: Locator, subject: str) -> str:
 
 
 def press(place: Page | Locator, name: str) -> None:
-    place.locator(":is(a, button):visible").filter(has_text=re.compile(f"^{name}$")).first.click()
+    place.locator(":is(a, button):visible").filter(has_text=re.compile(rf"^\s*{name}\s*$")).first.click()
 
 
 def invite(page: Page, address: str, fields: dict[str, str], role: str | None = None) -> str:
@@ -119,7 +119,7 @@ def invite(page: Page, address: str, fields: dict[str, str], role: str | None = 
     press(page, "Invite users")
     dialog = page.get_by_role("dialog")
     for label, value in {"Email addresses": address, **fields}.items():
-        dialog.get_by_label(label).fill(value)
+        dialog.get_by_label(re.compile(f"^{label}")).fill(value)
     if role:
         dialog.get_by_label("Role").select_option(label=role)
     press(dialog, "Create links")

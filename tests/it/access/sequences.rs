@@ -4,7 +4,9 @@
 mod actions;
 mod checks;
 mod mcp;
+mod parents;
 mod rollout;
+mod scim;
 mod world;
 
 use super::company::{Caller, GROUPS};
@@ -43,7 +45,7 @@ async fn random_actions_without_sso_never_escalate_access() {
 async fn run_on_one_node(uses_sso: bool) {
     let issuer = Issuer::start().await;
     let app = world::MODELS.into_iter().fold(app(), |app, model| app.pool(model, |pool| pool));
-    let app = if uses_sso { app.set("issuers.company", issuer.table(GROUPS)) } else { app };
+    let app = if uses_sso { app.set("issuers.company", issuer.table(GROUPS)).set("issuers.directory", issuer.table(scim::DIRECTORY)) } else { app };
     let app = app.start().await.unwrap();
     let mut accepted = 0;
     for seed in seeds(4) {
@@ -64,6 +66,7 @@ async fn random_actions_on_three_nodes_with_outages() {
     let cluster =
         world::MODELS.into_iter().fold(ClusterBuilder::new(GATEWAYD, 3), |nodes, model| nodes.pool(model, |pool| pool));
     let cluster = cluster.set("issuers.company", issuer.table(GROUPS)).set("identity.redis_url", stores.redis.url());
+    let cluster = cluster.set("issuers.directory", issuer.table(scim::DIRECTORY));
     let cluster = cluster.set("identity.database_url", stores.postgres.url("gateway")).start().await.unwrap();
     let nodes = admin_clients(&cluster.clients);
     for seed in seeds(1) {

@@ -11,14 +11,16 @@ const JOINERS: [&[&str]; 3] = [&["owners"], &["blue"], &["platform"]];
 const RECENT: usize = 12;
 
 impl World {
-    /// Takes one random action and checks all properties.
+    /// Takes one random action on the team tree and one other random action, and checks all properties.
     pub(in crate::access) async fn step(&mut self) {
+        self.act_on_tree().await;
         let before = self.snapshot().await;
         let actor = match self.random_below(26) {
             0 | 1 => self.join().await,
             2 => self.change_groups().await,
             3 if self.uses_sso => self.impersonate().await,
             4 if self.uses_sso => self.present_old_token(),
+            5 if self.uses_sso => self.directory_change().await,
             3..=6 => self.invite().await,
             7..=9 => self.request_budget().await,
             _ => self.call().await,

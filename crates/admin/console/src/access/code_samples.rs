@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn a_model_name_cannot_end_its_quotes() {
         let connection = |model| Connection { origin: "", model, secret: None };
-        assert!(curl(&connection("a'; rm \"b"), Shell::Posix).contains(r#""model": "a'\''; rm \"b","#));
+        assert!(curl(&connection("a'; rm \"b"), Shell::Posix).contains(r#""model": "a\u0027; rm \"b","#));
         assert!(python(&connection("a\"b")).contains(r#"model="a\"b","#));
     }
 }
