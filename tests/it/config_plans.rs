@@ -3,6 +3,7 @@
 mod generator;
 mod interruptions;
 mod observed_state;
+mod parents;
 mod previews;
 mod rollbacks;
 mod round_trip;

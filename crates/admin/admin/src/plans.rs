@@ -23,6 +23,7 @@ mod runner;
 pub(crate) mod settings;
 mod snapshot;
 mod stored_steps;
+mod team_tree;
 mod tenants;
 mod warnings;
 mod writer;

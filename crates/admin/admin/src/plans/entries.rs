@@ -11,7 +11,8 @@ use serde::Serialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A section of a settings document other than models and aliases. A section refers only to earlier sections.
+/// A section of a settings document other than models and aliases. A section refers only to earlier sections,
+/// except that a team refers to its parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Section {
     Profiles,
@@ -162,6 +163,7 @@ impl Settings {
     pub(super) fn steps_to(&self, wanted: &Self) -> Vec<Step> {
         let mut steps = Vec::new();
         for section in Section::ALL {
+            let first = steps.len();
             let deleted = self.entries(section).filter(|(name, _)| wanted.get(section, name).is_none());
             for (name, _) in deleted.chain(wanted.entries(section)) {
                 let before = self.fields(section, name);
@@ -176,6 +178,10 @@ impl Settings {
                         after: after.cloned(),
                     });
                 }
+            }
+            if section == Section::Teams {
+                let teams = steps.split_off(first);
+                steps.extend(super::team_tree::order(self, teams));
             }
         }
         // An object can be deleted only after everything that uses it.

@@ -21,12 +21,15 @@ pub(super) fn rebase_steps(admin: &Admin, current: &Settings, steps: &mut Vec<St
     {
         directory.add(step.section, &step.name, step.id);
     }
+    // A team can have another step before its deletion, which removes its parent.
+    let pruned: BTreeSet<_> =
+        steps.iter().filter(|step| step.after.is_none()).map(|step| (step.section, step.id)).collect();
     let mut notes = Vec::new();
     steps.retain_mut(|step| {
         let section = step.section;
         let name = match section.tenant_kind() {
             None => Some(&step.name),
-            Some(_) if step.after.is_none() => None,
+            Some(_) if pruned.contains(&(section, step.id)) => None,
             Some(_) => step.id.and_then(|id| directory.name(section, &hex::encode(id))),
         };
         let Some(name) = name.cloned() else { return true };

@@ -61,7 +61,11 @@ pub(super) fn plan(
             is_kept || entries.contains_key(name)
         });
     }
-    let directory = Directory::new(&target.settings);
+    let mut directory = Directory::new(&target.settings);
+    // A team's parent can be a later entry.
+    for name in sections.get(&Section::Teams).into_iter().flat_map(BTreeMap::keys) {
+        directory.add(Section::Teams, name, None);
+    }
     // A model that overrides the file has its limits in its own settings.
     let declarations = FileDeclarations::new(&admin.app.pools.served_config().file, &Default::default());
     let mut planner = Planner { admin, is_complete, declarations, directory, target };

@@ -106,8 +106,8 @@ type Rewrite<'a> = dyn FnMut(Section, &str) -> Option<String> + 'a;
 /// item that contains the reference. In a schedule, a name in `models` is not a reference.
 fn rewrite(section: Section, fields: &mut JsonObject, models: &BTreeSet<String>, replace: &mut Rewrite<'_>) {
     match section {
-        Section::Users | Section::Keys => {
-            for (field, target) in [("team", Section::Teams), ("user", Section::Users)] {
+        Section::Teams | Section::Users | Section::Keys => {
+            for (field, target) in [("parent", Section::Teams), ("team", Section::Teams), ("user", Section::Users)] {
                 if !rewrite_text(fields.get_mut(field), |name| replace(target, name)) {
                     fields.remove(field);
                 }
@@ -141,7 +141,7 @@ fn rewrite(section: Section, fields: &mut JsonObject, models: &BTreeSet<String>,
         Section::GuardrailSettings => {
             retain_items(fields, "coding_agents", |item| rewrite_text(Some(item), |text| rewrite_scope(text, replace)));
         }
-        Section::Profiles | Section::Teams | Section::ModelLimits | Section::Prices | Section::BuiltinPrices => {}
+        Section::Profiles | Section::ModelLimits | Section::Prices | Section::BuiltinPrices => {}
     }
     // These lists are sets, so their order must not depend on IDs.
     let set = match section {
@@ -197,6 +197,7 @@ pub(super) fn dependencies(fields: &JsonObject) -> impl Iterator<Item = (Section
         ("profile", Section::Profiles),
         ("member_profile", Section::Profiles),
         ("people_profile", Section::Profiles),
+        ("parent", Section::Teams),
         ("team", Section::Teams),
         ("user", Section::Users),
     ]

@@ -11,6 +11,7 @@ use super::snapshot::has_effect;
 use super::tenants;
 use crate::format::join_list;
 use admin_api::JsonObject;
+use ledger::model::ANCESTORS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 
 struct Reversal<'a> {
@@ -111,9 +112,10 @@ impl Reversal<'_> {
             }
             let unknown = self.directory.use_names(*section, &mut fields);
             for kind in unknown.iter().map(|(target, _)| target.tenant_kind().unwrap_or("profile")) {
-                // Removing the team or user of a key would lift their limits.
-                let kept = current.and_then(|current| current.get(kind)).filter(|_| section.tenant_kind().is_some());
-                fields.extend(kept.map(|value| (kind.to_owned(), value.clone())));
+                // Removing the team or user of a key, or the parent of a team, would lift their limits.
+                let field = if *section == Section::Teams { "parent" } else { kind };
+                let kept = current.and_then(|current| current.get(field)).filter(|_| section.tenant_kind().is_some());
+                fields.extend(kept.map(|value| (field.to_owned(), value.clone())));
                 self.target.notes.push(format!(
                     "The reference from \"{name}\" in section `{}` to a deleted {kind} cannot be restored.",
                     section.name()
@@ -154,7 +156,8 @@ impl Reversal<'_> {
 
     /// Keeps the users, teams and profiles that the steps created and that other objects have started to use.
     fn keep_dependencies(&mut self) {
-        for section in TENANT_SECTIONS.into_iter().rev() {
+        // Each kept team can need one more ancestor.
+        for section in TENANT_SECTIONS.into_iter().rev().chain([Section::Teams; ANCESTORS_MAX]) {
             let settings = &self.target.settings;
             let needed = settings.entries(section).flat_map(|(_, entry)| {
                 dependencies(&entry.fields).filter(|(target, _)| !entry.is_automatic || *target == Section::Profiles)

@@ -7,7 +7,7 @@ use super::model_request::ModelRequest;
 use super::planner::{self, Target};
 use super::runner::{self, Plan};
 use super::stored_steps::{self, query};
-use super::{checks, coverage, later_edits, reversal, snapshot, warnings};
+use super::{checks, coverage, later_edits, reversal, snapshot, team_tree, warnings};
 use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
@@ -245,6 +245,7 @@ impl Draft {
         // A model can become an alias of the same name, and vice versa.
         deleted.retain(|label| !remaining.contains(label));
         planner::check_deleted_models(&self.target.settings, &deleted)?;
+        team_tree::check(&self.target.settings)?;
         checks::check_steps(&self.current, steps, &self.configured.served)
     }
 

@@ -126,6 +126,7 @@ impl Attachments {
             email,
             role,
             team,
+            parent,
             limits,
             tag,
             profile,
@@ -136,6 +137,7 @@ impl Attachments {
             allowed_ips,
             // These are derived from other settings.
             team_name: _,
+            parent_name: _,
             profile_allowed_ips: _,
             // These record the history of the object in this cluster.
             version: _,
@@ -157,6 +159,7 @@ impl Attachments {
         let model_quotas = quota_entries(&model_quotas);
         let fields = if scope.kind == ScopeKind::Team {
             let settings = TeamSettings {
+                parent: Patch::set_if_some(parent.map(hex::encode)),
                 member_profile: Patch::Set(member_profile),
                 member_models: Patch::Set(models),
                 member_priority: Patch::set_if_some(priority.map(|priority| priority.0)),
