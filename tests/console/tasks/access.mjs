@@ -138,6 +138,21 @@ export const interactions = [
     },
   },
   {
+    name: 'a subteam is created below a parent and shows its budget',
+    async run(page, { admin }) {
+      await admin('POST', '/teams', { name: 'division', budget_usd: 777 });
+      await page.goto('/console/teams?dialog=create');
+      await dialog(page).getByLabel('Name').fill('squad');
+      await dialog(page).getByLabel('Parent team').fill('division');
+      await Promise.all([page.waitForEvent('load'), press(dialog(page), 'Create team')]);
+      await page.goto('/console/teams/division?tab=subteams');
+      await follow(page.locator('.access-list'), 'squad');
+      await page.getByRole('heading', { name: 'squad' }).waitFor();
+      await follow(page.locator('.tabs'), 'Limits');
+      await page.getByRole('row').filter({ hasText: 'Team division' }).filter({ hasText: '$777.00' }).waitFor();
+    },
+  },
+  {
     name: 'the dialogs of a key change its settings, schedule and budgets',
     async run(page, { admin }) {
       await admin('POST', '/keys', { name: 'nightly', budget_usd: 20, expires_in_s: 600 });

@@ -8,7 +8,7 @@ use admin_api::access::owners::ListOwnersQuery;
 use admin_api::access::teams::{self, Team};
 use admin_api::access::users::{self, User};
 use admin_api::limits::quotas::QuotaStatus;
-use ledger::model::TenantKind;
+use ledger::model::{ANCESTORS_MAX, TenantKind};
 
 /// A key, user or team.
 #[derive(Debug)]
@@ -96,6 +96,17 @@ impl Tenant {
         shared_field!(self, profile).as_deref()
     }
 
+    /// Returns the ID of a team's parent.
+    pub(crate) fn parent_id(&self) -> Option<&str> {
+        if let Self::Team(team) = self { team.parent_id.as_deref() } else { None }
+    }
+
+    /// Returns whether this is a team whose parent the user can read. For a team lead, that makes it a subteam.
+    pub(crate) async fn has_visible_parent(&self, admin: &Admin) -> bool {
+        let Some(id) = self.parent_id() else { return false };
+        fetch(TenantKind::Team, admin, id).await.is_ok()
+    }
+
     pub(crate) fn created_at(&self) -> &str {
         shared_field!(self, created_at)
     }
@@ -155,6 +166,20 @@ pub(crate) async fn fetch(kind: TenantKind, admin: &Admin, name: &str) -> Result
         TenantKind::User => Tenant::User(admin.fetch(users::GET.request().at(name)).await?.into()),
         TenantKind::Team => Tenant::Team(admin.fetch(teams::GET.request().at(name)).await?.into()),
     })
+}
+
+/// Fetches the team `id`, followed by its ancestors. The list ends with the error of a team that cannot be fetched.
+pub(crate) async fn fetch_with_ancestors(admin: &Admin, id: Option<&str>) -> Vec<Result<Tenant, ConsoleError>> {
+    let mut teams = Vec::new();
+    let mut next = id.map(str::to_owned);
+    // Cached responses from before and after a move could form a cycle.
+    for _ in 0..=ANCESTORS_MAX {
+        let Some(id) = next else { break };
+        let team = fetch(TenantKind::Team, admin, &id).await;
+        next = team.as_ref().ok().and_then(Tenant::parent_id).map(str::to_owned);
+        teams.push(team);
+    }
+    teams
 }
 
 /// Fetches one page of keys, users or teams, depending on `kind`. Returns `None` if the data is unavailable.

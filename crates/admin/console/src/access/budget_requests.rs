@@ -33,11 +33,12 @@ fn scope_of(limit: &CallerLimit) -> String {
     format!("{}:{}", limit.whose.of, limit.whose.name)
 }
 
-fn owner_title(scope: &str) -> &'static str {
-    match scope.split(':').next() {
-        Some("key") => "Your API key's budget",
-        Some("team") => "Your team's budget",
-        _ => "Your personal budget",
+fn owner_title(scope: &str) -> String {
+    match scope.split_once(':') {
+        Some(("key", _)) => "Your API key's budget".to_owned(),
+        // The budget can also belong to a parent team.
+        Some(("team", name)) => format!("Team {name}'s budget"),
+        _ => "Your personal budget".to_owned(),
     }
 }
 
@@ -63,7 +64,9 @@ pub(super) fn dialog<'a>(view: &'a View, limits: &[CallerLimit]) -> Option<Dialo
         scope => vec![scope.to_owned()],
     };
     scopes.dedup();
-    let options: Vec<(&str, &str)> = scopes.iter().map(|scope| (scope.as_str(), owner_title(scope))).collect();
+    let titles: Vec<String> = scopes.iter().map(|scope| owner_title(scope)).collect();
+    let options: Vec<(&str, &str)> =
+        scopes.iter().zip(&titles).map(|(scope, title)| (scope.as_str(), title.as_str())).collect();
     let fields = html! {
         div.field-row {
             (Field::select("Budget", "scope", &options))

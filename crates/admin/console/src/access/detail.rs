@@ -1,6 +1,6 @@
 //! The page of an API key, user or team: its summary, tabs and dialogs.
 
-use super::parts::{can_change, can_manage, date, dialog_button, owner_link, status_badge};
+use super::parts::{can_edit, can_manage, date, dialog_button, owner_link, parent_link, status_badge};
 use super::{cache, dialogs, invitations, limit_dialogs, limits, list, settings};
 use crate::admin::ConsoleError;
 use crate::form_action::FormAction;
@@ -26,10 +26,11 @@ const SETTINGS: (&str, &str) = ("settings", "Settings");
 
 pub(crate) async fn page(view: &View, kind: TenantKind, name: &str) -> Result<Page, ConsoleError> {
     let tenant = tenant::fetch(kind, &view.admin, name).await?;
+    let can_edit = can_edit(view, &tenant).await;
     let tabs: &[(&str, &str)] = match kind {
         TenantKind::Key => &[USAGE, LIMITS, SETTINGS],
         TenantKind::User => &[USAGE, LIMITS, KEYS, SETTINGS],
-        TenantKind::Team => &[USAGE, LIMITS, KEYS, ("members", "Members"), SETTINGS],
+        TenantKind::Team => &[USAGE, LIMITS, KEYS, ("members", "Members"), ("subteams", "Subteams"), SETTINGS],
     };
     let tabs = Tabs::new(view, tabs);
     let tab = tabs.selected();
@@ -37,13 +38,14 @@ pub(crate) async fn page(view: &View, kind: TenantKind, name: &str) -> Result<Pa
     let content = async {
         match tab {
             "usage" => usage(view, &tenant, &range).await,
-            "limits" => limits::tab(view, &tenant).await,
+            "limits" => limits::tab(view, &tenant, can_edit).await,
             "keys" => list::table(view, TenantKind::Key, Some(&tenant)).await,
             "members" => list::table(view, TenantKind::User, Some(&tenant)).await,
-            _ => settings::tab(view, &tenant).await,
+            "subteams" => list::table(view, TenantKind::Team, Some(&tenant)).await,
+            _ => settings::tab(view, &tenant, can_edit).await,
         }
     };
-    let (content, dialog) = tokio::join!(content, Box::pin(dialog(view, &tenant)));
+    let (content, dialog) = tokio::join!(content, Box::pin(dialog(view, &tenant, can_edit)));
     let header = html! {
         (summary(view, &tenant))
         (tabs)
@@ -56,12 +58,12 @@ pub(crate) async fn page(view: &View, kind: TenantKind, name: &str) -> Result<Pa
     };
     Ok(Page::new(tenant.name(), content)
         .with_header(header)
-        .with_actions(actions(view, &tenant))
+        .with_actions(actions(view, &tenant, can_edit))
         .with_dialog(dialog)
         .refresh_every(refresh_s))
 }
 
-fn actions(view: &View, tenant: &Tenant) -> Markup {
+fn actions(view: &View, tenant: &Tenant, can_edit: bool) -> Markup {
     let kind = tenant.kind();
     let can_add = !tenant.is_removed() && kind != TenantKind::Key && can_manage(view, TenantKind::Key);
     html! {
@@ -74,14 +76,14 @@ fn actions(view: &View, tenant: &Tenant) -> Markup {
         @if can_add && view.param("tab") == Some("members") {
             (dialog_button(view, "create-user", "Create user")) (dialog_button(view, "invite", "Invite users"))
         } @else if can_add { (dialog_button(view, "create-key", "Create key")) }
-        @if can_change(view, tenant) {
+        @if can_edit {
             @if kind == TenantKind::Key { (dialog_button(view, "rotate", "Rotate key")) }
             (dialog_link(view, "limits", LuSlidersHorizontal, "Edit limits"))
         }
     }
 }
 
-async fn dialog<'a>(view: &'a View, tenant: &Tenant) -> Option<Dialog<'a>> {
+async fn dialog<'a>(view: &'a View, tenant: &Tenant, can_edit: bool) -> Option<Dialog<'a>> {
     let is_open = |name| view.is_dialog_open(name);
     let kind = tenant.kind();
     if kind == TenantKind::Team && is_open("invite") {
@@ -95,7 +97,7 @@ async fn dialog<'a>(view: &'a View, tenant: &Tenant) -> Option<Dialog<'a>> {
         }
     }
     Some(match tenant {
-        _ if !can_change(view, tenant) => return None,
+        _ if !can_edit => return None,
         Tenant::Key(key) if is_open("rotate") => {
             dialogs::rotate(view, &FormAction::at(&keys::ROTATE, &key.id), &key.name)
         }
@@ -126,7 +128,9 @@ fn summary(view: &View, tenant: &Tenant) -> Markup {
             ("Team", link(TenantKind::Team, &user.team_id, &user.team)),
             ("Email", user.email.as_deref().map(text)),
         ],
-        Tenant::Team(_) => vec![("Created", Some(text(&date(view, tenant.created_at()))))],
+        Tenant::Team(team) => {
+            vec![("Parent team", parent_link(view, team)), ("Created", Some(text(&date(view, tenant.created_at()))))]
+        }
     };
     let limits = tenant.limits();
     facts.push(("Monthly budget", (limits.budget_nano_usd > 0).then(|| text(&money(limits.budget_nano_usd)))));

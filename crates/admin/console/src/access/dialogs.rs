@@ -46,6 +46,7 @@ pub(super) async fn create<'a>(view: &'a View, kind: TenantKind, owner: Option<&
             (common) (advanced(html! {}))
         },
         TenantKind::Team => html! {
+            (fields::parent(view).await)
             (common)
             (Field::input("Personal keys per member", "member_keys:count").initial("3"))
             (advanced(html! {}))
@@ -70,7 +71,9 @@ pub(super) async fn edit<'a>(view: &'a View, tenant: &Tenant) -> Dialog<'a> {
     let fields = html! {
         // The page's URL can contain the old name.
         input type="hidden" name="_then" value={ (scope_url(&tenant.scope())) (view.query_with(&[])) };
-        (Field::input("Name", "name").current(Some(tenant.name())).required())
+        @if !view.is_lead() || tenant.kind() != TenantKind::Team {
+            (Field::input("Name", "name").current(Some(tenant.name())).required())
+        }
         (rest)
     };
     Dialog::new(view, &format!("Edit {}", tenant.kind().name()), &tenant.update_action(), fields)
@@ -127,8 +130,10 @@ async fn user_fields(view: &View, user: &User) -> Markup {
 }
 
 async fn team_fields(view: &View, team: &Team) -> Markup {
-    let (models, profiles) = tokio::join!(fields::model_names(view), fields::profile_names(view));
+    let (models, profiles, parent) =
+        tokio::join!(fields::model_names(view), fields::profile_names(view), fields::parent(view));
     html! {
+        @if !view.is_lead() { (parent.current(&team.parent)) }
         (fields::models("member_models", models, Some(&team.member_models)))
         div.field-row {
             (Field::input("Personal keys per member", "member_keys:count").current(Some(team.member_keys)).required())
@@ -137,7 +142,9 @@ async fn team_fields(view: &View, team: &Team) -> Markup {
             (fields::list("Allowed regions", "regions", &team.regions).placeholder("Any"))
             (addresses_field(&team.allowed_ips))
             (tag_field(team.tag.as_ref()))
-            (fields::profile("Profile for new keys", "member_profile", &profiles, team.member_profile.as_deref()))
+            @if !view.is_lead() {
+                (fields::profile("Profile for new keys", "member_profile", &profiles, team.member_profile.as_deref()))
+            }
         }
     }
 }

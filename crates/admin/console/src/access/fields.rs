@@ -33,10 +33,20 @@ pub(super) fn limit(name: &str, current: Option<&Limits>) -> Field {
 /// Returns the picker for a user or team. Its suggestions follow what the user types.
 pub(super) async fn owner(view: &View, kind: TenantKind) -> Field {
     let label = if kind == TenantKind::Team { "Team" } else { "User" };
+    owner_picker(view, kind, label, kind.name()).await
+}
+
+/// Returns the picker for a team's parent.
+pub(super) async fn parent(view: &View) -> Field {
+    let field = owner_picker(view, TenantKind::Team, "Parent team", "parent").await;
+    field.hint("The parent's limits and rules also apply to this team.")
+}
+
+async fn owner_picker(view: &View, kind: TenantKind, label: &str, member: &str) -> Field {
     let query = ListOwnersQuery { sort: Some("name".to_owned()), limit: Some(SUGGESTIONS_MAX), ..Default::default() };
     let list = tenant::list(kind, &view.admin, &query).await;
     let names = list.iter().flat_map(|list| &list.tenants).map(|tenant| tenant.name().to_owned());
-    Field::picker(label, kind.name(), names.collect()).placeholder("None")
+    Field::picker(label, member, names.collect()).placeholder("None")
 }
 
 /// Returns the names of the models and aliases that the user can choose from.

@@ -16,7 +16,9 @@ const COMMON: [&str; 6] = ["budget_nano_usd", "budget_day_nano_usd", "rpm", "tpm
 pub(crate) async fn limits<'a>(view: &'a View, tenant: &Tenant) -> Dialog<'a> {
     let current = tenant.limits();
     let is_shown = |name: &&str| COMMON.contains(name) || current.get(name) > Some(0);
-    let profiles = fields::profile_names(view).await;
+    // A team lead cannot change a subteam's profile.
+    let has_fixed_profile = view.is_lead() && matches!(tenant, Tenant::Team(_));
+    let profiles = if has_fixed_profile { Vec::new() } else { fields::profile_names(view).await };
     let fields = html! {
         div.field-row { @for name in limit_names::names().filter(is_shown) { (fields::limit(name, Some(current))) } }
         (fields::profile("Limit profile", "profile", &profiles, tenant.profile()))

@@ -3,6 +3,7 @@
 use super::limit_names::{self, is_in_dollars, label};
 use super::limit_table::{self, quota_row, rate_row};
 use super::parts::{can_change, dialog_button, owner_link, section_heading};
+use crate::admin::ConsoleError;
 use crate::form_action::FormAction;
 use crate::formatting::{quota_amount, rate_limits, text, time};
 use crate::layout::button;
@@ -27,18 +28,12 @@ const SCHEDULE_COLUMNS: [Column; 5] = [
     Column::number("Actions"),
 ];
 
-pub(super) async fn tab(view: &View, tenant: &Tenant) -> Markup {
-    let owners = match tenant {
-        Tenant::Key(key) => vec![(TenantKind::User, &key.user_id), (TenantKind::Team, &key.team_id)],
-        Tenant::User(user) => vec![(TenantKind::Team, &user.team_id)],
-        Tenant::Team(_) => Vec::new(),
-    };
-    let inherited = owners.into_iter().filter_map(|(kind, id)| Some(inherited_rows(view, kind, id.as_deref()?)));
+pub(super) async fn tab(view: &View, tenant: &Tenant, can_edit: bool) -> Markup {
     let holder = html! { "This " (tenant.kind().name()) };
     let ((mut rows, notes), inherited, schedules) =
-        tokio::join!(rows(view, tenant, holder), join_all(inherited), schedule_section(view, tenant));
+        tokio::join!(rows(view, tenant, holder), inherited(view, tenant), schedule_section(view, tenant));
     let has_budget = limit_names::GROUPS[0].1.iter().any(|(name, _)| tenant.limits().get(name) > Some(0));
-    let actions = html! { @if can_change(view, tenant) {
+    let actions = html! { @if can_edit {
         @if has_budget { (dialog_button(view, "increase", "Increase budget")) }
         (dialog_button(view, "model-budget", "Set model budget"))
     } };
@@ -57,13 +52,35 @@ pub(super) async fn tab(view: &View, tenant: &Tenant) -> Markup {
     }
 }
 
-async fn inherited_rows(view: &View, kind: TenantKind, id: &str) -> Result<Vec<Vec<Cell>>, String> {
-    let noun = kind.name();
-    let owner = tenant::fetch(kind, &view.admin, id).await;
+/// Returns the rows of each user and team above `tenant`, or the reason why they cannot be shown.
+async fn inherited(view: &View, tenant: &Tenant) -> Vec<Result<Vec<Vec<Cell>>, String>> {
+    let (user_id, team_id) = match tenant {
+        Tenant::Key(key) => (key.user_id.as_deref(), key.team_id.as_deref()),
+        Tenant::User(user) => (None, user.team_id.as_deref()),
+        Tenant::Team(team) => (None, team.parent_id.as_deref()),
+    };
+    let mut owners = Vec::new();
+    if let Some(id) = user_id {
+        let user = tenant::fetch(TenantKind::User, &view.admin, id).await;
+        owners.push(inherited_rows(view, "user", user));
+    }
+    for (level, team) in tenant::fetch_with_ancestors(&view.admin, team_id).await.into_iter().enumerate() {
+        let is_parent = level > 0 || tenant.kind() == TenantKind::Team;
+        owners.push(inherited_rows(view, if is_parent { "parent team" } else { "team" }, team));
+    }
+    join_all(owners).await
+}
+
+async fn inherited_rows(
+    view: &View,
+    noun: &str,
+    owner: Result<Tenant, ConsoleError>,
+) -> Result<Vec<Vec<Cell>>, String> {
     let owner =
         owner.map_err(|error| format!("The {noun}'s limits also apply, but cannot be shown. {}", error.message))?;
+    let kind = owner.kind();
     let title = if kind == TenantKind::Team { "Team" } else { "User" };
-    let holder = html! { (title) " " (owner_link(kind, Some(id), Some(owner.name())).unwrap_or_default()) };
+    let holder = html! { (title) " " (owner_link(kind, Some(owner.id()), Some(owner.name())).unwrap_or_default()) };
     Ok(rows(view, &owner, holder).await.0)
 }
 

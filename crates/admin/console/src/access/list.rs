@@ -1,7 +1,7 @@
 //! The lists of API keys, users and teams. The admin API searches, sorts and pages them.
 
 use super::limit_names::quota_label;
-use super::parts::{can_manage, date, default_models, dialog_button, owner_link, status_badge};
+use super::parts::{can_manage, date, default_models, dialog_button, owner_link, parent_link, status_badge};
 use super::{dialogs, invitations};
 use crate::chart::gauge;
 use crate::formatting::{cost, count, money, quota_amount, rate_limits};
@@ -30,6 +30,7 @@ const EXPIRES: Column = Column::text("Expires").sortable("expires");
 const KEY_COLUMNS: &[Column] = &[NAME, STATUS, TEAM, SPEND, RATES, MODELS, LAST_USED, EXPIRES];
 const USER_COLUMNS: &[Column] = &[NAME, STATUS, TEAM, Column::text("Role").sortable("role"), SPEND, RATES, CREATED];
 const TEAM_COLUMNS: &[Column] = &[NAME, STATUS, SPEND, RATES, MODELS, CREATED];
+const NESTED_TEAM_COLUMNS: &[Column] = &[NAME, STATUS, Column::text("Parent"), SPEND, RATES, MODELS, CREATED];
 
 pub(crate) async fn page(view: &View, kind: TenantKind) -> Page {
     let (title, description) = match kind {
@@ -84,17 +85,29 @@ pub(super) async fn table(view: &View, kind: TenantKind, owner: Option<&Tenant>)
     {
         found = Some(TenantList { tenants: vec![tenant], total: Some(1) });
     }
+    // The team filter also matches the team itself. Dropping it from one of several pages would shift the others.
+    if let Some((found, owner)) = found.as_mut().zip(owner.filter(|owner| owner.kind() == kind))
+        && found.total == Some(found.tenants.len() as u64)
+    {
+        found.tenants.retain(|team| team.id() != owner.id());
+        found.total = Some(found.tenants.len() as u64);
+    }
+    let has_parents = found.iter().flat_map(|found| &found.tenants).any(|team| team.parent_id().is_some());
+    let team_columns = if has_parents { NESTED_TEAM_COLUMNS } else { TEAM_COLUMNS };
     let (label, columns, icon, hint) = match kind {
         TenantKind::Key => ("API keys", KEY_COLUMNS, LuKeyRound, "Create a key for each application."),
         TenantKind::User => ("Users", USER_COLUMNS, LuUser, "Create a user to give someone a role and their own keys."),
-        TenantKind::Team => ("Teams", TEAM_COLUMNS, LuUsers, "Create a team to share a budget between keys."),
+        TenantKind::Team => ("Teams", team_columns, LuUsers, "Create a team to share a budget between keys."),
     };
     let title = format!("No {}s yet", kind.name());
     let empty = match (can_manage(view, kind), owner) {
         (true, None) => EmptyState::new(icon, &title, hint).action(create_link(view, kind, "create")),
+        (_, Some(Tenant::Team(_))) if kind == TenantKind::Team => {
+            EmptyState::new(icon, "No subteams", "Teams that have this team as their parent will appear here.")
+        }
         _ => EmptyState::new(icon, &title, &format!("New {}s will appear here.", kind.name())),
     };
-    let rows = found.as_ref().map(|found| found.tenants.iter().map(|tenant| row(view, tenant)).collect());
+    let rows = found.as_ref().map(|found| found.tenants.iter().map(|tenant| row(view, tenant, has_parents)).collect());
     let table = Table::new(view, label, columns, rows)
         .searchable(if owner.is_some() { "Search by name" } else { "Search by name or ID" })
         .total(found.as_ref().and_then(|found| found.total).unwrap_or(0))
@@ -114,7 +127,7 @@ pub(super) async fn table(view: &View, kind: TenantKind, owner: Option<&Tenant>)
     } }
 }
 
-fn row(view: &View, tenant: &Tenant) -> Vec<Cell> {
+fn row(view: &View, tenant: &Tenant, has_parents: bool) -> Vec<Cell> {
     let name = |detail: Option<Markup>| {
         Cell::markup(html! {
             a href=(scope_url(&tenant.scope())) { (tenant.name()) }
@@ -143,7 +156,12 @@ fn row(view: &View, tenant: &Tenant) -> Vec<Cell> {
             let email = email.as_ref().map(|email| html! { (email) });
             vec![name(email), status, team, Cell::text(role_title(role)), spend, rates, created]
         }
-        Tenant::Team(team) => vec![name(None), status, spend, rates, models_cell(&team.member_models, "All"), created],
+        Tenant::Team(team) => {
+            let parent =
+                has_parents.then(|| parent_link(view, team).map_or_else(|| Cell::optional(None), Cell::markup));
+            let rest = [spend, rates, models_cell(&team.member_models, "All"), created];
+            [name(None), status].into_iter().chain(parent).chain(rest).collect()
+        }
     }
 }
 

@@ -6,6 +6,7 @@ pub(super) use crate::ui::dialog_button;
 use crate::ui::{Tone, badge};
 use crate::view::View;
 use admin_api::access::keys::ApiKey;
+use admin_api::access::teams::Team;
 use base::clock::wall_us;
 use jiff::Timestamp;
 use ledger::model::TenantKind;
@@ -19,6 +20,12 @@ pub(super) fn can_manage(view: &View, kind: TenantKind) -> bool {
 /// Returns whether the user can change this key, user or team.
 pub(super) fn can_change(view: &View, tenant: &Tenant) -> bool {
     can_manage(view, tenant.kind()) && !tenant.is_removed()
+}
+
+/// Returns whether the user can edit the limits and rules of this key, user or team. Unlike [`can_change`], this
+/// includes a team lead's subteams.
+pub(super) async fn can_edit(view: &View, tenant: &Tenant) -> bool {
+    can_change(view, tenant) || view.is_lead() && !tenant.is_removed() && tenant.has_visible_parent(&view.admin).await
 }
 
 pub(super) fn status_badge(tenant: &Tenant) -> Markup {
@@ -40,6 +47,14 @@ pub(super) fn default_models(key: &ApiKey) -> &'static str {
 /// Renders a link to the page of a user or team, if there is one.
 pub(super) fn owner_link(kind: TenantKind, id: Option<&str>, name: Option<&str>) -> Option<Markup> {
     Some(html! { a href=(scope_url(&format!("{}:{}", kind.name(), id?))) { (name?) } })
+}
+
+/// Renders the parent of `team`, if it has one. A team lead gets no link, because the parent can be out of reach.
+pub(super) fn parent_link(view: &View, team: &Team) -> Option<Markup> {
+    if view.is_lead() {
+        return team.parent.as_ref().map(|name| html! { (name) });
+    }
+    owner_link(TenantKind::Team, team.parent_id.as_deref(), team.parent.as_deref())
 }
 
 pub(super) fn section_heading(title: &str, actions: &Markup) -> Markup {

@@ -1,7 +1,7 @@
 //! The Settings tab of a key, user or team, which ends with the danger zone.
 
 use super::cache;
-use super::parts::{can_change, card, default_models, dialog_button, list_or, owner_link, value_or};
+use super::parts::{can_change, card, default_models, dialog_button, list_or, owner_link, parent_link, value_or};
 use crate::admin::url_segment;
 use crate::form_action::FormAction;
 use crate::formatting::time;
@@ -15,25 +15,24 @@ use admin_api::capture;
 use ledger::model::TenantKind;
 use maud::{Markup, html};
 
-pub(super) async fn tab(view: &View, tenant: &Tenant) -> Markup {
+pub(super) async fn tab(view: &View, tenant: &Tenant, can_edit: bool) -> Markup {
     let (cache, capture) = tokio::join!(cache::section(view, tenant), capture_section(view, tenant));
-    let can_change = can_change(view, tenant);
-    let edit = html! { @if can_change { (dialog_button(view, "edit", &format!("Edit {}", tenant.kind().name()))) } };
+    let edit = html! { @if can_edit { (dialog_button(view, "edit", &format!("Edit {}", tenant.kind().name()))) } };
     let mut rows = vec![
         ("Name", html! { (tenant.name()) }),
         ("ID", html! { code { (tenant.id()) } (copy_button(tenant.id(), "ID")) }),
     ];
-    rows.extend(specific_rows(tenant));
+    rows.extend(specific_rows(view, tenant));
     rows.push(("Created", time(tenant.created_at())));
     html! {
         (card("General", &edit, &rows))
         (cache)
         (capture)
-        @if can_change { (danger_zone(view, tenant)) }
+        @if can_change(view, tenant) { (danger_zone(view, tenant)) }
     }
 }
 
-fn specific_rows(tenant: &Tenant) -> Vec<(&'static str, Markup)> {
+fn specific_rows(view: &View, tenant: &Tenant) -> Vec<(&'static str, Markup)> {
     let link = |kind, id: &Option<String>, name: &Option<String>| {
         value_or(owner_link(kind, id.as_deref(), name.as_deref()), "None")
     };
@@ -57,6 +56,7 @@ fn specific_rows(tenant: &Tenant) -> Vec<(&'static str, Markup)> {
             ("Tag", value_or(user.tag.as_ref(), "None")),
         ],
         Tenant::Team(team) => vec![
+            ("Parent team", value_or(parent_link(view, team), "None")),
             ("Allowed models", list_or(&team.member_models, "All")),
             ("Personal keys per member", html! { (team.member_keys) }),
             ("Key priority", value_or(team.member_priority, "Default")),

@@ -29,9 +29,9 @@ on('input', '.with-preview', fields => {
   });
 });
 
-on('input', 'input[list]:is([name=key], [name=user], [name=team])', input => {
+on('input', 'input[list]:is([name=key], [name=user], [name=team], [name=parent])', input => {
   loadAfterPause(input, 150, async signal => {
-    const query = new URLSearchParams({ kind: input.name, find: input.value });
+    const query = new URLSearchParams({ kind: input.name === 'parent' ? 'team' : input.name, find: input.value });
     // Without suggestions, the field still accepts a typed name.
     const names = await fetch(`/console/suggestions?${query}`, { signal }).then(reply => reply.json()).catch(() => {});
     if (names) input.list.replaceChildren(...names.map(name => new Option('', name)));

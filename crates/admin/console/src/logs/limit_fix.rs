@@ -5,6 +5,7 @@ use super::search::sees_all;
 use crate::admin::url_segment;
 use crate::form_action::FormAction;
 use crate::navigation::scope_url;
+use crate::tenant::Tenant;
 use crate::ui::Dialog;
 use crate::view::View;
 use crate::{access, models, tenant};
@@ -32,12 +33,11 @@ pub(super) async fn offer<'a>(view: &'a View, request: &RequestLogEntry) -> Opti
     let prefix = limit.of.split_once(':').map(|(kind, _)| kind);
     let dialog = if let Some(kind) = prefix.and_then(TenantKind::parse) {
         // Another owner can have the name by now.
-        let id = match kind {
-            TenantKind::Key => &request.key_id,
-            TenantKind::User => &request.user_id,
-            TenantKind::Team => &request.team_id,
+        let owner = match kind {
+            TenantKind::Key => tenant::fetch(kind, &view.admin, request.key_id.as_ref()?).await.ok(),
+            TenantKind::User => tenant::fetch(kind, &view.admin, request.user_id.as_ref()?).await.ok(),
+            TenantKind::Team => editable_team(view, request, &limit.of).await,
         };
-        let owner = tenant::fetch(kind, &view.admin, id.as_ref()?).await.ok();
         let owner = owner.filter(|owner| !owner.is_removed() && view.can_call(&owner.update_action()))?;
         if fields == limit.counts && owner.limits().get(fields) == Some(0) {
             // The budget applies only to some models.
@@ -58,4 +58,12 @@ pub(super) async fn offer<'a>(view: &'a View, request: &RequestLogEntry) -> Opti
     let url = format!("{}?dialog={DIALOG}", request_url(&request.id));
     let button = html! { a.button.primary href=(url) data-opens=(DIALOG) data-focus=(fields) { "Edit limit" } };
     Some((button, view.is_dialog_open(DIALOG).then_some(dialog)))
+}
+
+/// Returns the team `scope`, which is the request's team or an ancestor. A team lead can edit only subteams.
+async fn editable_team(view: &View, request: &RequestLogEntry, scope: &str) -> Option<Tenant> {
+    let name = scope.strip_prefix("team:")?;
+    let teams = tenant::fetch_with_ancestors(&view.admin, request.team_id.as_deref()).await;
+    let team = teams.into_iter().flatten().find(|team| team.name() == name || team.id() == name)?;
+    (!view.is_lead() || team.has_visible_parent(&view.admin).await).then_some(team)
 }

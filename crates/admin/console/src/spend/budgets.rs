@@ -24,13 +24,17 @@ pub(super) async fn fetch(selection: &Selection<'_>, teams: &[UsageGroup]) -> Op
         let budget = quotas.into_iter().find(|quota| quota.quota == "budget_nano_usd" && quota.limit > 0);
         Some((scope.strip_prefix("team:")?.to_owned(), budget?))
     };
-    // A team lead can read only one team.
-    if view.is_lead() {
-        let scope = format!("team:{}", teams.first()?.of.as_ref()?);
-        let team = view.admin.fetch_optional(quotas::GET.request().at(&scope)).await?;
-        return Some(monthly(&scope, team.quotas).into_iter().collect());
-    }
     let mut budgets = Budgets::new();
+    // A team lead cannot list all quotas, or read those of a subteam that has moved away.
+    if view.is_lead() {
+        let scopes: Vec<String> = teams.iter().filter_map(|team| Some(format!("team:{}", team.of.as_ref()?))).collect();
+        for scope in &scopes {
+            if let Ok(team) = view.admin.fetch(quotas::GET.request().at(scope)).await {
+                budgets.extend(monthly(scope, team.quotas));
+            }
+        }
+        return (!scopes.is_empty()).then_some(budgets);
+    }
     let mut after = Some(FIRST_TEAM_CURSOR.to_owned());
     for _ in 0..PAGES_MAX {
         let page = view.admin.fetch_optional(quotas::LIST.with_query(&ListQuotasQuery { after, near: None })).await?;
