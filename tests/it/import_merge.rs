@@ -184,7 +184,7 @@ async fn database_rows_keep_their_access_limits_and_spend() {
             "ALTER TABLE {KEYS} ADD invented text; \
              INSERT INTO {TEAMS} (team_id, models) VALUES ('all', '{{all-proxy-models}}');"
         ),
-        "CREATE TABLE \"LiteLLM_OrganizationTable\" AS SELECT 'o-1' AS organization_id;".to_owned(),
+        "CREATE TABLE \"LiteLLM_ProjectTable\" AS SELECT 'p-1' AS project_id;".to_owned(),
         "INSERT INTO \"LiteLLM_UserTable\" (user_id, teams) VALUES ('member', '{all}');".to_owned(),
         "INSERT INTO \"LiteLLM_TeamMembership\" VALUES ('member', 'all', 19, 'tier-small');".to_owned(),
         "INSERT INTO \"LiteLLM_DailyUserSpend\" (date, api_requests) VALUES ('2026-11-05', -1);".to_owned(),
@@ -209,7 +209,7 @@ async fn database_rows_keep_their_access_limits_and_spend() {
         &[
             "left_out key open: invented",
             "by_hand key open: metadata.guardrails",
-            "by_hand the proxy: LiteLLM_OrganizationTable",
+            "by_hand the proxy: LiteLLM_ProjectTable",
             "near the proxy: timezone",
             "near key zero: rpm_limit",
             "near key hours: budget_duration",
@@ -316,4 +316,50 @@ async fn one_bad_row_does_not_stop_following_the_spend() {
     server.sql("litellm", &changes).unwrap();
     wait_for("The spend of key:later was not counted").await;
     wait_until(async || used(&app, "team:atlas").await == 60 * USD).await;
+}
+
+#[tokio::test]
+async fn organizations_become_parent_teams() {
+    let server = PostgresServer::start().unwrap();
+    let url = proxy_database(&server);
+    let app = app().start().await.unwrap();
+    let database = ["--database", url.as_str()];
+    // The first organization has the ID and the name of a team.
+    let rows = format!(
+        "CREATE TABLE \"LiteLLM_OrganizationTable\" (organization_id text, organization_alias text, budget_id text, \
+           spend double precision, models text[]); \
+         INSERT INTO \"LiteLLM_OrganizationTable\" VALUES ('t-2', 'Closed', 'large', 40, '{{}}'), \
+           ('o-2', 'labs', NULL, 0, '{{chat}}'); \
+         INSERT INTO \"LiteLLM_BudgetTable\" (budget_id, max_budget, rpm_limit, budget_duration, budget_reset_at) \
+           VALUES ('large', 900, 1200, '30d', '2036-01-01'); \
+         ALTER TABLE {TEAMS} ADD organization_id text; ALTER TABLE {KEYS} ADD organization_id text; \
+         UPDATE {TEAMS} SET organization_id = 't-2'; {}",
+        insert_key("direct", "organization_id", "'o-2'")
+    );
+    server.sql("litellm", &rows).unwrap();
+    let result = import(&app, CHAT, &database).await;
+    assert_verdicts(&result, &["by_hand organization labs: models"]);
+    let team = async |name: &str| cli_json(&app.gateway, &["team", "show", name]).await;
+    let organization = team("Closed (organization)").await;
+    assert_eq!(json!([organization["budget_nano_usd"], organization["rpm"]]), json!([900 * USD, 1_200]));
+    for name in ["Closed", "Maps & Routes"] {
+        assert_eq!(team(name).await["parent_id"], organization["id"], "{name}");
+    }
+    let scope = format!("team:{}", organization["id"].as_str().unwrap());
+    wait_until(async || used(&app, &scope).await == 40 * USD).await;
+    assert_eq!(cli(&app, "key show direct").await["team"], "labs");
+
+    // One team moves, one leaves its organization, and a new team takes the name of its organization.
+    let changes = format!(
+        "UPDATE {TEAMS} SET organization_id = CASE team_id WHEN 't-1' THEN 'o-2' END; \
+         INSERT INTO {TEAMS} (team_id, team_alias, organization_id) VALUES ('t-3', 'labs', 'o-2')"
+    );
+    server.sql("litellm", &changes).unwrap();
+    import(&app, CHAT, &database).await;
+    for name in ["labs", "Maps & Routes"] {
+        assert_eq!(team(name).await["parent"], "labs (organization)", "{name}");
+    }
+    assert_eq!(team("Closed").await["parent"], Value::Null);
+    let again = import(&app, CHAT, &database).await;
+    assert_eq!(json!([again["people"]["made"], again["people"]["changed"]]), json!([0, 0]));
 }

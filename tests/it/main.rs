@@ -22,6 +22,7 @@ mod certificates;
 mod circuits;
 mod cli_commands;
 mod cli_lists;
+mod cli_teams;
 mod clocks;
 mod clouds;
 mod cluster;

@@ -10,11 +10,11 @@ use store::priority_names;
 
 /// The fields of a key, user or team that are displayed first, in this order. The remaining fields follow
 /// alphabetically.
-const LEADING_FIELDS: [&str; 10] =
-    ["name", "id", "prefix", "email", "role", "user", "team", "tier", "priority", "priority_ceiling"];
-/// The ID fields that are omitted when a key or user is displayed, because the corresponding user or team name is shown
+const LEADING_FIELDS: [&str; 11] =
+    ["name", "id", "prefix", "email", "role", "user", "team", "parent", "tier", "priority", "priority_ceiling"];
+/// The ID fields that are omitted when a key, user or team is displayed, because the corresponding name is shown
 /// instead.
-const HIDDEN_ID_FIELDS: [&str; 2] = ["user_id", "team_id"];
+const HIDDEN_ID_FIELDS: [&str; 3] = ["user_id", "team_id", "parent_id"];
 
 /// Formats all fields of a key, user or team, except unset limits. The key's secret is never shown.
 pub(super) fn render_fields(shown: &Value) -> String {

@@ -25,6 +25,8 @@ const ROUTES: &[(&str, &Operation)] = &[
     ("user forget", &access::users::FORGET.operation),
     ("user unlink", &access::users::UNLINK.operation),
     ("team", &access::teams::CREATE.operation),
+    ("team sync", &access::sync::SYNC.operation),
+    ("team update", &access::teams::UPDATE.operation),
     ("team list", &access::teams::LIST.operation),
     ("team show", &access::teams::GET.operation),
     ("team delete", &access::teams::DELETE.operation),

@@ -62,6 +62,10 @@ pub struct SyncTeam {
     /// The team's name, which is required for a new team.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// The parent team's name, ID or ID in the source gateway, or `null` for no parent. The parent can be any other row
+    /// of `teams`.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub parent: Patch<String>,
     /// The team's settings.
     #[serde(flatten)]
     pub settings: OwnerSettings,

@@ -103,7 +103,8 @@ impl Source {
         for (table, rows) in &mut tables {
             // An update moves a row, and the order decides which of two objects with the same name keeps the name.
             rows.sort_by_cached_key(|row| {
-                ["created_at", "token", "team_id", "user_id", "model_id"].map(|column| row[column].to_string())
+                ["created_at", "token", "team_id", "user_id", "model_id", "organization_id"]
+                    .map(|column| row[column].to_string())
             });
             for row in rows {
                 decrypt_row(table, row, salt.as_ref());

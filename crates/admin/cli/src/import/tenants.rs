@@ -1,6 +1,7 @@
 //! Converts a LiteLLM proxy's teams and users to the format of `PUT /people`, and collects their spend.
 
 mod keys;
+mod organizations;
 
 use super::input::Input;
 use super::limits::{RowLimits, Spend};
@@ -57,6 +58,8 @@ struct Reader<'a, 'r> {
     budgets: BTreeMap<&'a str, Input<'a>>,
     /// The spend against each of the `budget_limits`, by the owner's ID and the budget's duration.
     window_spend: BTreeMap<(&'a str, &'a str), f64>,
+    /// The IDs of the organizations.
+    organizations: BTreeSet<&'a str>,
     /// The row and the allowed models of each team, by ID.
     teams: BTreeMap<&'a str, (Input<'a>, ModelAccess)>,
     /// The allowed models of each user, by ID.
@@ -74,6 +77,10 @@ impl Tenants {
             tenants: Self::default(),
             budgets: BTreeMap::new(),
             window_spend: BTreeMap::new(),
+            organizations: source
+                .rows(organizations::TABLE)
+                .filter_map(|row| row.get("organization_id").text())
+                .collect(),
             teams: BTreeMap::new(),
             users: BTreeMap::new(),
         };
@@ -149,10 +156,12 @@ impl<'a> Reader<'a, '_> {
                 limits.is_blocked = true;
             }
             let mut team = SyncTeam { id: Some(id.to_owned()), name: Some(name.clone()), ..SyncTeam::default() };
+            team.parent = Patch::set_if_some(self.organization_of(row));
             team.settings.suspended = limits.is_blocked.then_some(true);
             team.settings.limits = self.finish_limits(("team", id, &name), &limits);
             self.tenants.teams.push(team);
         }
+        self.read_organizations(&mut names);
     }
 
     fn read_users(&mut self) {

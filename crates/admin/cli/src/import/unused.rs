@@ -34,8 +34,8 @@ const MANUAL: &[(&[&str], &str)] = &[
         "Limit each model with `gateway model limits update`",
     ),
     (
-        &["organization_id", "project_id", "LiteLLM_OrganizationTable", "LiteLLM_ProjectTable"],
-        "The budgets, limits and allowed models of organizations and projects are not imported. Set them on teams",
+        &["project_id", "LiteLLM_ProjectTable"],
+        "The budgets, limits and allowed models of projects are not imported. Set them on teams",
     ),
     (
         &["access_group_ids", "LiteLLM_AccessGroupTable", "allowed_models", "default_team_member_models"],
@@ -90,6 +90,7 @@ const SKIPPED: &[(&[&str], &str)] = &[
     ),
     (&["content_policy_fallbacks"], "Not supported. A provider's content policy error is returned to the client"),
     (&["admins", "members_with_roles"], "Team roles are not imported. Assign roles with `gateway user update`"),
+    (&["organization_id"], "Users are not added to organizations. Their teams and API keys are"),
     (&["password", "sso_user_id"], "Sign-in details are not imported. Users sign in with SSO or an API key"),
     (
         &["temperature", "top_p", "seed", "stop", "reasoning_effort", "thinking"],

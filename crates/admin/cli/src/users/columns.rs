@@ -1,8 +1,25 @@
-//! Recognizes the columns of a user import file, and reports the columns that are ignored.
+//! Recognizes the columns of a user or team import file, and reports the columns that are ignored.
 
 use crate::sheet::Sheet;
 use std::collections::HashSet;
 use store::identity::LIMITS;
+
+/// The type of object that each row of a file describes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum RowKind {
+    #[default]
+    User,
+    Team,
+}
+
+impl RowKind {
+    pub(super) fn noun(self) -> &'static str {
+        match self {
+            Self::User => "user",
+            Self::Team => "team",
+        }
+    }
+}
 
 /// The type of the values in a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,27 +46,28 @@ pub(super) struct Column {
     pub(super) content: ColumnType,
 }
 
-/// Returns the name and type of each admin API field of a user.
-fn user_fields() -> Vec<(String, ColumnType)> {
-    let settings = [
-        ("name", ColumnType::Name),
-        ("email", ColumnType::Email),
-        ("role", ColumnType::Role),
-        ("team", ColumnType::Name),
+/// Returns the name and type of each admin API field of a user or team.
+fn supported_fields(kind: RowKind) -> Vec<(String, ColumnType)> {
+    let specific: &[(&str, ColumnType)] = match kind {
+        RowKind::User => &[("email", ColumnType::Email), ("role", ColumnType::Role), ("team", ColumnType::Name)],
+        RowKind::Team => &[("parent", ColumnType::Text)],
+    };
+    let common = [
         ("tag", ColumnType::Text),
         ("profile", ColumnType::Name),
         ("suspended", ColumnType::Flag),
         ("time_zone", ColumnType::Text),
         ("soft_quotas", ColumnType::List),
     ];
+    let settings = [("name", ColumnType::Name)].into_iter().chain(specific.iter().copied()).chain(common);
     let budgets = LIMITS.iter().filter_map(|limit| Some((limit.usd_name()?, ColumnType::Dollars)));
     let limits = LIMITS.iter().map(|limit| (limit.name.to_owned(), ColumnType::Count));
-    settings.into_iter().map(|(name, content)| (name.to_owned(), content)).chain(budgets).chain(limits).collect()
+    settings.map(|(name, content)| (name.to_owned(), content)).chain(budgets).chain(limits).collect()
 }
 
 /// Returns the supported columns of a table, and a note for each other column that contains a value.
-pub(super) fn recognize(sheet: &Sheet) -> (Vec<Column>, Vec<String>) {
-    let mut unused = user_fields();
+pub(super) fn recognize(sheet: &Sheet, kind: RowKind) -> (Vec<Column>, Vec<String>) {
+    let mut unused = supported_fields(kind);
     let mut columns = Vec::new();
     let mut ignored: Vec<(usize, &String)> = sheet.header.iter().enumerate().collect();
     // A column with the exact name of a field takes precedence over one with a different spelling.
@@ -69,7 +87,7 @@ pub(super) fn recognize(sheet: &Sheet) -> (Vec<Column>, Vec<String>) {
             return format!("Column {} of the table is ignored because it has no name.", index + 1);
         }
         let hint = similar_field(name, &unused).map(|field| format!(" If you meant \"{field}\", rename the column."));
-        format!("Column \"{name}\" is ignored because it is not a user setting.{}", hint.unwrap_or_default())
+        format!("Column \"{name}\" is ignored because it is not a {} setting.{}", kind.noun(), hint.unwrap_or_default())
     });
     (columns, notes.collect())
 }
@@ -103,7 +121,7 @@ mod tests {
         let owner = OwnerSettings { tag: Patch::Clear, profile: Patch::Clear, suspended: Some(true), limits };
         let settings = UserSettings { email: Patch::Clear, role: Some(Role::Auditor), team: Patch::Clear, owner };
         let request = Row::from(CreateUserRequest { name: String::new(), settings });
-        let columns = user_fields();
+        let columns = supported_fields(RowKind::User);
         for field in request.fields.keys() {
             assert!(columns.iter().any(|(name, _)| name == field), "{field}");
         }
@@ -113,7 +131,7 @@ mod tests {
     fn unsupported_columns_with_values_are_reported() {
         let cells = |line: &str| line.split('|').map(str::to_owned).collect::<Vec<_>>();
         let header = cells("name|budget_day_($)|remarks|monthly_budget|emial||empty");
-        let (columns, notes) = recognize(&Sheet { header, rows: vec![(2, cells("a|1|b|2|c|d|"))] });
+        let (columns, notes) = recognize(&Sheet { header, rows: vec![(2, cells("a|1|b|2|c|d|"))] }, RowKind::User);
         let fields: Vec<_> = columns.iter().map(|column| (column.index, column.field.as_str())).collect();
         assert_eq!(fields, [(0, "name"), (1, "budget_day_usd")]);
         assert_eq!(notes.len(), 4, "{notes:?}");

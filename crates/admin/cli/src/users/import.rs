@@ -1,7 +1,8 @@
 //! `gateway user import`: reads users from a CSV or spreadsheet file, and creates them.
 
+use super::columns::RowKind;
 use super::names;
-use super::rows::{RowError, UserRow, UserTable, parse_users, render_errors};
+use super::rows::{RowError, UserRow, UserTable, parse_rows, render_errors};
 use crate::Context;
 use crate::failure::Failure;
 use crate::sheet;
@@ -10,10 +11,15 @@ use base::format::plural;
 use serde::Serialize;
 use std::path::Path;
 
-/// Reads a user import file, matches its names to existing names, and prints the resulting notes.
-pub(super) async fn read_table(context: &Context, file: &Path, sheet_name: Option<&str>) -> Result<UserTable, Failure> {
-    let mut table = parse_users(&sheet::read(file, sheet_name, "name")?);
-    names::match_existing(&context.client, &mut table).await?;
+/// Reads a user or team import file, matches its names to existing names, and prints the resulting notes.
+pub(super) async fn read_table(
+    context: &Context,
+    file: &Path,
+    sheet_name: Option<&str>,
+    kind: RowKind,
+) -> Result<UserTable, Failure> {
+    let mut table = parse_rows(&sheet::read(file, sheet_name, "name")?, kind);
+    names::match_existing(&context.client, &mut table, kind).await?;
     context.output.print_notes(&table.notes)?;
     Ok(table)
 }
@@ -30,7 +36,7 @@ struct ImportReport {
 /// Runs `gateway user import`, which creates a user for each row of `file`. If any row is rejected, no users are
 /// created.
 pub(super) async fn run(context: &Context, file: &Path, sheet_name: Option<&str>) -> Result<(), Failure> {
-    let UserTable { users, mut errors, notes } = read_table(context, file, sheet_name).await?;
+    let UserTable { users, mut errors, notes } = read_table(context, file, sheet_name, RowKind::User).await?;
     // Send the request even if a row was rejected locally, so that all rejected rows are reported together.
     let body =
         ImportUsersRequest { users: users.iter().map(UserRow::to_request_row).collect(), dry_run: !errors.is_empty() };

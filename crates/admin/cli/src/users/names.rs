@@ -1,5 +1,6 @@
-//! Matches the names in a user import file to existing users, teams and profiles, regardless of case.
+//! Matches the names in an import file to existing users, teams and profiles, regardless of case.
 
+use super::columns::RowKind;
 use super::rows::{RowError, UserRow, UserTable};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -10,16 +11,19 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// Replaces each name in `table` that differs only in case from exactly one existing name. A row is rejected if several
 /// names match.
-pub(super) async fn match_existing(client: &Client, table: &mut UserTable) -> Result<(), Failure> {
+pub(super) async fn match_existing(client: &Client, table: &mut UserTable, kind: RowKind) -> Result<(), Failure> {
     let has_column = |table: &UserTable, column: &str| table.users.iter().any(|user| user.text(column).is_some());
-    match_users(table, &client.list(users::LIST.request()).await?);
+    match kind {
+        RowKind::User => match_users(table, &client.list(users::LIST.request()).await?),
+        RowKind::Team => match_teams(table, &client.list(teams::LIST.request()).await?),
+    }
     if has_column(table, "team") {
         let teams = client.list(teams::LIST.request()).await?;
-        match_column(table, "team", teams.iter().map(|team| team.name.as_str()), |_, _| true);
+        match_column(table, ("team", "team"), teams.iter().map(|team| team.name.as_str()), |_, _| true);
     }
     if has_column(table, "profile") {
         let profiles = client.call(profiles::LIST.request()).await?.into_inner().profiles;
-        match_column(table, "profile", profiles.iter().map(|profile| profile.name.as_str()), |_, _| true);
+        match_column(table, ("profile", "profile"), profiles.iter().map(|profile| profile.name.as_str()), |_, _| true);
     }
     Ok(())
 }
@@ -36,13 +40,27 @@ fn match_users(table: &mut UserTable, users: &[Response<User>]) {
             .is_some_and(|email| emails.contains_key(name) || known_emails.contains(email.to_lowercase().as_str()));
         !is_decided_by_email && !listed.contains(name)
     };
-    match_column(table, "name", users.iter().map(|user| user.name.as_str()), is_candidate);
+    match_column(table, ("name", "user"), users.iter().map(|user| user.name.as_str()), is_candidate);
 }
 
-/// Matches the values in `column` to `names`. `is_candidate` returns whether a row can refer to a similar name.
+fn match_teams(table: &mut UserTable, teams: &[Response<teams::Team>]) {
+    let listed = |table: &UserTable| -> HashSet<String> {
+        table.users.iter().filter_map(|row| row.text("name")).map(str::to_owned).collect()
+    };
+    let written = listed(table);
+    let existing = || teams.iter().map(|team| team.name.as_str());
+    match_column(table, ("name", "team"), existing(), |_, name| !written.contains(name));
+    // A parent can also be a team that the file creates.
+    let mut parents = listed(table);
+    parents.extend(existing().map(str::to_owned));
+    match_column(table, ("parent", "team"), parents.iter().map(String::as_str), |_, _| true);
+}
+
+/// Matches the values in `column` to `names`, whose type is `object`. `is_candidate` returns whether a row can refer to
+/// a similar name.
 fn match_column<'a>(
     table: &mut UserTable,
-    column: &str,
+    (column, object): (&str, &str),
     names: impl Iterator<Item = &'a str>,
     is_candidate: impl Fn(&UserRow, &str) -> bool,
 ) {
@@ -50,7 +68,6 @@ fn match_column<'a>(
     for name in names {
         by_lowercase.entry(name.to_lowercase()).or_default().push(name);
     }
-    let object = if column == "name" { "user" } else { column };
     let mut notes = BTreeSet::new();
     table.users.retain_mut(|row| {
         let Some(written) = row.text(column) else { return true };

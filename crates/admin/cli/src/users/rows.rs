@@ -1,6 +1,6 @@
-//! Converts the rows of a user import file to admin API request fields.
+//! Converts the rows of a user or team import file to admin API request fields.
 
-use super::columns::{self, Column, ColumnType};
+use super::columns::{self, Column, ColumnType, RowKind};
 use crate::output::{number, table, text_cell};
 use crate::sheet::{self, Sheet};
 use admin_api::{JsonObject, Row};
@@ -58,9 +58,9 @@ pub(super) fn render_errors(errors: &[RowError]) -> String {
     table(&["LINE", "NAME", "ERROR"], rows)
 }
 
-/// Parses the rows of a user import file.
-pub(super) fn parse_users(sheet: &Sheet) -> UserTable {
-    let (columns, notes) = columns::recognize(sheet);
+/// Parses the rows of a user or team import file.
+pub(super) fn parse_rows(sheet: &Sheet, kind: RowKind) -> UserTable {
+    let (columns, notes) = columns::recognize(sheet, kind);
     let mut table = UserTable { notes, ..UserTable::default() };
     let cells = sheet.rows.iter().flat_map(|(_, row)| filled_cells(&columns, row));
     let numbers = cells.filter(|(column, _)| matches!(column.content, ColumnType::Dollars | ColumnType::Count));
@@ -138,7 +138,10 @@ mod tests {
 
     fn parse_table(header: &str, rows: &[&str]) -> UserTable {
         let cells = |line: &str| line.split('|').map(str::to_owned).collect();
-        parse_users(&Sheet { header: cells(header), rows: (2..).zip(rows.iter().map(|row| cells(row))).collect() })
+        parse_rows(
+            &Sheet { header: cells(header), rows: (2..).zip(rows.iter().map(|row| cells(row))).collect() },
+            RowKind::User,
+        )
     }
 
     fn parse_user(header: &str, row: &str) -> Result<Value, String> {

@@ -1,5 +1,6 @@
-//! `gateway user sync`: synchronizes users and their spend limits with a spreadsheet, which is the source of truth.
+//! `gateway user sync` and `gateway team sync`: synchronizes users or teams with a spreadsheet, the source of truth.
 
+use super::columns::RowKind;
 use super::import::read_table;
 use super::key_file;
 use super::rows::{RowError, UserRow, UserTable, render_errors};
@@ -37,6 +38,27 @@ pub(crate) struct SyncArgs {
     /// Show what would change without applying it.
     #[arg(long)]
     dry_run: bool,
+    #[arg(skip)]
+    kind: RowKind,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TeamSyncArgs {
+    /// CSV or spreadsheet file with a `name` column. Optional columns are `parent`, `tag`, `profile` and any limit,
+    /// e.g. `budget_usd`.
+    file: PathBuf,
+    /// Name of the sheet to read. It is required if several visible sheets of a spreadsheet contain a matching table.
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+    /// Show what would change without applying it.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl From<TeamSyncArgs> for SyncArgs {
+    fn from(TeamSyncArgs { file, sheet, dry_run }: TeamSyncArgs) -> Self {
+        Self { file, sheet, suspend_missing: false, keys: None, dry_run, kind: RowKind::Team }
+    }
 }
 
 /// The output of `gateway user sync`.
@@ -56,16 +78,17 @@ struct SyncReport {
 
 impl SyncArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let UserTable { users, mut errors, notes } = read_table(context, &self.file, self.sheet.as_deref()).await?;
+        let UserTable { users, mut errors, notes } =
+            read_table(context, &self.file, self.sheet.as_deref(), self.kind).await?;
+        let noun = self.kind.noun();
         let client = context.client.with_min_timeout(SYNC_TIMEOUT);
         let request = |dry_run: bool| {
-            let users = users.iter().map(UserRow::to_request_row).collect();
-            sync::SYNC.with_body(&SyncRequest {
-                users,
-                suspend_missing: self.suspend_missing,
-                dry_run,
-                ..SyncRequest::default()
-            })
+            let mut body = SyncRequest { suspend_missing: self.suspend_missing, dry_run, ..SyncRequest::default() };
+            match self.kind {
+                RowKind::User => body.users = users.iter().map(UserRow::to_request_row).collect(),
+                RowKind::Team => body.teams = users.iter().map(UserRow::to_request_row).collect(),
+            }
+            sync::SYNC.with_body(&body)
         };
         let plan = client.call(request(true)).await?.into_inner();
         let (rejected, changes): (Vec<_>, Vec<_>) = plan.steps.into_iter().partition(|step| step.did == "refuse");
@@ -78,7 +101,7 @@ impl SyncArgs {
         let change_count = changes.len() as u64;
         let report = SyncReport { changes, same: plan.same, refused: errors, done: false, keys: Patch::Keep, notes };
         if self.dry_run || !report.refused.is_empty() || change_count == 0 && self.keys.is_none() {
-            context.output.show(&report, render_preview)?;
+            context.output.show(&report, |report| render_preview(report, noun))?;
             return match report.refused.len() {
                 0 => Ok(()),
                 rows => Err(Failure::rejected(format!(
@@ -91,8 +114,8 @@ impl SyncArgs {
             key_file::check(context, path, &users, &report.changes).await?;
         }
         if change_count > 0 {
-            context.output.progress(&render_preview(&report))?;
-            let warning = format!("This changes the {} listed above", plural(change_count, "user"));
+            context.output.progress(&render_preview(&report, noun))?;
+            let warning = format!("This changes the {} listed above", plural(change_count, noun));
             context.confirm(&warning, &change_count.to_string())?;
         }
         let result = client.call(request(false)).await?;
@@ -105,6 +128,12 @@ impl SyncArgs {
         };
         let keys = key_count.map_or(Patch::Clear, Patch::Set);
         context.output.show(&SyncReport { same: result.same, done: true, keys, ..report }, |_| {
+            if self.kind == RowKind::Team {
+                return format!(
+                    "Teams: {} created, {} updated, {} unchanged.",
+                    result.made, result.changed, result.same
+                );
+            }
             let keys = self.keys.as_ref().zip(key_count).map(|(path, count)| describe_keys(path, count));
             format!(
                 "Users: {} created, {} updated, {} suspended, {} unchanged.{}",
@@ -121,7 +150,8 @@ impl SyncArgs {
 /// Returns the error for a row that became invalid between the preview and the confirmation.
 fn rejected_after_preview(step: &SyncStep) -> Failure {
     Failure::rejected(format!(
-        "Nothing was changed, because user \"{}\" was rejected after the preview. {}",
+        "Nothing was changed, because {} \"{}\" was rejected after the preview. {}",
+        text_cell(step.kind.as_str()),
         text_cell(step.name.as_str()),
         text_cell(step.why.as_deref())
     ))
@@ -138,7 +168,7 @@ fn describe_keys(path: &Path, count: u64) -> String {
     }
 }
 
-fn render_preview(report: &SyncReport) -> String {
+fn render_preview(report: &SyncReport, noun: &str) -> String {
     let mut parts = Vec::new();
     if !report.changes.is_empty() {
         parts.push(table(&["ACTION", "NAME", "CHANGES"], report.changes.iter().map(render_step)));
@@ -146,7 +176,7 @@ fn render_preview(report: &SyncReport) -> String {
     if !report.refused.is_empty() {
         parts.push(render_errors(&report.refused));
     }
-    parts.push(format!("{} unchanged.", plural(report.same, "user")));
+    parts.push(format!("{} unchanged.", plural(report.same, noun)));
     parts.join("\n\n")
 }
 

@@ -1,6 +1,7 @@
 //! `gateway team`: manages teams and the defaults for their members' keys.
 
 use super::print_details;
+use super::sync::{SyncArgs, TeamSyncArgs};
 use crate::failure::Failure;
 use crate::key::{self, ACCESS_HEADING, NewName, send_suspension};
 use crate::limits::Limits;
@@ -41,9 +42,16 @@ struct MemberKeys {
 }
 
 impl MemberKeys {
-    fn into_settings(self, tag: Option<String>, profile: Option<String>, limits: &Limits) -> TeamSettings {
+    fn into_settings(
+        self,
+        parent: Option<String>,
+        tag: Option<String>,
+        profile: Option<String>,
+        limits: &Limits,
+    ) -> TeamSettings {
         let Self { member_profile, member_models, member_priority, member_keys, regions, allowed_ips } = self;
         TeamSettings {
+            parent: nullable(parent),
             member_profile: nullable(member_profile),
             member_models: list_field(member_models),
             member_priority: Patch::set_if_some(member_priority),
@@ -109,6 +117,8 @@ pub(crate) enum TeamCommand {
                             gateway team update search --budget-usd 1000\n  \
                             gateway team update legal --regions eu")]
     Update(Box<TeamUpdateArgs>),
+    /// Create and update teams from a CSV or spreadsheet file. Shows a preview first and is safe to run again.
+    Sync(TeamSyncArgs),
     /// Permanently delete a team and revoke all of its API keys.
     #[command(alias = "remove")]
     Delete {
@@ -122,6 +132,9 @@ pub(crate) enum TeamCommand {
 pub(crate) struct NewTeam {
     #[command(flatten)]
     name: NewName,
+    /// Name or ID of the parent team, such as a department. The parent's limits and rules also apply to this team.
+    #[arg(long, value_name = "TEAM")]
+    parent: Option<String>,
     /// Default tag for usage reports, such as a cost center. Used when neither the request nor the API key has a
     /// tag.
     #[arg(long)]
@@ -137,8 +150,11 @@ pub(crate) struct NewTeam {
 
 impl NewTeam {
     pub(crate) fn into_request(self) -> CreateTeamRequest {
-        let Self { name, tag, profile, members, limits } = self;
-        CreateTeamRequest { name: name.as_str().to_owned(), settings: members.into_settings(tag, profile, &limits) }
+        let Self { name, parent, tag, profile, members, limits } = self;
+        CreateTeamRequest {
+            name: name.as_str().to_owned(),
+            settings: members.into_settings(parent, tag, profile, &limits),
+        }
     }
 }
 
@@ -150,6 +166,9 @@ pub(crate) struct TeamUpdateArgs {
     /// New name for the team.
     #[arg(long)]
     name: Option<String>,
+    /// Name or ID of the parent team, whose limits and rules also apply to this team. Use `none` to remove the parent.
+    #[arg(long, value_name = "TEAM")]
+    parent: Option<String>,
     /// Default tag for usage reports, such as a cost center. Used when neither the request nor the API key has a
     /// tag. Use `none` to remove the tag.
     #[arg(long)]
@@ -186,11 +205,12 @@ impl TeamCommand {
             }
             TeamCommand::Show { team } => show_with_usage(context, team).await,
             TeamCommand::Update(args) => {
-                let TeamUpdateArgs { team, name, tag, profile, if_version, keep, members, limits } = *args;
-                let settings = members.into_settings(tag, profile, &limits);
+                let TeamUpdateArgs { team, name, parent, tag, profile, if_version, keep, members, limits } = *args;
+                let settings = members.into_settings(parent, tag, profile, &limits);
                 let body = UpdateTeamRequest { name, version: if_version, keep, settings };
                 show(context, teams::UPDATE.with_body(&body).at(team)).await
             }
+            TeamCommand::Sync(args) => SyncArgs::from(args).run(context).await,
             TeamCommand::Delete { team } => {
                 context
                     .confirm(&format!("This permanently deletes team \"{team}\" and revokes its API keys"), &team)?;
@@ -225,9 +245,12 @@ async fn show_with_usage(context: &Context, team: String) -> Result<(), Failure>
 }
 
 fn render_list(teams: &[Response<Team>]) -> String {
+    let has_parents = teams.iter().any(|team| team.parent.is_some());
     let rows = teams.iter().map(|team| {
+        let parent = has_parents.then(|| text_cell(team.parent.as_deref()));
         let names = [text_cell(team.name.as_str()), spend::status(team.suspended_at.as_ref())];
-        names.into_iter().chain(spend::cells(team.month_spend_nano_usd, &team.limits))
+        names.into_iter().chain(parent).chain(spend::cells(team.month_spend_nano_usd, &team.limits))
     });
-    table(&[&["NAME", "STATUS"][..], &spend::COLUMNS].concat(), rows)
+    let head = ["NAME", "STATUS"].into_iter().chain(has_parents.then_some("PARENT")).chain(spend::COLUMNS);
+    table(&head.collect::<Vec<_>>(), rows)
 }

@@ -15,7 +15,8 @@ use engine::routing::price_lookup::first_target_price;
 use ledger::model::{Scope, ScopeKind};
 use store::format::{kind, rfc3339};
 use store::identity::{
-    Caller, Dollars, KeyRef, LIMITS, Limits, ModelQuotas, OwnerRef, PayerError, ReportSize, RouteGroup, TEAM_HEADER,
+    Caller, Dollars, KeyRef, LIMITS, Limits, ModelQuotas, Owner, OwnerRef, PayerError, ReportSize, RouteGroup,
+    TEAM_HEADER,
 };
 use store::usage::{GroupBy, Month, ReportFilter, usage_report};
 
@@ -54,6 +55,11 @@ pub(crate) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
             owner.version,
         ));
         *name = Some(owner.name);
+    }
+    if let Some(own) = caller.team() {
+        for Owner { scope, name, limits: set, model_quotas, version, .. } in admin.identity.ancestors(own).await? {
+            limits.extend(caller_limits(&admin, scope, &name, (&set, &model_quotas), version));
+        }
     }
     let used = monthly_usage(&admin, &caller, &teams).await;
     Ok(Reply::ok(&Me {

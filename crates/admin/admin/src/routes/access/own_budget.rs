@@ -15,7 +15,7 @@ use engine::error::budget_form_url;
 use futures_util::StreamExt;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderMap, StatusCode, Uri};
-use ledger::model::{QuotaKind, QuotaWindow, ScopeKind};
+use ledger::model::{QuotaKind, QuotaWindow};
 use serde_json::json as value;
 use std::time::Duration;
 
@@ -47,7 +47,11 @@ pub(crate) async fn status_line(
 ) -> Response {
     let budgets = standings(&admin, &principal);
     let line = BudgetStanding::fullest(&budgets).map_or("No budget limit".to_owned(), |budget| {
-        let owner = if budget.scope.kind == ScopeKind::Team { " team" } else { "" };
+        let owner = match budget.scope.team() {
+            None => "",
+            team if team == principal.caller.as_ref().and_then(|caller| caller.team()) => " team",
+            Some(_) => " parent team",
+        };
         let amounts = format!("{} of {}", money(budget.used), money(budget.limit));
         let line = format!("{amounts} {}{owner} budget used ({}%)", period(budget.kind), budget.percent());
         if budget.percent() < BudgetStanding::WARNING_PERCENT {

@@ -77,7 +77,13 @@ impl<'a> Reader<'a, '_> {
             key.settings.suspended = Some(true);
         }
         key.settings.user = Patch::set_if_some(user.map(|(id, _)| (*id).to_owned()));
-        key.settings.team = Patch::set_if_some(team.map(|(id, _)| (*id).to_owned()));
+        let organization = self.organization_of(row);
+        if organization.is_some() && team.is_some_and(|(_, (team, _))| self.organization_of(*team) != organization) {
+            let note =
+                "The key's team is not in this organization, so the organization's limits do not apply to the key";
+            self.report.add_manual(subject, "organization_id", note);
+        }
+        key.settings.team = Patch::set_if_some(team.map(|(id, _)| (*id).to_owned()).or(organization));
         let mut access = ModelAccess::read(row.get("models"), self.models);
         if let Some(inherited) = team.map(|(_, (_, access))| access).or(user.map(|(_, access)| access)) {
             access = access.intersect(inherited);

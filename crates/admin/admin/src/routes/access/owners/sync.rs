@@ -7,10 +7,11 @@ mod increases;
 
 mod key_row;
 mod merge;
+mod parents;
 mod rows;
 
 use super::authorize_role_grant;
-use super::settings::{parse_owner_settings, parse_user_settings};
+use super::settings::{parse_owner_settings, parse_parent, parse_user_settings};
 use super::view::{team_view, user_view};
 use crate::auth::permissions;
 use crate::auth::principal::AdminPrincipal;
@@ -62,6 +63,7 @@ pub(crate) async fn sync(
         steps: Vec::new(),
         queued_changes: Vec::new(),
         ids: HashMap::new(),
+        team_ids: HashMap::new(),
         removed: HashSet::new(),
     };
     sync.plan_owners(ScopeKind::Team, teams, suspend_missing).await?;
@@ -149,6 +151,8 @@ struct SyncPlanner<'a> {
     queued_changes: Vec<(usize, ImportEntry)>,
     /// Maps a team's or user's ID in the source gateway to its ID in this gateway.
     ids: HashMap<(ScopeKind, String), [u8; 16]>,
+    /// The IDs in this gateway of the teams that have been planned so far, by the name in their row.
+    team_ids: HashMap<String, [u8; 16]>,
     /// The teams and users that were deleted from this gateway, by their ID in the source gateway. An import does not
     /// recreate them or their keys.
     removed: HashSet<(ScopeKind, String)>,
@@ -167,14 +171,22 @@ impl SyncPlanner<'_> {
         let known = all_owners(self.admin, kind).await?;
         let origins: HashMap<&str, &Owner> =
             known.iter().filter_map(|owner| Some((owner.source.as_ref()?.origin.as_str(), owner))).collect();
-        let names: HashMap<&str, &Owner> = known.iter().map(|owner| (owner.name.as_str(), owner)).collect();
+        let mut names: HashMap<&str, &Owner> = known.iter().map(|owner| (owner.name.as_str(), owner)).collect();
         let by_email: HashMap<&str, &Owner> =
             known.iter().filter_map(|owner| Some((owner.email.as_deref()?, owner))).collect();
         let removed = self.admin.identity.removed_origins(kind).await?;
         self.remember_ids(&known);
         let mut seen = HashSet::new();
-        for (at, row) in rows.into_iter().enumerate() {
-            let row = SourceRow::new(&self.source_name, row.fields);
+        let mut rows: Vec<_> =
+            rows.into_iter().map(|row| SourceRow::new(&self.source_name, row.fields)).enumerate().collect();
+        if kind == ScopeKind::Team {
+            parents::sort_parents_first(&mut rows);
+            // A new team can take over the name of a team that another row renames.
+            for team in rows.iter().filter_map(|(_, row)| origins.get(row.origin.as_deref()?)) {
+                names.remove(team.name.as_str());
+            }
+        }
+        for (at, row) in rows {
             let text = |field: &str| row.fields.get(field).and_then(Value::as_str).unwrap_or_default();
             let name = text("name").to_owned();
             let email = text("email").to_lowercase();
@@ -201,7 +213,10 @@ impl SyncPlanner<'_> {
             if let Some(source_id) = row.origin.as_deref().and_then(|origin| origin.split_once(':')) {
                 self.ids.insert((kind, source_id.1.to_owned()), id);
             }
-            let is_duplicate = !seen.insert(id);
+            // A second row with the name of a new team gets another ID.
+            let is_repeated_team =
+                kind == ScopeKind::Team && !name.is_empty() && self.team_ids.insert(name.clone(), id).is_some();
+            let is_duplicate = !seen.insert(id) || is_repeated_team && found.is_none();
             let current = match kind {
                 ScopeKind::Team => to_json(found.map(team_view)),
                 _ => to_json(found.map(user_view)),
@@ -316,6 +331,7 @@ impl SyncPlanner<'_> {
         current: &Value,
     ) -> (Merge, Option<Source>) {
         let local_id = |field: &str, id: &str| {
+            let field = if field == "parent" { "team" } else { field };
             let kind = [ScopeKind::Team, ScopeKind::User].into_iter().find(|kind| store::format::kind(*kind) == field);
             self.ids.get(&(kind?, id.to_owned())).map(hex::encode)
         };
@@ -358,7 +374,12 @@ impl SyncPlanner<'_> {
         }
         // A team from the same import cannot be looked up by name yet.
         let team = self.take_id(&mut left, "team", ScopeKind::Team).map(TeamId);
+        let parent = match kind {
+            ScopeKind::Team => self.take_parent(&mut left, &mut changes, found)?,
+            _ => None,
+        };
         let mut change = self.parse_owner(kind, left).await?;
+        change.parent = parent.map(Some).or(change.parent);
         if found.is_none() && change.name.as_deref().is_none_or(str::is_empty) {
             return Err(AdminError::invalid("name", "is required"));
         }
@@ -383,8 +404,9 @@ impl SyncPlanner<'_> {
     /// Parses the changed fields of a user or team.
     async fn parse_owner(&self, kind: ScopeKind, fields: JsonObject) -> Result<OwnerChange, AdminError> {
         if kind == ScopeKind::Team {
-            let SyncTeam { id: _, name, settings } = parse(fields)?;
-            return Ok(OwnerChange { name, ..parse_owner_settings(settings)? });
+            let SyncTeam { id: _, name, parent, settings } = parse(fields)?;
+            let parent = parse_parent(self.admin, parent).await?;
+            return Ok(OwnerChange { name, parent, ..parse_owner_settings(settings)? });
         }
         let SyncUser { id: _, name, settings } = parse(fields)?;
         Ok(OwnerChange { name, ..parse_user_settings(self.admin, settings).await? })

@@ -42,7 +42,7 @@ impl SourceRow {
     }
 
     /// Merges this row into an object that was imported from `source` before. `local_id` converts the source's ID in
-    /// the field `team` or `user` to the ID in this gateway.
+    /// the field `parent`, `team` or `user` to the ID in this gateway.
     pub(super) fn merge(
         &self,
         source: &Source,
@@ -51,7 +51,7 @@ impl SourceRow {
         local_id: impl Fn(&str, &str) -> Option<String>,
     ) -> Merge {
         let current = |field: &str| match field {
-            "team" | "user" => current[format!("{field}_id")].clone(),
+            "parent" | "team" | "user" => current[format!("{field}_id")].clone(),
             _ => current_value(current, field),
         };
         let normalize = |field: &str, value: &Value| {
