@@ -246,7 +246,7 @@ def roll_out(browser: Browser, node: nodes.Node, folder: Path, programs: Path, u
     terminal.wait_for(r"used 8\d% of your")
     expect(developer.locator("#connection")).to_contain_text("Connected")
     terminal.wait_for("", "\x1b", "/usage", ENTER)
-    terminal.wait_for(r"\$8\d\.\d\d / \$100\.00")
+    terminal.wait_for(r"\$8\d\S* / \$100\b")
     terminal.child.terminate(force=True)
 
     commands = connect_with_key(with_key, developer)

@@ -45,7 +45,11 @@ async fn random_actions_without_sso_never_escalate_access() {
 async fn run_on_one_node(uses_sso: bool) {
     let issuer = Issuer::start().await;
     let app = world::MODELS.into_iter().fold(app(), |app, model| app.pool(model, |pool| pool));
-    let app = if uses_sso { app.set("issuers.company", issuer.table(GROUPS)).set("issuers.directory", issuer.table(scim::DIRECTORY)) } else { app };
+    let app = if uses_sso {
+        app.set("issuers.company", issuer.table(GROUPS)).set("issuers.directory", issuer.table(scim::DIRECTORY))
+    } else {
+        app
+    };
     let app = app.start().await.unwrap();
     let mut accepted = 0;
     for seed in seeds(4) {

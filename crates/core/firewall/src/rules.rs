@@ -414,11 +414,15 @@ pub struct RuleSubject<'a> {
     pub other_models: &'a [ModelNames<'a>],
 }
 
-impl RuleSubject<'_> {
+impl<'a> RuleSubject<'a> {
     /// Yields one `RuleSubject` for each model whose guardrail settings apply to the request: first `self`, then a copy
     /// with `model` replaced by each entry of `other_models`.
     fn per_model(self) -> impl Iterator<Item = Self> {
-        std::iter::once(self).chain(self.other_models.iter().map(move |&model| Self { model, ..self }))
+        std::iter::once(self.model).chain(self.other_models.iter().copied()).map(move |model| self.with_model(model))
+    }
+
+    fn with_model(self, model: ModelNames<'a>) -> Self {
+        Self { model, ..self }
     }
 }
 

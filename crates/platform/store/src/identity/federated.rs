@@ -262,6 +262,7 @@ impl Identity {
 mod tests {
     use super::*;
     use crate::error::SignInRejection;
+    use ledger::model::UserId;
 
     fn ann(issuer: &str, may_be_new: bool) -> FederatedIdentity {
         FederatedIdentity {

@@ -160,6 +160,7 @@ mod tests {
 
     fn record(name: &str) -> Record {
         Record {
+            ancestors: Vec::new(),
             model_quotas: Vec::new(),
             end_users: None,
             mcp_profile: None,

@@ -60,7 +60,7 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
         settings.set(Section::Profiles, &name, Some(compact(&entry)));
         attachments.profiles.insert(name, limits);
     }
-    let page = |after| ListPage { after, name_contains: String::new(), team: None, user: None };
+    let page = |after| ListPage { with_subteams: false, after, name_contains: String::new(), team: None, user: None };
     for (section, kind) in [(Section::Teams, ScopeKind::Team), (Section::Users, ScopeKind::User)] {
         let mut after = None;
         loop {
@@ -129,6 +129,7 @@ impl Attachments {
             email,
             role,
             team,
+            parent,
             limits,
             tag,
             profile,
@@ -139,6 +140,7 @@ impl Attachments {
             allowed_ips,
             // These are derived from other settings.
             team_name: _,
+            parent_name: _,
             profile_allowed_ips: _,
             // These record the history of the object in this cluster.
             version: _,
@@ -160,6 +162,7 @@ impl Attachments {
         let model_quotas = quota_entries(&model_quotas);
         let fields = if scope.kind == ScopeKind::Team {
             let settings = TeamSettings {
+                parent: Patch::set_if_some(parent.map(hex::encode)),
                 member_profile: Patch::Set(member_profile),
                 member_models: Patch::Set(models),
                 member_priority: Patch::set_if_some(priority.map(|priority| priority.0)),

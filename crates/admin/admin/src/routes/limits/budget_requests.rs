@@ -147,7 +147,8 @@ pub(crate) async fn list_own(
     let Some(caller) = &principal.caller else { return Ok(Reply::ok(&BudgetRequestList::default())) };
     let mut requests = admin.identity.budget_requests(BudgetRequestFilter::Requester(requester(caller))).await?;
     // A key without the scope `own` must not reveal what its user does in other teams.
-    let is_own_team = |team| team == caller.team() || team.is_some() && caller.ancestors().contains(&team);
+    let is_own_team =
+        |team: Option<TeamId>| team == caller.team() || team.is_some() && caller.ancestors().contains(&team);
     requests.retain(|request| caller.scopes.allows(RouteGroup::SelfService) || is_own_team(request.team));
     Ok(Reply::ok(&BudgetRequestList { requests: views(&admin, &requests).await }))
 }

@@ -64,7 +64,6 @@ pub(super) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -
     Ok(OwnerChange { parent, members, regions, allowed_ips: admin.parse_allowed_ips(allowed_ips)?, ..change })
 }
 
-#[expect(clippy::option_option, reason = "the parent is kept, removed or set")]
 pub(super) async fn parse_parent(admin: &Admin, parent: Patch<String>) -> Result<Option<Option<TeamId>>, AdminError> {
     let change = parent.into_text_change();
     let Some(Some(name)) = change else { return Ok(change.map(|_| None)) };

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::error::SignInRejection;
+use crate::identity::store::sign_ins::{SecretRecipient, new_secret};
 use base::clock::cluster_wall_us;
 use ledger::model::KeyId;
 
@@ -9,8 +10,9 @@ pub(super) async fn unexpired_sign_ins_have_a_limit(store: &Store) {
     let user = store.create_owner(NewOwner::named(ScopeKind::User, "busy"), None, &actor()).await.unwrap().scope.id;
     let ends_at = cluster_wall_us() + 3_600_000_000;
     let sign_in = async || {
-        store.approve_device_login("code", UserId(user), ends_at).await.unwrap();
-        store.redeem_device_code("code").await.map(Option::unwrap)
+        let mut tx = store.begin().await.unwrap();
+        new_secret(&mut tx, UserId(user), SecretRecipient::User(None), ends_at, &actor()).await?;
+        commit(tx).await
     };
     sign_in().await.unwrap();
     let key = store.fetch_all(sql("SELECT id FROM api_keys WHERE user_id = $1").bind(user)).await.unwrap();
