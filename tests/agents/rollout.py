@@ -123,7 +123,9 @@ def invite(page: Page, address: str, fields: dict[str, str], role: str | None = 
     if role:
         dialog.get_by_label("Role").select_option(label=role)
     press(dialog, "Create links")
-    return copied(page.locator("body"), "link")
+    link = copied(page.locator("body"), "link")
+    page.goto("/console/users")
+    return link
 
 
 def join(browser: Browser, node: nodes.Node, link: str, sso_name: str | None) -> Page:
@@ -157,7 +159,9 @@ def sign_in_claude(laptop: Laptop, page: Page) -> Terminal:
     while "for shortcuts" not in (shown := terminal.wait_for("(?i)enter to |for shortcuts|shift.tab")):
         if "shift+tab" in shown:
             break
-        terminal.wait_for("", *([UP] if re.search(r"Yes.*\n.*. No", shown) else ["\x1b[B"] if "❯ No" in shown else []), ENTER)
+        terminal.wait_for(
+            "", *([UP] if re.search(r"Yes.*\n.*. No", shown) else ["\x1b[B"] if "❯ No" in shown else []), ENTER
+        )
         terminal.read(1)
     return terminal
 
@@ -270,7 +274,8 @@ def identity_provider(packages: Path) -> Iterator[str]:
         try:
             assert provider.stdout and provider.stdout.readline().strip() == "ready"
             secret = json.dumps("a secret: with / signs+")
-            yield f'[issuers.company]\nissuer = "http://127.0.0.1:{port}"\nclient_id = "tokligence"\nclient_secret = {secret}\n'
+            client = f'client_id = "tokligence"\nclient_secret = {secret}\ndomains = ["example.com"]\n'
+            yield f'[issuers.company]\nissuer = "http://127.0.0.1:{port}"\n{client}'
         finally:
             provider.kill()
 
@@ -280,14 +285,21 @@ def main() -> None:
     tables = ""
     for model in SERVED:
         dialect, api, answer = MODELS[model]
-        tables += f'[provider.local."{model}"]\ndialect = "{dialect}"\napi = "{api}"\nbase_url = "{StandIn(answer).url}"\n'
+        tables += (
+            f'[provider.local."{model}"]\ndialect = "{dialect}"\napi = "{api}"\nbase_url = "{StandIn(answer).url}"\n'
+        )
     expect.set_options(timeout=30_000)
     with sync_playwright() as playwright, identity_provider(packages) as issuer:
         browser = playwright.chromium.launch(executable_path=os.environ.get("CHROMIUM") or shutil.which("chromium"))
         for name, sso in (("without SSO", ""), ("with SSO", issuer)):
-            with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder, nodes.serve(binaries, Path(folder), tables + sso) as node:
+            with (
+                tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder,
+                nodes.serve(binaries, Path(folder), tables + sso) as node,
+            ):
                 for model in SERVED:
-                    node.admin("PUT", f"/prices/{model}", {"input_nano_usd_per_1k": 10_000, "output_nano_usd_per_1k": 50_000})
+                    node.admin(
+                        "PUT", f"/prices/{model}", {"input_nano_usd_per_1k": 10_000, "output_nano_usd_per_1k": 50_000}
+                    )
                 roll_out(browser, node, Path(folder), packages / "node_modules" / ".bin", uses_sso=bool(sso))
             print(f"ok   rollout {name}", flush=True)
 

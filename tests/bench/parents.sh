@@ -5,12 +5,14 @@
 # BENCH_KEYS (1000), BENCH_ROUNDS (3), BENCH_WARMUP (3s), BENCH_CELL (5s), and BENCH_PROFILE and BENCH_BIN as in run.sh. BENCH_KEY_LIMITS
 # gives each key its own limits in both cases, e.g. '"budget_usd":1000000'. BENCH_STRICT=1 fails if the aim is missed.
 set -euo pipefail
+# shellcheck source=/dev/null
 . "$(dirname "$0")/lib.sh"
+# shellcheck source=/dev/null
 . "$HERE/nodes.sh"
 
 KEY_COUNT=${BENCH_KEYS:-1000}
 ROUNDS=${BENCH_ROUNDS:-3}
-TOKENIZER=bytes
+export TOKENIZER=bytes
 # Keeps key lookups out of the measurement.
 export TOKLIGENCE_IDENTITY__CACHE_TTL_MS=86400000
 

@@ -1,6 +1,7 @@
 //! Parent teams: limits and rules that reach down, reports that add up, and what leads can see and change.
 
 use super::company::{Caller, Company, without_sso};
+use crate::matrix::access::restore_from_backup;
 use crate::mcp::setup::{McpClient, add_server, grant};
 use crate::rig::{GATEWAYD, sized_body, usage_rows, wait_until};
 use futures_util::future::join_all;
@@ -233,7 +234,7 @@ async fn a_parents_lead_manages_the_subteams_and_siblings_see_nothing_of_each_ot
 
 #[tokio::test]
 async fn a_parents_quota_is_exact_across_nodes_and_concurrent_moves_form_no_cycle() {
-    let postgres = PostgresServer::start().unwrap();
+    let mut postgres = PostgresServer::start().unwrap();
     let redis = RedisServer::start().unwrap();
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("small", |pool| pool).set("identity.redis_url", redis.url());
     let cluster =
@@ -262,4 +263,17 @@ async fn a_parents_quota_is_exact_across_nodes_and_concurrent_moves_form_no_cycl
     };
     let (one, other) = tokio::join!(move_below(&nodes[1], "left", "right"), move_below(&nodes[2], "right", "left"));
     assert_eq!([one.min(other), one.max(other)], [200, 400]);
+
+    postgres.kill().unwrap();
+    assert_eq!([keys[0].chat("small", &[]).await, keys[1].chat("small", &[]).await], [200, 429]);
+}
+
+#[tokio::test]
+async fn a_restored_cluster_keeps_the_tree() {
+    let mut company = Company::start().await;
+    let [red, ..] = build_tree(&company.root).await;
+    set(&company.root, "acme", json!({ "requests_total": 1 })).await;
+    restore_from_backup(&mut company).await;
+    let red = company.root.with_secret(red.0.key());
+    assert_eq!([red.chat("small", &[]).await, red.chat("small", &[]).await], [200, 429]);
 }
