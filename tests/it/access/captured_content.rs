@@ -1,8 +1,9 @@
 //! Captured content needs its own permission, stays within a team lead's team, and is audited.
 
 use super::company::{Caller, Company, GROUPS};
-use crate::rig::{sized_body, wait_until};
+use crate::rig::{GATEWAYD, sized_body, wait_until};
 use serde_json::{Value, json};
+use support::{GatewayBuilder, GatewayClient};
 
 const NOT_A_READER: &str = "requires a separate permission";
 
@@ -95,4 +96,21 @@ async fn a_signed_in_user_is_notified_of_the_policies_of_personal_keys_and_of_al
     let mut names: Vec<_> = me["capture"].as_array().unwrap().iter().map(|policy| policy["name"].as_str()).collect();
     names.sort_unstable();
     assert_eq!(names, [Some("blue"), Some("laptop"), Some("red")]);
+}
+
+#[tokio::test]
+async fn the_admin_of_a_development_node_reads_content_without_a_grant_and_after_a_restart() {
+    let mut gateway = GatewayBuilder::dev(GATEWAYD).start().await.unwrap();
+    let [key, admin_key] = [gateway.key().unwrap(), gateway.admin_key().unwrap()];
+    let root = Caller(GatewayClient::new(&gateway.base_url(), &admin_key, &admin_key));
+    root.send_ok("PUT ~/capture/policies/key:dev", json!({})).await;
+    let reply = root.0.with_key(&key).chat(&sized_body("loopback", "a secret plan", 30)).await.unwrap();
+    wait_until(async || teams(&root, "requests").await.len() == 1).await;
+    gateway.sigterm().unwrap();
+    gateway.wait_exit(std::time::Duration::from_secs(20)).await.unwrap();
+    gateway.restart().await.unwrap();
+    let root = Caller(GatewayClient::new(&gateway.base_url(), &admin_key, &admin_key));
+    let path = format!("~/capture/requests/{}", reply.header("x-request-id"));
+    assert!(root.get(&path).await.to_string().contains("a secret plan"));
+    assert_eq!(root.with_secret(&key).status(&format!("GET {path}")).await, 403);
 }

@@ -3,7 +3,7 @@
 use super::company::{Caller, Company, without_sso};
 use crate::matrix::access::restore_from_backup;
 use crate::mcp::setup::{McpClient, add_server, grant};
-use crate::rig::{GATEWAYD, sized_body, usage_rows, wait_until};
+use crate::rig::{GATEWAYD, sized_body, usage_row_for, usage_rows, wait_until};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use support::mcp::Generation;
@@ -17,8 +17,11 @@ async fn build_tree(root: &Caller) -> [Caller; 3] {
     for team in ["red", "blue"] {
         set(root, team, json!({ "parent": "eng" })).await;
     }
-    root.send_ok("PUT ~/prices/small", json!({ "input_nano_usd_per_1k": 1_000_000, "output_nano_usd_per_1k": 0 }))
-        .await;
+    root.send_ok(
+        "PUT ~/prices/small",
+        json!({ "input_nano_usd_per_1k": 1_000_000, "output_nano_usd_per_1k": 0, "from": "2020-01-01" }),
+    )
+    .await;
     let key = async |team| root.key("POST ~/keys", json!({ "name": team, "team": team })).await;
     [key("red").await, key("blue").await, key("eng").await]
 }
@@ -102,7 +105,8 @@ async fn an_ancestors_rules_bind_admin_keys_and_requests_that_choose_a_team() {
         wait_until(async || statuses().await == [200, 200]).await;
     }
     set(root, "eng", json!({ "member_priority": 6 })).await;
-    assert_eq!(red.get("/me").await["priority"], 6);
+    let reply = red.0.chat(&sized_body("small", "x", 30)).await.unwrap();
+    assert_eq!(usage_row_for(&company.app.client, reply.header("x-request-id")).await["priority"], 6);
 
     let secret = sized_body("small", "Write to ann@example.com", 30);
     root.send_ok(
@@ -134,6 +138,10 @@ async fn reports_add_up_and_a_move_changes_only_later_requests() {
     assert_eq!(totals().await, [4, 4, 0, 2]);
     wait_until(async || root.get("~/stats?team=acme").await["total"]["succeeded"] == 4).await;
     assert_eq!(root.get("~/stats?team=ops").await["total"]["succeeded"], 0);
+    let change = json!({ "method": "PATCH", "path": "/teams/acme", "body": { "requests_per_day": 1 } });
+    let preview = async || root.send_ok("POST ~/preview", json!({ "changes": [change] })).await;
+    wait_until(async || preview().await["requests_touched"] == 4).await;
+    assert_eq!(preview().await["all"]["more_refused"], 3);
     let trend = root.get("~/usage/trend?team=acme&by=model&metric=calls").await;
     assert_eq!(Vec::from_iter(trend["series"][0]["values"].as_object().unwrap().values()), [4]);
 

@@ -3,7 +3,7 @@
 use crate::rounds::RoundEstimator;
 use crate::tally::Tally;
 use crate::usage_estimate::{ErrorMargin, PromptSizeStats, RequestFeatures, UsageStats};
-use ledger::model::{Dimension, Priority, Spend};
+use ledger::model::{Dimension, Priority, Scope, ScopeKind, Spend};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -188,8 +188,8 @@ impl ArrivalReader {
     /// rejected for a reason other than a model, key, user or team limit.
     fn stream_index(&mut self, head: &Head) -> Option<usize> {
         let limit = head.limit.as_deref();
-        let is_replayed =
-            limit.is_some_and(|limit| limit.scope().is_none_or(|scope| head.caller.limit_owner(scope).is_some()));
+        let is_owned = |scope: Scope| head.caller.limit_owner(scope).is_some() || is_ancestor(head, scope);
+        let is_replayed = limit.is_some_and(|limit| limit.scope().is_none_or(is_owned));
         // A preview cannot change the limits of an MCP server or tool, so their rejections stay rejections.
         let is_tool_call = head.params.pool.as_deref().is_some_and(store::tool_limits::is_mcp_name);
         let is_replayed = is_replayed && !(is_tool_call && limit.is_some_and(|limit| limit.scope().is_none()));
@@ -283,4 +283,11 @@ impl ArrivalReader {
             recorded.estimated_without_samples += if stats.has_samples(1.0) { 0 } else { count };
         }
     }
+}
+
+/// Returns whether a limit that none of the caller's own tenants has belongs to a team above the caller's team. MCP
+/// servers and the marketplace's free tier also have the kind of a team.
+fn is_ancestor(head: &Head, limit: Scope) -> bool {
+    let is_team = limit.kind == ScopeKind::Team && !limit.is_mcp() && !limit.id.starts_with(b"marketplace/");
+    is_team && head.caller.team.is_some()
 }

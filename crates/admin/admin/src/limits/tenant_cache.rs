@@ -2,12 +2,14 @@
 //! tenant is read once.
 
 use crate::error::AdminError;
-use ledger::model::{KeyId, Scope, ScopeKind, TenantLimits};
+use ledger::model::{KeyId, Scope, ScopeKind, TeamId, TenantLimits};
 use replay::KeyPriority;
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use store::error::StoreError;
 use store::identity::{Identity, KeyRef, Limits, ModelQuotas, OwnerRef};
+use store::usage::decisions::CallerIds;
 
 /// A key, user or team, with its limits as read from the database.
 #[derive(Clone, Debug)]
@@ -27,11 +29,22 @@ pub(crate) struct Tenant {
 pub(crate) struct TenantCache {
     identity: Identity,
     cache: HashMap<Scope, Option<Arc<Tenant>>>,
+    ancestors: HashMap<TeamId, Vec<Scope>>,
 }
 
 impl TenantCache {
     pub(crate) fn new(identity: &Identity) -> Self {
-        Self { identity: identity.clone(), cache: HashMap::new() }
+        Self { identity: identity.clone(), cache: HashMap::new(), ancestors: HashMap::new() }
+    }
+
+    /// Returns a caller's key, user and team, and the teams that are above that team now.
+    pub(crate) async fn owners(&mut self, caller: CallerIds) -> Result<Vec<Scope>, AdminError> {
+        let Some(team) = caller.team else { return Ok(caller.scopes().collect()) };
+        let ancestors = match self.ancestors.entry(team) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(self.identity.ancestors(team).await?.iter().map(|it| it.scope).collect()),
+        };
+        Ok(caller.scopes().chain(ancestors.iter().copied()).collect())
     }
 
     /// Returns a tenant, or `None` if it no longer exists.

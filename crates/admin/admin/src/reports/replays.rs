@@ -170,7 +170,7 @@ impl<'a> ReplayWorker<'a> {
             priority: None,
             prior_usage: Vec::new(),
         };
-        for scope in stream.caller.scopes().filter(|_| current.has_limits) {
+        for scope in tenants.owners(stream.caller).await?.into_iter().filter(|_| current.has_limits) {
             let Some(tenant) = tenants.get(scope).await? else { continue };
             let tenant = self.scenario.apply_to_tenant(&tenant);
             result.priority = result.priority.or(tenant.priority.filter(|_| current.has_priorities));

@@ -71,7 +71,11 @@ impl<'a> PriorUsageCache<'a> {
         if !self.cached.contains_key(&cache_key) {
             self.cached.insert(cache_key, self.read_totals(cache_key).await?);
         }
-        let sums = self.cached[&cache_key].get(&hex::encode(owner.id)).into_iter().flatten();
+        let mut ids = vec![owner.id];
+        if let Some(team) = owner.team() {
+            ids.extend(self.identity.subteams(team).await?.iter().map(|subteam| subteam.0));
+        }
+        let sums = ids.iter().filter_map(|id| self.cached[&cache_key].get(&hex::encode(id))).flatten();
         let counted = sums.filter(|(model, _)| group.is_none_or(|group| group.patterns().allows(model)));
         Ok(counted.map(|(_, sum)| quota_amount(kind, sum)).fold(0, u64::saturating_add))
     }

@@ -3,6 +3,7 @@
 
 use super::preview::comparison::{ReplayComparison, group_by_key};
 use super::preview::{DEFAULT_DAYS, assumption_notes, key_names, mismatch_notes};
+use crate::auth::viewer::Viewer;
 use crate::doctor::findings::scope_argument;
 use crate::error::AdminError;
 use crate::format::{self, describe_limit, join_list, number, several, span};
@@ -41,7 +42,7 @@ pub(crate) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
     let baseline = [Scenario { records_limit_effects: true, ..Scenario::default() }];
     let mut outcome = admin.replays.run(&current, &baseline, (time.clone(), requests_max)).await?;
     let bindings = outcome.replayed[0].limit_effects.take().unwrap_or_default();
-    let keys = group_by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], None);
+    let keys = group_by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], Viewer::Admin);
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
     let named: Vec<(String, &ReplayComparison)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
     let by_key = keys.iter().zip(&named).map(|((id, _), (name, key))| (id.scope(), (&**name, &key.baseline)));

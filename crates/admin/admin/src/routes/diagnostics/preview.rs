@@ -7,17 +7,19 @@ mod changes;
 pub(crate) mod comparison;
 
 use crate::auth::principal::AdminPrincipal;
+use crate::auth::viewer::Viewer;
 use crate::error::AdminError;
 use crate::format::{join_list, several};
 use crate::input::handler::{self, BodyInput, Reply};
 use crate::input::relative_time;
+use crate::limits::tenant_cache::TenantCache;
 use crate::reports::replays::{CurrentLimits, Outcome, Scenario};
 use crate::state::Admin;
 use admin_api::diagnostics::preview::{KeyPreview, Preview, PreviewChange, PreviewRequest};
 use axum::extract::State;
 use changes::ScenarioBuilder;
 use comparison::{ReplayComparison, group_by_key, summary};
-use ledger::model::{KeyId, Scope, TeamId};
+use ledger::model::{KeyId, Scope};
 use replay::{EstimateBias, Stream};
 use std::collections::{BTreeMap, BTreeSet};
 use store::format::rfc3339;
@@ -46,7 +48,7 @@ pub(crate) async fn preview(
         ));
     }
     let current = admin.replays.current_limits();
-    let team = principal.restricted_team()?;
+    let viewer = Viewer::with_role(&principal)?;
     let mut changes = ScenarioBuilder {
         admin: &admin,
         principal: &principal,
@@ -60,13 +62,13 @@ pub(crate) async fn preview(
     let scenarios = [Scenario::default(), changes.scenario];
     let ignored_fields = changes.ignored_fields;
     let outcome = admin.replays.run(&current, &scenarios, (time.clone(), requests_max)).await?;
-    let mut keys = compare_runs(&outcome, team);
+    let mut keys = compare_runs(&outcome, viewer);
     // A replay that runs in steps takes too long to repeat.
     if outcome.step_us == 0 && keys.iter().any(|(_, key)| key.depends_on_estimates()) {
         let extremes = [EstimateBias::Shorter, EstimateBias::Longer]
             .map(|estimate_bias| Scenario { estimate_bias, ..scenarios[1].clone() });
         let again = admin.replays.run(&current, &extremes, (time, requests_max)).await?;
-        let mut again: BTreeMap<_, _> = compare_runs(&again, team).into_iter().collect();
+        let mut again: BTreeMap<_, _> = compare_runs(&again, viewer).into_iter().collect();
         for (id, key) in &mut keys {
             key.at_extremes = again.remove(id).map(|both| [both.baseline, both.changed]);
         }
@@ -79,12 +81,14 @@ pub(crate) async fn preview(
         key: name.clone(),
         comparison: key.view(),
     });
-    let is_touched =
-        |stream: &Stream| (team.is_none() || stream.caller.team == team) && affects_stream(&scenarios[1], stream);
-    let streams = outcome.recorded.streams.iter().zip(&outcome.recorded.tallies);
-    let touched: u64 = streams.filter(|(stream, _)| is_touched(stream)).map(|(_, tally)| tally.requests).sum();
+    let touched = count_touched(&admin, viewer, &scenarios[1], &outcome).await?;
     let mut notes = uncertainty_notes(&named, &ignored_fields);
-    notes.extend(team.is_none().then(|| assumption_notes(&outcome, &current, &scenarios[1])).into_iter().flatten());
+    notes.extend(
+        matches!(viewer, Viewer::Admin)
+            .then(|| assumption_notes(&outcome, &current, &scenarios[1]))
+            .into_iter()
+            .flatten(),
+    );
     Ok(Reply::ok(&Preview {
         from: rfc3339(outcome.time.start),
         to: rfc3339(outcome.time.end),
@@ -121,8 +125,8 @@ fn uncertainty_notes(keys: &[(String, &ReplayComparison)], ignored_fields: &[Str
     notes
 }
 
-fn compare_runs(outcome: &Outcome, team: Option<TeamId>) -> Vec<(KeyId, ReplayComparison)> {
-    group_by_key(outcome, [0, 1].map(|run| &outcome.replayed[run].tallies[..]), team)
+fn compare_runs(outcome: &Outcome, viewer: Viewer<'_>) -> Vec<(KeyId, ReplayComparison)> {
+    group_by_key(outcome, [0, 1].map(|run| &outcome.replayed[run].tallies[..]), viewer)
 }
 
 /// Returns the names of keys in the given order. A deleted key is represented by its ID.
@@ -132,15 +136,31 @@ pub(crate) async fn key_names(admin: &Admin, ids: impl Iterator<Item = KeyId>) -
     scopes.iter().map(|scope| names.get(scope).cloned().unwrap_or_else(|| hex::encode(scope.id))).collect()
 }
 
-/// Returns whether `scenario` may change a limit that applies directly to the requests in `stream`. A stream consists
-/// of one caller's requests to one model.
-fn affects_stream(scenario: &Scenario, stream: &Stream) -> bool {
+/// Returns the number of visible requests to which a limit that `scenario` may change applies directly.
+async fn count_touched(
+    admin: &Admin,
+    viewer: Viewer<'_>,
+    scenario: &Scenario,
+    outcome: &Outcome,
+) -> Result<u64, AdminError> {
+    let mut tenants = TenantCache::new(&admin.identity);
+    let mut touched = 0;
+    for (stream, tally) in outcome.recorded.streams.iter().zip(&outcome.recorded.tallies) {
+        if viewer.can_view(stream.caller) && affects_stream(scenario, stream, &tenants.owners(stream.caller).await?) {
+            touched += tally.requests;
+        }
+    }
+    Ok(touched)
+}
+
+/// A stream consists of one caller's requests to one model. `owners` are that caller's tenants.
+fn affects_stream(scenario: &Scenario, stream: &Stream, owners: &[Scope]) -> bool {
     let is_of_pool =
         |label: &str| label.strip_prefix(&*stream.pool).is_some_and(|rest| rest.is_empty() || rest.starts_with('@'));
     !scenario.rules.is_empty()
         || !scenario.profiles.is_empty()
         || scenario.pools.keys().any(|label| is_of_pool(label))
-        || stream.caller.scopes().any(|scope| scenario.tenants.contains_key(&scope))
+        || owners.iter().any(|scope| scenario.tenants.contains_key(scope))
 }
 
 /// Returns a warning that names the API keys whose preview results may be unreliable, because a replay under the

@@ -1,10 +1,11 @@
 //! Compares the actual outcomes of each key's requests with the ledger's decisions under the current limits and under
 //! the changed limits.
 
+use crate::auth::viewer::Viewer;
 use crate::format::{join_list, money, number, several, span};
 use crate::reports::replays::Outcome;
 use admin_api::diagnostics::preview::{PreviewComparison, PreviewOutcome, PreviewRange};
-use ledger::model::{KeyId, TeamId};
+use ledger::model::KeyId;
 use replay::Tally;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -52,16 +53,16 @@ pub(crate) struct ReplayComparison {
 }
 
 /// Sums the recorded and replayed outcomes for each API key, and returns them with the key's ID, most affected key
-/// first. `baseline` and `changed` are the results under the current and the changed limits. If `team` is set, only
-/// that team's requests count.
+/// first. `baseline` and `changed` are the results under the current and the changed limits. Only the requests
+/// that `viewer` can see count.
 pub(crate) fn group_by_key(
     outcome: &Outcome,
     [baseline, changed]: [&[Tally]; 2],
-    team: Option<TeamId>,
+    viewer: Viewer<'_>,
 ) -> Vec<(KeyId, ReplayComparison)> {
     let mut keys: BTreeMap<KeyId, ReplayComparison> = BTreeMap::new();
     let streams = outcome.recorded.streams.iter().enumerate();
-    for (at, stream) in streams.filter(|(_, stream)| team.is_none() || stream.caller.team == team) {
+    for (at, stream) in streams.filter(|(_, stream)| viewer.can_view(stream.caller)) {
         let key = keys.entry(stream.caller.key.unwrap_or_default()).or_default();
         key.step_us = outcome.step_us;
         key.actual.add(&outcome.recorded.tallies[at]);
