@@ -52,12 +52,11 @@ async fn current_and_earlier_urls_open_the_same_pages() {
 async fn the_sidebar_shows_who_is_signed_in_and_the_pages_of_their_role() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "search" }))).await.unwrap();
-    let all =
-        "/logs /usage /me /models /mcp /guardrails /batches /playground /keys /teams /users /alerts /audit /cluster";
+    let all = "/logs /usage /me /models /mcp /guardrails /batches /playground /keys /teams /users /budget-requests /alerts /audit /cluster";
     for (role, title, paths) in [
         ("gateway_admin", "Gateway admin", format!(" {all}")),
         ("auditor", "Auditor", format!(" {}", all.replace(" /playground", ""))),
-        ("team_lead", "Team lead", "/logs /usage /me /mcp /playground /keys /teams /users".to_owned()),
+        ("team_lead", "Team lead", "/logs /usage /me /mcp /playground /keys /teams /users /budget-requests".to_owned()),
         ("finance", "Finance", "/usage /me".to_owned()),
     ] {
         let name = format!("Ann & {role}");

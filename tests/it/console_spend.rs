@@ -112,7 +112,7 @@ async fn a_new_installation_shows_the_steps_that_remain() {
     // The test gateway starts with a model and an API key.
     assert!(page.contains("2 of 3 steps done") && !page.contains("tile-value"), "{page}");
     assert!(page.contains(&format!("{}/v1/chat/completions", app.gateway.base_url())), "{page}");
-    assert!(page.contains(r"&quot;it'\''s&quot;"), "the model name is quoted for the shell: {page}");
+    assert!(page.contains(r"&quot;it\u0027s&quot;"), "the model name is quoted for the shell: {page}");
     assert_eq!(app.client.chat(&sized_body("it's", "x", 50)).await.unwrap().status, 200);
     wait_until(async || {
         let page = admin.get("/console").await.1;

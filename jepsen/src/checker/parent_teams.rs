@@ -24,7 +24,7 @@ pub(super) const CHECKER: Checker = Checker {
 };
 
 /// A request that reached the upstream.
-struct Served<'a> {
+struct ServedRequest<'a> {
     at_us: u64,
     cost: u64,
     /// Whether a pause of the node exempts the request from rate limits.
@@ -59,7 +59,7 @@ fn check_parents(history: &RunHistory, team: &Tenant, parents: &[&Tenant]) -> Fi
         format!("{acknowledged} moves; {of_team} requests of the team served, {open} of them under either parent");
     let mut is_conclusive = acknowledged > 0 && of_team > 0;
     for &parent in parents {
-        let own: Vec<&Served<'_>> =
+        let own: Vec<&ServedRequest<'_>> =
             served.iter().filter(|request| request.parent == Some(parent.name.as_str())).collect();
         problems.extend(excesses(history, &[parent], &own));
         let rejected = rejections(history, parent);
@@ -88,7 +88,7 @@ fn served_requests<'a>(
     team: &'a Tenant,
     parents: &[&'a Tenant],
     moves: &[(&Op, &'a str)],
-) -> Vec<Served<'a>> {
+) -> Vec<ServedRequest<'a>> {
     let late = late_arrivals(history);
     let served = history.arrivals.iter().enumerate().filter_map(|(place, (at_us, arrival))| {
         let op = history.op(arrival.op?)?;
@@ -100,7 +100,7 @@ fn served_requests<'a>(
             Some(parents.iter().copied().find(|parent| parent.keys.contains(&chat.key))?.name.as_str())
         };
         let cost = known_tokens(arrival) * NANO_USD_PER_TOKEN;
-        Some(Served { at_us: *at_us, cost, is_late: late.contains(&place), parent, is_of_moving_team })
+        Some(ServedRequest { at_us: *at_us, cost, is_late: late.contains(&place), parent, is_of_moving_team })
     });
     served.collect()
 }
@@ -127,7 +127,7 @@ fn certain_parent<'a>(
 }
 
 /// Describes how `requests` exceed the sum of the limits of `parents`, which must all have the same types of limit.
-fn excesses(history: &RunHistory, parents: &[&Tenant], requests: &[&Served<'_>]) -> Vec<String> {
+fn excesses(history: &RunHistory, parents: &[&Tenant], requests: &[&ServedRequest<'_>]) -> Vec<String> {
     let total = |limit: fn(&Tenant) -> u64| parents.iter().copied().map(limit).sum::<u64>();
     let names = parents.iter().map(|parent| parent.name.as_str()).collect::<Vec<_>>().join(" and ");
     let mut problems = Vec::new();

@@ -75,6 +75,12 @@ async fn the_right_approver_is_notified_and_decides_within_their_rights() {
     let statuses = ann.get("/api/v1/me/budget-requests").await;
     assert_eq!([&statuses["requests"][0]["status"], &statuses["requests"][1]["status"]], ["declined", "approved"]);
 
+    let audit = root.get("~/audit").await.to_string();
+    assert_eq!(
+        ["budget-request.approve", "budget-request.decline"].map(|action| audit.matches(action).count()),
+        [2, 1]
+    );
+
     // An admin's temporary increase does not become a limit that the lead can set permanently.
     root.send_ok("PUT ~/quotas/user:bo@example.com/extra", json!({ "amount": 0 })).await;
     lead.expect_rejection("PUT ~/quotas/user:bo@example.com", json!({ "budget_usd": 15 }), 403, "An admin set").await;

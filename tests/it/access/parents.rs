@@ -108,14 +108,15 @@ async fn an_ancestors_rules_bind_admin_keys_and_requests_that_choose_a_team() {
     let reply = red.0.chat(&sized_body("small", "x", 30)).await.unwrap();
     assert_eq!(usage_row_for(&company.app.client, reply.header("x-request-id")).await["priority"], 6);
 
-    let secret = sized_body("small", "Write to ann@example.com", 30);
+    let secret = sized_body("small", "Write to ann@example.com", 60);
     root.send_ok(
         "PUT ~/firewall/rules/email",
         json!({ "for": "team:red", "mode": "disabled", "allow": ["*@example.com"] }),
     )
     .await;
     assert_eq!(red.0.chat(&secret).await.unwrap().status, 200);
-    root.send_ok("PUT ~/firewall/rules/email", json!({ "for": "team:acme", "mode": "enforce" })).await;
+    root.send_ok("PUT ~/firewall/rules/email", json!({ "for": "team:acme", "mode": "enforce", "unreadable": "pass" }))
+        .await;
     wait_until(async || red.0.chat(&secret).await.unwrap().status != 200).await;
     assert_eq!(ann.0.chat(&secret).await.unwrap().status, 200);
 

@@ -122,7 +122,7 @@ async fn directories_cannot_see_or_change_each_others_users() {
 async fn doctor_and_the_console_show_the_last_request_and_the_rejections() {
     let (company, directory) = start().await;
     directory.create("/Users", person("ann")).await;
-    directory.expect(404, "GET /Users/missing", Value::Null).await;
+    directory.expect(404, &format!("GET /Users{}", "/missing"), Value::Null).await;
     for _ in 0..3 {
         assert_eq!(directory.expect(409, "POST /Users", person("ann")).await["scimType"], "uniqueness");
     }

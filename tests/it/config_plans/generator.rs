@@ -237,7 +237,8 @@ impl Generator<'_> {
             "regions": [self.pick(&["us", "eu"])],
             "allowed_ips": self.networks(),
         });
-        let team = merge([self.tenant("team"), self.subset(team)]);
+        let team =
+            merge([self.tenant("team"), self.subset(team), json!({ "parent": (self.index > 0).then_some("team0") })]);
         self.write(Method::POST, "/teams", "", team).await;
 
         let user = json!({

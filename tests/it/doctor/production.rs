@@ -39,15 +39,17 @@ async fn a_dev_node_fails_the_checklist_and_each_failure_has_a_fix() {
     // The results must not depend on this machine's open file limit or free disk space.
     let node = GatewayBuilder::dev(GATEWAYD).env("TOKLIGENCE_HTTP__MAX_CONNECTIONS", "100");
     let node = node.env("TOKLIGENCE_USAGE__LOW_DISK_PERCENT", "0").start().await.unwrap();
-    let failed =
-        "dev_mode,cluster_size,database,encryption_key,admin_allowlist,usage_retention,alerts,heartbeat,backups";
+    let failed = "dev_mode,cluster_size,database,admin_allowlist,usage_retention,alerts,heartbeat,backups";
     let found = checks(&node).await;
-    assert_eq!((ids(&found, "failed"), ids(&found, "passed")), (failed.into(), "open_files,peer_tls,prices".into()));
+    assert_eq!(
+        (ids(&found, "failed"), ids(&found, "passed")),
+        (failed.into(), "open_files,peer_tls,encryption_key,prices".into())
+    );
 
     let text = output_text(&gateway(&node, &["doctor", "--production"]).await);
-    assert!(text.starts_with("passed  open_files  Every node can open enough files"), "{text}");
-    assert!(text.contains("failed  encryption_key\n  No encryption key is set on node 1.\n  Fix: Generate"), "{text}");
-    assert!(text.ends_with("gateway: 9 of 12 production checks failed.\n"), "{text}");
+    assert!(text.starts_with("passed  open_files      Every node can open enough files"), "{text}");
+    assert!(text.split("\nfailed  ").skip(1).filter(|check| check.contains("\n  Fix: ")).count() == 8, "{text}");
+    assert!(text.ends_with("gateway: 8 of 12 production checks failed.\n"), "{text}");
     assert_eq!(output_text(&gateway(&node, &["doctor"]).await).trim(), "No active issues.");
 
     let skipped = cli_json(&node, &["doctor", "--production", "--skip", failed]).await;

@@ -3,10 +3,21 @@
 use admin_api::diagnostics::limit_description::LimitDescription;
 pub use base::format::duration as span;
 pub(crate) use base::format::{count as number, money, plural as several};
-use ledger::model::{Dimension, QuotaUnit, QuotaWindow};
+use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow};
 use std::time::Duration;
 use store::identity::quota_name;
 use store::usage::decisions::ReachedLimit;
+
+/// Returns the adjective for a budget's period.
+pub(crate) fn period(kind: QuotaKind) -> &'static str {
+    match kind.window() {
+        QuotaWindow::Hour => "hourly",
+        QuotaWindow::Day => "daily",
+        QuotaWindow::Week => "weekly",
+        QuotaWindow::Month => "monthly",
+        QuotaWindow::Total => "total",
+    }
+}
 
 /// Formats a `Duration` for a human-readable message, using [`span`].
 pub(crate) fn elapsed(duration: Duration) -> String {

@@ -250,7 +250,7 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
         ["search"] => Ok(search::page(view).await),
         ["components"] => Ok(gallery::page(view)),
         ["device"] => Ok(device::page(view)),
-        ["me"] => Ok(access::my_usage::page(view).await),
+        ["me"] => Ok(access::my_usage::page(view, logs::rows::table_with_links).await),
         _ => Err(ConsoleError::not_found("Check the address, or choose a page from the menu.")),
     }
 }

@@ -20,9 +20,9 @@ impl World {
             2 => self.change_groups().await,
             3 if self.uses_sso => self.impersonate().await,
             4 if self.uses_sso => self.present_old_token(),
-            5 if self.uses_sso => self.directory_change().await,
             3..=6 => self.invite().await,
             7..=9 => self.request_budget().await,
+            10 if self.uses_sso => self.directory_change().await,
             _ => self.call().await,
         };
         self.check_isolation(&actor, before).await;

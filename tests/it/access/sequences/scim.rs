@@ -28,6 +28,7 @@ impl World {
         directory.expect(204, &format!("DELETE {old}"), Value::Null).await;
         self.wait_until_signed_out(&name).await;
         let user = directory.create("/Users", person(&name)).await;
+        self.accepted += 1;
         assert_eq!(self.is_suspended(&name).await, was_suspended, "{}", self.history.join("\n"));
         for group in groups.iter().chain(&["owners"]) {
             self.join_group(&directory, group, &user).await;

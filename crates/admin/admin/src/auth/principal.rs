@@ -16,6 +16,7 @@ const NOT_A_READER: &str = "Reading captured content requires a separate permiss
     root_admin can grant it with `gateway capture grant key:NAME` for an API key, or `gateway capture grant user:NAME` \
     for SSO sessions. It cannot be granted to the admin key.";
 
+const OTHER_TEAM: &str = "As a team lead, you can only access your own team and its users and keys.";
 const SUBTEAM_RULES: &str = "As a team lead, you can change a subteam's limits, tag and number of personal keys, and \
     narrow its models, regions, allowed IPs and priority. Ask an admin for other changes.";
 const MCP_PROFILE: &str = "grants access to MCP tools, so only an admin can assign it.";
@@ -120,18 +121,10 @@ impl AdminPrincipal {
         match action {
             Action::Call(access) => self.check_route(access),
             Action::RootOnly(message) => require(self.role == Role::RootAdmin, message),
-            Action::View(team) => require(
-                self.manages(team)?,
-                "As a team lead, you can only access your own team and its users and keys.",
-            ),
+            Action::View(team) => require(self.manages(team)?, OTHER_TEAM),
             Action::IssueKeyFor(owner) => self.check_owner(owner),
             Action::ChangeOwner(owner, ties) => self.check_owner(owner).and_then(|()| self.check_memberships(ties)),
-            Action::ChangeEmail(user, ties) => {
-                let is_leads_address = user.email.is_none() || user.email_set_by == Some(Role::TeamLead);
-                let is_unclaimed = !user.is_linked && user.role == Role::GatewayUser && !ties.has_admin_keys;
-                let message = "Only an admin can change the email address of a user who has signed in, has a role, or was set up by an admin.";
-                require(!is_lead || is_leads_address && is_unclaimed, message)
-            }
+            Action::ChangeEmail(user, ties) => self.check_email_change(user, ties),
             Action::ChangeTeamRules(team, change, default_priority) => {
                 require(!is_lead || only_narrows(team, change, default_priority), SUBTEAM_RULES)
             }
@@ -169,13 +162,7 @@ impl AdminPrincipal {
                 "An admin set restrictions on this key, which belongs to an SSO session. Revoking the key would remove \
                  them at the user's next sign-in. Suspend the key instead, or ask an admin to revoke it.",
             ),
-            Action::ReissueKey(key, default_priority) => {
-                let acts_as_user = key.caller.scopes.allows(RouteGroup::SelfService);
-                let is_within_team = key.owner_is_member && !acts_as_user && !key.exceeds_team(default_priority);
-                let message = "This key has access that you are not allowed to grant (its models, priority, scopes or \
-                     user). Ask an admin to rotate or reassign it.";
-                require(!is_lead || is_within_team, message)
-            }
+            Action::ReissueKey(key, default_priority) => self.check_reissue(key, default_priority),
             Action::OverrideSchedule => require(
                 self.role.is_admin(),
                 "Only an admin can override a schedule with `keep`, which stops schedules from changing a limit. \
@@ -194,6 +181,22 @@ impl AdminPrincipal {
                  `gateway login`, then choose the team again.",
             ),
         }
+    }
+
+    fn check_email_change(&self, user: &Owner, ties: &UserMemberships) -> Result<(), AdminError> {
+        let is_leads_address = user.email.is_none() || user.email_set_by == Some(Role::TeamLead);
+        let is_unclaimed = !user.is_linked && user.role == Role::GatewayUser && !ties.has_admin_keys;
+        let message = "Only an admin can change the email address of a user who has signed in, has a role, or was set \
+                       up by an admin.";
+        require(self.role != Role::TeamLead || is_leads_address && is_unclaimed, message)
+    }
+
+    fn check_reissue(&self, key: &Key, default_priority: Priority) -> Result<(), AdminError> {
+        let acts_as_user = key.caller.scopes.allows(RouteGroup::SelfService);
+        let is_within_team = key.owner_is_member && !acts_as_user && !key.exceeds_team(default_priority);
+        let message = "This key has access that you are not allowed to grant (its models, priority, scopes or user). \
+                       Ask an admin to rotate or reassign it.";
+        require(self.role != Role::TeamLead || is_within_team, message)
     }
 
     fn check_invitation(&self, user: &Owner, is_unused: bool) -> Result<(), AdminError> {

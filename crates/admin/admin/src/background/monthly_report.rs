@@ -1,7 +1,8 @@
 //! The report for the previous month, which the leader sends automatically. Delivery to each destination is retried
 //! until the database records that it succeeded.
 
-use crate::routes::spend::usage_report::{as_csv, as_json, as_workbook, to_store_error};
+use crate::reports::to_store_error;
+use crate::routes::spend::usage_report::{as_csv, as_json, as_workbook};
 use crate::routes::spend::{corrections, focus_export};
 use crate::state::Admin;
 use base::atomic_file::{AtomicFile, Durability};

@@ -4,7 +4,7 @@
 //! them, so it always states what is missing.
 
 /// The secrets and runtime state that an export omits, each with the routes that change it.
-const NOT_EXPORTED: [(&str, &[&str]); 13] = [
+const NOT_EXPORTED: [(&str, &[&str]); 14] = [
     ("the secrets of API keys", &["post /keys/{key}/rotate"]),
     (
         "provider API keys, credentials in URLs, guardrail word lists and the URLs and keys of alert destinations",
@@ -42,6 +42,10 @@ const NOT_EXPORTED: [(&str, &[&str]); 13] = [
         &["post /mcp-servers/{server}/accept"],
     ),
     ("updates of the provider catalog", &["post /catalog/update", "post /catalog/approve", "post /catalog/rollback"]),
+    (
+        "invitations and budget requests",
+        &["post /invitations", "post /budget-requests/{request}/approve", "post /budget-requests/{request}/decline"],
+    ),
     ("agent sessions", &["put /sessions/{*session}", "delete /sessions/{*session}"]),
     ("batches and cached responses", &["delete /batches/{batch}", "delete /caches/{scope}/answers"]),
     (

@@ -161,8 +161,9 @@ impl Settings {
         }
     }
 
-    /// Returns the steps that turn these settings into `wanted`, in the order in which they must run.
-    pub(super) fn steps_to(&self, wanted: &Self) -> Vec<Step> {
+    /// Returns the steps that turn these settings into `wanted`, in the order in which they must run. `order_teams`
+    /// sorts the steps of the teams section.
+    pub(super) fn steps_to(&self, wanted: &Self, order_teams: fn(&Self, Vec<Step>) -> Vec<Step>) -> Vec<Step> {
         let mut steps = Vec::new();
         for section in Section::ALL {
             let first = steps.len();
@@ -183,7 +184,7 @@ impl Settings {
             }
             if section == Section::Teams {
                 let teams = steps.split_off(first);
-                steps.extend(super::team_tree::order(self, teams));
+                steps.extend(order_teams(self, teams));
             }
         }
         // An object can be deleted only after everything that uses it.
@@ -307,7 +308,7 @@ mod tests {
             settings
         };
         let sections = [Section::Profiles, Section::Teams, Section::Keys, Section::Schedules];
-        let steps = settings(&sections, "old").steps_to(&settings(&sections, "new"));
+        let steps = settings(&sections, "old").steps_to(&settings(&sections, "new"), |_, steps| steps);
         let order: Vec<_> = steps.iter().map(|step| format!("{} {}", step.section.name(), step.name)).collect();
         assert_eq!(
             order.join(", "),

@@ -11,7 +11,7 @@ use super::planner::Target;
 use super::references::Directory;
 use super::stored_steps::{self, query};
 use super::writer::{Writer, run_together};
-use super::{reversal, snapshot};
+use super::{reversal, snapshot, team_tree};
 use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::routes::models::definitions::commit_change;
@@ -285,8 +285,8 @@ impl Run<'_> {
         steps.retain(|step| !step.is_irreversible());
         steps.reverse();
         let target = reversal::reverse(&current, &steps, &KnownSecrets::read(&self.api.admin).await);
-        problems
-            .extend(Writer::new(self.api, &current, &target).write_all(&mut current.steps_to(&target.settings)).await?);
+        let mut steps = current.steps_to(&target.settings, team_tree::order);
+        problems.extend(Writer::new(self.api, &current, &target).write_all(&mut steps).await?);
         problems.extend(target.notes);
         self.update(PlanStatus::Undone, &[]).await?;
         Ok(problems)

@@ -188,7 +188,7 @@ struct Draft {
 
 impl Draft {
     async fn submit(self, api: LocalApi, dry_run: bool, digest: Option<String>) -> Outcome<PlanOutcome> {
-        let steps = self.current.steps_to(&self.target.settings);
+        let steps = self.current.steps_to(&self.target.settings, team_tree::order);
         self.check(&api, &steps).map_err(unchanged_error)?;
         let mut outcome = self.describe(&api.admin, &steps);
         if dry_run {

@@ -187,6 +187,7 @@ fn describe_path_parameter(name: &str) -> &'static str {
         "session" => "The session's ID or name.",
         "batch" => "The batch ID.",
         "request" => "The request ID.",
+        "token" => "The last part of the invitation link.",
         "index" => "An index in the event log, or a time.",
         "id" => "The node ID.",
         "source" => "The system that was imported, e.g. `litellm`.",

@@ -2,7 +2,6 @@
 
 use super::parts::section_heading;
 use crate::formatting::{count, money, time};
-use crate::logs::rows;
 use crate::ui::{Cell, Column, EmptyState, Table, Tone, badge};
 use crate::view::View;
 use admin_api::diagnostics::request_logs::{self, ListLogsQuery, RequestLogEntry};
@@ -38,7 +37,10 @@ pub(super) fn connection_status(requests: &[RequestLogEntry]) -> Markup {
     } } }
 }
 
-pub(super) fn sections(view: &View, requests: &[RequestLogEntry]) -> Markup {
+/// Renders a labeled table of requests, with a function that returns the URL of a request.
+pub(crate) type RequestTable = fn(&str, &[RequestLogEntry], fn(&str) -> String) -> Markup;
+
+pub(super) fn sections(view: &View, requests: &[RequestLogEntry], request_table: RequestTable) -> Markup {
     let mut runs: Vec<Vec<&RequestLogEntry>> = Vec::new();
     for request in requests.iter().filter(|request| request.session_id.is_some()) {
         match runs.iter_mut().find(|run| run[0].session_id == request.session_id) {
@@ -61,7 +63,7 @@ pub(super) fn sections(view: &View, requests: &[RequestLogEntry]) -> Markup {
     let table = Table::new(view, "Agent runs", &RUN_COLUMNS, Some(runs.iter().take(SHOWN).map(row).collect()));
     html! { @if !requests.is_empty() {
         (section_heading("Recent requests", &html! {}))
-        (rows::table_with_links("Recent requests", &requests[..requests.len().min(SHOWN)], |id| format!("/console/me?why={id}")))
+        (request_table("Recent requests", &requests[..requests.len().min(SHOWN)], |id| format!("/console/me?why={id}")))
         (section_heading("Agent runs", &html! { span.quiet { "In your last " (FETCHED) " requests" } }))
         div.limit-table { (table.prefix("runs_").empty(empty)) }
     } }

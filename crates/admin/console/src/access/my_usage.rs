@@ -40,7 +40,7 @@ const MODEL_COLUMNS: [Column; 7] = [
     Column::number("Spend").sortable("spend"),
 ];
 
-pub(crate) async fn page(view: &View) -> Page {
+pub(crate) async fn page(view: &View, request_table: my_requests::RequestTable) -> Page {
     if let Some(id_or_time) = view.param("why") {
         return explanation_page(view, id_or_time).await;
     }
@@ -65,7 +65,7 @@ pub(crate) async fn page(view: &View) -> Page {
         (limit_table::render(view, me.as_ref().map(|_| limits.iter().map(limit_row).collect())))
         @if let Some((traffic, _, budget_requests)) = &activity {
             (budget_requests)
-            (my_requests::sections(view, requests.unwrap_or_default()))
+            (my_requests::sections(view, requests.unwrap_or_default(), request_table))
             (section_heading("Usage", &html! { (range) }))
             (traffic.tiles())
             @if !traffic.is_empty() { div.charts { (traffic.requests_chart()) (traffic.spend_chart()) } }

@@ -39,6 +39,7 @@ const SQLITE: &[MigrationFile] = &[
     ("0034_batches", include_str!("../../migrations/sqlite/0034_batches.sql")),
     ("0035_access_control", include_str!("../../migrations/sqlite/0035_access_control.sql")),
     ("0036_served_models", include_str!("../../migrations/sqlite/0036_served_models.sql")),
+    ("0037_callers_with_parents", include_str!("../../migrations/sqlite/0037_callers_with_parents.sql")),
 ];
 
 const POSTGRES: &[MigrationFile] = &[
@@ -70,6 +71,7 @@ const POSTGRES: &[MigrationFile] = &[
     ("0034_batches", include_str!("../../migrations/postgres/0034_batches.sql")),
     ("0035_access_control", include_str!("../../migrations/postgres/0035_access_control.sql")),
     ("0036_served_models", include_str!("../../migrations/postgres/0036_served_models.sql")),
+    ("0037_callers_with_parents", include_str!("../../migrations/postgres/0037_callers_with_parents.sql")),
 ];
 
 /// A database schema, defined by its migrations.
@@ -85,12 +87,12 @@ impl Schema {
     /// The schema of the gateway's database.
     pub(crate) const GATEWAY: Self = Self { sqlite: SQLITE, postgres: POSTGRES };
 
-    /// Returns the schema without one migration, for tests of that migration. The later ones stay, because this build
-    /// writes the columns that they add.
+    /// Returns the schema without migration 35 and the view that depends on it, for tests of that migration. The other
+    /// later ones stay, because this build writes the columns that they add.
     #[cfg(test)]
-    pub(crate) fn without(version: &str) -> Self {
+    pub(crate) fn without_migration_35() -> Self {
         let others = |all: &[MigrationFile]| {
-            &*all.iter().copied().filter(|(name, _)| !name.starts_with(version)).collect::<Vec<_>>().leak()
+            &*all.iter().copied().filter(|(name, _)| !["0035", "0037"].contains(&&name[..4])).collect::<Vec<_>>().leak()
         };
         Self { sqlite: others(SQLITE), postgres: others(POSTGRES) }
     }

@@ -315,6 +315,7 @@ async fn every_change_is_audited_once_with_its_actor() {
             "mcp_server.revoke",
         ),
         ("delete /mcp-servers/{server}", "/mcp-servers/a", Value::Null, "mcp_server.delete"),
+        ("post /invitations", "/invitations", json!({ "users": ["user"] }), "user.invite"),
         ("delete /keys/{key}", "/keys/key", Value::Null, "key.revoke"),
         ("post /users/{user}/unlink", "/users/user/unlink", Value::Null, "user.unlink"),
         ("delete /users/{user}", "/users/user", Value::Null, "user.remove"),
@@ -360,6 +361,8 @@ async fn every_change_is_audited_once_with_its_actor() {
     let own = own.filter(|route| route.path != "/providers/discover");
     // Accepting tool definitions needs an MCP server, so `tests/it/mcp/management.rs` covers it.
     let own = own.filter(|route| route.path != "/mcp-servers/{server}/accept");
+    // A decision needs a request from another user, so `tests/it/access/budget_requests.rs` covers it.
+    let own = own.filter(|route| !route.path.starts_with("/budget-requests/"));
     for route in own.filter(|route| !["/price-updates", "/damage"].contains(&route.path)) {
         let name = format!("{} {}", route.method, route.path);
         assert!(tried.contains(name.as_str()), "{name}");
@@ -441,7 +444,7 @@ async fn the_openapi_document_lists_every_route_and_field() {
             }
             let mut body = json!({ "name": "n" });
             if !fields.contains_key("name") {
-                body = json!({});
+                body = if route.path == "/invitations" { json!({ "users": ["user"] }) } else { json!({}) };
             }
             body[field] = if crate::input::validation::type_name(schema) == "object" { json!([]) } else { json!({}) };
             let answer = ask(&fixture, KEY, &method, &path, &[], body).await;

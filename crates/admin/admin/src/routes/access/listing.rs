@@ -3,8 +3,8 @@
 use crate::auth::principal::AdminPrincipal;
 use crate::auth::viewer::Viewer;
 use crate::error::AdminError;
+use crate::reports::to_store_error;
 use crate::routes::shared::callers::find_callers;
-use crate::routes::spend::usage_report::to_store_error;
 use crate::state::Admin;
 use admin_api::access::owners::ListOwnersQuery;
 use base::clock::{cluster_wall_us, wall_us};

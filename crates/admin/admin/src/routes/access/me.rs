@@ -110,7 +110,7 @@ async fn monthly_usage(admin: &Admin, caller: &Caller, user_teams: &[String]) ->
     let rows = admin.identity.run_report(ReportSize::Page, move |database| async move {
         usage_report(&database, &[GroupBy::Model], &only, month.period, &calendar)
             .await
-            .map_err(crate::routes::spend::usage_report::to_store_error)
+            .map_err(crate::reports::to_store_error)
     });
     let rows = rows.await.ok()?;
     Some(CallerUsage {

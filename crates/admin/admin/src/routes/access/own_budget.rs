@@ -5,6 +5,7 @@
 
 use crate::auth::principal::AdminPrincipal;
 use crate::error::json;
+use crate::format::period;
 use crate::state::Admin;
 use axum::body::Body;
 use axum::extract::State;
@@ -15,7 +16,6 @@ use engine::error::budget_form_url;
 use futures_util::StreamExt;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderMap, StatusCode, Uri};
-use ledger::model::{QuotaKind, QuotaWindow};
 use serde_json::json as value;
 use std::time::Duration;
 
@@ -25,17 +25,6 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn standings(admin: &Admin, principal: &AdminPrincipal) -> Vec<BudgetStanding> {
     principal.caller.as_ref().map(|caller| admin.app.admission.budget_standings(&caller.tenants)).unwrap_or_default()
-}
-
-/// Returns the adjective for a budget's period.
-pub(crate) fn period(kind: QuotaKind) -> &'static str {
-    match kind.window() {
-        QuotaWindow::Hour => "hourly",
-        QuotaWindow::Day => "daily",
-        QuotaWindow::Week => "weekly",
-        QuotaWindow::Month => "monthly",
-        QuotaWindow::Total => "total",
-    }
 }
 
 /// `GET /me/status`: describes the fullest budget in one line of text.

@@ -1,7 +1,7 @@
 //! Usage as a cost and usage file in the FOCUS 1.2 format.
 
-use super::usage_report::to_store_error;
 use crate::reports::csv_writer::{Cell, CsvWriter};
+use crate::reports::to_store_error;
 use crate::state::Admin;
 use dialects::endpoints::Unit;
 use engine::routing::price_lookup::first_target_price;

@@ -4,8 +4,7 @@ use crate::error::AdminError;
 use crate::reports::csv_writer::{Cell, CsvWriter};
 use admin_api::Patch;
 use admin_api::spend::usage_summary::{UsageGroup, UsageTotals};
-use store::error::StoreError;
-use store::usage::{GroupBy, ReportRow, SummaryError, UsageSum};
+use store::usage::{GroupBy, ReportRow, UsageSum};
 
 fn has_id(by: GroupBy) -> bool {
     matches!(by, GroupBy::Key | GroupBy::User | GroupBy::Team)
@@ -140,13 +139,4 @@ pub(crate) fn sum_cells(sum: &UsageSum) -> [Cell<'_>; 13] {
         Cell::Scalar(&sum.rejected),
         Cell::Scalar(&sum.unreachable),
     ]
-}
-
-pub(crate) fn to_store_error(error: SummaryError) -> StoreError {
-    match error {
-        SummaryError::Database(error) => error.into(),
-        SummaryError::RecordsDeleted | SummaryError::TooManyRows => {
-            StoreError::Invalid { field: "from or to", problem: error.to_string() }
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! `/api/v1/admin/usage/summary`: usage totals, grouped by dimensions from [`GroupBy::ALL`].
 
 use super::usage::{Format, parse_format};
-use super::usage_report::{COLUMNS, sum_cells, to_store_error};
+use super::usage_report::{COLUMNS, sum_cells};
 use super::{focus_export, usage_report as report};
 use crate::auth::principal::AdminPrincipal;
 use crate::auth::viewer::Viewer;
@@ -9,6 +9,7 @@ use crate::error::AdminError;
 use crate::input::handler::{Input, Outcome, Reply};
 use crate::input::period::parse_period;
 use crate::reports::csv_writer::{CSV, Cell, CsvWriter};
+use crate::reports::to_store_error;
 use crate::routes::shared::callers::find_callers;
 use crate::state::Admin;
 use admin_api::spend::usage_summary::{UsageFilter, UsageSummary, UsageSummaryQuery};

@@ -35,7 +35,7 @@ async fn records_from_before_and_after_the_upgrade_have_their_outcomes_and_quant
     let calendar = Calendar::utc();
     for url in both(dir.path(), &server, "upgrade").await {
         let calls = calls(200, &calendar, &mut Random(3));
-        let previous = Database::open_with(&url, Schema::without("0035")).await.unwrap();
+        let previous = Database::open_with(&url, Schema::without_migration_35()).await.unwrap();
         write(&previous, &calls[..100]).await;
         write(&previous, &media_calls(101)).await;
         let database = Database::open(&url).await.unwrap();

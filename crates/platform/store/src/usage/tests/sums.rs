@@ -295,7 +295,7 @@ async fn totals_include_rows_that_predate_them_and_rows_from_older_builds() {
     let server = PostgresServer::start().unwrap();
     let calendar = Calendar::utc();
     for url in both(dir.path(), &server, "before").await {
-        let database = Database::open_with(&url, Schema::without("0035")).await.unwrap();
+        let database = Database::open_with(&url, Schema::without_migration_35()).await.unwrap();
         let calls = calls(300, &calendar, &mut Random(3));
         write(&database, &calls[..200]).await;
         forget(&database).await;

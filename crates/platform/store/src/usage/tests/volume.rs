@@ -81,7 +81,7 @@ async fn month(name: &str, url: &str) {
         }
     };
     let calendar = Calendar::utc();
-    let database = Database::open_with(url, crate::db::Schema::without("0035")).await.unwrap();
+    let database = Database::open_with(url, crate::db::Schema::without_migration_35()).await.unwrap();
     sums::forget(&database).await;
     let began = Instant::now();
     database.run(dynamic_sql(fill(rows, database.is_postgres()))).await.unwrap();

@@ -171,21 +171,13 @@ impl SyncPlanner<'_> {
         let known = all_owners(self.admin, kind).await?;
         let origins: HashMap<&str, &Owner> =
             known.iter().filter_map(|owner| Some((owner.source.as_ref()?.origin.as_str(), owner))).collect();
-        let mut names: HashMap<&str, &Owner> = known.iter().map(|owner| (owner.name.as_str(), owner)).collect();
         let by_email: HashMap<&str, &Owner> =
             known.iter().filter_map(|owner| Some((owner.email.as_deref()?, owner))).collect();
         let removed = self.admin.identity.removed_origins(kind).await?;
         self.remember_ids(&known);
         let mut seen = HashSet::new();
-        let mut rows: Vec<_> =
-            rows.into_iter().map(|row| SourceRow::new(&self.source_name, row.fields)).enumerate().collect();
-        if kind == ScopeKind::Team {
-            parents::sort_parents_first(&mut rows);
-            // A new team can take over the name of a team that another row renames.
-            for team in rows.iter().filter_map(|(_, row)| origins.get(row.origin.as_deref()?)) {
-                names.remove(team.name.as_str());
-            }
-        }
+        let rows = self.ordered_rows(kind, rows);
+        let names = parents::names_to_match(kind, &known, &rows);
         for (at, row) in rows {
             let text = |field: &str| row.fields.get(field).and_then(Value::as_str).unwrap_or_default();
             let name = text("name").to_owned();
