@@ -112,5 +112,6 @@ async fn the_admin_of_a_development_node_reads_content_without_a_grant_and_after
     let root = Caller(GatewayClient::new(&gateway.base_url(), &admin_key, &admin_key));
     let path = format!("~/capture/requests/{}", reply.header("x-request-id"));
     assert!(root.get(&path).await.to_string().contains("a secret plan"));
+    root.expect_rejection("GET ~/capture/export", Value::Null, 403, NOT_A_READER).await;
     assert_eq!(root.with_secret(&key).status(&format!("GET {path}")).await, 403);
 }

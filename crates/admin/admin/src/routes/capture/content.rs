@@ -52,7 +52,10 @@ pub(crate) async fn show(
     PathName(request): PathName,
     _: Input,
 ) -> Outcome<CaptureContent> {
-    require_reader(&admin, &principal).await?;
+    // A development node shows single requests to its admin. An export always needs the permission.
+    if !admin.is_development || principal.role != Role::RootAdmin {
+        require_reader(&admin, &principal).await?;
+    }
     let request = parse_request_id("request", &request)?;
     let next_request = RequestId(u128::from_be_bytes(request.0).saturating_add(1).to_be_bytes());
     let requests = request.max(admin.app.capture.first_retained())..next_request;
@@ -114,8 +117,8 @@ pub(crate) async fn export(
 /// A user's permission covers only SSO sessions and the invitations of root admins, because other admins can create API
 /// keys and invitations for that user.
 async fn require_reader(admin: &Admin, principal: &AdminPrincipal) -> Result<(), AdminError> {
-    let mut is_granted = admin.is_development && principal.role == Role::RootAdmin;
-    if let Some(caller) = principal.caller.as_ref().filter(|_| !is_granted) {
+    let mut is_granted = false;
+    if let Some(caller) = &principal.caller {
         let readers = capture_settings::readers(admin).await?;
         let proves_user =
             |key: Key| key.is_sign_in() && (!key.is_invitation() || key.delegation.creator == Some(Role::RootAdmin));
