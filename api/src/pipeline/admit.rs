@@ -1,9 +1,11 @@
 //! Pipeline step 4: reserves the capacity that the request needs from its pool, its target and its caller's limits.
 
 use super::decision_record::{PendingAdmission, reached_limit};
+use super::recheck::PresentedCredentials;
 use super::reserve::request_capacity;
 use super::{AdmissionDenial, ParsedRequest, ReadyRequest, RoutedRequest, market, recheck};
 use crate::cost::quota_shortfall::{self, QuotaRequester};
+use crate::origin::Origin;
 use engine::admission::{AdmissionPath, AdmissionPermit, Rejection};
 use engine::app::App;
 use engine::error::Error;
@@ -63,6 +65,10 @@ pub(super) async fn admit(
             let estimate = &request.estimate;
             context.admission.missing_price =
                 estimate.target_prices.has_fallback().then(|| estimate.resolved.model.clone());
+            if matches!(request.origin, Origin::Client) && request.caller.has_budget() {
+                let PresentedCredentials { headers, uri, .. } = &request.credentials;
+                context.client.base_url = Some(app.public_url.for_request(headers, uri));
+            }
             record_tenant_rejection(app, request, &mut rejection);
             if market::is_free_tier_spent(&rejection) {
                 request.attempts.mark_ineligible(&routed.chosen, rejection.into());

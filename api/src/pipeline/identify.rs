@@ -31,9 +31,6 @@ pub(super) async fn identify(
         None => credential::authenticate(&app.identity, &head.headers, &head.uri, group, client).await?,
     };
     context.caller = Some(caller.clone());
-    if matches!(origin, Origin::Client) && caller.has_budget() {
-        context.client.base_url = Some(app.public_url.for_request(&head.headers, &head.uri));
-    }
     let upload = head.extensions.remove();
     let deployment = azure::deployment(&head.extensions);
     let mut request =
