@@ -181,8 +181,11 @@ export const interactions = [
       await page.goto('/console/logs?key=help-desk');
       await rows(page).click();
       await page.getByRole('button', { name: 'View content' }).click();
-      await page.getByText('The admin key cannot read content').waitFor();
+      // This is a development node, whose admin needs no permission.
+      await page.locator('.transcript').getByText('Where is <b>order 1234</b>?').waitFor();
       const requestUrl = page.url();
+      await page.goto('/console/logs');
+      await page.getByRole('link', { name: 'Content capture' }).click();
       await page.getByRole('link', { name: 'Grant access' }).click();
       await page.getByRole('combobox', { name: 'API key' }).fill('olga-laptop');
       await page.getByRole('button', { name: 'Grant access' }).click();

@@ -132,6 +132,9 @@ async function storeToken(page, gateway, server) {
   await submit(page, 'Save');
   assert.ok((await callTool(gateway, 'member', 'tickets__search')).isServed);
   assert.equal((await server.requests()).at(-1).headers.authorization, 'Bearer personal-1');
+  await page.goto('/console/mcp');
+  await page.locator('code-samples').getByRole('button', { name: 'Codex' }).click();
+  assert.match(await page.locator('code-samples [data-client]:visible').innerText(), /^codex/);
   await gateway.admin('DELETE', '/mcp-servers/tickets');
 }
 

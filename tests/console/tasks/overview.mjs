@@ -49,7 +49,7 @@ export const interactions = [
       const key = await page.getByRole('button', { name: 'Copy API key' }).getAttribute('data-copy');
       await page.goto('/console');
       await page.getByText('2 of 3 steps done').waitFor();
-      const command = await page.locator('.setup [data-language=curl] pre').innerText();
+      const command = await page.locator('.setup [data-client=curl] pre:visible').innerText();
       assert.ok(command.startsWith(`curl ${gateway.url}/v1/chat/completions`), command);
       const env = { PATH: process.env.PATH, TOKLIGENCE_API_KEY: key };
       const { stdout } = await promisify(execFile)('sh', ['-c', command], { env });

@@ -22,11 +22,11 @@ pub(super) fn render(view: &View, server: Option<&str>) -> Markup {
             div.sample-heading {
                 "Command"
                 div.segments { @for (index, (agent, _)) in samples.iter().enumerate() {
-                    button type="button" data-sample=(agent) aria-pressed=(index == 0) { (agent) }
+                    button type="button" data-choice="client" value=(agent) aria-pressed=(index == 0) { (agent) }
                 } }
             }
             @for (index, (agent, code)) in samples.iter().enumerate() {
-                div data-language=(agent) hidden[index > 0] { (code_block(code, &format!("{agent} command"))) }
+                div data-client=(agent) hidden[index > 0] { (code_block(code, &format!("{agent} command"))) }
             }
         } }
     }
