@@ -46,7 +46,7 @@ pub struct CookieAuth {
     links: Cipher,
 }
 
-/// How long a session's cookie lasts.
+/// The lifetime of a session's cookie.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SessionLength {
     WorkingDay,

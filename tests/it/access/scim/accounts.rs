@@ -1,4 +1,4 @@
-//! How SCIM users are linked to gateway users and SSO subjects, and how groups assign teams and roles.
+//! Tests the links from SCIM users to gateway users and SSO subjects, and the teams and roles that groups assign.
 
 use super::{Directory, TOKEN, members, patch_body, person, start};
 use crate::access::company::{Company, GROUPS, employee};

@@ -95,7 +95,7 @@ pub(crate) async fn show(
         h1 { "Join the gateway" }
         p { (summary) }
         button.primary autofocus { "Accept invitation" }
-        p.hint { "This browser stays signed in until you sign out or are away for 30 days. After that, ask an admin for a new link." }
+        p.hint { "This browser stays signed in until you sign out, or until 30 days after you last use it. After that, ask an admin for a new link." }
     } };
     layout::bare_page("Invitation", &body).into_response()
 }

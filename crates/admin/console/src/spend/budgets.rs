@@ -25,7 +25,7 @@ pub(super) async fn fetch(selection: &Selection<'_>, teams: &[UsageGroup]) -> Op
         Some((scope.strip_prefix("team:")?.to_owned(), budget?))
     };
     let mut budgets = Budgets::new();
-    // A team lead cannot list all quotas, or read those of a subteam that has moved away.
+    // A team lead cannot list all quotas, or read the quotas of a team that has moved to another parent.
     if view.is_lead() {
         let scopes: Vec<String> = teams.iter().filter_map(|team| Some(format!("team:{}", team.of.as_ref()?))).collect();
         for scope in &scopes {

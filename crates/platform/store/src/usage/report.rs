@@ -125,7 +125,7 @@ pub async fn usage_charges(
     report(database, Layout { by, has_quantities: true, has_paths: true }, filter, period, calendar).await
 }
 
-/// Returns the spend in nano-USD of each team, including that of its subteams. It is empty if no team ever had a parent.
+/// Returns each team's spend in nano-USD, including its subteams' spend. The map is empty if no team ever had a parent.
 ///
 /// # Errors
 /// See [`SummaryError`].

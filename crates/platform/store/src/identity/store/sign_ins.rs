@@ -3,7 +3,7 @@
 //!
 //! Each sign-in adds a secret with its own expiration time to the existing key, so limits and reports do not reset with
 //! every new sign-in. The session that an invitation starts has its own pair of keys, because its rights are limited by
-//! those of the inviter.
+//! the inviter's rights.
 
 use super::federated::{
     ClaimsOutcome, member_settings, resolve_teams, resolve_user, scopes_where, sign_in_delegation, unused_name,
