@@ -152,6 +152,12 @@ async fn set_email(
 ) -> Result<(), StoreError> {
     let user = user_row::lock(tx, id).await?;
     if !directory.can_grant(user.role) || email_holder(tx, Some(&email)).await?.is_some() {
+        if user.email.as_ref() != Some(&email) {
+            tracing::warn!(
+                user = hex::encode(id),
+                "ignored a SCIM user's new email address; ask an admin to change it"
+            );
+        }
         return Ok(());
     }
     let email_set_by = user.email_set_by.or(Some(Role::GatewayUser));

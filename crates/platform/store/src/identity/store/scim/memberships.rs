@@ -10,7 +10,7 @@ use crate::identity::scim::{ScimDirectory, ScimResource};
 use crate::identity::store::federated::set_teams;
 use crate::identity::store::team_names;
 use crate::role::Role;
-use ledger::model::TeamId;
+use ledger::model::{TeamId, UserId};
 use serde_json::Value;
 
 /// A group that a user belongs to.
@@ -48,6 +48,12 @@ pub(super) async fn update(
         let insert = sql("INSERT INTO scim_members (group_id, member_id) \
                           SELECT $1, id FROM scim_resources WHERE id = $2 AND issuer = $3 AND kind = 'User'");
         if tx.run(insert.bind(new.id).bind(member).bind(directory.issuer.as_str())).await? == 0 {
+            let group = new.text("displayName").unwrap_or_default();
+            tracing::warn!(
+                group,
+                member = hex::encode(member),
+                "ignored a SCIM group member that is not a provisioned user"
+            );
             new.members.remove(&member);
         }
     }
@@ -66,13 +72,17 @@ pub(super) async fn apply_groups(
 ) -> Result<(), StoreError> {
     let query = sql("SELECT user_id, external_id FROM scim_resources WHERE id = $1").bind(member);
     let Some(row) = tx.fetch_optional(query).await? else { return Ok(()) };
-    let id = row.id("user_id")?;
+    let id: UserId = row.id("user_id")?;
     let user = user_row::lock(tx, id).await?;
     if user.role == Role::RootAdmin {
         return Ok(());
     }
+    let mut groups = groups(tx, member).await?;
     // Without `externalId`, an email address decides who signs in as the user, and a team lead may have entered it.
-    let groups = if row.optional_text("external_id")?.is_some() { groups(tx, member).await? } else { Vec::new() };
+    if row.optional_text("external_id")?.is_none() && !groups.is_empty() {
+        tracing::warn!(user = hex::encode(id), "ignored a SCIM user's groups; send the SSO subject as `externalId`");
+        groups.clear();
+    }
     let teams = teams(tx, directory, &groups).await?;
     // A user without a team has no team limits, so the last team is kept.
     let team = user.team.filter(|team| teams.contains(team)).or(teams.first().copied()).or(user.team);
