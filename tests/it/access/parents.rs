@@ -3,11 +3,13 @@
 use super::company::{Caller, Company, without_sso};
 use crate::matrix::access::restore_from_backup;
 use crate::mcp::setup::{McpClient, add_server, grant};
-use crate::rig::{GATEWAYD, sized_body, usage_row_for, usage_rows, wait_until};
+use crate::rig::{GATEWAYD, all_rows, sized_body, usage_row_for, usage_rows, wait_until};
 use futures_util::future::join_all;
+use reqwest::Method;
 use serde_json::{Value, json};
+use std::time::Duration;
 use support::mcp::Generation;
-use support::{ClusterBuilder, Distance, PostgresServer, RedisServer, WebhookReceiver};
+use support::{ClusterBuilder, Distance, Pool, PostgresServer, RedisServer, Reply, Script, WebhookReceiver};
 
 /// Puts the teams red and blue below eng, and eng and ops below acme. Returns a key of red, blue and eng.
 async fn build_tree(root: &Caller) -> [Caller; 3] {
@@ -285,4 +287,35 @@ async fn a_restored_cluster_keeps_the_tree() {
     restore_from_backup(&mut company).await;
     let red = company.root.with_secret(red.0.key());
     assert_eq!([red.chat("small", &[]).await, red.chat("small", &[]).await], [200, 429]);
+}
+
+#[tokio::test]
+async fn aliases_fallbacks_and_canceled_streams_count_toward_the_parent_also_after_a_restart() {
+    let script = Script::from(Reply::tokens(2)).on_model("down", Reply::status(599));
+    let script = script.on_body("slow", Reply::tokens(50).chunk_delay(Duration::from_millis(20)));
+    let fallback = |pool: Pool| pool.set("fallback", vec![toml::Value::from("small")]);
+    let (mut app, root) =
+        without_sso(|app| app.script(script).pool("down", fallback).set("aliases.best", "small")).await;
+    let [red, ..] = build_tree(&root).await;
+    set(&root, "acme", json!({ "budget_usd": 10 })).await;
+    assert_eq!(
+        [red.chat("best", &[]).await, red.chat("down", &[]).await, red.chat("unknown", &[]).await],
+        [200, 200, 404]
+    );
+    let mut body = sized_body("small", "slow", 80);
+    body["stream"] = true.into();
+    let request = red.0.request(Method::POST, "/v1/chat/completions").bearer_auth(red.0.key()).json(&body);
+    let mut stream = request.send().await.unwrap();
+    assert!(stream.chunk().await.unwrap().is_some());
+    drop(stream);
+    let is_charged = |row: &&Value| row["cost_nano_usd"].as_u64() > Some(0);
+    wait_until(async || all_rows(&app.client).await.iter().filter(is_charged).count() == 3).await;
+    let spend: u64 = all_rows(&app.client).await.iter().filter_map(|row| row["cost_nano_usd"].as_u64()).sum();
+    wait_until(async || root.get("~/quotas/team:acme").await["quotas"][0]["used"] == spend).await;
+
+    app.restart().await.unwrap();
+    let [root, red] = [&root, &red].map(|caller| Caller(app.client.with_key(caller.0.key())));
+    assert_eq!(red.chat("best", &[]).await, 200);
+    wait_until(async || root.get("~/quotas/team:acme").await["quotas"][0]["used"].as_u64() > Some(spend)).await;
+    wait_until(async || root.get("~/usage/verify").await["agree"] == true).await;
 }
