@@ -1,7 +1,6 @@
 //! Scheduled backups (decision 0069): starts their jobs, and reports their status.
 
 mod catalog;
-mod destination;
 mod schedule;
 
 use crate::format::ensure_period;

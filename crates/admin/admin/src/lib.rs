@@ -10,6 +10,7 @@ mod capture_settings;
 mod catalog;
 mod cluster;
 mod dependents;
+mod destination;
 mod doctor;
 mod download;
 mod error;

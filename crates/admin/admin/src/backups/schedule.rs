@@ -1,8 +1,8 @@
 //! Creates the backups that are due, deletes expired backups, and keeps this node's copy of the catalog current.
 
 use super::catalog::{ATTEMPT_TIMEOUT, Catalog, Entry, Timetable};
-use super::destination::{Destination, DestinationError};
 use crate::cluster::database_check;
+use crate::destination::{Destination, DestinationError};
 use crate::doctor::findings::BACKUP_MISSED;
 use crate::doctor::production::backup_source::BackupSource;
 use crate::error::AdminError;
