@@ -173,3 +173,38 @@ CREATE TABLE scim_activity (
     -- The latest rejections, as a JSON list.
     rejections TEXT NOT NULL
 );
+
+-- The state of the usage feed. The table is empty while the feed is disabled.
+CREATE TABLE usage_feed (
+    id BIGINT NOT NULL PRIMARY KEY CHECK (id = 1),
+    destination TEXT NOT NULL,
+    -- The revision of the latest batch, and when that batch was started.
+    revision BIGINT NOT NULL,
+    attempted_at BIGINT NOT NULL,
+    -- The last time at which nothing was left to deliver, or else the start of the feed.
+    caught_up_at BIGINT NOT NULL,
+    -- The position in the records that are older than the feed. NULL: all of them were delivered.
+    history_at BIGINT,
+    history_id TEXT NOT NULL,
+    history_until BIGINT NOT NULL
+);
+
+-- The usage records that the feed has yet to deliver. Triggers fill it, so it includes the writes of earlier releases.
+CREATE TABLE usage_feed_queue (
+    id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    request_id TEXT NOT NULL,
+    started_at BIGINT NOT NULL
+);
+CREATE INDEX usage_feed_queue_started ON usage_feed_queue (started_at);
+
+CREATE FUNCTION queue_for_feed() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF EXISTS (SELECT FROM usage_feed) THEN
+        INSERT INTO usage_feed_queue (request_id, started_at) SELECT request_id, started_at FROM written;
+    END IF;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER usage_to_feed_on_insert AFTER INSERT ON usage_entries
+    REFERENCING NEW TABLE AS written FOR EACH STATEMENT EXECUTE FUNCTION queue_for_feed();
+CREATE TRIGGER usage_to_feed_on_update AFTER UPDATE ON usage_entries
+    REFERENCING NEW TABLE AS written FOR EACH STATEMENT EXECUTE FUNCTION queue_for_feed();

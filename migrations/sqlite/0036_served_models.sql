@@ -173,3 +173,33 @@ CREATE TABLE scim_activity (
     -- The latest rejections, as a JSON list.
     rejections TEXT NOT NULL
 ) STRICT;
+
+-- The state of the usage feed. The table is empty while the feed is disabled.
+CREATE TABLE usage_feed (
+    id INTEGER NOT NULL PRIMARY KEY CHECK (id = 1),
+    destination TEXT NOT NULL,
+    -- The revision of the latest batch, and when that batch was started.
+    revision INTEGER NOT NULL,
+    attempted_at INTEGER NOT NULL,
+    -- The last time at which nothing was left to deliver, or else the start of the feed.
+    caught_up_at INTEGER NOT NULL,
+    -- The position in the records that are older than the feed. NULL: all of them were delivered.
+    history_at INTEGER,
+    history_id TEXT NOT NULL,
+    history_until INTEGER NOT NULL
+) STRICT;
+
+-- The usage records that the feed has yet to deliver. Triggers fill it, so it includes the writes of earlier releases.
+CREATE TABLE usage_feed_queue (
+    id INTEGER PRIMARY KEY AUTOINCREMENT,
+    request_id TEXT NOT NULL,
+    started_at INTEGER NOT NULL
+) STRICT;
+CREATE INDEX usage_feed_queue_started ON usage_feed_queue (started_at);
+
+CREATE TRIGGER usage_to_feed_on_insert AFTER INSERT ON usage_entries WHEN EXISTS (SELECT 1 FROM usage_feed) BEGIN
+    INSERT INTO usage_feed_queue (request_id, started_at) VALUES (NEW.request_id, NEW.started_at);
+END;
+CREATE TRIGGER usage_to_feed_on_update AFTER UPDATE ON usage_entries WHEN EXISTS (SELECT 1 FROM usage_feed) BEGIN
+    INSERT INTO usage_feed_queue (request_id, started_at) VALUES (NEW.request_id, NEW.started_at);
+END;

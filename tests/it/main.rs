@@ -162,6 +162,7 @@ mod uncontended;
 mod unresponsive_targets;
 mod upstream_http2;
 mod usage_durability;
+mod usage_feed;
 mod usage_metrics;
 mod user_management;
 mod utilization;

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Usage: run.sh PROGRAMS
-# Installs SeaweedFS, the official MCP servers and both official MCP SDKs into target/, and tests the gateway with them.
+# Installs SeaweedFS, chDB, the official MCP servers and both official MCP SDKs into target/, and tests the gateway
+# with them.
 set -eu
 cd "$(dirname "$0")/../.."
 tools=${TOOLS:-$PWD/target/real}
@@ -18,7 +19,8 @@ environment() {
     "$folder/bin/pip" install --quiet --disable-pip-version-check "$@"
 }
 environment py1 mcp==1.30.0 mcp-proxy==0.13.0
-environment py2 mcp==2.4.1 boto3==1.45.11
+environment py2 mcp==2.4.1 boto3==1.45.11 chdb==4.6.0
 
 "$tools/py2/bin/python" -B -u tests/real/object_store.py "$1" "$tools"
+"$tools/py2/bin/python" -B -u tests/real/usage_feed.py "$1" "$tools"
 "$tools/py2/bin/python" -B -u tests/real/mcp_servers.py "$1" "$tools"

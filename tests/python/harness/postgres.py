@@ -31,6 +31,13 @@ def start(data: Path, port: int) -> processes.Program:
         shutil.chown(data, USER)
     initdb = [program("initdb"), "-D", str(data), "-U", "gateway", "-A", "trust", "--no-sync"]
     subprocess.run(initdb, cwd=data, user=USER, check=True, stdout=subprocess.DEVNULL)
+    return restart(data, port)
+
+
+def restart(data: Path, port: int) -> processes.Program:
+    """Starts a server in a folder that `start` has initialized."""
+    # An earlier log would already report that the server is ready.
+    data.with_suffix(".log").unlink(missing_ok=True)
     command = [program("postgres"), "-D", data, "-h", "127.0.0.1", "-p", port, "-k", ""]
     server = processes.spawn(command, data.with_suffix(".log"), user=USER)
     server.wait_for(lambda: "ready to accept connections" in server.log.read_text())

@@ -6,3 +6,4 @@ pub(crate) mod fallback_refunds;
 pub(crate) mod monthly_report;
 pub(crate) mod price_corrections;
 pub(crate) mod price_updates;
+pub(crate) mod usage_feed;

@@ -22,7 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use store::price_book::PriceBook;
 
-use crate::background::{monthly_report, price_updates};
+use crate::background::{monthly_report, price_updates, usage_feed};
 use crate::state::{Admin, AdminKey, AdminState};
 use crate::{dependents, plans};
 
@@ -89,6 +89,7 @@ impl Admin {
         dependents::start(&admin);
         plans::start(&admin);
         monthly_report::start(&admin, config.monthly_report.clone(), &config.quotas);
+        usage_feed::start(config, &admin.app);
         admin
     }
 

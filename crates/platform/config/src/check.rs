@@ -60,6 +60,7 @@ pub(super) fn check_config(config: &Config) -> Vec<Problem> {
     config.batches.check(&mut found);
     config.capture.check(&mut found);
     config.backups.check(&mut found);
+    config.usage_feed.check(&mut found);
     let url = &config.price_catalogue.url;
     let is_url = |url: &String| ["http://", "https://"].iter().any(|scheme| url.starts_with(scheme));
     if !config.catalog.sources.iter().all(is_url) {

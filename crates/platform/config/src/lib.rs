@@ -49,6 +49,7 @@ mod time_rule;
 mod traces;
 mod upstream;
 mod usage;
+mod usage_feed;
 mod variable_reference;
 mod vendors;
 mod warnings;
@@ -94,6 +95,7 @@ pub use time_rule::{TimeRule, TimedSetting};
 pub use traces::{TraceProtocol, TraceUser, Traces};
 pub use upstream::Upstream;
 pub use usage::Usage;
+pub use usage_feed::UsageFeed;
 pub use variable_reference::foreign_variable;
 
 use serde::{Deserialize, Serialize};
@@ -156,6 +158,8 @@ pub struct Config {
     pub monthly_report: MonthlyReport,
     /// The settings for scheduled backups.
     pub backups: Backups,
+    /// The settings for the delivery of usage records to a data warehouse.
+    pub usage_feed: UsageFeed,
     /// The schedules (time rules), which override settings during certain hours, keyed by name.
     pub time_rules: BTreeMap<String, TimeRule>,
     /// The trusted token issuers, such as identity providers, keyed by the name in `[issuers.NAME]`.

@@ -110,6 +110,8 @@ pub const DATA_STORES: &[DataStore] = &[
             "teams",
             "tenant_limits",
             "token_metadata",
+            "usage_feed",
+            "usage_feed_queue",
             "usage_gaps",
             "usage_shipped",
         ],
@@ -255,7 +257,8 @@ pub const DATA_STORES: &[DataStore] = &[
         entries: &[],
         treatment: Treatment::Remains {
             store: "external_copies",
-            data: "Server logs, traces, alerts, backups, exported reports, and data that was sent to providers",
+            data: "Server logs, traces, alerts, backups, exported reports, usage feed files, and data that was sent \
+                   to providers",
             reason: "They are outside the gateway, so you must delete them separately. If you restore an earlier \
                      backup, erase the user again.",
         },

@@ -244,6 +244,12 @@ pub(crate) const REPORT_UNSENT: &str = "report_unsent";
 /// The `kind` of the `doctor` finding that reports an overdue scheduled backup.
 pub(crate) const BACKUP_MISSED: &str = "backup_missed";
 
+/// The `kind` of the `doctor` finding that reports a usage feed that is behind.
+pub(crate) const USAGE_FEED_DELAYED: &str = "usage_feed_delayed";
+
+/// The `kind` of the `doctor` finding that reports undelivered usage records that will soon expire.
+pub(crate) const USAGE_FEED_RETENTION: &str = "usage_feed_retention";
+
 /// The `kind` of the `doctor` finding that reports a model that is charged a fallback price.
 pub(crate) const FALLBACK_PRICE: &str = "fallback_price";
 
@@ -281,6 +287,14 @@ fn check_notices(app: &App) -> Vec<KeyedFinding> {
             BACKUP_MISSED => (
                 "If the cluster is lost, changes since the last successful backup cannot be restored",
                 "Run `gateway cluster backup-status` to see the cause. The backup is retried automatically",
+            ),
+            USAGE_FEED_DELAYED => (
+                "The data warehouse is missing usage records until the feed catches up",
+                "Run `gateway doctor --jobs` to see the error of `usage-feed`. Check `[usage_feed]` on every node",
+            ),
+            USAGE_FEED_RETENTION => (
+                "Until they are delivered, these and all later records will be kept beyond `usage.retention_days`",
+                "Fix the feed's destination. To let the records expire instead, remove `[usage_feed]` from every node",
             ),
             FALLBACK_PRICE => (
                 "Budgets run out early until the model has a price. The difference is then refunded",

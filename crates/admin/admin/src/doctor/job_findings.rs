@@ -81,6 +81,7 @@ fn describe_impact(job: &str) -> &'static str {
         "marketplace" | "marketplace-reports" => "Marketplace offers and payments are delayed",
         "backups" => "No new backups are created",
         "backup-retention" => "Expired backups are not deleted",
+        "usage-feed" => "The data warehouse receives no new usage records",
         "trace-export" => "Traces are lost",
         "capture-policies" => "Changes to content capture take effect late",
         "capture-storage" | "capture-cleanup" => "Expired and erased prompts and responses are not deleted",

@@ -30,7 +30,7 @@ const USAGE: &str = "usage_entries";
 const REJECTIONS: &str = "usage_rejections";
 
 /// The tables whose IDs the database generates.
-const AUTO_ID_TABLES: [&str; 3] = ["audit_events", "outbox", "usage_groups"];
+const AUTO_ID_TABLES: [&str; 4] = ["audit_events", "outbox", "usage_feed_queue", "usage_groups"];
 /// The number of IDs to skip in the destination's auto-increment sequences when moving to a new database. The gap keeps
 /// rows that are still being copied from the source from colliding with rows that nodes already write to the
 /// destination.

@@ -16,6 +16,7 @@ mod daily_totals;
 pub mod decisions;
 mod disk_space;
 pub mod fallback_charges;
+pub mod feed;
 mod imported_usage;
 mod journal;
 mod journal_recovery;

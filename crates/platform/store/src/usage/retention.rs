@@ -1,7 +1,8 @@
 //! Enforces the retention periods of usage records and totals.
 
+use super::feed::OLDEST_UNDELIVERED;
 use crate::db::Database;
-use crate::db::sql::{Query, sql};
+use crate::db::sql::{Query, dynamic_sql, sql};
 use jobs::{Job, Jobs, Schedule};
 use std::time::Duration;
 
@@ -86,22 +87,25 @@ pub(super) async fn remove_guardrail_counts(database: &Database, wall_us: u64) -
 ///
 /// Records that count toward a quota window that may still be open are kept. There can be very many of them, so the
 /// records before `checked_wall_us`, the previous run's cutoff, are not scanned again until all of their windows have
-/// closed.
+/// closed. The oldest record that the usage feed has yet to deliver is also kept, along with all later records.
 pub(super) async fn remove_records_before(
     database: &Database,
     checked_wall_us: u64,
     wall_us: u64,
 ) -> Result<u64, sqlx::Error> {
     let open = base::clock::wall_us().saturating_sub(OPEN_DAYS * DAY_US);
-    let closed_windows = sql("DELETE FROM usage_entries WHERE request_id IN (SELECT request_id FROM usage_entries \
-                    WHERE started_at < $1 LIMIT $2)")
-    .bind(wall_us.min(open))
-    .bind(DELETE_BATCH_SIZE);
-    let uncounted = sql("DELETE FROM usage_entries WHERE request_id IN (SELECT request_id FROM usage_entries \
-                         WHERE started_at < $1 AND started_at >= $3 AND counted = 0 LIMIT $2)")
-    .bind(wall_us)
-    .bind(DELETE_BATCH_SIZE)
-    .bind(checked_wall_us.max(open));
+    // The bound is part of each statement, because an old record can arrive or change at any time. It is a single
+    // value, so that the index scan ends there.
+    let delete = |condition: &str, before_us: u64| {
+        let text = format!(
+            "DELETE FROM usage_entries WHERE request_id IN (SELECT request_id FROM usage_entries WHERE started_at < \
+             (SELECT min(at) FROM (SELECT $1 AS at UNION ALL SELECT {OLDEST_UNDELIVERED}) AS bounds) \
+             {condition} ORDER BY started_at LIMIT $2)"
+        );
+        dynamic_sql(text).bind(before_us).bind(DELETE_BATCH_SIZE)
+    };
+    let closed_windows = delete("", wall_us.min(open));
+    let uncounted = delete("AND started_at >= $3 AND counted = 0", wall_us).bind(checked_wall_us.max(open));
     let mut removed = 0;
     for delete in [closed_windows, uncounted] {
         removed += delete_in_batches(database, delete).await?;

@@ -20,7 +20,7 @@ const STATEMENT_MAX: usize = 128;
 /// The maximum number of IDs that one statement looks up.
 const LOOKUP_MAX: usize = 512;
 
-const COLUMNS: &str = "request_id, status, incarnation, key_id, user_id, team_id, pool, model, provider, priority, \
+pub(super) const COLUMNS: &str = "request_id, status, incarnation, key_id, user_id, team_id, pool, model, provider, priority, \
                        reserved_tokens, prompt_tokens, completion_tokens, charged_tokens, http_status, streamed, \
                        latency_us, queue_wait_us, started_at, cost_nano_usd, day, month, counted, session_id, incomplete, \
                        findings, quarter, tag, provider_request_id, billed, served_model, upstream_model, via_alias, \
@@ -403,7 +403,7 @@ pub async fn request_attempts(database: &Database, request_id: &str) -> Result<V
     Ok(calls)
 }
 
-fn read(row: &Row) -> Result<UsageRow, sqlx::Error> {
+pub(super) fn read(row: &Row) -> Result<UsageRow, sqlx::Error> {
     let id = |column: &str| row.optional_bytes::<16>(column).map(|id| id.map(hex::encode));
     let small = |column: &str| row.unsigned(column).map(|value| u16::try_from(value).unwrap_or(u16::MAX));
     let status = row.text("status")?;

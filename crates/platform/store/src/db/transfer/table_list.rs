@@ -3,7 +3,7 @@
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-pub(super) const TABLES: [&str; 71] = [
+pub(super) const TABLES: [&str; 73] = [
     "teams",
     "users",
     "more_teams",
@@ -56,6 +56,8 @@ pub(super) const TABLES: [&str; 71] = [
     "usage_days",
     "usage_sessions",
     "usage_gaps",
+    "usage_feed",
+    "usage_feed_queue",
     "stats_inbox",
     "stats_pages",
     "stats_levels",
