@@ -41,6 +41,22 @@ pub fn authenticate<'a>(
     })
 }
 
+/// Authenticates a request to the MCP endpoint of `server`, or to `/mcp`, and determines who pays.
+///
+/// # Errors
+/// Returns the same errors as [`authenticate`].
+pub fn authenticate_mcp<'a>(
+    app: &'a App,
+    head: &'a http::request::Parts,
+    server: Option<&'a str>,
+    client: Option<IpAddr>,
+) -> BoxFuture<'a, Result<Arc<Caller>, Error>> {
+    Box::pin(async move {
+        let caller = credential::authenticate_mcp(&app.identity, head, server, client).await?;
+        credential::check_address(credential::resolve_payer(&app.identity, caller, &head.headers).await?, client)
+    })
+}
+
 /// Determines who pays for the request. Returns `caller` acting as the end user, or in the team, that the headers
 /// specify, or `caller` unchanged if they specify neither.
 pub fn resolve_payer<'a>(

@@ -9,7 +9,7 @@ use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request, Response};
 
 /// The path prefixes of client routes. Operator routes do not allow cross-origin requests.
-const CORS_PATH_PREFIXES: [&str; 11] = [
+const CORS_PATH_PREFIXES: [&str; 14] = [
     "/v1",
     "/anthropic",
     "/chat/",
@@ -20,7 +20,10 @@ const CORS_PATH_PREFIXES: [&str; 11] = [
     "/models",
     "/upload/",
     "/mcp",
-    "/.well-known/oauth-protected-resource",
+    "/.well-known/oauth-",
+    "/oauth/register",
+    "/oauth/token",
+    "/oauth/revoke",
 ];
 
 /// The time for which a browser may cache a preflight response, in seconds. Browsers do not honor a longer time.

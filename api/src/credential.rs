@@ -10,7 +10,7 @@ use http::{HeaderMap, Uri};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use store::identity::{Caller, Identity, LookupError, RouteGroup, TEAM_HEADER};
+use store::identity::{Caller, Identity, KeyHash, LookupError, RouteGroup, TEAM_HEADER};
 
 /// The value of an API key's `people_by` setting which means that requests identify their end user in the body, not in
 /// a header.
@@ -58,6 +58,29 @@ pub(crate) async fn authenticate_key(
         Some(lookup) => lookup,
         None => identity.lookup(presented).await,
     };
+    accept_lookup(identity, lookup, presented, client)
+}
+
+/// Authenticates a request to the MCP endpoint of `server`, or to `/mcp`. Only these accept an MCP client's token.
+pub(crate) async fn authenticate_mcp(
+    identity: &Identity,
+    head: &http::request::Parts,
+    server: Option<&str>,
+    client: Option<IpAddr>,
+) -> Result<Arc<Caller>, Error> {
+    let presented = key_from_headers(&head.headers).ok_or(Error::NoKey)?;
+    match KeyHash::from_mcp_token(presented, server) {
+        Some(hash) => accept_lookup(identity, identity.lookup_hash(hash).await, presented, client),
+        None => authenticate_key(identity, &head.headers, &head.uri, client).await,
+    }
+}
+
+fn accept_lookup(
+    identity: &Identity,
+    lookup: Result<Arc<Caller>, LookupError>,
+    presented: &str,
+    client: Option<IpAddr>,
+) -> Result<Arc<Caller>, Error> {
     match lookup {
         Ok(caller) => check_address(caller, client),
         Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired) => Err(Error::BadKey),

@@ -88,6 +88,12 @@ CREATE TABLE oauth_grants (
     previous_hash BLOB,
     created_at INTEGER NOT NULL,
     refreshed_at INTEGER NOT NULL,
+    -- The hash of the MCP client's ID. NULL: a device login.
+    client_hash BLOB,
+    -- NULL: a device login, or an MCP client whose tokens have all been revoked.
+    client_name TEXT,
+    -- The only MCP server that the client can use. NULL: all of the user's servers.
+    mcp_server TEXT,
     -- 0: the grant was revoked.
     expires_at INTEGER NOT NULL
 ) STRICT;

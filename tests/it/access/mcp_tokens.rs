@@ -21,7 +21,7 @@ async fn an_mcp_client_discovers_the_identity_provider_and_calls_tools_with_its_
         assert_eq!(response.headers()["www-authenticate"], format!(r#"Bearer realm="mcp", resource_metadata="{url}""#));
         let metadata: Value = anonymous.get(url).send().await.unwrap().json().await.unwrap();
         assert_eq!(metadata["resource"], gateway.url(path));
-        assert_eq!(metadata["authorization_servers"], json!([company.issuer.url]));
+        assert_eq!(metadata["authorization_servers"], json!([gateway.url(""), company.issuer.url]));
     }
 
     let ann = employee("ann", &["red"]);
@@ -40,4 +40,12 @@ async fn an_mcp_client_discovers_the_identity_provider_and_calls_tools_with_its_
     let reply = client.via(&other_audience.0).call("wiki__echo", json!({})).await;
     assert!(reply.status == 401 && reply.header("www-authenticate").contains("invalid_token"), "{reply:?}");
     assert_eq!(server.calls().len(), 1);
+}
+
+#[tokio::test]
+async fn clients_that_are_registered_with_the_identity_provider_keep_signing_in_there() {
+    let audiences = vec!["https://gateway.example.com/mcp"];
+    let company = Company::start_with("", |app| app.set("issuers.company.audiences", audiences)).await;
+    let metadata = company.root.get("/.well-known/oauth-protected-resource/mcp").await;
+    assert_eq!(metadata["authorization_servers"], json!([company.issuer.url, company.app.client.url("")]));
 }

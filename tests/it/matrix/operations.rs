@@ -1,6 +1,6 @@
 //! Matrix tests of observability, MCP and administration features.
 
-mod mcp;
+pub(crate) mod mcp;
 mod policies;
 mod records;
 mod recovery;

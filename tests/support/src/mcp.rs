@@ -93,6 +93,11 @@ impl McpServer {
         self.state.lock().tokens.clear();
     }
 
+    /// Accepts an access token that another authorization server issued.
+    pub fn accept_token(&self, token: &str) {
+        self.state.lock().tokens.insert(format!("Bearer {token}"));
+    }
+
     /// Completes the calls of the tool `wait` that are in progress.
     pub fn release(&self) {
         self.state.lock().release();

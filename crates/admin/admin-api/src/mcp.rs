@@ -1,5 +1,6 @@
 //! The endpoints that manage MCP servers, access to their tools, and personal tokens.
 
+pub mod connections;
 pub mod grants;
 pub mod servers;
 pub mod settings;

@@ -3,8 +3,10 @@
 
 pub(crate) mod catalog;
 pub(crate) mod checks;
+mod connection;
 pub(crate) mod definition;
 pub(crate) mod entry;
 mod limits;
 pub(crate) mod registry;
 pub(crate) mod secrets;
+pub(crate) mod shared_value;

@@ -63,6 +63,7 @@ impl Admin {
             key,
             allowed_ips: AllowedIps::parse(&config.http.admin_allowed_ips).expect("the configuration was validated"),
             identity,
+            mcp_client_hosts: config.http.mcp_client_hosts.clone(),
             default_priority: config.scheduling.default_priority,
             replays: Replays::new(app.clone(), capacity.quotas()),
             app,

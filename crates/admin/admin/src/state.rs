@@ -50,6 +50,8 @@ pub struct AdminState {
     pub(crate) key: AdminKey,
     /// The networks that can use the admin routes.
     pub(crate) allowed_ips: AllowedIps,
+    /// The setting `http.mcp_client_hosts`.
+    pub(crate) mcp_client_hosts: Vec<String>,
     pub(crate) identity: Identity,
     /// The priority of a new key that does not specify one.
     pub(crate) default_priority: u8,

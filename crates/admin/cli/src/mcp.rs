@@ -12,6 +12,7 @@ use super::output::{Output, text_cell};
 use super::scope::ScopeArgs;
 use super::target::read_secret;
 use admin_api::Request;
+use admin_api::mcp::connections;
 use admin_api::mcp::grants::{self, GrantMcpAccessRequest, RevokeMcpAccessRequest};
 use admin_api::mcp::servers::{self, AcceptMcpChangesRequest, McpServerDetails};
 use admin_api::mcp::tokens::{self, SetMcpTokenRequest};
@@ -55,6 +56,8 @@ pub(super) enum McpCommand {
     },
     /// List MCP servers and their status.
     List,
+    /// List the clients and servers that each user has connected.
+    Connections,
     /// Show an MCP server's settings, tools and grants.
     Show {
         /// Name of the server.
@@ -163,6 +166,10 @@ impl McpCommand {
                 let list = client.call(servers::LIST.request()).await?;
                 output.show(&list.json()["servers"], |_| display::render_list(&list.servers))
             }
+            Self::Connections => {
+                let list = client.call(connections::LIST.request()).await?;
+                output.show(&list.json()["connections"], |_| display::render_connections(&list.connections))
+            }
             Self::Show { name } => change(context, servers::GET.request().at(name), display::render_details).await,
             Self::Test { name } => test(context, &name).await,
             Self::Accept { name, tools, digest } => accept(context, &name, tools, digest).await,
@@ -199,7 +206,8 @@ async fn change(
 async fn test(context: &Context, name: &str) -> Result<(), Failure> {
     context.output.progress(&format!("Connecting to MCP server \"{name}\"..."))?;
     let details = context.client.with_min_timeout(TEST_TIMEOUT).call(servers::TEST.request().at(name)).await?;
-    let error = details.server.error.as_deref().map(text_cell);
+    let is_untested = details.server.status == "unchecked" && details.server.settings.user_oauth().is_some();
+    let error = details.server.error.as_deref().or(is_untested.then_some("no user is connected")).map(text_cell);
     if error.is_none() || !context.output.is_table() {
         context.output.show(&details, |details| display::render_test(details))?;
     }

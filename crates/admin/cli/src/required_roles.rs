@@ -44,6 +44,7 @@ const ROUTES: &[(&str, &Operation)] = &[
     ("mcp import", &mcp::servers::CREATE.operation),
     ("mcp delete", &mcp::servers::DELETE.operation),
     ("mcp list", &mcp::servers::LIST.operation),
+    ("mcp connections", &mcp::connections::LIST.operation),
     ("mcp show", &mcp::servers::GET.operation),
     ("profile", &access::profiles::SET.operation),
     ("profile list", &access::profiles::LIST.operation),

@@ -143,6 +143,8 @@ fn build_router(
         .route("/console/sign-in/{issuer}", get(sign_in::start))
         .route("/console/signed-in", get(sign_in::callback))
         .route("/console/sign-out", post(cookie_auth::sign_out))
+        .route("/console/authorize", get(mcp::oauth::authorize).post(mcp::oauth::authorize))
+        .route("/console/connect/{server}", get(mcp::oauth::connect).post(mcp::oauth::connect))
         .route("/console/call", post(form_submit::submit))
         .route("/console/preview", post(preview::serve))
         .route("/console/playground/chat", post(playground::relay::chat))

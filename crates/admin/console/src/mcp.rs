@@ -1,11 +1,13 @@
 //! The MCP servers page: all servers for admins and auditors, and the user's own servers for other roles.
 
 mod connect;
+mod connections;
 mod credentials;
 mod detail;
 mod form;
 mod grants;
 mod limits;
+pub(crate) mod oauth;
 mod own_servers;
 mod parts;
 mod settings;
@@ -17,13 +19,14 @@ pub(crate) use form::to_api_body;
 use crate::form_action::FormAction;
 use crate::formatting::{count, time_or_dash};
 use crate::layout::{Page, items};
-use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, Tone, badge, dialog_link};
+use crate::ui::{Cell, Column, Dialog, EmptyState, Field, Table, Tabs, Tone, badge, dialog_link};
 use crate::view::View;
 use admin_api::mcp::servers::{self, McpServer};
 use icondata_lu::{LuPlug, LuPlus};
 use maud::html;
 
 const TITLE: &str = "MCP servers";
+const DESCRIPTION: &str = "The tools that agents can call through the gateway.";
 const COLUMNS: [Column; 5] = [
     Column::text("Server").sortable("name"),
     Column::text("Status").sortable("status"),
@@ -36,6 +39,11 @@ pub(crate) async fn page(view: &View) -> Page {
     if !parts::sees_all_servers(view) {
         return own_servers::list_page(view, TITLE).await;
     }
+    let tabs = Tabs::new(view, &[("servers", "Servers"), ("connections", "Connections")]);
+    if tabs.selected() == "connections" {
+        let (all, own) = tokio::join!(connections::all(view), connections::own_clients(view));
+        return Page::new(TITLE, html! { (tabs) (all) (own) }).with_description(DESCRIPTION).refresh_every(0);
+    }
     let list = view.admin.fetch_optional(servers::LIST.request()).await;
     let all = items(list.as_ref(), |list| &list.servers);
     let advice = if view.is_root() {
@@ -46,8 +54,8 @@ pub(crate) async fn page(view: &View) -> Page {
     let table = Table::new(view, TITLE, &COLUMNS, list.as_ref().map(|_| all.iter().map(row).collect()))
         .searchable("Search by name")
         .empty(EmptyState::new(LuPlug, "No MCP servers yet", advice));
-    Page::new(TITLE, html! { (table) @if !all.is_empty() { (connect::render(view, None)) } })
-        .with_description("The tools that agents can call through the gateway.")
+    Page::new(TITLE, html! { (tabs) (table) @if !all.is_empty() { (connect::render(view, None)) } })
+        .with_description(DESCRIPTION)
         .with_actions(html! { @if view.is_root() { (dialog_link(view, "create", LuPlus, "Add server")) } })
         .with_dialog((view.is_root() && view.is_dialog_open("create")).then(|| add_dialog(view)))
         .refresh_every(0)

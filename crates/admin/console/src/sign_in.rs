@@ -26,6 +26,8 @@ use sha2::{Digest, Sha256};
 const COOKIE_NAME: &str = "tokligence_sign_in";
 /// The time that a user has to complete a sign-in, in seconds.
 const TIMEOUT_S: u64 = 900;
+/// The maximum length of the URL to which the user returns. Browsers would discard the cookie for a longer one.
+const RETURN_BYTES_MAX: usize = 1_600;
 
 /// The state of a single sign-on that is waiting for the user to return from the identity provider. It is stored in an
 /// encrypted cookie.
@@ -53,7 +55,7 @@ pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<Str
         address => address.to_owned(),
     };
     let query = request.uri().query().unwrap_or_default();
-    let to = base::query::get_with_literal_plus(query, "to");
+    let to = base::query::get_with_literal_plus(query, "to").filter(|to| to.len() <= RETURN_BYTES_MAX);
     let pending = PendingSignIn {
         issuer,
         state: random_token(),

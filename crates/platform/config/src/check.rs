@@ -178,6 +178,12 @@ fn check_http(http: &Http, found: &mut Vec<Problem>) {
             found.push(Problem::new("http.allowed_origins", problem));
         }
     }
+    for host in http.mcp_client_hosts.iter().filter(|host| crate::listener::parse_network(host).is_none()) {
+        if host.is_empty() || !host.chars().all(|letter| letter.is_ascii_alphanumeric() || "-.".contains(letter)) {
+            let problem = format!("`{host}` is not a host name or a network; use e.g. claude.ai or 10.0.0.0/8");
+            found.push(Problem::new("http.mcp_client_hosts", problem));
+        }
+    }
     for proxy in http.trusted_proxies.iter().filter(|proxy| crate::listener::parse_network(proxy).is_none()) {
         let problem = format!(
             "`{proxy}` is not a valid address; use an IP address or a CIDR range, such as 10.0.0.7 or 10.0.0.0/8"

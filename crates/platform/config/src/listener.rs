@@ -15,6 +15,9 @@ pub struct Http {
     /// The browser origins that can call models, e.g. `https://chat.example.org`. `*` allows any origin. An API key is
     /// still required.
     pub allowed_origins: Vec<String>,
+    /// The hosts from which the metadata documents of MCP clients can be fetched, and the internal networks that these
+    /// hosts can be on.
+    pub mcp_client_hosts: Vec<String>,
     /// The proxies whose `X-Forwarded-For` header is trusted, as addresses or as networks such as `10.0.0.0/8`.
     pub trusted_proxies: Vec<String>,
     /// The addresses and networks that can use the admin API and the console's admin pages. An empty list allows any
@@ -57,6 +60,7 @@ impl Default for Http {
             listen: "127.0.0.1:8081".into(),
             public_url: String::new(),
             allowed_origins: vec!["*".into()],
+            mcp_client_hosts: Vec::new(),
             trusted_proxies: Vec::new(),
             admin_allowed_ips: Vec::new(),
             max_connections: 20_000,

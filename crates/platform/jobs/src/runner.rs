@@ -114,6 +114,11 @@ impl Jobs {
         self.start_critical(name, Box::pin(task))
     }
 
+    /// Spawns a short task that must not be interrupted, even if its caller is canceled. [`Jobs::stop`] waits for it.
+    pub fn complete<T: Send + 'static>(&self, task: BoxFuture<'static, T>) -> JoinHandle<T> {
+        self.0.tasks.spawn(task)
+    }
+
     /// Registers `job` without starting a task, and returns a handle for reporting its successes and failures. Use it
     /// for work that runs inside another job but needs its own status.
     pub fn reporter(&self, job: Job) -> Reporter {

@@ -9,7 +9,7 @@ mod tests;
 mod tokens;
 
 pub use grants::GrantChange;
-pub use tokens::StoredMcpToken;
+pub use tokens::{McpTokenId, StoredMcpToken};
 
 use super::audit::{self, Actor, Target};
 use crate::db::DbTransaction;

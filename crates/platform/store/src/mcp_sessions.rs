@@ -1,4 +1,5 @@
 //! Stores the upstream sessions of stateful MCP servers, so that a caller uses the same session through every node.
+//! The table also holds the short-lived state of users' OAuth connections, under keys that no session can have.
 
 use crate::db::Database;
 use crate::db::sql::sql;
@@ -24,11 +25,25 @@ impl Database {
         now_us: u64,
         expires_at_us: u64,
     ) -> Result<String, sqlx::Error> {
+        self.claim_mcp_session(key, session, now_us, expires_at_us).await?;
+        Ok(self.mcp_session(key, now_us).await?.unwrap_or_else(|| session.to_owned()))
+    }
+
+    /// Stores `session` as [`Self::insert_mcp_session`] does, and returns whether this call stored it.
+    ///
+    /// # Errors
+    /// Returns an error if the database rejects the operation or is unavailable.
+    pub async fn claim_mcp_session(
+        &self,
+        key: &str,
+        session: &str,
+        now_us: u64,
+        expires_at_us: u64,
+    ) -> Result<bool, sqlx::Error> {
         let upsert = sql("INSERT INTO mcp_sessions (id, session, expires_at) VALUES ($1, $2, $3) ON CONFLICT (id) \
                           DO UPDATE SET session = excluded.session, expires_at = excluded.expires_at \
                           WHERE mcp_sessions.expires_at <= $4");
-        self.run(upsert.bind(key).bind(session).bind(expires_at_us).bind(now_us)).await?;
-        Ok(self.mcp_session(key, now_us).await?.unwrap_or_else(|| session.to_owned()))
+        Ok(self.run(upsert.bind(key).bind(session).bind(expires_at_us).bind(now_us)).await? > 0)
     }
 
     /// Deletes the session under `key` if it still equals `session`.

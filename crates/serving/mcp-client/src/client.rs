@@ -1,9 +1,9 @@
 //! The operations that the gateway performs on MCP servers.
 
 use crate::context::Context;
-use crate::discovery::{self, TokenSource};
+use crate::discovery::{self, AuthorizationServer};
 use crate::exchange::{self, Exchange};
-use crate::failure::Failure;
+use crate::failure::{Cause, Failure};
 use crate::link::{CLEANUP_TIMEOUT, Link};
 use crate::listener::listen;
 use crate::lists::{Pages, ToolList};
@@ -23,7 +23,7 @@ use std::time::Duration;
 ///
 /// Its functions return boxed futures, so that their bodies are compiled only in this crate (decision 0028).
 #[derive(Clone)]
-pub struct Client(Arc<Transport>);
+pub struct Client(pub(crate) Arc<Transport>);
 
 impl Client {
     /// Creates the client. `new_builder` supplies the TLS, proxy and connection settings, and `message_bytes_max` is
@@ -142,16 +142,33 @@ impl Client {
         Box::pin(async move { drop(all.await) })
     }
 
-    /// Finds the token URL and the scopes for the server. Store the result, so that the server cannot later
+    /// Fetches an MCP client's metadata document from an address that is public or in `networks`. Redirects are not
+    /// followed, because the URL is the client's identity.
+    pub fn fetch_client_metadata<'a>(
+        &'a self,
+        url: reqwest::Url,
+        networks: &'a [ipnet::IpNet],
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Object, Cause>> {
+        Box::pin(async move {
+            let request = self.0.public_client(&url, networks).await?.get(url).timeout(timeout);
+            match self.0.request_json(request).await? {
+                (http::StatusCode::OK, document) => Ok(document),
+                (status, _) => Err(Cause::Status { status: status.as_u16(), detail: String::new() }),
+            }
+        })
+    }
+
+    /// Finds the authorization server and the scopes for the server. Store the result, so that the server cannot later
     /// direct the client secret elsewhere.
-    pub fn discover_token_source(
+    pub fn discover(
         &self,
         server: &Arc<Server>,
         timeout: Duration,
-    ) -> BoxFuture<'static, Result<TokenSource, Failure>> {
+    ) -> BoxFuture<'static, Result<AuthorizationServer, Failure>> {
         let link = Link::new(&self.0, server, &Context::gateway(timeout));
         Box::pin(async move {
-            link.within(discovery::token_source(&link.transport, &link.server)).await.map_err(Failure::NotRun)
+            link.within(discovery::discover(&link.transport, &link.server)).await.map_err(Failure::NotRun)
         })
     }
 }

@@ -1,7 +1,8 @@
 //! The caller on whose behalf a request is sent.
 
+use crate::failure::Cause;
 use futures_util::future::BoxFuture;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use mcp_protocol::{Object, Revision};
 use std::fmt;
 use std::sync::Arc;
@@ -22,9 +23,8 @@ pub struct Context {
     pub revision: Revision,
     /// The capabilities of a legacy client. A modern client declares its capabilities in each request.
     pub capabilities: Object,
-    /// The name and complete value of the header with the user's own token. It replaces a shared header of that name,
-    /// and any shared `Authorization` header.
-    pub personal_token: Option<(String, String)>,
+    /// The user's own token. It replaces a shared header of the same name, and any shared `Authorization` header.
+    pub personal_token: Option<PersonalToken>,
     /// Additional headers, such as `traceparent`. They must not include the caller's credential.
     pub headers: HeaderMap,
     /// The total time for the request, including any handshake and the response stream.
@@ -83,6 +83,27 @@ impl fmt::Debug for Context {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Context").field("revision", &self.revision).finish_non_exhaustive()
     }
+}
+
+/// A user's own credential for a server.
+#[derive(Clone)]
+pub enum PersonalToken {
+    /// The name and the complete value of the header with a token that the user pasted.
+    Header(String, String),
+    /// An OAuth connection.
+    Connection(Arc<dyn UserConnection>),
+}
+
+/// The source of a user's OAuth access tokens for one server.
+pub trait UserConnection: Send + Sync {
+    /// Returns a value that is the same on all nodes, and that changes only when the user connects again.
+    fn id(&self) -> &str;
+
+    /// Returns the value of the `Authorization` header. A token that is about to expire or equals `rejected` is renewed.
+    fn header(self: Arc<Self>, rejected: Option<HeaderValue>) -> BoxFuture<'static, Result<HeaderValue, Cause>>;
+
+    /// Records the scopes that the server demanded, so that the user's next connection requests them.
+    fn require_scopes(&self, scopes: Vec<String>) -> BoxFuture<'_, ()>;
 }
 
 /// The failure of a [`SessionStore`].

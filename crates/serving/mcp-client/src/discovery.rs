@@ -1,9 +1,10 @@
-//! Finds a server's token URL and scopes through its protected resource metadata (RFC 9728) and the metadata of its
+//! Finds a server's OAuth settings through its protected resource metadata (RFC 9728) and the metadata of its
 //! authorization server (RFC 8414 or OpenID Connect Discovery). These requests carry no credentials.
 
 use crate::failure::Cause;
 use crate::server::{Server, is_downgrade, parse_url};
 use crate::transport::{self, Transport};
+use http::HeaderMap;
 use http::header::{ACCEPT, CONTENT_TYPE, WWW_AUTHENTICATE};
 use mcp_protocol::{Object, Request, method};
 use reqwest::Url;
@@ -14,16 +15,28 @@ const REDIRECTS_MAX: usize = 3;
 /// The maximum total length of the scopes that a server can advertise, in bytes. They are stored with its settings.
 const SCOPES_BYTES_MAX: usize = 2048;
 
-/// The place to request a server's access tokens.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenSource {
+/// The authorization server that issues an MCP server's access tokens.
+#[derive(Clone, Debug)]
+pub struct AuthorizationServer {
+    /// The issuer identifier, exactly as the metadata has it.
+    pub issuer: String,
     /// The URL of the token endpoint.
-    pub url: String,
+    pub token_url: String,
     /// The sorted scopes. As the MCP specification requires, the server's challenge takes precedence over its metadata.
     pub scopes: Vec<String>,
+    /// The identifier of the MCP server (RFC 8707).
+    pub(crate) resource: String,
+    pub(crate) metadata: Object,
 }
 
-pub(crate) async fn token_source(transport: &Transport, server: &Server) -> Result<TokenSource, Cause> {
+impl AuthorizationServer {
+    /// Returns whether the metadata's list `name` contains `value`.
+    pub(crate) fn lists(&self, name: &str, value: &str) -> bool {
+        self.metadata.decode::<Vec<String>>(name).is_some_and(|list| list.iter().any(|item| item == value))
+    }
+}
+
+pub(crate) async fn discover(transport: &Transport, server: &Server) -> Result<AuthorizationServer, Cause> {
     let missing = |reason: &str| Cause::Discovery(reason.to_owned());
     let challenges = challenges(transport, server).await?;
     let mut locations = Vec::from_iter(parameter(&challenges, "resource_metadata").map(str::to_owned));
@@ -31,11 +44,14 @@ pub(crate) async fn token_source(transport: &Transport, server: &Server) -> Resu
     let path = server.url.path().trim_end_matches('/');
     locations.extend([path, ""].map(|path| format!("{origin}/.well-known/oauth-protected-resource{path}")));
     let resource = first_document(transport, server, &locations, "authorization_servers").await?;
-    let resource = resource.ok_or_else(|| missing("the server publishes no protected resource metadata"))?;
-    if resource.string("resource").and_then(|url| parse_url(&url)).is_none_or(|url| url.origin() != server.url.origin())
-    {
-        return Err(missing("the protected resource metadata describes another server"));
-    }
+    // In revision 2025-03-26, a server has no such document, and is its own authorization server.
+    let own = || Object::new().with("resource", &server.resource()).with("authorization_servers", &[&origin]);
+    let resource = resource.unwrap_or_else(own);
+    let identifier = resource.string("resource").unwrap_or_default();
+    let described = parse_url(&identifier).filter(|url| url.origin() == server.url.origin());
+    let described = described.ok_or_else(|| missing("the protected resource metadata describes another server"))?;
+    // A server must not obtain tokens for another server on its host.
+    let covers_server = format!("{path}/").starts_with(&format!("{}/", described.path().trim_end_matches('/')));
     let issuer = resource.decode::<Vec<String>>("authorization_servers").and_then(|all| parse_url(all.first()?));
     let issuer = issuer.ok_or_else(|| missing("the server's metadata lists no valid authorization server"))?;
     let origin = issuer.origin().ascii_serialization();
@@ -46,17 +62,33 @@ pub(crate) async fn token_source(transport: &Transport, server: &Server) -> Resu
         format!("{origin}{path}/.well-known/openid-configuration"),
     ];
     let metadata = first_document(transport, server, &locations, "token_endpoint").await?;
-    let metadata = metadata.ok_or_else(|| missing("the authorization server publishes no metadata"))?;
+    let metadata = metadata.ok_or_else(|| missing("no authorization server metadata was found"))?;
     if metadata.string("issuer").and_then(|url| parse_url(&url)) != Some(issuer) {
         return Err(missing("the authorization server's metadata specifies another issuer"));
     }
     let url = checked_url(server, &metadata.string("token_endpoint").unwrap_or_default())?;
     transport.guarded_client(server, &url).await?;
     let supported = resource.decode::<Vec<String>>("scopes_supported").unwrap_or_default().join(" ");
-    let scopes = parameter(&challenges, "scope").unwrap_or(&supported);
+    Ok(AuthorizationServer {
+        issuer: metadata.string("issuer").unwrap_or_default(),
+        token_url: url.into(),
+        scopes: parse_scopes(parameter(&challenges, "scope").unwrap_or(&supported)),
+        resource: if covers_server { identifier } else { server.resource() },
+        metadata,
+    })
+}
+
+/// Returns the scopes that a response demands with the error `insufficient_scope`.
+pub(crate) fn missing_scopes(headers: &HeaderMap) -> Option<Vec<String>> {
+    let challenges = join_challenges(headers);
+    let scopes = parameter(&challenges, "scope")?;
+    (parameter(&challenges, "error")? == "insufficient_scope").then(|| parse_scopes(scopes))
+}
+
+fn parse_scopes(scopes: &str) -> Vec<String> {
     let is_usable = |scope: &&str| scopes.len() <= SCOPES_BYTES_MAX && scope.bytes().all(|it| it.is_ascii_graphic());
     let sorted: BTreeSet<&str> = scopes.split_whitespace().filter(is_usable).collect();
-    Ok(TokenSource { url: url.into(), scopes: sorted.into_iter().map(str::to_owned).collect() })
+    sorted.into_iter().map(str::to_owned).collect()
 }
 
 /// Returns the value of a parameter in `challenges`, without its quotation marks.
@@ -71,11 +103,15 @@ async fn challenges(transport: &Transport, server: &Server) -> Result<String, Ca
     let request = request.header(ACCEPT, "application/json, text/event-stream");
     let response = request.body(Request::new(0, method::PING, Object::new()).to_json()).send().await;
     let response = response.map_err(transport::unreachable)?;
-    let all = response.headers().get_all(WWW_AUTHENTICATE);
-    Ok(all.iter().map(|challenge| base::header::text(challenge.as_bytes())).collect::<Vec<_>>().join(", "))
+    Ok(join_challenges(response.headers()))
 }
 
-fn checked_url(server: &Server, text: &str) -> Result<Url, Cause> {
+fn join_challenges(headers: &HeaderMap) -> String {
+    let all = headers.get_all(WWW_AUTHENTICATE);
+    all.iter().map(|challenge| base::header::text(challenge.as_bytes())).collect::<Vec<_>>().join(", ")
+}
+
+pub(crate) fn checked_url(server: &Server, text: &str) -> Result<Url, Cause> {
     let url = parse_url(text).filter(|url| !is_downgrade(&server.url, url));
     url.ok_or_else(|| Cause::Discovery("the metadata contains a URL that is invalid or does not use https://".into()))
 }

@@ -95,11 +95,17 @@ pub enum Cause {
         /// The host of the URL.
         host: String,
     },
-    /// No access token could be obtained with the client credentials.
+    /// No access token could be obtained with the client credentials or an authorization code.
     #[error("the token request failed: {0}")]
     Token(String),
-    /// The token URL could not be discovered.
-    #[error("the token URL could not be discovered, because {0}")]
+    /// A user's access token could not be refreshed, although the connection may still be valid.
+    #[error("your access token could not be refreshed: {0}")]
+    Refresh(String),
+    /// A user's authorization could not be started or completed. The value gives the reason.
+    #[error("{0}")]
+    Authorization(String),
+    /// The authorization server could not be discovered.
+    #[error("the OAuth settings could not be discovered, because {0}")]
     Discovery(String),
     /// The store of shared sessions failed.
     #[error("the server's session could not be loaded or stored: {0}")]
@@ -124,7 +130,7 @@ impl Cause {
             Self::TooLarge { .. } | Self::Unprocessed(_) => "response_too_large",
             Self::Redirect(_) => "redirect",
             Self::AddressNotAllowed { .. } => "address_not_allowed",
-            Self::Token(_) => "token_error",
+            Self::Token(_) | Self::Refresh(_) | Self::Authorization(_) => "token_error",
             Self::Discovery(_) => "discovery_error",
             Self::Store(_) => "session_store_error",
             Self::TooManySessions => "too_many_sessions",

@@ -6,6 +6,7 @@
 //! The client repeats a request only if the server certainly did not process it. Every [`Failure`] states whether the
 //! request may have run.
 
+mod authorization;
 mod client;
 mod context;
 mod discovery;
@@ -22,11 +23,13 @@ mod sessions;
 #[cfg(test)]
 mod tests;
 mod token;
+mod token_endpoint;
 mod transport;
 
+pub use authorization::{ClientOptions, PendingAuthorization, UserTokens, client_metadata};
 pub use client::Client;
-pub use context::{Context, SessionStore, StoreError};
-pub use discovery::TokenSource;
+pub use context::{Context, PersonalToken, SessionStore, StoreError, UserConnection};
+pub use discovery::AuthorizationServer;
 pub use exchange::Exchange;
 pub use failure::{Cause, Failure};
 pub use lists::ToolList;

@@ -1,7 +1,8 @@
 //! Sends HTTP requests to one server for one caller: adds the credentials, follows safe redirects and applies the
 //! deadline.
 
-use crate::context::Context;
+use crate::context::{Context, PersonalToken};
+use crate::discovery;
 use crate::failure::{Cause, Failure, excerpt};
 use crate::memory::MessageMemory;
 use crate::server::{Server, parse_header};
@@ -57,11 +58,16 @@ impl Link {
         tokio::time::timeout_at(self.deadline, work).await.unwrap_or(Err(Cause::Timeout(self.context.timeout)))
     }
 
-    /// Returns the headers with the credentials for this caller, and whether they include a shared access token. An
+    /// Returns the headers with the credentials for this caller, and whether they include an OAuth access token. An
     /// access token that equals `rejected` is renewed.
     pub(crate) async fn credentials(&self, rejected: Option<&HeaderValue>) -> Result<(HeaderMap, bool), Cause> {
         let mut headers = self.server.headers.clone();
-        if let Some((name, value)) = &self.context.personal_token {
+        if let Some(PersonalToken::Connection(connection)) = &self.context.personal_token {
+            let header = tokio::time::timeout_at(self.deadline, connection.clone().header(rejected.cloned())).await;
+            headers.insert(AUTHORIZATION, header.map_err(|_| Cause::Refresh("the refresh timed out".to_owned()))??);
+            return Ok((headers, true));
+        }
+        if let Some(PersonalToken::Header(name, value)) = &self.context.personal_token {
             // A token that cannot be sent needs the same remedy as one that the server rejects.
             let (name, value) = parse_header(name, value).map_err(|_| Cause::Unauthorized { status: 401 })?;
             // The server could prefer the shared identity to the user's own.
@@ -90,6 +96,12 @@ impl Link {
             let (credentials, has_token) = self.credentials(rejected.as_ref()).await.map_err(Failure::NotRun)?;
             headers.extend(credentials.clone());
             let response = self.follow_redirects(&method, &headers, &body).await?;
+            if response.status() == StatusCode::FORBIDDEN
+                && let Some(PersonalToken::Connection(connection)) = &self.context.personal_token
+                && let Some(scopes) = discovery::missing_scopes(response.headers())
+            {
+                connection.require_scopes(scopes).await;
+            }
             if response.status() != StatusCode::UNAUTHORIZED || !has_token || rejected.is_some() {
                 return Ok((response, Secrets { credentials, server: self.server.clone() }));
             }

@@ -1,6 +1,6 @@
 //! The legacy sessions that this node has with one server.
 
-use crate::context::Context;
+use crate::context::{Context, PersonalToken};
 use crate::server::Server;
 use http::{HeaderMap, HeaderValue};
 use lru::LruCache;
@@ -153,7 +153,11 @@ impl Sessions {
 
 /// Returns the key of a session. It covers everything that the handshake or the server binds the session to.
 pub(crate) fn session_key(server: &Server, context: &Context, capabilities: &Object) -> String {
-    let token = context.personal_token.as_ref().map_or("", |(_, token)| token);
+    let token = match &context.personal_token {
+        Some(PersonalToken::Header(_, token)) => token,
+        Some(PersonalToken::Connection(connection)) => connection.id(),
+        None => "",
+    };
     let capabilities = capabilities.to_json();
     let mut digest = Sha256::new();
     for part in [server.name(), server.url.as_str(), &context.caller, context.revision.as_str(), &capabilities, token] {

@@ -270,7 +270,7 @@ async fn failures_state_whether_the_call_may_have_run() {
 async fn a_personal_token_replaces_the_shared_header_and_is_masked_in_messages() {
     let upstream = McpServer::start(Generation::Modern).await;
     let node = Node::new(&upstream, |settings| settings.headers = vec![("Authorization".into(), "shared".into())]);
-    let personal_token = Some(("authorization".into(), "Bearer personal-token".into()));
+    let personal_token = Some(crate::PersonalToken::Header("authorization".into(), "Bearer personal-token".into()));
     upstream.script(|script| script.call_status = Some(500));
     let failure = node.call(&Context { personal_token, ..context("ann", MODERN) }, "echo").await.unwrap_err();
     assert!(failure.to_string().contains(r#""authorization":"Bearer ***""#), "{failure}");
@@ -281,7 +281,7 @@ async fn a_personal_token_replaces_the_shared_header_and_is_masked_in_messages()
         settings.url += "?key=query%2Fsecret-value==&bare-query-secret";
         settings.headers = vec![("Authorization".into(), "shared".into()), ("X-Tenant".into(), "acme-corp".into())];
     });
-    let personal_token = Some(("x-token".into(), "anns-personal-token".into()));
+    let personal_token = Some(crate::PersonalToken::Header("x-token".into(), "anns-personal-token".into()));
     let ann = Context { personal_token, ..context("ann", MODERN) };
     let text = "anns-personal-token query%2Fsecret-value== query/secret-value== bare-query-secret acme-corp";
     for streams in [false, true] {
@@ -341,7 +341,7 @@ async fn metadata_and_token_urls_reach_private_networks_only_if_allowed() {
         let credentials = oauth_client(format!("{origin}/token"), "secret");
         let node = Node::new(&upstream, |settings| settings.client_credentials = credentials);
         let blocked = Err(Failure::NotRun(Cause::AddressNotAllowed { host: host.into() }));
-        assert_eq!(node.client.discover_token_source(&node.server, TIMEOUT).await.map(|found| found.url), blocked);
+        assert_eq!(node.client.discover(&node.server, TIMEOUT).await.map(|found| found.token_url), blocked);
         assert_eq!(node.call(&context("ann", MODERN), "echo").await, blocked);
     }
     assert!(issuer.requests().is_empty());
@@ -349,7 +349,7 @@ async fn metadata_and_token_urls_reach_private_networks_only_if_allowed() {
         settings.headers = vec![("x-key".into(), "shared".into())];
         settings.allowed_networks = vec!["127.0.0.1/32".parse().unwrap()];
     });
-    assert_eq!(node.client.discover_token_source(&node.server, TIMEOUT).await.unwrap().url, issuer.token_url());
+    assert_eq!(node.client.discover(&node.server, TIMEOUT).await.unwrap().token_url, issuer.token_url());
     assert_eq!(issuer.requests()[0].header("x-key"), None);
 }
 

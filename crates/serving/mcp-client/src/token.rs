@@ -1,11 +1,10 @@
 //! Obtains and caches a server's access token with the OAuth client credentials grant (RFC 6749, section 4.4).
 
-use crate::failure::{Cause, excerpt};
+use crate::failure::Cause;
 use crate::server::{ClientCredentials, Server};
-use crate::transport::{self, Transport};
-use http::header::{ACCEPT, CONTENT_TYPE};
-use http::{HeaderValue, StatusCode};
-use mcp_protocol::Object;
+use crate::token_endpoint::{TokenEndpoint, bearer_header};
+use crate::transport::Transport;
+use http::HeaderValue;
 use reqwest::Url;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,13 +23,6 @@ pub(crate) struct TokenCache {
     /// The last outcome and the time until which it is used. The lock is held during a token request, so concurrent
     /// requests share one token.
     current: tokio::sync::Mutex<Option<(Result<HeaderValue, Cause>, Instant)>>,
-}
-
-/// The variations of a token request that authorization servers require.
-#[derive(Clone, Copy)]
-struct RequestForm {
-    has_secret_in_body: bool,
-    has_resource: bool,
 }
 
 impl TokenCache {
@@ -62,62 +54,18 @@ impl TokenCache {
     }
 
     async fn fetch(&self, transport: &Transport, server: &Server) -> Result<(HeaderValue, Duration), Cause> {
-        let http = transport.guarded_client(server, &self.url).await?;
-        let mut form = RequestForm { has_secret_in_body: false, has_resource: true };
-        loop {
-            let response = self.build_request(&http, server, form).send().await.map_err(transport::unreachable)?;
-            let status = response.status();
-            let parse = |body: &[u8]| Object::parse(&String::from_utf8_lossy(body)).unwrap_or_default();
-            let document = transport.read_document(response, parse).await?;
-            if status.is_success() {
-                let invalid = || Cause::Token("the response contains no valid bearer token".into());
-                return read_token(&document).ok_or_else(invalid);
-            }
-            let reason = ["error", "error_description"].map(|key| document.string(key).unwrap_or_default()).join(" ");
-            let is_rejection = matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED);
-            if is_rejection && form.has_resource && (reason.contains("invalid_target") || reason.contains("'resource'"))
-            {
-                form.has_resource = false;
-            } else if is_rejection && !form.has_secret_in_body {
-                form.has_secret_in_body = true;
-            } else {
-                let secret = &self.credentials.client_secret;
-                let reason = if secret.is_empty() { reason } else { reason.replace(secret, "***") };
-                return Err(Cause::Token(excerpt(&format!("HTTP {} {reason}", status.as_u16()))));
-            }
-        }
-    }
-
-    fn build_request(&self, http: &reqwest::Client, server: &Server, form: RequestForm) -> reqwest::RequestBuilder {
         let ClientCredentials { client_id, client_secret, scope, .. } = &self.credentials;
-        let mut request = http.post(self.url.clone());
-        let mut body = form_urlencoded::Serializer::new(String::new());
-        body.append_pair("grant_type", "client_credentials");
-        body.extend_pairs(scope.iter().map(|scope| ("scope", scope)));
-        if form.has_resource {
-            body.append_pair("resource", &server.resource());
-        }
-        if form.has_secret_in_body {
-            body.append_pair("client_id", client_id).append_pair("client_secret", client_secret);
-        } else {
-            let encode = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
-            request = request.basic_auth(encode(client_id), Some(encode(client_secret)));
-        }
-        request
-            .header(ACCEPT, "application/json")
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(body.finish())
+        let mut endpoint = TokenEndpoint {
+            url: self.url.to_string(),
+            client_id: client_id.clone(),
+            client_secret: Some(client_secret.clone()),
+            has_secret_in_body: false,
+            resource: Some(server.resource()),
+        };
+        let mut fields = vec![("grant_type", "client_credentials")];
+        fields.extend(scope.as_deref().map(|scope| ("scope", scope)));
+        let issued = endpoint.request(transport, server, &fields).await.map_err(|error| error.cause)?;
+        let seconds = issued.lifetime_s.unwrap_or(DEFAULT_LIFETIME_SECS).min(LIFETIME_SECS_MAX);
+        Ok((bearer_header(&issued.access_token)?, Duration::from_secs(seconds)))
     }
-}
-
-/// Returns the header value and the lifetime of the token in a token response.
-fn read_token(document: &Object) -> Option<(HeaderValue, Duration)> {
-    if document.string("token_type").is_some_and(|name| !name.eq_ignore_ascii_case("bearer")) {
-        return None;
-    }
-    let token = document.string("access_token").filter(|token| !token.is_empty())?;
-    let mut header = HeaderValue::try_from(format!("Bearer {token}")).ok()?;
-    header.set_sensitive(true);
-    let seconds = document.decode("expires_in").or_else(|| document.string("expires_in")?.parse().ok());
-    Some((header, Duration::from_secs(seconds.unwrap_or(DEFAULT_LIFETIME_SECS).min(LIFETIME_SECS_MAX))))
 }

@@ -4,6 +4,8 @@ use crate::failure::Cause;
 use crate::memory::MessageMemory;
 use crate::server::Server;
 use bytes::Bytes;
+use ipnet::IpNet;
+use mcp_protocol::Object;
 use reqwest::{ClientBuilder, Url};
 use std::time::Duration;
 
@@ -52,6 +54,17 @@ impl Transport {
         Ok(parse(&read_body(response, DOCUMENT_BYTES_MAX, &mut *memory).await?))
     }
 
+    /// Sends a request for JSON. Returns the status and the document, which is empty unless the body is an object.
+    pub(crate) async fn request_json(
+        &self,
+        request: reqwest::RequestBuilder,
+    ) -> Result<(http::StatusCode, Object), Cause> {
+        let response = request.header(http::header::ACCEPT, "application/json").send().await.map_err(unreachable)?;
+        let status = response.status();
+        let parse = |body: &[u8]| Object::parse(&String::from_utf8_lossy(body)).unwrap_or_default();
+        Ok((status, self.read_document(response, parse).await?))
+    }
+
     /// Returns a client for a metadata or token URL of `server`.
     ///
     /// Unless the URL has the server's own origin, its host must resolve to a public or allowed address. The client
@@ -60,8 +73,13 @@ impl Transport {
         if url.origin() == server.url.origin() {
             return Ok(self.http.clone());
         }
+        self.public_client(url, &server.settings().allowed_networks).await
+    }
+
+    /// Returns a client that connects only to the addresses of `url` that are public or in `networks`.
+    pub(crate) async fn public_client(&self, url: &Url, networks: &[IpNet]) -> Result<reqwest::Client, Cause> {
         let host = url.host_str().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
-        let addresses = net::resolve_supplier(host, 0, &server.settings().allowed_networks).await;
+        let addresses = net::resolve_supplier(host, 0, networks).await;
         let addresses = addresses.map_err(|error| match error.kind() {
             std::io::ErrorKind::Other => Cause::AddressNotAllowed { host: host.to_owned() },
             _ => Cause::Unreachable(format!("{host}: {error}")),

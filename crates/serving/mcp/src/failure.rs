@@ -34,6 +34,8 @@ pub(crate) struct UpstreamFailure {
     pub(crate) failure: Failure,
     /// The URL of the page on which the caller stores a personal token, if the request used one.
     pub(crate) token_page: Option<String>,
+    /// Whether that token comes from an OAuth connection.
+    pub(crate) uses_oauth: bool,
     /// Whether the client can see the text of the server's HTTP error, which guardrails do not scan.
     pub(crate) shows_server_text: bool,
 }
@@ -74,8 +76,8 @@ impl Stop {
             Self::Upstream(failure) => {
                 let Problem { status, code, message } = failure.problem();
                 match failure.failure.cause() {
-                    // The gateway's database is not the server's fault.
-                    Cause::Store(_) => call.deny(503, code, &failure.summary()),
+                    // Neither the gateway's database nor one user's connection is the server's fault.
+                    Cause::Store(_) | Cause::Refresh(_) => call.deny(503, code, &failure.summary()),
                     Cause::TooManySessions => call.deny(status, code, &message),
                     _ => call.settle(failure.end(), &[]),
                 }
@@ -132,6 +134,16 @@ impl UpstreamFailure {
             _ if self.failure.may_have_run() => {
                 "The request may have run, so the gateway did not retry it. Check its effect before you repeat it."
                     .to_owned()
+            }
+            (Cause::Unauthorized { .. }, Some(page)) if self.uses_oauth => {
+                let message = format!(
+                    "Your connection to MCP server \"{server}\" has expired or lacks a permission. The request did \
+                     not run. Connect again at {page} and then repeat the request."
+                );
+                return Problem { status: 403, code: "personal_token_rejected", message };
+            }
+            (Cause::Refresh(_), Some(page)) => {
+                format!("The request did not run. Try again later, or connect again at {page} if the error persists.")
             }
             (Cause::Unauthorized { .. }, Some(page)) => {
                 let message = format!(

@@ -1,5 +1,6 @@
 //! Publishes the protected resource metadata (RFC 9728), from which a client learns where to get an access token.
 
+use engine::App;
 use gateway_config::{Config, KUBERNETES, PublicUrl};
 use http::HeaderValue;
 use http::request::Parts;
@@ -12,6 +13,9 @@ pub(crate) const PATH: &str = "/.well-known/oauth-protected-resource";
 pub(crate) struct ResourceMetadata {
     /// The URLs of the identity providers whose access tokens the gateway accepts.
     issuers: Vec<String>,
+    /// Whether an identity provider has an MCP endpoint as an audience. Clients are then registered with that provider,
+    /// and must keep signing in there.
+    prefers_issuers: bool,
     address: PublicUrl,
 }
 
@@ -23,7 +27,9 @@ impl ResourceMetadata {
         let mut usable: Vec<_> = usable.collect();
         // Clients choose the first entry, which should be a provider that signs users in.
         usable.sort_by_key(|issuer| issuer.client_id.is_empty());
+        let is_endpoint = |audience: &String| audience.split('/').nth(3) == Some("mcp");
         Self {
+            prefers_issuers: usable.iter().any(|issuer| issuer.audiences.iter().any(is_endpoint)),
             issuers: usable.into_iter().map(|issuer| issuer.issuer.clone()).collect(),
             address: PublicUrl::new(config),
         }
@@ -34,26 +40,36 @@ impl ResourceMetadata {
         self.address.for_request(&head.headers, &head.uri)
     }
 
+    fn authorization_servers(&self, app: &App, head: &Parts) -> Vec<String> {
+        let mut servers = self.issuers.clone();
+        // Nodes of earlier releases reject the gateway's own tokens.
+        if app.admission.has_release(5) {
+            servers.insert(if self.prefers_issuers { servers.len() } else { 0 }, self.base_url(head));
+        }
+        servers
+    }
+
     /// Returns the document that a request to [`PATH`] receives, or `None` if the gateway accepts only API keys. The
     /// document does not reveal whether a server exists.
-    pub(crate) fn document(&self, head: &Parts) -> Option<Value> {
-        let endpoint = head.uri.path().strip_prefix(PATH).filter(|_| !self.issuers.is_empty())?;
+    pub(crate) fn document(&self, app: &App, head: &Parts) -> Option<Value> {
+        let servers = self.authorization_servers(app, head);
+        let endpoint = head.uri.path().strip_prefix(PATH).filter(|_| !servers.is_empty())?;
         Some(json!({
             "resource": format!("{}{endpoint}", self.base_url(head)),
             "resource_name": "Tokligence Gateway",
-            "authorization_servers": self.issuers,
+            "authorization_servers": servers,
             "bearer_methods_supported": ["header"],
         }))
     }
 
     /// Returns the `WWW-Authenticate` header of a 401 response from an MCP endpoint.
-    pub(crate) fn challenge(&self, head: &Parts, has_credential: bool) -> HeaderValue {
+    pub(crate) fn challenge(&self, app: &App, head: &Parts, has_credential: bool) -> HeaderValue {
         let mut challenge = r#"Bearer realm="mcp""#.to_owned();
         if has_credential {
             challenge.push_str(r#", error="invalid_token""#);
         }
         let url = format!("{}{PATH}{}", self.base_url(head), head.uri.path());
-        if !self.issuers.is_empty() && !url.contains(['"', '\\']) {
+        if !self.authorization_servers(app, head).is_empty() && !url.contains(['"', '\\']) {
             challenge.push_str(&format!(r#", resource_metadata="{url}""#));
         }
         HeaderValue::try_from(challenge).unwrap_or(HeaderValue::from_static("Bearer"))

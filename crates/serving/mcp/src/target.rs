@@ -94,7 +94,13 @@ impl<'a> Target<'a> {
     pub(crate) fn failure(&self, client: &ClientRequest, failure: Failure) -> UpstreamFailure {
         let token_page = self.server.personal_tokens.as_ref().map(|_| self.token_page(client));
         let shows_server_text = Guardrails::find(client, "").is_ok_and(|guardrails| guardrails.is_empty());
-        UpstreamFailure { server: self.server.name.clone(), failure, token_page, shows_server_text }
+        UpstreamFailure {
+            server: self.server.name.clone(),
+            failure,
+            token_page,
+            uses_oauth: self.server.uses_oauth(),
+            shows_server_text,
+        }
     }
 
     fn token_page(&self, client: &ClientRequest) -> String {
@@ -104,6 +110,13 @@ impl<'a> Target<'a> {
     fn credential_problem(&self, client: &ClientRequest, error: CredentialError) -> Problem {
         let name = &self.server.name;
         let (status, code, message) = match error {
+            CredentialError::MissingToken if self.server.uses_oauth() => {
+                let message = format!(
+                    "Your account is not connected to MCP server \"{name}\". Connect it at {} and try again.",
+                    self.token_page(client)
+                );
+                (403, "personal_token_required", message)
+            }
             CredentialError::MissingToken => {
                 let message = format!(
                     "MCP server \"{name}\" requires your personal token, and you have not stored one. Store it at {} \

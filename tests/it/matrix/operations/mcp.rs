@@ -71,7 +71,7 @@ async fn a_call_whose_node_is_killed_is_charged_once_and_not_repeated() {
 }
 
 /// Starts a TLS proxy for `target`, and returns its MCP URL and the file with its CA certificate.
-async fn start_tls_proxy(dir: &Path, target: SocketAddr) -> (String, String) {
+pub(crate) async fn start_tls_proxy(dir: &Path, target: SocketAddr) -> (String, String) {
     let files = TestCa::new().unwrap().write_for(dir, "127.0.0.1").unwrap();
     let certificate = CertificateDer::from_pem_file(&files.cert).unwrap();
     let tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));

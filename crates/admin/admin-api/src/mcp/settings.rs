@@ -50,6 +50,13 @@ pub struct McpServerSettings {
     pub tool_limits: BTreeMap<String, McpLimits>,
 }
 
+impl McpServerSettings {
+    /// Returns the settings with which users connect with OAuth, if they do.
+    pub fn user_oauth(&self) -> Option<&McpUserOAuth> {
+        self.personal_token.value()?.oauth.as_ref()
+    }
+}
+
 /// An OAuth client that uses the client credentials grant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct McpOAuthClient {
@@ -77,6 +84,24 @@ pub struct McpPersonalTokenSettings {
     /// The URL of the page where users create a token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub help_url: Option<String>,
+    /// If set, users connect with OAuth instead of pasting a token. Setting or removing it deletes all tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oauth: Option<McpUserOAuth>,
+}
+
+/// The settings with which users connect to the server with OAuth.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct McpUserOAuth {
+    /// The ID of a preregistered client. By default, the gateway registers itself. Changing it deletes all tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_id: Option<String>,
+    /// The authorization server at which the client is registered. By default, it is read from the server's metadata.
+    /// Changing it deletes the stored client secret and all tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    /// The only scopes to request. By default, the gateway requests the scopes that the server specifies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scopes: Vec<String>,
 }
 
 /// The price and the cluster-wide limits of tool calls. In an update, 0 removes a limit.

@@ -59,6 +59,8 @@ pub struct OwnMcpServer {
     /// The state of the personal token: `not_needed`, `missing`, `stored`, or `unavailable` if this API key cannot use
     /// personal tokens.
     pub token_status: String,
+    /// Whether the user gets the token by connecting with OAuth in the console.
+    pub uses_oauth: bool,
     /// The time at which the personal token was stored, in RFC 3339 format.
     pub token_stored_at: Option<String>,
     /// The URL of the page where users create a token.

@@ -66,9 +66,34 @@ fn is_due(entry: &ServerEntry, status: &McpServerStatus) -> bool {
 pub(crate) async fn check(registry: &Registry, entry: &ServerEntry) -> Result<Vec<String>, StoreError> {
     let Some(client) = &entry.server.client else { return Ok(Vec::new()) };
     let context = Context::gateway(entry.server.timeout.min(CHECK_TIMEOUT));
+    if entry.definition.is_checked_as_user() {
+        return check_as_user(registry, entry, client, context).await;
+    }
     let result = fetch(registry.app(), client, &context).await;
     let has_personal_tokens = entry.server.personal_tokens.is_some();
     record(registry, entry, result.map_err(|failure| describe(&failure, has_personal_tokens))).await
+}
+
+/// Checks a server that accepts only users' OAuth tokens, with the first connection that works.
+async fn check_as_user(
+    registry: &Registry,
+    entry: &ServerEntry,
+    client: &Arc<Server>,
+    mut context: Context,
+) -> Result<Vec<String>, StoreError> {
+    let Some(tokens) = entry.server.personal_tokens.as_ref().filter(|tokens| !tokens.values.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let identity = &registry.app().identity;
+    for user in identity.first_mcp_users(entry.server.id).await? {
+        context.personal_token = tokens.values.get(&user).cloned();
+        match fetch(registry.app(), client, &context).await {
+            Err(failure) if matches!(failure.cause(), Cause::Unauthorized { .. } | Cause::Refresh(_)) => {}
+            result => return record(registry, entry, result.map_err(|failure| describe(&failure, false))).await,
+        }
+    }
+    let error = "no active user's connection could list its tools, so an admin should connect again";
+    record(registry, entry, Err(error.to_owned())).await
 }
 
 /// Stores the result of a check, and announces changed definitions. Returns notes about nodes that are late.

@@ -7,9 +7,9 @@ use super::secrets::Secrets;
 use crate::error::AdminError;
 use admin_api::Patch;
 use admin_api::mcp::servers::McpSecrets;
-use admin_api::mcp::settings::{McpOAuthClient, McpPersonalTokenSettings, McpServerSettings};
+use admin_api::mcp::settings::{McpOAuthClient, McpPersonalTokenSettings, McpServerSettings, McpUserOAuth};
 use gateway_config::{AllowedIps, redact};
-use mcp_client::{ClientCredentials, Server, ServerSettings};
+use mcp_client::{ClientCredentials, PersonalToken, Server, ServerSettings};
 use reqwest::Url;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -69,6 +69,16 @@ impl Definition {
     }
 
     fn set_client_secret(&mut self, previous: &Self, new: Option<String>) -> Result<(), AdminError> {
+        let old = previous.settings.user_oauth().filter(|_| previous.origin() == self.origin());
+        if let Some(client) = self.user_oauth_mut().filter(|client| client.client_id.is_some()) {
+            // A stored secret stays with its issuer. With a new secret, the issuer is discovered again.
+            let old = old.filter(|old| old.client_id == client.client_id && new.is_none());
+            client.issuer = client.issuer.take().or_else(|| old?.issuer.clone());
+            if old.is_none_or(|old| old.issuer != client.issuer) {
+                self.secrets.client_secret = new.map(|new| secret("client_secret", &new)).transpose()?;
+            }
+            return Ok(());
+        }
         let old = previous.settings.oauth.value().filter(|_| previous.origin() == self.origin());
         let Patch::Set(client) = &mut self.settings.oauth else {
             self.secrets.client_secret = None;
@@ -82,6 +92,26 @@ impl Definition {
             self.secrets.client_secret = Some(secret("client_secret", &new)?);
         }
         Ok(())
+    }
+
+    pub(crate) fn user_oauth_mut(&mut self) -> Option<&mut McpUserOAuth> {
+        let Patch::Set(personal) = &mut self.settings.personal_token else { return None };
+        personal.oauth.as_mut()
+    }
+
+    /// Returns whether the personal tokens that users stored for `previous` are valid for this definition.
+    pub(crate) fn keeps_tokens(&self, previous: &Self) -> bool {
+        let [new, old] = [self, previous].map(|it| it.settings.user_oauth().map(|own| (&own.client_id, &own.issuer)));
+        // An OAuth token is issued for one URL.
+        let is_same_server =
+            if new.is_some() { self.url() == previous.url() } else { self.origin() == previous.origin() };
+        is_same_server && self.settings.personal_token.value().is_some() && new == old
+    }
+
+    /// Returns whether the server's tools are listed with a user's connection, because it has no shared credential.
+    pub(crate) fn is_checked_as_user(&self) -> bool {
+        self.settings.user_oauth().is_some()
+            && !self.settings.header_names.iter().flatten().any(|it| it == AUTHORIZATION)
     }
 
     fn check_connection(&self) -> Result<(), AdminError> {
@@ -162,11 +192,11 @@ impl Definition {
         Duration::from_secs(self.settings.check_interval_s.unwrap_or(CHECK_INTERVAL_S))
     }
 
-    /// Returns the name and the value of the header that contains the personal token `token`.
-    pub(crate) fn token_header(&self, token: &str) -> Option<(String, String)> {
+    /// Returns the header that contains the personal token `token`.
+    pub(crate) fn token_header(&self, token: &str) -> Option<PersonalToken> {
         let McpPersonalTokenSettings { header, scheme, .. } = self.settings.personal_token.value()?;
         let value = format!("{} {token}", scheme.as_deref().unwrap_or_default());
-        Some((header.clone()?, value.trim_start().to_owned()))
+        Some(PersonalToken::Header(header.clone()?, value.trim_start().to_owned()))
     }
 }
 
@@ -248,12 +278,24 @@ fn with_prefix_length(network: String) -> String {
 
 fn normalize_oauth(client: McpOAuthClient) -> Result<McpOAuthClient, AdminError> {
     let token_url = client.token_url.filter(|url| !url.is_empty()).map(|url| http_url("token_url", &url));
-    let scopes: BTreeSet<&str> = client.scopes.iter().flat_map(|scopes| scopes.split_whitespace()).collect();
     Ok(McpOAuthClient {
         client_id: secret("client_id", &client.client_id)?,
         token_url: token_url.transpose()?,
-        scopes: scopes.into_iter().map(|scope| secret("scopes", scope)).collect::<Result<_, _>>()?,
+        scopes: normalize_scopes(&client.scopes)?,
     })
+}
+
+fn normalize_user_oauth(client: McpUserOAuth) -> Result<McpUserOAuth, AdminError> {
+    Ok(McpUserOAuth {
+        client_id: client.client_id.map(|id| secret("client_id", &id)).transpose()?,
+        issuer: client.issuer.map(|url| http_url("issuer", &url)).transpose()?,
+        scopes: normalize_scopes(&client.scopes)?,
+    })
+}
+
+fn normalize_scopes(scopes: &[String]) -> Result<Vec<String>, AdminError> {
+    let scopes: BTreeSet<&str> = scopes.iter().flat_map(|scopes| scopes.split_whitespace()).collect();
+    scopes.into_iter().map(|scope| secret("scopes", scope)).collect()
 }
 
 fn normalize_personal_token(settings: McpPersonalTokenSettings) -> Result<McpPersonalTokenSettings, AdminError> {
@@ -262,8 +304,12 @@ fn normalize_personal_token(settings: McpPersonalTokenSettings) -> Result<McpPer
     if scheme.len() > NAME_CHARS_MAX || !scheme.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(AdminError::invalid("scheme", "must be one word, e.g. Bearer"));
     }
+    let oauth = settings.oauth.map(normalize_user_oauth).transpose()?;
+    if oauth.is_some() && (header != AUTHORIZATION || scheme != "Bearer") {
+        return Err(AdminError::invalid("header", "An OAuth token is always sent as `Authorization: Bearer`."));
+    }
     let help_url = settings.help_url.filter(|url| !url.is_empty()).map(|url| http_url("help_url", &url));
-    Ok(McpPersonalTokenSettings { header: Some(header), scheme: Some(scheme), help_url: help_url.transpose()? })
+    Ok(McpPersonalTokenSettings { header: Some(header), scheme: Some(scheme), help_url: help_url.transpose()?, oauth })
 }
 
 fn http_url(field: &str, text: &str) -> Result<String, AdminError> {

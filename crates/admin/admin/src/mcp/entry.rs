@@ -1,15 +1,16 @@
 //! Parses and decrypts a stored MCP server, and builds the view that requests use.
 
 use super::catalog::{Catalog, Comparison};
+use super::connection::{Connection, OAuthServer};
 use super::definition::Definition;
 use super::limits;
 use super::secrets::ServerCipher;
 use crate::alerting::SecretCipher;
+use engine::App;
 use engine::mcp::servers::{McpServer, McpTool, PersonalTokens};
 use ledger::model::UserId;
-use mcp_client::Server;
+use mcp_client::{PersonalToken, Server};
 use mcp_protocol::{Tool, aggregate_name};
-use std::collections::HashMap;
 use std::sync::Arc;
 use store::mcp::{StoredMcpServer, StoredMcpToken};
 
@@ -30,6 +31,7 @@ impl ServerEntry {
     /// # Errors
     /// Returns an error if the settings or catalogs are corrupt or come from a later release.
     pub(super) fn new(
+        app: &App,
         stored: StoredMcpServer,
         key: &SecretCipher,
         previous: Option<&Self>,
@@ -77,7 +79,7 @@ impl ServerEntry {
             tools: comparison.iter().flat_map(Comparison::usable_tools).map(tool).collect(),
             pending: comparison.iter().flat_map(Comparison::pending_tools).cloned().collect(),
             grants: stored.grants.iter().cloned().collect(),
-            personal_tokens: personal_tokens(&definition, &stored.tokens, &cipher, unchanged),
+            personal_tokens: personal_tokens(app, &definition, &stored, &client, &cipher, unchanged),
             client: secret_error.is_none().then_some(client),
             confirmation: engine::routing::confirmation::Confirmation::default(),
         };
@@ -88,31 +90,48 @@ impl ServerEntry {
         &self.server.name
     }
 
-    pub(crate) fn cipher<'a>(&self, key: &'a SecretCipher) -> ServerCipher<'a> {
+    pub(crate) fn cipher(&self, key: &SecretCipher) -> ServerCipher {
         ServerCipher::new(key, self.server.id, &self.definition.origin())
     }
 
     /// Returns the time at which `user` stored a token, if this node can use the token.
     pub(crate) fn token_stored_at(&self, user: UserId) -> Option<u64> {
         self.server.personal_tokens.as_ref()?.values.get(&user)?;
+        self.stored_token(user).map(|token| token.stored_at)
+    }
+
+    pub(crate) fn stored_token(&self, user: UserId) -> Option<&StoredMcpToken> {
         let index = self.stored.tokens.binary_search_by_key(&user, |token| token.user).ok()?;
-        Some(self.stored.tokens[index].stored_at)
+        Some(&self.stored.tokens[index])
     }
 }
 
 fn personal_tokens(
+    app: &App,
     definition: &Definition,
-    tokens: &[StoredMcpToken],
-    cipher: &ServerCipher<'_>,
+    stored: &StoredMcpServer,
+    upstream: &Arc<Server>,
+    cipher: &ServerCipher,
     previous: Option<&ServerEntry>,
 ) -> Option<PersonalTokens> {
-    let (header, _) = definition.token_header("")?;
-    let value = |StoredMcpToken { user, token, stored_at }: &StoredMcpToken| {
-        let value = match previous.filter(|known| known.token_stored_at(*user) == Some(*stored_at)) {
-            Some(known) => known.server.personal_tokens.as_ref()?.values.get(user)?.clone(),
-            None => definition.token_header(&cipher.decrypt_token(*user, token)?)?.1,
+    let oauth = definition.settings.personal_token.value()?.oauth.as_ref().map(|_| {
+        Arc::new(OAuthServer {
+            identity: app.identity.clone(),
+            jobs: app.jobs().clone(),
+            client: app.client.mcp.clone(),
+            upstream: upstream.clone(),
+            definition: stored.definition.clone(),
+            cipher: cipher.clone(),
+            client_secret: definition.secrets.client_secret.clone(),
+        })
+    });
+    let value = |stored @ StoredMcpToken { user, token, stored_at }: &StoredMcpToken| {
+        let value = match (previous.filter(|known| known.token_stored_at(*user) == Some(*stored_at)), &oauth) {
+            (Some(known), _) => known.server.personal_tokens.as_ref()?.values.get(user)?.clone(),
+            (None, Some(server)) => PersonalToken::Connection(Arc::new(Connection::new(server, stored)?)),
+            (None, None) => definition.token_header(&cipher.decrypt_token(*user, token)?)?,
         };
         Some((*user, value))
     };
-    Some(PersonalTokens { header, values: tokens.iter().filter_map(value).collect::<HashMap<_, _>>() })
+    Some(PersonalTokens { uses_oauth: oauth.is_some(), values: stored.tokens.iter().filter_map(value).collect() })
 }

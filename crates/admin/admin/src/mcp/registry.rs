@@ -174,10 +174,11 @@ impl Registry {
     async fn serve(&self, mut entries: Entries, changed: Vec<StoredMcpServer>) -> Entries {
         let previous = self.entries();
         let key = self.0.key.clone();
+        let app = self.0.app.clone();
         let (entries, snapshot) = jobs::blocking::run(move || {
             for stored in changed {
                 let name = stored.definition.name.clone();
-                match ServerEntry::new(stored, &key, previous.get(&name).map(Arc::as_ref)) {
+                match ServerEntry::new(&app, stored, &key, previous.get(&name).map(Arc::as_ref)) {
                     Ok(entry) => _ = entries.insert(name, Arc::new(entry)),
                     Err(error) => tracing::error!(%error, name, "skipped an MCP server that this release cannot read"),
                 }
@@ -198,7 +199,9 @@ impl Registry {
         }
         for entry in self.reload().await?.values() {
             let cipher = entry.cipher(&self.0.key);
-            let mut new = entry.stored.clone();
+            // A refresh changes an OAuth token without changing the server's version.
+            let Some(old) = self.0.app.identity.mcp_server(entry.name()).await? else { continue };
+            let mut new = old.clone();
             if let Some(secrets) = cipher.decrypt_secrets(&new.definition.secrets) {
                 new.definition.secrets = cipher.encrypt_secrets(&secrets);
             }
@@ -207,8 +210,8 @@ impl Registry {
                     stored.token = cipher.encrypt_token(stored.user, &token);
                 }
             }
-            if new != entry.stored {
-                self.0.app.identity.reencrypt_mcp_server(&entry.stored, &new).await?;
+            if new != old {
+                self.0.app.identity.reencrypt_mcp_server(&old, &new).await?;
             }
         }
         Ok(())

@@ -4,6 +4,7 @@
 
 use crate::alerting::SecretCipher;
 use ledger::model::UserId;
+use mcp_client::UserTokens;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -20,14 +21,15 @@ pub(crate) struct Secrets {
 }
 
 /// Encrypts and decrypts the secrets that belong to one server.
-pub(crate) struct ServerCipher<'a> {
-    cipher: &'a SecretCipher,
+#[derive(Clone)]
+pub(crate) struct ServerCipher {
+    cipher: SecretCipher,
     context: String,
 }
 
-impl<'a> ServerCipher<'a> {
-    pub(crate) fn new(cipher: &'a SecretCipher, server: [u8; 16], origin: &str) -> Self {
-        Self { cipher, context: format!("mcp server {} {origin}", hex::encode(server)) }
+impl ServerCipher {
+    pub(crate) fn new(cipher: &SecretCipher, server: [u8; 16], origin: &str) -> Self {
+        Self { cipher: cipher.clone(), context: format!("mcp server {} {origin}", hex::encode(server)) }
     }
 
     pub(crate) fn encrypt_secrets(&self, secrets: &Secrets) -> String {
@@ -47,6 +49,15 @@ impl<'a> ServerCipher<'a> {
     /// Returns a user's token, or `None` if this node lacks its key.
     pub(crate) fn decrypt_token(&self, user: UserId, stored: &str) -> Option<String> {
         self.decrypt(&hex::encode(user), stored)
+    }
+
+    pub(crate) fn encrypt_connection(&self, user: UserId, tokens: &UserTokens) -> String {
+        self.encrypt_token(user, &serde_json::json!(tokens).to_string())
+    }
+
+    /// Returns a user's OAuth tokens, or `None` if this node lacks their key.
+    pub(crate) fn decrypt_connection(&self, user: UserId, stored: &str) -> Option<UserTokens> {
+        serde_json::from_str(&self.decrypt_token(user, stored)?).ok()
     }
 
     fn encrypt(&self, owner: &str, value: &impl Serialize) -> String {

@@ -49,6 +49,9 @@ pub(super) fn normalize(admin: &Admin, name: &str, fields: JsonObject) -> Result
     if wanted.settings.oauth.value().is_some_and(|client| client.token_url.is_none()) {
         return Err(AdminError::invalid("token_url", "is required in a file"));
     }
+    if wanted.settings.user_oauth().is_some_and(|client| client.client_id.is_some() && client.issuer.is_none()) {
+        return Err(AdminError::invalid("issuer", "is required in a file"));
+    }
     let mut grants = BTreeMap::new();
     for (subject, tools) in requested {
         check_subject(&subject)?;
@@ -79,7 +82,7 @@ pub(super) fn secret_notes(steps: &[Step]) -> impl Iterator<Item = String> {
         };
         let has_credentials = before.missing_secret().is_some() || step.old("personal_token").is_some();
         let is_changed = has_credentials && before.origin() != after.origin()
-            || step.changes("url") && after.url().contains('?')
+            || step.changes("url") && (after.url().contains('?') || after.settings.user_oauth().is_some())
             || CREDENTIAL_FIELDS.iter().any(|field| step.changes(field));
         is_changed.then(|| {
             format!(

@@ -7,11 +7,15 @@ use crate::auth::access_rule::AccessRule;
 use crate::auth::authentication::guard;
 use crate::error::AdminError;
 use crate::routes::access::owners::invitations;
-use crate::routes::access::{device_login, litellm, me, oauth, own_budget, own_keys, sign_in};
+use crate::routes::access::{
+    device_login, litellm, me, oauth, oauth_clients, oauth_consent, own_budget, own_keys, sign_in,
+};
 use crate::routes::diagnostics::explain_request;
 use crate::routes::limits::budget_requests;
+use crate::routes::mcp::{clients, connect};
 use crate::state::Admin;
 use admin_api::access as api;
+use admin_api::mcp::connections;
 use admin_shared::route_rules::{Requirement, RouteRule};
 use axum::Router;
 use axum::extract::{Request, State};
@@ -44,6 +48,11 @@ fn user_routes() -> Vec<Route> {
         serve(admin_api::mcp::tokens::LIST, crate::routes::mcp::tokens::list),
         serve(admin_api::mcp::tokens::SET, crate::routes::mcp::tokens::set),
         serve(admin_api::mcp::tokens::DELETE, crate::routes::mcp::tokens::remove),
+        serve(connections::START, connect::start),
+        serve(connections::FINISH, connect::finish),
+        serve(connections::LIST_CLIENTS, clients::list_own),
+        serve(connections::AUTHORIZE_CLIENT, oauth_consent::decide),
+        serve(connections::DISCONNECT_CLIENT, clients::disconnect),
         serve(api::sign_in::APPROVE_DEVICE, device_login::approve),
         serve(admin_api::cluster::instance::GET, crate::routes::cluster::instance::show),
         serve(api::sign_in::LIST_PROVIDERS, sign_in::list_providers),
@@ -80,6 +89,9 @@ fn protocol_routes() -> Vec<Route> {
             get(oauth::metadata),
         ),
         user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(device_login::start)),
+        user_route(Public, "post", "/oauth/register", "Register an MCP client", post(oauth_clients::register)),
+        user_route(Public, "get", "/oauth/authorize", "Sign in an MCP client", get(oauth_consent::open_console)),
+        user_route(Public, "get", "/oauth/clients/{server}", "Get client metadata", get(connect::client_metadata)),
         user_route(Public, "post", "/oauth/token", "Get or refresh an access token", post(oauth::issue_token)),
         user_route(Public, "post", "/oauth/revoke", "Revoke a program's tokens", post(oauth::revoke)),
         user_route(AnyKey, "get", "/me/status", "Show the caller's budget in one line", get(own_budget::status_line)),
@@ -215,7 +227,7 @@ const PUBLIC_ROUTES: [(&str, &str); 17] = [
 
 /// The method and path of the web console's routes. Their handlers call the admin API with the credential from the
 /// session cookie.
-const CONSOLE_ROUTES: [(&str, &str); 13] = [
+const CONSOLE_ROUTES: [(&str, &str); 17] = [
     ("get", "/console"),
     ("get", "/console/"),
     ("get", "/console/{*page}"),
@@ -223,6 +235,10 @@ const CONSOLE_ROUTES: [(&str, &str); 13] = [
     ("get", "/console/files/requests.csv"),
     ("get", "/console/files/requests.jsonl"),
     ("get", "/console/suggestions"),
+    ("get", "/console/authorize"),
+    ("post", "/console/authorize"),
+    ("get", "/console/connect/{server}"),
+    ("post", "/console/connect/{server}"),
     ("post", "/console/call"),
     ("post", "/console/content"),
     ("post", "/console/preview"),

@@ -11,6 +11,8 @@ pub(crate) mod mcp_delegation;
 pub(crate) mod me;
 pub(crate) mod member_keys;
 pub(crate) mod oauth;
+pub(crate) mod oauth_clients;
+pub(crate) mod oauth_consent;
 pub(crate) mod own_budget;
 pub(crate) mod own_keys;
 pub(crate) mod owners;

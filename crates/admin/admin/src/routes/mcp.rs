@@ -1,5 +1,7 @@
 //! `/api/v1/admin/mcp-servers` and `/api/v1/me/mcp-servers`: manages MCP servers, grants and personal tokens.
 
+pub(crate) mod clients;
+pub(crate) mod connect;
 pub(crate) mod findings;
 pub(crate) mod grants;
 pub(crate) mod servers;

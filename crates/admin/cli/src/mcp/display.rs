@@ -2,6 +2,7 @@
 
 use crate::output::{cell, list_cell, pairs, sanitize, table, text_cell};
 use admin_api::Dollars;
+use admin_api::mcp::connections::McpConnection;
 use admin_api::mcp::grants::WHOLE_SERVER;
 use admin_api::mcp::servers::{McpDefinitionChange, McpServer, McpServerDetails};
 use admin_api::mcp::settings::{McpLimits, McpServerSettings};
@@ -55,9 +56,13 @@ pub(super) fn render_settings(details: &McpServerDetails) -> String {
     let settings = &server.settings;
     let seconds = |seconds: Option<u64>| seconds.map(|seconds| format!("{seconds} s")).unwrap_or_default();
     let oauth = settings.oauth.value();
-    let personal = settings.personal_token.value().map(|personal| {
-        format!("{} stored, sent in the header {}", server.token_count, text_cell(personal.header.as_deref()))
+    let personal = settings.personal_token.value().map(|personal| match personal.oauth {
+        Some(_) => format!("{} connected with OAuth", plural(server.token_count, "user")),
+        None => format!("{} stored, sent in the header {}", server.token_count, text_cell(personal.header.as_deref())),
     });
+    let client_id =
+        oauth.map(|client| client.client_id.as_str()).or_else(|| settings.user_oauth()?.client_id.as_deref());
+    let scopes = oauth.map(|client| &client.scopes).or(settings.user_oauth().map(|client| &client.scopes));
     let summary = pairs([
         ("Name", text_cell(server.name.as_str())),
         ("Description", text_cell(settings.description.as_deref())),
@@ -67,9 +72,9 @@ pub(super) fn render_settings(details: &McpServerDetails) -> String {
         ("Last check", text_cell(server.checked_at.as_deref())),
         ("MCP revision", server.protocol_version.as_deref().map(sanitize).unwrap_or_default()),
         ("Headers", list_cell(settings.header_names.as_deref().unwrap_or_default())),
-        ("OAuth client", text_cell(oauth.map(|client| client.client_id.as_str()))),
+        ("OAuth client", text_cell(client_id)),
         ("Token URL", text_cell(oauth.and_then(|client| client.token_url.as_deref()))),
-        ("Scopes", oauth.map(|client| list_cell(&client.scopes)).unwrap_or_default()),
+        ("Scopes", scopes.map(|scopes| list_cell(scopes)).unwrap_or_default()),
         ("Personal tokens", personal.unwrap_or_default()),
         ("Allowed networks", list_cell(settings.allowed_networks.as_deref().unwrap_or_default())),
         ("Stateful", settings.stateful.map(|_| "yes".to_owned()).unwrap_or_default()),
@@ -136,6 +141,22 @@ pub(super) fn render_own(servers: &[OwnMcpServer]) -> String {
         ]
     });
     table(&["SERVER", "TOOLS", "TOKEN", "STORED", "CREATE A TOKEN AT"], rows)
+}
+
+pub(super) fn render_connections(connections: &[McpConnection]) -> String {
+    if connections.is_empty() {
+        return "No user has connected an MCP client or server.".to_owned();
+    }
+    let rows = connections.iter().map(|connection| {
+        [
+            text_cell(connection.user.as_str()),
+            if connection.client.is_some() { "client" } else { "server" }.to_owned(),
+            text_cell(connection.client.as_deref()),
+            text_cell(connection.server.as_deref().unwrap_or("(all)")),
+            text_cell(connection.connected_at.as_str()),
+        ]
+    });
+    table(&["USER", "TYPE", "CLIENT", "SERVER", "CONNECTED"], rows)
 }
 
 fn render_limits(settings: &McpServerSettings) -> String {

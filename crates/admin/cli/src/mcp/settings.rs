@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::limits::count_or_none;
 use crate::target::read_secret;
 use admin_api::mcp::servers::{CreateMcpServerRequest, McpSecrets, UpdateMcpServerRequest};
-use admin_api::mcp::settings::{McpLimits, McpOAuthClient, McpPersonalTokenSettings, McpServerSettings};
+use admin_api::mcp::settings::{McpLimits, McpOAuthClient, McpPersonalTokenSettings, McpServerSettings, McpUserOAuth};
 use admin_api::{Dollars, Patch};
 use clap::Args;
 use std::io::{IsTerminal, stdin};
@@ -46,7 +46,7 @@ pub(crate) struct UpdateArgs {
     no_oauth: bool,
     /// Stop using personal tokens, and delete all stored tokens.
     #[arg(long, help_heading = CREDENTIALS)]
-    #[arg(conflicts_with_all = ["personal_tokens", "token_header", "token_scheme", "token_help_url"])]
+    #[arg(conflicts_with_all = ["personal_tokens", "user_oauth", "token_header", "token_scheme", "token_help_url"])]
     no_personal_tokens: bool,
     /// Tool to which the limits and the price apply, instead of the whole server.
     #[arg(long, help_heading = LIMITS)]
@@ -88,8 +88,8 @@ struct CredentialArgs {
     /// Static header to send, with the file that contains its value. Can be repeated.
     #[arg(long, value_name = "NAME=PATH")]
     header_file: Vec<String>,
-    /// OAuth client ID for the client credentials grant. Reads the secret from standard input, unless you specify
-    /// --client-secret-file.
+    /// OAuth client ID for the client credentials grant, or of a preregistered client for --user-oauth. The client
+    /// credentials grant reads its secret from standard input, unless you specify --client-secret-file.
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
     /// File that contains the OAuth client secret.
@@ -101,6 +101,9 @@ struct CredentialArgs {
     /// OAuth scopes to request, separated by commas. Without --token-url, defaults to those that the server advertises.
     #[arg(long, value_delimiter = ',')]
     scopes: Option<Vec<String>>,
+    /// Have each user connect their own account at the server with OAuth.
+    #[arg(long, conflicts_with_all = ["personal_tokens", "token_url", "token_header", "token_scheme"])]
+    user_oauth: bool,
     /// Call the server with each user's personal token.
     #[arg(long)]
     personal_tokens: bool,
@@ -162,7 +165,11 @@ impl CreateArgs {
 impl UpdateArgs {
     /// Builds the request for a server whose settings are `current`.
     pub(super) fn into_request(self, current: &McpServerSettings) -> Result<UpdateMcpServerRequest, Failure> {
-        let mut request = self.settings.into_request(current)?;
+        let mut current = current.clone();
+        if self.no_personal_tokens {
+            current.personal_token = Patch::Keep;
+        }
+        let mut request = self.settings.into_request(&current)?;
         request.secrets.headers.extend(self.remove_header.into_iter().map(|name| (name, None)));
         let settings = &mut request.settings;
         settings.url = self.url;
@@ -186,6 +193,14 @@ impl UpdateArgs {
 
 impl SettingsArgs {
     fn into_request(self, current: &McpServerSettings) -> Result<UpdateMcpServerRequest, Failure> {
+        let credentials = &self.credentials;
+        let is_user_oauth = credentials.user_oauth || current.user_oauth().is_some() && !credentials.personal_tokens;
+        let (oauth, personal_token) = match is_user_oauth {
+            true => (Patch::Keep, credentials.user_oauth(current.user_oauth())),
+            false => {
+                (credentials.oauth(current.oauth.value())?, credentials.personal_token(current.personal_token.value())?)
+            }
+        };
         let without_none = |networks: Vec<String>| networks.into_iter().filter(|network| network != "none").collect();
         let settings = McpServerSettings {
             description: self.description,
@@ -193,12 +208,12 @@ impl SettingsArgs {
             timeout_s: self.call_timeout.map(|timeout| timeout.as_secs()),
             check_interval_s: self.check_interval.map(|interval| interval.as_secs()),
             allowed_networks: self.allowed_networks.map(without_none),
-            oauth: self.credentials.oauth(current.oauth.value())?,
-            personal_token: self.credentials.personal_token(current.personal_token.value())?,
+            oauth,
+            personal_token,
             limits: Some(self.limits.into_limits()).filter(|limits| *limits != McpLimits::default()),
             ..McpServerSettings::default()
         };
-        let secrets = self.credentials.read_secrets()?;
+        let secrets = credentials.read_secrets(is_user_oauth)?;
         Ok(UpdateMcpServerRequest { settings, secrets, replace: false, skip_test: self.skip_test })
     }
 }
@@ -215,6 +230,19 @@ impl CredentialArgs {
             token_url: self.token_url.clone(),
             scopes: self.scopes.as_ref().or(current.map(|client| &client.scopes)).cloned().unwrap_or_default(),
         }))
+    }
+
+    fn user_oauth(&self, current: Option<&McpUserOAuth>) -> Patch<McpPersonalTokenSettings> {
+        if !self.user_oauth && self.client_id.is_none() && self.scopes.is_none() {
+            return Patch::Keep;
+        }
+        let current = current.cloned().unwrap_or_default();
+        let client = McpUserOAuth {
+            issuer: current.issuer.filter(|_| self.client_id.is_none()),
+            client_id: self.client_id.clone().or(current.client_id),
+            scopes: self.scopes.clone().unwrap_or(current.scopes),
+        };
+        Patch::Set(McpPersonalTokenSettings { oauth: Some(client), ..McpPersonalTokenSettings::default() })
     }
 
     fn personal_token(
@@ -235,17 +263,18 @@ impl CredentialArgs {
             header: self.token_header.clone().or(current.header),
             scheme: self.token_scheme.clone().or(current.scheme.filter(|_| self.token_header.is_none())),
             help_url: self.token_help_url.clone().or(current.help_url),
+            oauth: None,
         }))
     }
 
-    fn read_secrets(&self) -> Result<McpSecrets, Failure> {
+    fn read_secrets(&self, is_user_oauth: bool) -> Result<McpSecrets, Failure> {
         let usage = |problem: &str| Err(Failure::Usage(problem.to_owned()));
         if self.header.iter().any(|name| name.contains([':', '=', ' '])) {
             return usage(
                 "--header takes only the header's name. Pass its value on standard input or with --header-file.",
             );
         }
-        let reads_client_secret = self.client_id.is_some() && self.client_secret_file.is_none();
+        let reads_client_secret = self.client_id.is_some() && self.client_secret_file.is_none() && !is_user_oauth;
         if self.header.len() + usize::from(reads_client_secret) > 1 && !stdin().is_terminal() {
             return usage("Standard input can supply only one secret. Use --header-file and --client-secret-file.");
         }

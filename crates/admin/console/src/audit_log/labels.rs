@@ -39,6 +39,8 @@ pub(super) fn action(action: &str) -> String {
         ("budget-request", "decline") => "Budget request declined",
         ("user", "invite") => "User invited",
         ("user", "join") => "Invitation accepted",
+        ("user", "connect_mcp_client") => "MCP client connected",
+        ("user", "disconnect_mcp_client") => "MCP client disconnected",
         ("user", "forget") => "User erased",
         ("config", "apply") => "Configuration applied",
         ("config", "rollback") => "Models rolled back",

@@ -9,10 +9,9 @@ use maud::{Markup, html};
 pub(super) fn render(view: &View, server: Option<&str>) -> Markup {
     let name = server.unwrap_or("tokligence");
     let url = format!("{}/mcp{}", view.base_url, server.map(|name| format!("/{name}")).unwrap_or_default());
-    let header = "Authorization: Bearer ${TOKLIGENCE_API_KEY}";
     let samples = [
-        ("Claude Code", format!("claude mcp add --transport http --scope user {name} {url} \\\n  --header '{header}'")),
-        ("Codex", format!("codex mcp add {name} --url {url} \\\n  --bearer-token-env-var TOKLIGENCE_API_KEY")),
+        ("Claude Code", format!("claude mcp add --transport http --scope user {name} {url}")),
+        ("Codex", format!("codex mcp add {name} --url {url}")),
     ];
     html! {
         (heading("Connect", &html! {}))
@@ -28,6 +27,7 @@ pub(super) fn render(view: &View, server: Option<&str>) -> Markup {
             @for (index, (agent, code)) in samples.iter().enumerate() {
                 div data-client=(agent) hidden[index > 0] { (code_block(code, &format!("{agent} command"))) }
             }
+            p.hint { "The client opens a browser, where you sign in. Scripts can send an API key as a bearer token instead." }
         } }
     }
 }

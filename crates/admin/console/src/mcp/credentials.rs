@@ -7,7 +7,7 @@ use crate::ui::{Cell, Choices, Column, Dialog, EmptyState, Field, Table};
 use crate::view::View;
 use admin_api::mcp::servers;
 use admin_api::mcp::servers::McpServer;
-use admin_api::mcp::settings::{McpOAuthClient, McpPersonalTokenSettings};
+use admin_api::mcp::settings::{McpOAuthClient, McpPersonalTokenSettings, McpUserOAuth};
 use icondata_lu::LuKeyRound;
 use maud::{Markup, html};
 use serde_json::json;
@@ -29,6 +29,8 @@ fn kinds(choices: Choices) -> Choices {
         .fields(oauth_fields(None))
         .option("personal", "Personal tokens", "Each user stores a token and acts as themselves.")
         .fields(personal_token_fields(None))
+        .option("user-oauth", "User sign-in", "Each user connects their own account with OAuth.")
+        .fields(user_oauth_fields(&McpUserOAuth::default()))
 }
 
 fn header_fields(name: &str) -> Markup {
@@ -53,7 +55,7 @@ fn oauth_fields(client: Option<&McpOAuthClient>) -> Markup {
 }
 
 fn personal_token_fields(settings: Option<&McpPersonalTokenSettings>) -> Markup {
-    let McpPersonalTokenSettings { header, scheme, help_url } = settings.cloned().unwrap_or_default();
+    let McpPersonalTokenSettings { header, scheme, help_url, .. } = settings.cloned().unwrap_or_default();
     html! {
         div.field-row {
             (Field::input("Token header", "personal_token.header").required()
@@ -63,6 +65,18 @@ fn personal_token_fields(settings: Option<&McpPersonalTokenSettings>) -> Markup 
         }
         (Field::input("Help URL", "personal_token.help_url").initial(&help_url.unwrap_or_default()).placeholder("None")
             .hint("The page where users create a token."))
+    }
+}
+
+fn user_oauth_fields(client: &McpUserOAuth) -> Markup {
+    html! {
+        input type="hidden" name="uses_user_oauth" value="yes";
+        (Field::input("Registered client ID", "user_oauth.client_id").placeholder("Automatic")
+            .initial(client.client_id.as_deref().unwrap_or_default())
+            .hint("Only for servers that require registration. The redirect URI is /console/connect/NAME on this gateway."))
+        (Field::secret("Registered client secret", "user_oauth_secret").hint(STORED_SECRET))
+        (Field::input("Allowed scopes", "user_oauth.scopes:texts").initial(&client.scopes.join(", "))
+            .placeholder("From the server"))
     }
 }
 
@@ -97,9 +111,9 @@ fn list(server: &McpServer) -> Vec<Credential> {
     };
     let personal = |settings: &McpPersonalTokenSettings| Credential {
         id: "personal".to_owned(),
-        kind: "Personal tokens",
+        kind: if settings.oauth.is_some() { "User sign-in" } else { "Personal tokens" },
         details: format!("Stored by {}", plural(server.token_count, "user")),
-        fields: personal_token_fields(Some(settings)),
+        fields: settings.oauth.as_ref().map_or_else(|| personal_token_fields(Some(settings)), user_oauth_fields),
         removal: ("personal_token:json", "null".to_owned()),
         removal_effect: "The tokens of all users will be deleted permanently.",
     };

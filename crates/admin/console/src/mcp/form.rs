@@ -17,6 +17,12 @@ pub(crate) fn to_api_body(call: &FormCall, mut body: Map<String, Value>) -> Resu
     if let Some((name, value)) = header.zip(secret) {
         body.insert("headers".to_owned(), json!({ name: value }));
     }
+    if body.remove("uses_user_oauth").is_some() {
+        let client = body.remove("user_oauth").unwrap_or_else(|| json!({}));
+        body.insert("personal_token".to_owned(), json!({ "oauth": client }));
+        let secret = body.remove("user_oauth_secret");
+        body.extend(secret.map(|secret| ("client_secret".to_owned(), secret)));
+    }
     if let Some((kind, name)) = kind.zip(holder) {
         body.insert("subject".to_owned(), format!("{kind}:{name}").into());
     }

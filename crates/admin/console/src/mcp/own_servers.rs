@@ -1,8 +1,8 @@
 //! The MCP servers that the signed-in user can call, and the user's personal tokens.
 
-use super::connect;
 use super::parts::{dialog_button, heading, name_cell};
-use crate::admin::ConsoleError;
+use super::{connect, connections};
+use crate::admin::{ConsoleError, url_segment};
 use crate::form_action::FormAction;
 use crate::formatting::{count, time, with_code_spans};
 use crate::layout::{Page, items};
@@ -17,6 +17,8 @@ const COLUMNS: [Column; 3] =
 
 fn token_badge(server: &OwnMcpServer) -> Markup {
     match server.token_status.as_str() {
+        "stored" if server.uses_oauth => badge(Tone::Success, "Connected"),
+        "missing" if server.uses_oauth => badge(Tone::Warning, "Not connected"),
         "stored" => badge(Tone::Success, "Stored"),
         "missing" => badge(Tone::Warning, "Missing"),
         "not_needed" => badge(Tone::Neutral, "Not needed"),
@@ -25,6 +27,7 @@ fn token_badge(server: &OwnMcpServer) -> Markup {
 }
 
 pub(super) async fn list_page(view: &View, title: &str) -> Page {
+    let clients = connections::own_clients(view).await;
     let list = view.admin.fetch_optional(tokens::LIST.request()).await;
     let all = items(list.as_ref(), |list| &list.servers);
     let row = |server: &OwnMcpServer| {
@@ -34,7 +37,7 @@ pub(super) async fn list_page(view: &View, title: &str) -> Page {
     };
     let table = Table::new(view, title, &COLUMNS, list.as_ref().map(|_| all.iter().map(row).collect()))
         .empty(EmptyState::new(LuPlug, "You have no MCP servers", "Ask an admin for access to a server."));
-    Page::new(title, html! { (table) @if !all.is_empty() { (connect::render(view, None)) } })
+    Page::new(title, html! { (table) (clients) @if !all.is_empty() { (connect::render(view, None)) } })
         .with_description("The tools that your agents can call through the gateway.")
         .refresh_every(0)
 }
@@ -78,9 +81,18 @@ pub(super) async fn token_tab<'a>(view: &'a View, name: &str) -> (Markup, Option
 fn token_card(view: &View, server: &OwnMcpServer) -> Markup {
     let is_stored = server.token_status == "stored";
     let actions = html! {
-        (dialog_button(view, is_stored, "delete-token", "Delete token"))
-        (dialog_button(view, is_stored, "token", "Replace token"))
-        (dialog_button(view, server.token_status == "missing", "token", "Add token"))
+        @if server.uses_oauth {
+            (dialog_button(view, is_stored, "delete-token", "Disconnect account"))
+            @if server.token_status != "unavailable" {
+                form method="post" action={ "/console/connect/" (url_segment(&server.name)) } data-plain {
+                    button.primary[!is_stored] { @if is_stored { "Reconnect account" } @else { "Connect account" } }
+                }
+            }
+        } @else {
+            (dialog_button(view, is_stored, "delete-token", "Delete token"))
+            (dialog_button(view, is_stored, "token", "Replace token"))
+            (dialog_button(view, server.token_status == "missing", "token", "Add token"))
+        }
     };
     let help_url =
         server.token_help_url.as_ref().filter(|url| url.starts_with("https://") || url.starts_with("http://"));
@@ -92,15 +104,19 @@ fn token_card(view: &View, server: &OwnMcpServer) -> Markup {
             @if let Some(at) = &server.token_stored_at { dt { "Stored" } dd { (time(at)) } }
             @if let Some(url) = help_url { dt { "Create a token" } dd { a href=(url) rel="noreferrer" { (url) } } }
         }
+        @if server.uses_oauth { p.hint { "The gateway uses your connection for your tool calls, and can use it to list the server's tools." } }
     }
 }
 
 fn token_dialog<'a>(view: &'a View, server: &OwnMcpServer) -> Option<Dialog<'a>> {
     if view.is_dialog_open("delete-token") {
-        let effect = html! { p { "Your calls to " (server.name) " will be rejected until you add a token." } };
+        let (title, remedy, label) = match server.uses_oauth {
+            true => ("Disconnect your account?", "connect again", "Disconnect account"),
+            false => ("Delete your token?", "add a token", "Delete token"),
+        };
+        let effect = html! { p { "Your calls to " (server.name) " will be rejected until you " (remedy) "." } };
         return Some(
-            Dialog::new(view, "Delete your token?", &FormAction::at(&tokens::DELETE, &server.name), effect)
-                .submit_label("Delete token"),
+            Dialog::new(view, title, &FormAction::at(&tokens::DELETE, &server.name), effect).submit_label(label),
         );
     }
     view.is_dialog_open("token").then(|| {

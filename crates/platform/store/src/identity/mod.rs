@@ -71,9 +71,11 @@ pub use store::{IdempotentRequest, ImportEntry, ImportedKey, ImportedOwner, List
 pub use tier::Tier;
 
 pub use report_queue::ReportSize;
+pub use secret::MCP_TOKEN_PREFIX;
 pub use source::hashed_origin;
 pub use store::{AccessToken, GrantRef, Invitation, Invitee, IssuedTokens, Refresh, SESSION_US};
 pub use store::{BudgetRequest, BudgetRequestFilter, BudgetRequestStatus};
+pub use store::{ConnectedClient, McpClient, McpConsent};
 pub use store::{DailyUsage, LedgerChange, ModelQuotaOwner, OutboxRow, QuotaIncrease};
 pub use tag::{InvalidTag, TAG_CHARS_MAX, read_tag};
 

@@ -8,6 +8,8 @@ use std::hash::{Hash, Hasher};
 use subtle::ConstantTimeEq;
 
 const KEY_PREFIX: &str = "tok_";
+/// The prefix of an MCP client's access tokens and refresh tokens.
+pub const MCP_TOKEN_PREFIX: &str = "mcp_";
 const RANDOM_BYTES: usize = 32;
 const LENGTH: usize = KEY_PREFIX.len() + (RANDOM_BYTES * 4).div_ceil(3);
 const PREFIX_LENGTH: usize = 12;
@@ -30,6 +32,13 @@ impl Secret {
         let mut random = [0u8; RANDOM_BYTES];
         getrandom::fill(&mut random).map_err(|error| std::io::Error::other(error.to_string()))?;
         Ok(Self(format!("{KEY_PREFIX}{}", URL_SAFE_NO_PAD.encode(random))))
+    }
+
+    /// Generates an access token for the endpoint of one MCP `server`, or for all MCP endpoints. The token does not
+    /// have the format of a key, so no other endpoint looks it up.
+    pub(super) fn mcp_token(server: Option<&str>) -> std::io::Result<Self> {
+        let suffix = server.map(|name| format!("_{name}")).unwrap_or_default();
+        Ok(Self(format!("{MCP_TOKEN_PREFIX}{}{suffix}", &Self::generate()?.0[KEY_PREFIX.len()..])))
     }
 
     /// Generates a refresh token that starts with `family`. It does not have the format of a key.
@@ -67,6 +76,13 @@ impl KeyHash {
     /// Hashes a presented key.
     pub fn from_secret(presented: &str) -> Self {
         Self(Sha256::digest(presented.as_bytes()).into())
+    }
+
+    /// Hashes `presented` if it is an MCP client's access token for the endpoint of `server`, or for `/mcp` if there is
+    /// no server. The hash covers the server's name in the token, so a client cannot change that name.
+    pub fn from_mcp_token(presented: &str, server: Option<&str>) -> Option<Self> {
+        let suffix = presented.strip_prefix(MCP_TOKEN_PREFIX)?.get(LENGTH - KEY_PREFIX.len()..)?;
+        (suffix.is_empty() || suffix.strip_prefix('_')? == server?).then(|| Self::from_secret(presented))
     }
 
     /// Hashes `presented` if it has the format of one of this gateway's API keys or of a key imported from LiteLLM.

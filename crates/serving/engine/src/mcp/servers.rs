@@ -155,13 +155,17 @@ impl McpServer {
         self.client.as_ref().ok_or(CredentialError::MissingSecret)
     }
 
-    /// Returns the name and the value of the header with the caller's personal token, or `None` if the server does not
-    /// use personal tokens.
+    /// Returns the caller's personal token, or `None` if the server does not use personal tokens.
     ///
     /// # Errors
     /// Returns an error if the caller has no token. The server must then not be called with its shared credentials.
-    pub fn personal_token(&self, caller: &Caller) -> Result<Option<(String, String)>, CredentialError> {
-        self.personal_tokens.as_ref().map(|tokens| tokens.header_for(caller)).transpose()
+    pub fn personal_token(&self, caller: &Caller) -> Result<Option<mcp_client::PersonalToken>, CredentialError> {
+        self.personal_tokens.as_ref().map(|tokens| tokens.token_for(caller)).transpose()
+    }
+
+    /// Returns whether users get their personal tokens by connecting with OAuth.
+    pub fn uses_oauth(&self) -> bool {
+        self.personal_tokens.as_ref().is_some_and(|tokens| tokens.uses_oauth)
     }
 
     /// Returns the path of the console page where users store their personal token.

@@ -1,7 +1,7 @@
 //! The routes for MCP servers and their grants.
 
 use crate::router::route::{Route, serve};
-use crate::routes::mcp::{grants, servers};
+use crate::routes::mcp::{clients, grants, servers};
 use admin_api::mcp as api;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -13,6 +13,7 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::servers::DELETE, servers::remove).self_audited(),
         serve(api::servers::TEST, servers::test).read_only(),
         serve(api::servers::ACCEPT, servers::accept).self_audited(),
+        serve(api::connections::LIST, clients::list_all),
         serve(api::grants::GRANT, grants::grant).self_audited(),
         serve(api::grants::REVOKE, grants::revoke).self_audited(),
     ]

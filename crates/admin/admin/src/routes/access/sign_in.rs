@@ -123,7 +123,7 @@ async fn revoke_sign_in(admin: &Admin, hash: KeyHash) -> Result<bool, AdminError
     let Some(SignInSecret { key, user, actor, expires_at }) = admin.identity.sign_in_secret(&hash).await? else {
         return Ok(false);
     };
-    oauth::revoke_grants(admin, GrantRef::Session(key, expires_at)).await?;
+    oauth::revoke_grants(admin, GrantRef::Session(key, expires_at), &actor, "signed_out").await?;
     let mut secrets = admin.identity.cancel_device_logins(user, expires_at).await?;
     secrets.push(hash);
     secrets.retain(|secret| !admin.keys.is_revoked(&secret.0, &[]));

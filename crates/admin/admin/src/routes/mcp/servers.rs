@@ -19,7 +19,7 @@ use axum::extract::State;
 use base::clock::wall_us;
 use base::format::plural;
 use http::StatusCode;
-use mcp_client::{Cause, Context, Server};
+use mcp_client::{Cause, Context, Failure, Server};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ pub(crate) async fn update(
         // This node may be unable to decrypt the secrets.
         stored.secrets.clone_from(&old.secrets);
     }
-    let keeps_tokens = definition.origin() == current.origin() && definition.settings.personal_token.value().is_some();
+    let keeps_tokens = definition.keeps_tokens(current);
     let mut detail = json!(definition.settings);
     detail["before"] = json!(current.settings);
     detail["secrets_changed"] = (definition.secrets != current.secrets).into();
@@ -199,7 +199,7 @@ async fn test_connection(
     let timeout = definition.timeout().min(CHECK_TIMEOUT);
     let mut has_advertised_scopes = false;
     if definition.settings.oauth.value().is_some_and(|client| client.token_url.is_none()) {
-        let found = admin.app.client.mcp.discover_token_source(&connect(definition)?, timeout).await;
+        let found = admin.app.client.mcp.discover(&connect(definition)?, timeout).await;
         let found = found.map_err(|failure| {
             let cause = checks::describe(&failure, false);
             let is_blocked = matches!(failure.cause(), Cause::AddressNotAllowed { .. });
@@ -208,14 +208,24 @@ async fn test_connection(
             AdminError::invalid("token_url", problem)
         })?;
         if let Patch::Set(client) = &mut definition.settings.oauth {
-            client.token_url = Some(found.url);
+            client.token_url = Some(found.token_url);
             if client.scopes.is_empty() {
                 has_advertised_scopes = !found.scopes.is_empty();
                 client.scopes = found.scopes;
             }
         }
     }
-    if skip_test {
+    if let Some(client) = definition.settings.user_oauth() {
+        admin.require_release("OAuth connections to MCP servers", 5)?;
+        if !skip_test || client.client_id.is_some() && client.issuer.is_none() {
+            let found = admin.app.client.mcp.discover(&connect(definition)?, timeout).await;
+            let issuer = found.map_err(|failure| failed(checks::describe(&failure, false)))?.issuer;
+            if let Some(client) = definition.user_oauth_mut().filter(|client| client.client_id.is_some()) {
+                client.issuer.get_or_insert(issuer);
+            }
+        }
+    }
+    if skip_test || definition.is_checked_as_user() {
         return Ok(None);
     }
     if let Some(missing) = definition.missing_secret() {
@@ -231,11 +241,19 @@ async fn test_connection(
         client.scopes.clear();
         catalog = checks::fetch(&admin.app, &connect(definition)?, &context).await.or(catalog);
     }
-    let has_personal_tokens = definition.settings.personal_token.value().is_some();
-    catalog.map(Some).map_err(|failure| {
-        let lacks_scope =
-            definition.settings.oauth.value().is_some() && matches!(failure.cause(), Cause::Unauthorized { .. });
-        let hint = if lacks_scope { ". The access token may lack a scope (--scopes)" } else { "" };
-        failed(checks::describe(&failure, has_personal_tokens) + hint)
-    })
+    catalog.map(Some).map_err(|failure| failed(describe_failure(definition, &failure)))
+}
+
+fn describe_failure(definition: &Definition, failure: &Failure) -> String {
+    let settings = &definition.settings;
+    let hint = match failure.cause() {
+        Cause::Unauthorized { .. } if settings.oauth.value().is_some() => {
+            ". The access token may lack a scope (--scopes)"
+        }
+        Cause::Unauthorized { .. } if settings.header_names.is_none() => {
+            ". If users sign in with OAuth, use --user-oauth"
+        }
+        _ => "",
+    };
+    checks::describe(failure, settings.personal_token.value().is_some()) + hint
 }

@@ -17,6 +17,7 @@ use mcp_client::Context;
 use std::sync::Arc;
 use store::format::rfc3339;
 use store::identity::Caller;
+use store::mcp::McpTokenId;
 
 pub(crate) async fn list(State(admin): State<Admin>, principal: AdminPrincipal, _: Input) -> Outcome<OwnMcpServerList> {
     let Some(caller) = &principal.caller else { return Ok(Reply::ok(&OwnMcpServerList::default())) };
@@ -36,6 +37,12 @@ pub(crate) async fn set(
     let Some(settings) = entry.definition.settings.personal_token.value() else {
         return Err(AdminError::invalid("token", format!("MCP server \"{name}\" does not use personal tokens.")));
     };
+    if settings.oauth.is_some() {
+        let address = admin.app.public_url.for_request(&input.head.headers, &input.head.uri);
+        let problem =
+            format!("MCP server \"{name}\" uses OAuth. Connect at {address}{} instead.", entry.server.token_page());
+        return Err(AdminError::invalid("token", problem));
+    }
     let token = secret("token", &token)?;
     let scheme = format!("{} ", settings.scheme.as_deref().unwrap_or_default());
     let token = token.strip_prefix(&scheme).unwrap_or(&token).trim_start();
@@ -53,16 +60,29 @@ pub(crate) async fn remove(
     _: Input,
 ) -> Outcome<OwnMcpServer> {
     let (caller, user, entry) = find_own(&admin, &principal, &name).await?;
+    let stored_at = entry.token_stored_at(user).unwrap_or(0);
+    let latest = admin.identity.mcp_token(McpTokenId { server: entry.server.id, user, stored_at }).await?;
     if !admin.identity.set_mcp_token(&entry.stored.definition, user, None, &principal.actor).await? {
         let problem = format!("You have not stored a personal token for MCP server \"{name}\".");
         return Err(AdminError::NotFoundWithMessage(problem));
     }
-    let notes = admin.settings.mcp.announce().await;
+    let (mut notes, warning) =
+        tokio::join!(admin.settings.mcp.announce(), revoke_connection(&admin, &entry, user, latest));
+    notes.extend(warning);
     Ok(Reply::ok(&view(&*find(&admin, &name).await?, &caller, notes)))
 }
 
+/// Revokes a deleted OAuth connection at its authorization server, and returns a warning if that fails.
+async fn revoke_connection(admin: &Admin, entry: &ServerEntry, user: UserId, stored: Option<String>) -> Option<String> {
+    let server = entry.server.client.as_ref().filter(|_| entry.server.uses_oauth())?;
+    let tokens = entry.cipher(admin.settings.mcp.key()).decrypt_connection(user, &stored?)?;
+    let secret = entry.definition.secrets.client_secret.as_deref();
+    let cause = admin.app.client.mcp.revoke_tokens(server, &tokens, secret).await.err()?;
+    Some(format!("The token was deleted but not revoked, because {cause}. Revoke it in your account at the server."))
+}
+
 /// Returns the caller, its user and the server `name`. A server that the caller cannot use is reported as missing.
-async fn find_own(
+pub(super) async fn find_own(
     admin: &Admin,
     principal: &AdminPrincipal,
     name: &str,
@@ -96,7 +116,7 @@ async fn test_token(admin: &Admin, entry: &ServerEntry, user: UserId, token: &st
     Some(format!("The token was stored, but a test with it failed: {}.", checks::describe(&failure, false)))
 }
 
-fn view(entry: &ServerEntry, caller: &Caller, mut notes: Vec<String>) -> OwnMcpServer {
+pub(super) fn view(entry: &ServerEntry, caller: &Caller, mut notes: Vec<String>) -> OwnMcpServer {
     let server = &entry.server;
     let access = server.access(caller);
     let tools = server.tools.iter().filter(|tool| !entry.definition.is_disabled() && access.allows(tool.name()));
@@ -115,6 +135,7 @@ fn view(entry: &ServerEntry, caller: &Caller, mut notes: Vec<String>) -> OwnMcpS
         description: settings.description.clone(),
         tools: tools.map(|tool| tool.name().to_owned()).collect(),
         token_status: token_status.to_owned(),
+        uses_oauth: server.uses_oauth(),
         token_stored_at: caller.mcp_user().and_then(|user| entry.token_stored_at(user)).map(rfc3339),
         token_help_url: settings.personal_token.value().and_then(|personal| personal.help_url.clone()),
         notes,

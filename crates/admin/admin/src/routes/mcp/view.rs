@@ -23,6 +23,9 @@ pub(super) async fn summaries(admin: &Admin) -> Result<Vec<McpServer>, AdminErro
 }
 
 fn summary(entry: &ServerEntry, McpServerStatus { checked_at, error, .. }: McpServerStatus) -> McpServer {
+    // No check runs without a connection, so the last result is out of date.
+    let checked_at = checked_at.filter(|_| !needs_first_user(entry));
+    let error = error.filter(|_| !needs_first_user(entry));
     let status = match (&entry.secret_error, &error, checked_at) {
         _ if entry.definition.is_disabled() => "disabled",
         (Some(_), ..) => "needs_secret",
@@ -45,12 +48,23 @@ fn summary(entry: &ServerEntry, McpServerStatus { checked_at, error, .. }: McpSe
     }
 }
 
+fn needs_first_user(entry: &ServerEntry) -> bool {
+    entry.definition.is_checked_as_user() && entry.stored.tokens.is_empty()
+}
+
 /// Returns the server `name` with its tools and grants. `notes` come before the notes about the server's state.
 pub(super) async fn details(admin: &Admin, name: &str, mut notes: Vec<String>) -> Result<McpServerDetails, AdminError> {
     let entry = find(admin, name).await?;
     let status = admin.identity.mcp_statuses().await?.remove(name).unwrap_or_default();
     let comparison = entry.comparison.as_ref();
     notes.extend(comparison.into_iter().flat_map(|comparison| tool_notes(&entry, comparison)));
+    if needs_first_user(&entry) {
+        notes.push(
+            "The gateway cannot list this server's tools until a user connects. Grant your user access, and connect \
+             on the server's page in the console."
+                .to_owned(),
+        );
+    }
     Ok(McpServerDetails {
         server: summary(&entry, status),
         tools: comparison.map(|comparison| tools(name, comparison)).unwrap_or_default(),

@@ -68,6 +68,9 @@ async fn anonymize_user(tx: &mut DbTransaction, owner: &Owner) -> Result<BTreeSe
     tx.run(sql("UPDATE scim_activity SET rejections = '[]'")).await?;
     crate::db::config_plans::erase_user(tx, user).await?;
     crate::mcp_cleanup::remove_user_tokens(tx, user).await?;
+    // A client's name can identify its user.
+    let clients = sql("UPDATE audit_events SET detail = '{}' WHERE target_id = $1 AND action LIKE 'user.%_mcp_client'");
+    tx.run(clients.bind(hex::encode(user).as_str())).await?;
     anonymize_keys(tx, user, &replacement).await?;
     rename_tags(tx, user, &held, &replacement).await?;
     Ok(names)

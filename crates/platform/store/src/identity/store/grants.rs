@@ -16,10 +16,13 @@ use crate::identity::key::Key;
 use crate::identity::secret::{KeyHash, Secret};
 use base::clock::cluster_wall_us;
 use ledger::model::{KeyId, UserId};
+use serde::{Deserialize, Serialize};
 
 const MINUTE_US: u64 = 60_000_000;
 /// The maximum lifetime of an access token that can be refreshed.
 const ACCESS_US: u64 = 12 * 60 * MINUTE_US;
+/// The maximum lifetime of an MCP client's access token.
+const MCP_ACCESS_US: u64 = 60 * MINUTE_US;
 /// The minimum lifetime of a refreshed token. Clients would refresh a shorter-lived token before every request.
 const ACCESS_US_MIN: u64 = 5 * MINUTE_US;
 /// The time for which the previous refresh token is only rejected. Two processes of one program can race to refresh,
@@ -41,7 +44,18 @@ pub struct IssuedTokens {
     pub user_name: String,
 }
 
-/// The result of presenting a refresh token.
+/// The MCP client that a grant is for.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct McpClient {
+    /// The OAuth client ID.
+    pub id: String,
+    /// The name that the client gave itself.
+    pub name: String,
+    /// The only server that the client can use, or `None` for all of the user's servers.
+    pub server: Option<String>,
+}
+
+/// The result of presenting a refresh token or an authorization code.
 #[derive(Clone, Debug)]
 pub enum Refresh {
     /// The token was exchanged for new tokens.
@@ -68,11 +82,13 @@ pub enum GrantRef<'a> {
     Token(&'a str),
     /// The grants of the console session with this key and expiration time.
     Session(KeyId, u64),
+    /// The grant with this ID, if it belongs to this user.
+    Id(UserId, [u8; 16]),
 }
 
 impl GrantRef<'_> {
     /// Returns the statement `start`, followed by the condition that selects the grants.
-    fn select(self, start: &'static str) -> Query {
+    pub(super) fn select(self, start: &'static str) -> Query {
         let query = |condition: &str| dynamic_sql(format!("{start} WHERE {condition}"));
         match self {
             Self::Token(token) => {
@@ -80,6 +96,7 @@ impl GrantRef<'_> {
                     .bind(grant_id(token))
                     .bind(KeyHash::from_secret(token).0)
             }
+            Self::Id(user, id) => query("user_id = $1 AND id = $2").bind(user).bind(id),
             // A grant whose own session has expired is refreshed under any later session, so it ends with that one. An
             // invited user has only one session, whose end moves.
             Self::Session(key, ends_at) => {
@@ -130,12 +147,17 @@ impl Identity {
     }
 
     /// Exchanges a refresh token for new tokens, for as long as the user has a console session. If `renews_session` is
-    /// true, the exchange counts as a use of an invited session.
+    /// true, the exchange counts as a use of an invited session. An MCP client's `client_id` must be its own, or empty.
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn refresh_grant(&self, token: &str, renews_session: bool) -> Result<Refresh, StoreError> {
-        self.write(self.store().refresh_grant(token, renews_session)).await
+    pub async fn refresh_grant(
+        &self,
+        token: &str,
+        client_id: &str,
+        renews_session: bool,
+    ) -> Result<Refresh, StoreError> {
+        self.write(self.store().refresh_grant(token, client_id, renews_session)).await
     }
 
     /// Stops grants from issuing tokens. Returns their access tokens, which the caller must revoke in the ledger.
@@ -177,24 +199,11 @@ impl Store {
             None => keys_where("user_id = $1 AND origin = 'sign-in' AND revoked_at IS NULL").bind(user),
         };
         let session = usable_key(&mut tx, session).await?.ok_or(SignInRejection::Suspended)?;
-        let now = cluster_wall_us();
-        let session_ends_at = row.unsigned("ends_at")?;
-        // A program that ignores refresh tokens keeps working until the SSO session ends.
-        let ends_at = if session.is_invitation() { session_ends_at.min(now + ACCESS_US) } else { session_ends_at };
-        let (key, access) =
-            new_secret(&mut tx, user, SecretRecipient::Program(&session), ends_at, &Actor::node()).await?;
-        inherit_restrictions(&mut tx, &session, key).await?;
-        let refresh = Secret::refresh_token(&hex::encode(new_id()?)).map_err(StoreError::Random)?;
-        prune(&mut tx, user, now).await?;
-        let insert = sql("INSERT INTO oauth_grants (id, user_id, key_id, session_key, session_ends_at, refresh_hash, \
-                          created_at, refreshed_at, expires_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $7, $8)");
-        let insert = insert.bind(grant_id(refresh.expose())).bind(user).bind(key).bind(session.caller.key_id());
-        tx.run(insert.bind(session_ends_at).bind(refresh.hash().0).bind(now).bind(now + SESSION_US)).await?;
-        let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name.unwrap_or_default() };
-        finish(tx, tokens).await.map(Some)
+        let tokens = create_grant(&mut tx, &session, row.unsigned("ends_at")?, &hex::encode(new_id()?), None).await?;
+        commit(tx).await.map(|()| tokens)
     }
 
-    async fn refresh_grant(&self, token: &str, renews_session: bool) -> Result<Refresh, StoreError> {
+    async fn refresh_grant(&self, token: &str, client_id: &str, renews_session: bool) -> Result<Refresh, StoreError> {
         let id = grant_id(token);
         if self.fetch_all(sql("SELECT id FROM oauth_grants WHERE id = $1").bind(id)).await?.is_empty() {
             return Ok(Refresh::Rejected);
@@ -210,6 +219,10 @@ impl Store {
             let is_race = is_previous && now < grant.unsigned("refreshed_at")? + RACE_US;
             return Ok(if is_race { Refresh::Rejected } else { Refresh::Replayed });
         }
+        let client = grant.optional_bytes("client_hash")?.map(KeyHash);
+        if client.is_some_and(|own| !client_id.is_empty() && own != KeyHash::from_secret(client_id)) {
+            return Ok(Refresh::Rejected);
+        }
         let session_key: KeyId = grant.id("session_key")?;
         if renews_session {
             tx.run(renewal(session_key)).await?;
@@ -217,12 +230,19 @@ impl Store {
         let session = usable_key(&mut tx, keys_where("id = $1").bind(session_key)).await?;
         let program = usable_key(&mut tx, keys_where("id = $1").bind(grant.id::<KeyId>("key_id")?)).await?;
         let (Some(session), Some(_)) = (session, program) else { return Ok(Refresh::Rejected) };
-        let ends_at = session.caller.expires_at.unwrap_or(0).min(now + ACCESS_US);
+        let user = grant.id("user_id")?;
+        let server = grant.optional_text("mcp_server")?;
+        let session_end = session.caller.expires_at.unwrap_or(0);
+        let (recipient, ends_at) = if client.is_some() {
+            let end = session_end.max(provisioned_until(&mut tx, user).await?);
+            (SecretRecipient::McpClient(&session, server.as_deref()), end.min(now + MCP_ACCESS_US))
+        } else {
+            (SecretRecipient::Program(&session), session_end.min(now + ACCESS_US))
+        };
         if ends_at < now + ACCESS_US_MIN {
             return Ok(Refresh::Rejected);
         }
-        let recipient = SecretRecipient::Program(&session);
-        let (key, access) = new_secret(&mut tx, grant.id("user_id")?, recipient, ends_at, &Actor::node()).await?;
+        let (key, access) = new_secret(&mut tx, user, recipient, ends_at, &Actor::node()).await?;
         inherit_restrictions(&mut tx, &session, key).await?;
         let refresh = Secret::refresh_token(family(token)).map_err(StoreError::Random)?;
         let rotate =
@@ -231,21 +251,71 @@ impl Store {
         tx.run(rotate.bind(id).bind(refresh.hash().0).bind(now).bind(now + SESSION_US)).await?;
         tx.run(sql("DELETE FROM oauth_access_tokens WHERE grant_id = $1 AND ends_at <= $2").bind(id).bind(now)).await?;
         let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name.unwrap_or_default() };
-        finish(tx, tokens).await.map(Refresh::Issued)
+        record_access_token(&mut tx, &tokens).await?;
+        commit(tx).await.map(|()| Refresh::Issued(tokens))
     }
 }
 
+/// Creates a grant with its first tokens. Returns `None` if the grant of `family` exists, in which case the transaction
+/// must be rolled back.
+pub(super) async fn create_grant(
+    tx: &mut DbTransaction,
+    session: &Key,
+    session_ends_at: u64,
+    family: &str,
+    client: Option<&McpClient>,
+) -> Result<Option<IssuedTokens>, StoreError> {
+    let now = cluster_wall_us();
+    let user = session.caller.user().ok_or(StoreError::NotFound("user"))?;
+    let server = client.and_then(|client| client.server.as_deref());
+    let (recipient, ends_at) = match client {
+        Some(_) => (SecretRecipient::McpClient(session, server), session_ends_at.min(now + MCP_ACCESS_US)),
+        None if session.is_invitation() => (SecretRecipient::Program(session), session_ends_at.min(now + ACCESS_US)),
+        // A program that ignores refresh tokens keeps working until the SSO session ends.
+        None => (SecretRecipient::Program(session), session_ends_at),
+    };
+    // The lock keeps two of a user's first grants from each creating the key.
+    tx.run(sql("UPDATE users SET version = version WHERE id = $1").bind(user)).await?;
+    prune(tx, user, now).await?;
+    let (key, access) = new_secret(tx, user, recipient, ends_at, &Actor::node()).await?;
+    inherit_restrictions(tx, session, key).await?;
+    let refresh = Secret::refresh_token(family).map_err(StoreError::Random)?;
+    let insert = sql("INSERT INTO oauth_grants (id, user_id, key_id, session_key, session_ends_at, refresh_hash, \
+                      created_at, refreshed_at, expires_at, client_hash, client_name, mcp_server) \
+                      VALUES ($1, $2, $3, $4, $5, $6, $7, $7, $8, $9, $10, $11) ON CONFLICT (id) DO NOTHING");
+    let insert = insert.bind(grant_id(family)).bind(user).bind(key).bind(session.caller.key_id());
+    let insert = insert.bind(session_ends_at).bind(refresh.hash().0).bind(now).bind(now + SESSION_US);
+    let insert = insert.bind(client.map(|client| KeyHash::from_secret(&client.id).0));
+    if tx.run(insert.bind(client.map(|client| client.name.as_str())).bind(server)).await? == 0 {
+        return Ok(None);
+    }
+    let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name.clone().unwrap_or_default() };
+    record_access_token(tx, &tokens).await?;
+    Ok(Some(tokens))
+}
+
+/// Returns the time until which `user` needs no console session, or 0. A directory that is in use reports with SCIM
+/// when a user leaves, so no sign-in has to confirm the user's access.
+async fn provisioned_until(tx: &mut DbTransaction, user: UserId) -> Result<u64, StoreError> {
+    let query = sql("SELECT a.last_request_at, u.signed_in_until FROM scim_resources AS r \
+                     JOIN scim_activity AS a ON a.issuer = r.issuer JOIN users AS u ON u.id = r.user_id \
+                     WHERE r.user_id = $1");
+    let Some(row) = tx.fetch_optional(query.bind(user)).await? else { return Ok(0) };
+    let keys_end = row.optional_unsigned("signed_in_until")?.unwrap_or(u64::MAX);
+    Ok(keys_end.min(row.unsigned("last_request_at")? + SESSION_US))
+}
+
 /// Returns the key that `query` selects, unless the key, its user or its team is revoked or suspended.
-async fn usable_key(tx: &mut DbTransaction, query: Query) -> Result<Option<Key>, StoreError> {
+pub(super) async fn usable_key(tx: &mut DbTransaction, query: Query) -> Result<Option<Key>, StoreError> {
     let key = tx.fetch_optional(query).await?.as_ref().map(rows::key).transpose()?;
     Ok(key.filter(|key| key.revoked_at.is_none() && !key.disabled && key.rejected_since.is_none()))
 }
 
-/// Records the access token under its grant, so that it can be revoked, and commits.
-async fn finish(mut tx: DbTransaction, tokens: IssuedTokens) -> Result<IssuedTokens, StoreError> {
+/// Records the access token under its grant, so that it can be revoked.
+async fn record_access_token(tx: &mut DbTransaction, tokens: &IssuedTokens) -> Result<(), StoreError> {
     let insert = sql("INSERT INTO oauth_access_tokens (key_hash, grant_id, ends_at) VALUES ($1, $2, $3)");
     tx.run(insert.bind(tokens.access.hash().0).bind(grant_id(tokens.refresh.expose())).bind(tokens.ends_at)).await?;
-    commit(tx).await.map(|()| tokens)
+    Ok(())
 }
 
 /// Makes room for another grant of `user`. A grant is deleted only after its access tokens have expired.

@@ -41,8 +41,11 @@ pub(super) enum SecretRecipient<'a> {
     User(Option<Priority>),
     /// A user who accepted an invitation, with the caps and the fixed team that result from the inviter's role.
     Invitee(Delegation, Option<TeamId>),
-    /// A program that the user authorized in the given session. It can only call models.
+    /// A program that the user authorized in the given session. It can only call models and tools.
     Program(&'a Key),
+    /// An MCP client that the user authorized in the given session, for one server or for all. It shares the key of the
+    /// user's programs, so that an agent's tool calls and model calls count toward the same session budget.
+    McpClient(&'a Key, Option<&'a str>),
 }
 
 impl Store {
@@ -144,11 +147,17 @@ pub(super) async fn new_secret(
     let priority = if let SecretRecipient::User(priority) = holder { priority } else { None };
     let (delegation, team) = match holder {
         SecretRecipient::Invitee(delegation, team) => (delegation, team),
-        SecretRecipient::Program(session) if session.is_invitation() => (session.delegation, session.own_team),
+        SecretRecipient::Program(session) | SecretRecipient::McpClient(session, _) if session.is_invitation() => {
+            (session.delegation, session.own_team)
+        }
         _ => (Delegation::default(), None),
     };
     let delegation = sign_in_delegation(delegation, priority);
-    let secret = Secret::generate().map_err(StoreError::Random)?;
+    let secret = match holder {
+        SecretRecipient::McpClient(_, server) => Secret::mcp_token(server),
+        _ => Secret::generate(),
+    };
+    let secret = secret.map_err(StoreError::Random)?;
     let members = member_settings(tx, Some(user), None).await?;
     let priority = priority.or(members.priority);
     let known = sql("SELECT id FROM api_keys WHERE user_id = $1 AND origin = $2 AND revoked_at IS NULL");
@@ -194,8 +203,10 @@ impl SecretRecipient<'_> {
         match self {
             Self::User(_) => ("sign-in", "signed in"),
             Self::Invitee(..) => ("sign-in:link", "signed in"),
-            Self::Program(session) if session.is_invitation() => ("sign-in:link:program", "programs"),
-            Self::Program(_) => ("sign-in:program", "programs"),
+            Self::Program(session) | Self::McpClient(session, _) if session.is_invitation() => {
+                ("sign-in:link:program", "programs")
+            }
+            Self::Program(_) | Self::McpClient(..) => ("sign-in:program", "programs"),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Decides which tools of an MCP server a caller can use, and with which personal token.
 
 use ledger::model::UserId;
+use mcp_client::PersonalToken;
 use std::collections::{BTreeSet, HashMap};
 use store::identity::Caller;
 use store::mcp_subject::McpSubject;
@@ -90,15 +91,13 @@ impl CredentialError {
 
 /// The decrypted personal tokens for one server.
 pub struct PersonalTokens {
-    /// The name of the header that contains a token.
-    pub header: String,
-    /// The complete header value of each user.
-    pub values: HashMap<UserId, String>,
+    /// Whether users connect with OAuth instead of pasting a token.
+    pub uses_oauth: bool,
+    pub values: HashMap<UserId, PersonalToken>,
 }
 
 impl PersonalTokens {
-    pub(super) fn header_for(&self, caller: &Caller) -> Result<(String, String), CredentialError> {
-        let value = self.values.get(&CredentialError::check_user(caller)?).ok_or(CredentialError::MissingToken)?;
-        Ok((self.header.clone(), value.clone()))
+    pub(super) fn token_for(&self, caller: &Caller) -> Result<PersonalToken, CredentialError> {
+        self.values.get(&CredentialError::check_user(caller)?).cloned().ok_or(CredentialError::MissingToken)
     }
 }
