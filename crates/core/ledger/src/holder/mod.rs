@@ -11,6 +11,7 @@ mod demand;
 mod early_release;
 mod estimate;
 mod held_capacity;
+mod leader_grants;
 mod local_pool;
 mod local_pools;
 mod local_queue;
@@ -32,10 +33,8 @@ pub use ticket::{RemainingQuota, Ticket};
 mod tests;
 
 pub use crate::entry::Request;
-use crate::entry::{Amounts, Hold, LeaseId, QueuedRequest, ReservationEnd, Retry, SliceReduction};
-use crate::model::{
-    Dimension, Epoch, Incarnation, NodeId, PoolId, PoolTerms, Scope, Spend, TenantLimits, Tenants, Windows,
-};
+use crate::entry::{Amounts, LeaseId, QueuedRequest, ReservationEnd, Retry, SliceReduction};
+use crate::model::{Dimension, Epoch, Incarnation, NodeId, PoolId, PoolTerms, Scope, Spend, Tenants, Windows};
 use crate::rules::Rules;
 use crate::time::{BootTime, LEASE_US, RENEW_US, SEND_TIMEOUT_US, Stamp};
 use caller_slices::CallerSlices;
@@ -527,58 +526,6 @@ impl LeaseHolder {
     /// Removes a request from the local queue and counts it as served.
     fn leave_queue_served(&mut self, now: BootTime, pool: PoolId, id: WaitId) {
         self.pools.get_mut(pool).into_iter().for_each(|local_pool| local_pool.queue.remove_served(now, id));
-    }
-
-    /// Converts the leader's grant for a waiting request into a `Ticket`, the permission to send the request upstream.
-    /// Returns `None` if the pool no longer exists or the lease `epoch` is no longer valid. The calling code must then
-    /// give the grant back to the ledger.
-    fn accept_grant(&mut self, now: BootTime, waiting: &WaitingRequest, epoch: Epoch, hold: &Hold) -> Option<Ticket> {
-        let leased = !self.rules.holder_checks_expiry || now < self.lease_until;
-        if epoch != self.lease_id.epoch || !leased {
-            return None;
-        }
-        self.pools.get(waiting.request.pool)?;
-        let is_held = hold.holds_tenant_limits || hold.replica.is_some();
-        if is_held {
-            let frees =
-                hold.replica.is_some() || waiting.request.tenants.iter().any(TenantLimits::releases_on_completion);
-            self.running_reservations.insert(waiting.seq, frees);
-        }
-        let mut ticket = Ticket {
-            pool: waiting.request.pool,
-            epoch,
-            amounts: hold.amounts,
-            slot: hold.slot,
-            tokens_spent: 0,
-            issued_at: now,
-            seq: is_held.then_some(waiting.seq),
-            replica: hold.replica,
-            is_batch: waiting.request.is_batch(),
-            has_caller_permit: true,
-            max_usage: waiting.request.spend,
-            remaining_quota: self.caller_slices.update_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
-            source: TicketSource::Lease,
-            send_by: self.send_deadline(now),
-        };
-        if waiting.is_provisional {
-            self.hold_grant(waiting.seq, &mut ticket);
-        } else {
-            self.start_grant(waiting.seq, &mut ticket);
-        }
-        Some(ticket)
-    }
-
-    /// Counts the leader's grant `seq` as spent, and reports in the next message that its request has started.
-    fn start_grant(&mut self, seq: u64, ticket: &mut Ticket) {
-        let Some(local_pool) = self.pools.get_mut(ticket.pool) else { return };
-        local_pool.record_leader_grant(ticket.amounts, ticket.slot, ticket.is_batch);
-        // If other requests are queued, report immediately that the units are in use. Otherwise, the report can wait.
-        self.urgent |= local_pool.contended;
-        ticket.tokens_spent = local_pool.tokens_spent();
-        ticket.source = TicketSource::Lease;
-        let mut ack_state = AckState::default();
-        ack_state.mark_changed();
-        self.absorbed.push((seq, ack_state));
     }
 }
 
