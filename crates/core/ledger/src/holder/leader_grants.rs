@@ -4,7 +4,7 @@ use super::local_pool::AckState;
 use super::ticket::TicketSource;
 use super::{LeaseHolder, Ticket, WaitingRequest};
 use crate::entry::Hold;
-use crate::model::{Epoch, TenantLimits};
+use crate::model::{Epoch, PoolLimits, Spend, TenantLimits};
 use crate::time::BootTime;
 
 impl LeaseHolder {
@@ -22,7 +22,7 @@ impl LeaseHolder {
         if epoch != self.lease_id.epoch || !leased {
             return None;
         }
-        self.pools.get(waiting.request.pool)?;
+        let pool_limits = self.pools.get(waiting.request.pool)?.terms.limits;
         let is_held = hold.holds_tenant_limits || hold.replica.is_some();
         if is_held {
             let frees =
@@ -40,6 +40,7 @@ impl LeaseHolder {
             replica: hold.replica,
             is_batch: waiting.request.is_batch(),
             has_caller_permit: true,
+            blocks_refill: takes_most_of_a_burst(pool_limits, &waiting.request.tenants, waiting.request.spend),
             max_usage: waiting.request.spend,
             remaining_quota: self.caller_slices.update_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
             source: TicketSource::Lease,
@@ -57,12 +58,20 @@ impl LeaseHolder {
     pub(super) fn start_grant(&mut self, seq: u64, ticket: &mut Ticket) {
         let Some(local_pool) = self.pools.get_mut(ticket.pool) else { return };
         local_pool.record_leader_grant(ticket.amounts, ticket.slot, ticket.is_batch);
-        // If other requests are queued, report immediately that the units are in use. Otherwise, the report can wait.
-        self.urgent |= local_pool.contended;
+        // The units refill only after the report, so it can wait only if the next request does not depend on them.
+        self.urgent |= local_pool.contended || ticket.blocks_refill;
         ticket.tokens_spent = local_pool.tokens_spent();
         ticket.source = TicketSource::Lease;
         let mut ack_state = AckState::default();
         ack_state.mark_changed();
         self.absorbed.push((seq, ack_state));
     }
+}
+
+/// Returns whether a request that needs `spend` takes more than half the burst size of any rate limit of its pool or
+/// its caller.
+pub fn takes_most_of_a_burst(pool: PoolLimits, tenants: &[TenantLimits], spend: Spend) -> bool {
+    let all_rates = tenants.iter().map(TenantLimits::rates).chain([pool.rates()]);
+    let mut charges = all_rates.flat_map(|rates| rates.into_iter().zip(spend.rates(1)));
+    charges.any(|(limit, units)| limit.is_some_and(|limit| units > limit.burst / 2))
 }

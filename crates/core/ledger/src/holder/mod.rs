@@ -27,6 +27,7 @@ mod ticket;
 
 pub use estimate::Estimate;
 pub use held_capacity::HeldCapacity;
+pub use leader_grants::takes_most_of_a_burst;
 pub use ticket::{RemainingQuota, Ticket};
 
 #[cfg(test)]
@@ -260,9 +261,11 @@ impl LeaseHolder {
 
     /// Decides whether a request is admitted immediately or has to wait for the leader.
     pub fn admit(&mut self, now: BootTime, request: &Request) -> Decision {
-        let decision = self.decide(now, request);
-        if matches!(&decision, Decision::Admit(ticket) if ticket.source == TicketSource::Lease) {
-            self.top_up_slice(request.pool);
+        let mut decision = self.decide(now, request);
+        match &mut decision {
+            Decision::Admit(ticket) if ticket.source == TicketSource::Lease => self.top_up_slice(request.pool),
+            Decision::Admit(ticket) => self.own_shares.confirm(ticket),
+            Decision::Wait(_) | Decision::TooLarge { .. } | Decision::UnknownPool => {}
         }
         decision
     }
@@ -332,6 +335,7 @@ impl LeaseHolder {
                 replica: None,
                 is_batch: false,
                 has_caller_permit: true,
+                blocks_refill: false,
             });
         }
 
@@ -465,7 +469,9 @@ impl LeaseHolder {
         debug_assert!(used.is_none() || !ticket.is_provisional(), "a request was sent with a provisional ticket");
         let rate_usage = used.map(|used| used.with_forfeited(forfeited_tokens, ticket.max_usage));
         match ticket.source {
-            TicketSource::Share | TicketSource::Unlimited => return self.finish_from_share(ticket, rate_usage),
+            TicketSource::Share | TicketSource::ProvisionalShare { .. } | TicketSource::Unlimited => {
+                return self.finish_from_share(ticket, rate_usage);
+            }
             TicketSource::ProvisionalGrant { seq } => return self.withdraw_grant(seq, ticket),
             TicketSource::Lease | TicketSource::ProvisionalSlice => {}
         }

@@ -47,9 +47,20 @@ pub(super) struct OwnShare {
     /// process might still be running.
     permits_from: BootTime,
     in_use: u64,
+    /// The number of changes to `limits`. A change can replace a bucket, so it counts all leased units as spent.
+    version: u64,
 }
 
 impl OwnShares {
+    /// Counts the units of a provisional ticket from a share as spent. Other tickets do not change.
+    pub(super) fn confirm(&mut self, ticket: &mut Ticket) {
+        let TicketSource::ProvisionalShare { version } = ticket.source else { return };
+        ticket.source = TicketSource::Share;
+        if let Some(share) = self.pools.get_mut(&ticket.pool).filter(|share| share.version == version) {
+            share.update_buckets(ticket.amounts, Bucket::spend);
+        }
+    }
+
     /// Returns whether this node's fixed share of the pool could admit `request` if none of the share were in use.
     /// Always `false` for a request that has caller limits or needs a replica.
     pub(super) fn can_ever_admit(&self, request: &Request) -> bool {
@@ -62,6 +73,8 @@ impl OwnShares {
 
 impl OwnShare {
     fn set_limits(&mut self, now: Stamp, limits: Option<PoolLimits>, rules: Rules) {
+        self.version += 1;
+        self.buckets.iter_mut().flatten().for_each(|bucket| bucket.spend(bucket.outstanding));
         self.limits = limits;
         self.pending_permit_limit = None;
         let rates = limits.map_or([None; 4], |limits| limits.rates());
@@ -79,6 +92,14 @@ impl OwnShare {
         }
     }
 
+    fn update_buckets(&mut self, amounts: Amounts, update: fn(&mut Bucket, u64)) {
+        for (bucket, units) in self.buckets.iter_mut().zip(amounts.rates()) {
+            if let Some(bucket) = bucket {
+                update(bucket, units);
+            }
+        }
+    }
+
     fn permits_free(&self, now: BootTime) -> u64 {
         let permit_limit = self.limits.and_then(|limits| limits.concurrent);
         let permit_limit =
@@ -90,9 +111,9 @@ impl OwnShare {
         }
     }
 
-    /// Deducts a request's `cost` from the share. Returns the time slot under which any unused part will be refunded,
+    /// Leases a request's `cost` from the share. Returns the time slot under which any unused part will be refunded,
     /// or `None` if the share has too little capacity.
-    fn try_spend(&mut self, now: BootTime, cost: Amounts, rules: Rules) -> Option<u64> {
+    fn try_lease(&mut self, now: BootTime, cost: Amounts, rules: Rules) -> Option<u64> {
         self.limits?;
         let stamp = Stamp(discount_drift(now));
         let mut covered = cost.permits == 0 || self.permits_free(now) >= cost.permits;
@@ -105,11 +126,7 @@ impl OwnShare {
         if !covered {
             return None;
         }
-        for (bucket, units) in self.buckets.iter_mut().zip(cost.rates()) {
-            let Some(bucket) = bucket else { continue };
-            bucket.lease(units);
-            bucket.spend(units);
-        }
+        self.update_buckets(cost, Bucket::lease);
         self.in_use += cost.permits;
         Some(stamp.slot())
     }
@@ -246,7 +263,10 @@ impl LeaseHolder {
         for pool in pools {
             for id in self.serving_order(now, pool) {
                 let Some(request) = self.waiting.get(&id).map(|waiting| waiting.request.clone()) else { continue };
-                let Some(ticket) = self.admit_from_share(now, &request) else { break };
+                let Some(mut ticket) = self.admit_from_share(now, &request) else { break };
+                if self.waiting.get(&id).is_some_and(|waiting| !waiting.is_provisional) {
+                    self.own_shares.confirm(&mut ticket);
+                }
                 self.leave_queue_served(now, pool, id);
                 self.cancel_wait(id);
                 served.push((id, WaitOutcome::Granted { ticket, position: None, aged: false }));
@@ -279,7 +299,7 @@ impl LeaseHolder {
 
     /// Tries to admit `request` without the leader, using this node's fixed share of the pool. In `fail_open` mode, a
     /// node that is cut off from the cluster admits the request without limits instead. Returns `None` if the request
-    /// cannot be admitted in either way.
+    /// cannot be admitted in either way. A ticket from the share is provisional.
     pub(super) fn admit_from_share(&mut self, now: BootTime, request: &Request) -> Option<Ticket> {
         // A session's budget is enforced in every mode.
         let has_session = request.tenants.iter().any(|limits| limits.scope.kind == ScopeKind::Session);
@@ -295,6 +315,7 @@ impl LeaseHolder {
             seq: None,
             max_usage: request.spend,
             has_caller_permit: true,
+            blocks_refill: false,
             // Tenant quotas are not tracked here. A request with a quota waits for the leader unless the pool has
             // failed open.
             remaining_quota: RemainingQuota::default(),
@@ -310,15 +331,21 @@ impl LeaseHolder {
         if !request.tenants.is_empty() || request.replica.is_some() {
             return None;
         }
-        let slot = self.own_shares.pools.get_mut(&request.pool)?.try_spend(now, cost, self.rules)?;
+        let share = self.own_shares.pools.get_mut(&request.pool)?;
+        let slot = share.try_lease(now, cost, self.rules)?;
         self.own_shares.served_from_shares += 1;
-        Some(ticket(cost, slot, TicketSource::Share))
+        Some(ticket(cost, slot, TicketSource::ProvisionalShare { version: share.version }))
     }
 
     pub(super) fn finish_from_share(&mut self, ticket: &Ticket, used: Option<Spend>) {
-        let rules = self.rules;
-        if let (TicketSource::Share, Some(share)) = (ticket.source, self.own_shares.pools.get_mut(&ticket.pool)) {
-            share.finish(ticket.slot, ticket.amounts, used, rules);
+        let Some(share) = self.own_shares.pools.get_mut(&ticket.pool) else { return };
+        match ticket.source {
+            TicketSource::Unlimited => {}
+            TicketSource::ProvisionalShare { version } if version == share.version => {
+                share.update_buckets(ticket.amounts, Bucket::release);
+                share.in_use = share.in_use.saturating_sub(ticket.amounts.permits);
+            }
+            _ => share.finish(ticket.slot, ticket.amounts, used, self.rules),
         }
     }
 }

@@ -26,6 +26,7 @@ impl LeaseHolder {
 
     /// Makes a provisional ticket usable. If the ticket's lease has ended, it stays provisional and must be released.
     pub fn confirm(&mut self, ticket: &mut Ticket) {
+        self.own_shares.confirm(ticket);
         let Some(pool) = self.pools.get_mut(ticket.pool).filter(|_| ticket.epoch == self.lease_id.epoch) else {
             return;
         };
@@ -42,7 +43,10 @@ impl LeaseHolder {
                 self.provisional_grants.remove(&seq);
                 self.start_grant(seq, ticket);
             }
-            TicketSource::Lease | TicketSource::Share | TicketSource::Unlimited => {}
+            TicketSource::Lease
+            | TicketSource::Share
+            | TicketSource::ProvisionalShare { .. }
+            | TicketSource::Unlimited => {}
         }
     }
 

@@ -29,6 +29,8 @@ pub struct Ticket {
     pub(super) is_batch: bool,
     /// Whether the request has not released its caller's concurrency permit yet.
     pub(super) has_caller_permit: bool,
+    /// Whether the leader granted so much of a burst size that a similar request needs the bucket to refill first.
+    pub(super) blocks_refill: bool,
 }
 
 /// The node's view of a caller's remaining quotas after a request was admitted.
@@ -58,6 +60,8 @@ pub(super) enum TicketSource {
     ProvisionalGrant { seq: u64 },
     /// The node's fixed share of the pool in `fair_share` mode, which it can use without the leader.
     Share,
+    /// The capacity comes from the given version of the node's share, and stays leased until the ticket is confirmed.
+    ProvisionalShare { version: u64 },
     /// The request took no capacity, because the node is cut off from the cluster and the pool is in `fail_open` mode.
     Unlimited,
 }
@@ -94,12 +98,17 @@ impl Ticket {
     /// Returns whether the ticket was issued without a lease or the leader, either from the node's fixed share of the
     /// pool or without limits in `fail_open` mode.
     pub fn is_without_lease(&self) -> bool {
-        matches!(self.source, TicketSource::Share | TicketSource::Unlimited)
+        matches!(self.source, TicketSource::Share | TicketSource::ProvisionalShare { .. } | TicketSource::Unlimited)
     }
 
     /// Returns whether the ticket still has to be confirmed before its request can be sent.
     pub fn is_provisional(&self) -> bool {
-        matches!(self.source, TicketSource::ProvisionalSlice | TicketSource::ProvisionalGrant { .. })
+        matches!(
+            self.source,
+            TicketSource::ProvisionalSlice
+                | TicketSource::ProvisionalGrant { .. }
+                | TicketSource::ProvisionalShare { .. }
+        )
     }
 
     /// Returns whether the time in which the request could be sent has passed.

@@ -89,11 +89,15 @@ impl State {
             return;
         };
         row.mark_ended(end.seq);
+        let may_withdraw_probe = end.used.is_none() && self.has_release(5);
         if reservation.attached
             && let Some(pool) = self.pools.get_mut(&reservation.pool)
         {
             pool.advance(self.stamp, self.rules);
             pool.release(reservation.amounts);
+            if may_withdraw_probe {
+                pool.withdraw_probe(reservation.slot);
+            }
             pool.attached_permits -= reservation.amounts.permits;
         }
         self.start_reservation(&mut reservation);

@@ -127,6 +127,13 @@ impl Pool {
         }
     }
 
+    /// Lets another request be the probe, if the unsent request that was admitted in the time slot `slot` was the probe.
+    pub(crate) fn withdraw_probe(&mut self, slot: u64) {
+        if let Some(backoff) = &mut self.provider.rest {
+            backoff.first.take_if(|first| first.slot() == slot);
+        }
+    }
+
     fn apply_provider_report(&mut self, report: &ProviderReport, now: Stamp, rules: Rules) {
         let known = self.provider.limits.rates();
         let reported = if rules.provider_limits_apply { report.limits.rates() } else { [None; 4] };

@@ -43,10 +43,8 @@ impl Admission {
     pub fn takes_most_of_a_burst(&self, pool: &str, tenants: &[TenantLimits], spend: Spend) -> bool {
         let Some(leader) = self.shared.as_ref().and_then(|shared| shared.leader()) else { return false };
         let now = leader.ledger_time();
-        let pool_rates = leader.with_state(|state| state.pool(pool, now)).map(|view| view.terms.limits.rates());
-        let all_rates = tenants.iter().map(TenantLimits::rates).chain(pool_rates);
-        let mut charges = all_rates.flat_map(|rates| rates.into_iter().zip(spend.rates(1)));
-        charges.any(|(limit, units)| limit.is_some_and(|limit| units > limit.burst / 2))
+        let limits = leader.with_state(|state| state.pool(pool, now)).map(|view| view.terms.limits);
+        ledger::holder::takes_most_of_a_burst(limits.unwrap_or_default(), tenants, spend)
     }
 }
 

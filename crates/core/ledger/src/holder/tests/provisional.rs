@@ -1,11 +1,11 @@
 //! Tests that a provisional admission is either given back in full or spent like any other.
 
-use crate::entry::Op;
-use crate::holder::{Decision, Request, Ticket};
+use crate::entry::{Op, ProviderReport};
+use crate::holder::{Decision, LeaseHolder, Request, Ticket};
 use crate::model::{BucketLimit, PoolLimits, Rate, Scope, ScopeKind, Spend, TenantLimits};
 use crate::rules::Rules;
 use crate::schedules::test_cluster::{POOL, Rig, request, tenant_request, token_limits};
-use crate::time::{LEASE_US, RENEW_US};
+use crate::time::{BootTime, LEASE_US, RENEW_US};
 
 const BURST: u64 = 100;
 /// Refills too slowly to replace lost tokens during a test.
@@ -145,4 +145,78 @@ fn the_total_for_the_journal_leaves_out_other_provisional_tickets() {
         let tickets = [10, 20].map(|tokens| provisional_ticket(&mut rig, &request(tokens)));
         assert_eq!(tickets.map(|ticket| u128::from(ticket.tokens_spent())), [before + 10, before + 20]);
     }
+}
+
+#[test]
+fn a_burst_size_of_one_admits_traffic_just_below_the_rate() {
+    let scope = Scope { kind: ScopeKind::Key, id: [1; 16] };
+    let requests = Some(BucketLimit { rate: Rate::per_sec(1), burst: 1 });
+    let paced = tenant_request(5, 1, None, &[TenantLimits { requests, ..TenantLimits::unlimited(scope, 1) }]);
+    let mut rig = rig();
+    for _ in 0..10 {
+        let mut ticket = provisional_ticket(&mut rig, &paced);
+        rig.holder(0).confirm(&mut ticket);
+        rig.run(1_010_000);
+        rig.holder(0).settle(ticket, Spend::tokens(1));
+    }
+    assert_eq!(rig.admit_copies(0, 2, &paced).len(), 1);
+}
+
+#[test]
+fn a_probe_that_is_never_sent_is_replaced_by_one_other_request() {
+    let mut rig = rig();
+    let report = ProviderReport { rest_us: Some(1_000_000), ..ProviderReport::default() };
+    rig.propose(vec![Op::HearProvider { pool: "pool".into(), request_us_max: 1_000_000, report }]);
+    rig.sync_pools();
+    rig.run(1_100_000);
+    let probe = provisional_ticket(&mut rig, &request(1));
+    assert!(rig.admit_all(1, 3, 1).is_empty());
+    rig.run(300_000);
+    rig.holder(0).release(probe);
+    rig.run(900_000);
+    assert_eq!(rig.take_granted(1).len(), 1);
+    rig.run(200_000);
+    assert_eq!(rig.take_granted(1).len(), 2);
+}
+
+/// A time at which a share that started empty is full.
+const SHARE_FULL: BootTime = BootTime(200_000_000);
+
+fn share_owner() -> LeaseHolder {
+    let mut holder = LeaseHolder::new(Rules::ALL);
+    holder.set_pool(POOL, token_limits(LIMIT));
+    holder.set_share(BootTime(0), POOL, Some(token_limits(LIMIT)), BootTime(0));
+    holder
+}
+
+fn take_whole_share(holder: &mut LeaseHolder, now: BootTime) -> Ticket {
+    match holder.admit_provisionally(now, &request(BURST)) {
+        Decision::Admit(ticket) => ticket,
+        other => panic!("the share is not full: {other:?}"),
+    }
+}
+
+#[test]
+fn units_that_are_released_return_to_the_share() {
+    let mut holder = share_owner();
+    let expired = take_whole_share(&mut holder, SHARE_FULL);
+    holder.release(expired);
+    let mut ticket = take_whole_share(&mut holder, SHARE_FULL);
+    assert!(!holder.can_send(SHARE_FULL, &ticket));
+    holder.confirm(&mut ticket);
+    assert!(holder.can_send(SHARE_FULL, &ticket));
+    assert!(matches!(holder.admit(SHARE_FULL, &request(1)), Decision::Wait(_)));
+}
+
+#[test]
+fn a_ticket_of_a_replaced_share_releases_no_units_of_the_new_share() {
+    let mut holder = share_owner();
+    let old = take_whole_share(&mut holder, SHARE_FULL);
+    for limits in [None, Some(token_limits(LIMIT))] {
+        holder.set_share(SHARE_FULL, POOL, limits, BootTime(0));
+    }
+    let later = BootTime(2 * SHARE_FULL.0);
+    let _new = take_whole_share(&mut holder, later);
+    holder.release(old);
+    assert!(matches!(holder.admit(later, &request(1)), Decision::Wait(_)));
 }
