@@ -2,7 +2,7 @@
 
 use crate::rig::{
     TEST_TIMEOUT, app, client_with, prompt_tokens, report, sized_body, spawn_chat, speed_aim, usage_row_for,
-    wait_for_queued, wait_until_idle,
+    wait_for_queued, wait_until, wait_until_idle,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -106,6 +106,24 @@ async fn a_canceled_stream_counts_toward_its_teams_rate_limit_on_distant_nodes_a
     let [finisher, canceler] = [0, 1].map(|team| cluster.clients[follower % 3].with_key(&keys[team]));
     assert_eq!(finisher.chat(&large).await.unwrap().status, 200);
     assert_eq!(canceler.chat(&large).await.unwrap().error_code(), "rate_limit_exceeded");
+}
+
+#[tokio::test]
+async fn a_broken_stream_keeps_its_reservation_in_rate_limits_but_a_reported_error_does_not() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let large = sized_body("m", "x", 900);
+    let mut clients = Vec::new();
+    for act in [ReplyAction::CutAfter { chunks: 1, reset: false }, ReplyAction::ErrorAfter { chunks: 1 }] {
+        let client = client_with(&app, json!({"name": format!("key{}", clients.len()), "tpm": 1_000})).await;
+        app.upstream.set(Reply { act, ..Reply::tokens(5) });
+        let mut stream = client.open_stream(&large, &[]).await.unwrap();
+        while let Ok(Some(_)) = stream.next().await {}
+        clients.push(client);
+    }
+    app.upstream.set(Reply::tokens(1));
+    // The second stream ended last, so both are settled once its refund has arrived.
+    wait_until(async || clients[1].chat(&large).await.unwrap().status == 200).await;
+    assert_eq!(clients[0].chat(&large).await.unwrap().status, 429);
 }
 
 /// The gateway's token count is an estimate. Here it counts each five-byte word as five tokens.

@@ -104,7 +104,10 @@ impl Call {
     /// Settles the reservation. The target's slot stays held while a canceled request may still be running there.
     fn settle_permit(&self, mut permit: AdmissionPermit, used: Spend, ending: &CallEnding) {
         if !self.was_canceled(ending) {
-            return permit.settle(used);
+            // A broken connection can lose output that the provider has generated.
+            let has_ended = self.progress.is_finished || self.progress.has_failed;
+            let is_broken = ending.interrupted_by() == Some(InterruptSource::Upstream) && !has_ended;
+            return if is_broken { permit.settle_canceled(used) } else { permit.settle(used) };
         }
         if ending.interrupted_by() == Some(InterruptSource::Client) {
             permit.release_caller_slot();

@@ -212,8 +212,8 @@ impl AdmissionPermit {
         }
     }
 
-    /// Records the known usage of a request that the gateway canceled. The provider may have generated tokens that the
-    /// gateway never read, so the whole reservation still counts toward rate limits.
+    /// Records the known usage of a request whose connection closed early. The provider may have generated tokens that
+    /// the gateway never read, so the whole reservation still counts toward rate limits.
     pub fn settle_canceled(mut self, used: Spend) {
         // Nodes of earlier releases would refund the reservation, and their ledgers would differ from this node's.
         if self.ticket.as_ref().is_some_and(|(shared, _)| !shared.has_release(4)) {
