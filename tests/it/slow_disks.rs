@@ -1,23 +1,30 @@
 //! Nearby nodes whose disks are so slow that an admission expires before the leader has decided on a second one.
 
-use crate::rig::{GATEWAYD, join_replies, sized_body, spawn_chat};
+use crate::mcp::setup::{McpClient, add_server, grant};
+use crate::rig::{GATEWAYD, join_replies, sized_body, spawn_chat, usage_row_for};
+use futures_util::future::join_all;
 use serde_json::{Value, json};
+use std::path::Path;
 use std::time::Duration;
-use support::{ClusterBuilder, Reply, Upstream, preload};
+use support::mcp::Generation;
+use support::{ClusterBuilder, Reply, ReplyAction, Upstream, preload};
 
 const SHIM: &str = include_str!("../support/shim/slow_sync.c");
+
+fn slow_cluster(dir: &Path, nodes: usize) -> ClusterBuilder {
+    ClusterBuilder::new(GATEWAYD, nodes)
+        .env("LD_PRELOAD", &preload::compile(dir, SHIM).unwrap())
+        .env("SLOW_SYNC_MS", "110")
+        .set("cluster.heartbeat_ms", 250)
+        .set("cluster.election_ms_min", 750)
+        .set("cluster.election_ms_max", 949)
+}
 
 /// Starts nodes with slow disks, sends `count` concurrent requests, and returns the sorted names of the targets that
 /// served them. The leader must decide on every request, because the API key has a quota.
 async fn serving_targets(nodes: usize, model: Value, count: usize) -> Vec<String> {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = ClusterBuilder::new(GATEWAYD, nodes)
-        .env("LD_PRELOAD", &preload::compile(dir.path(), SHIM).unwrap())
-        .env("SLOW_SYNC_MS", "110")
-        .set("cluster.heartbeat_ms", 250)
-        .set("cluster.election_ms_min", 750)
-        .set("cluster.election_ms_max", 949)
-        .set("provider.local.m", toml::Value::try_from(model).unwrap());
+    let cluster = slow_cluster(dir.path(), nodes).set("provider.local.m", toml::Value::try_from(model).unwrap());
     let cluster = cluster.start().await.unwrap();
     let key = cluster.clients[0].create_key(&json!({"name": "counted", "requests_per_day": 1_000_000})).await.unwrap();
     let timeout = [("x-tokligence-timeout-ms", "20000".to_owned())];
@@ -56,4 +63,41 @@ async fn a_preferred_target_is_filled_before_requests_spill_over() {
         "rules": [{"name": "fill", "prefer_targets": ["provisioned"]}],
     });
     assert_eq!(serving_targets(3, model, 3).await, ["on-demand", "on-demand", "provisioned"]);
+}
+
+/// Slow disks lengthen the time between the full charge of a restarted node's reservations and their correction.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn tool_calls_wait_for_the_budget_that_a_restarted_node_refunds() {
+    let dir = tempfile::tempdir().unwrap();
+    let builder = slow_cluster(dir.path(), 3)
+        .pool("m", |pool| pool.set("on_disconnect", "self_hosted"))
+        .script(Reply { act: ReplyAction::HangAfter { chunks: 1 }, ..Reply::tokens(5) })
+        .set("prices.m.input_nano_usd_per_1k", 0)
+        .set("prices.m.output_nano_usd_per_1k", 100_000_000_000_i64)
+        .set("upstream.cancel_grace_ms", 60_000);
+    let mut cluster = builder.start().await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let key = cluster.clients[0].create_key(&json!({"name": "agent", "budget_usd": 100})).await.unwrap();
+    let client = cluster.clients[leader - 1].with_key(&key);
+    let _server = add_server(&client, "paid", Generation::Modern, json!({"limits": {"price_usd": "10"}})).await;
+    grant(&client, "paid", "key:agent", &[]).await;
+
+    // The canceled stream costs little, but its reservation of almost $100 stays open for the grace period.
+    let follower = cluster.clients[leader % 3].with_key(&key);
+    let mut stream = follower.open_stream(&sized_body("m", "x", 990), &[]).await.unwrap();
+    stream.next().await.unwrap().unwrap();
+    let id = stream.headers()["x-request-id"].to_str().unwrap().to_owned();
+    drop(stream);
+    usage_row_for(&follower, &id).await;
+    cluster.nodes[leader % 3].kill9().await.unwrap();
+
+    let agent = McpClient::modern(&client, "/mcp").with_header("x-tokligence-timeout-ms", "30000");
+    let calls = (0..8).map(async |number| {
+        tokio::time::sleep(Duration::from_millis(70) * number).await;
+        agent.call("paid__echo", json!({})).await
+    });
+    let (replies, restarted) = tokio::join!(join_all(calls), cluster.restart(leader % 3 + 1));
+    restarted.unwrap();
+    assert!(replies.iter().all(|reply| !reply.is_error()), "{replies:?}");
 }

@@ -5,7 +5,7 @@ use crate::admission::{AdmissionPath, AdmissionPermit, AdmissionRequest, Rejecti
 use crate::request::decisions::caller_ids;
 use base::clock::{boot_us, wall_us};
 use ledger::holder::Request;
-use ledger::model::{Dimension, PoolId, QuotaKind, Scope, ScopeKind, Spend, TenantLimits, Tenants};
+use ledger::model::{Dimension, PoolId, QuotaKind, QuotaUnit, Scope, ScopeKind, Spend, TenantLimits, Tenants};
 use std::time::Duration;
 use store::tool_limits::{ToolLimits, server_scope, tool_scope};
 use store::usage::decisions::{
@@ -104,7 +104,7 @@ impl ToolCall {
                 Err(Rejection::QueueTimeout { retry_after, .. }) if !has_queue => {
                     Rejection::Unavailable { retry_after }
                 }
-                Err(rejection) => rejection,
+                Err(rejection) => self.allow_for_refunds(target, tenants, rejection),
             };
             match self.next_step(target, tenants, &rejection) {
                 NextStep::Reject(rejection) => return (Err(rejection), has_paused),
@@ -115,6 +115,21 @@ impl ToolCall {
             }
             pause = (pause * 3 / 2).min(PAUSE_MAX);
         }
+    }
+
+    /// Turns a budget's rejection into a temporary one if refunds can make the call fit. The leader counts all
+    /// reservations of a restarted node as spent until that node has reported their usage.
+    fn allow_for_refunds(&self, target: &Target, tenants: &[TenantLimits], rejection: Rejection) -> Rejection {
+        if let Rejection::Tenant { scope, dimension: dimension @ Dimension::Quota(kind), .. } = rejection
+            && kind.unit() != QuotaUnit::Requests
+            && scope.kind != ScopeKind::Session
+            && let Some(limits) = tenants.iter().find(|limits| limits.scope == scope)
+            && let Some(headroom) = self.app.admission.quota_headroom(limits, kind)
+            && headroom.unused >= kind.units_for_request(target.spend())
+        {
+            return Rejection::QuotaReserved { scope, dimension, retry_after: Duration::from_secs(1) };
+        }
+        rejection
     }
 
     fn next_step(&self, target: &Target, tenants: &[TenantLimits], rejection: &Rejection) -> NextStep {
