@@ -19,7 +19,6 @@ use dialects::chat::Usage;
 use dialects::conversation::StateRejection;
 use dialects::endpoints;
 use dialects::{FailureClass, UpstreamBody};
-use engine::admission::AdmissionPermit;
 use engine::app::App;
 use engine::error::Error;
 use engine::observability::metrics::RequestOutcome;
@@ -30,6 +29,7 @@ use engine::upstream::send_gate::GateStatus;
 use engine::upstream::{Checkout, ErrorClass, UpstreamResponse};
 use origin_recorder::record_origin;
 use send::{PreparedCall, SentCall, send};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -54,12 +54,12 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
             RecheckOutcome::Reroute => return Ok(CallOutcome::Reroute(request)),
         }
     }
-    if request.attempts.replicas.need.is_some() && !Box::pin(replicas::locate_replica(app, &mut request, &permit)).await
-    {
+    let needs_replica = request.attempts.replicas.need.is_some();
+    if needs_replica && !Box::pin(replicas::locate_replica(app, &mut request, &mut permit)).await {
         request.attempts.mark_ineligible(&chosen, Error::UpstreamUnreachable);
         return Ok(CallOutcome::Reroute(request));
     }
-    let Some((encoded, probe)) = prepare_call(app, &mut request, &chosen, &mut permit).await else {
+    let Some((encoded, probe)) = permit.hold_during(pin!(prepare_call(app, &mut request, &chosen))).await else {
         return Ok(CallOutcome::Reroute(request));
     };
     let ConnectOutcome { checkout, has_waited } =
@@ -282,7 +282,6 @@ async fn prepare_call(
     app: &App,
     request: &mut ParsedRequest,
     chosen: &ChosenTarget,
-    permit: &mut AdmissionPermit,
 ) -> Option<(EncodedRequest, Option<Probe>)> {
     if let Some(CacheStep::Hit { cache_write_percent, .. }) = request.cache.as_deref() {
         let wire = request.outline.wire;
@@ -292,7 +291,7 @@ async fn prepare_call(
     }
     let request_max = request.estimate.resolved.pool.request_max;
     if chosen.target.cloud.is_some()
-        && let Err(error) = Box::pin(permit.hold_during(Box::pin(app.client.await_token(&chosen.target)))).await
+        && let Err(error) = Box::pin(app.client.await_token(&chosen.target)).await
     {
         request.attempts.mark_ineligible(chosen, error);
         return None;

@@ -9,6 +9,7 @@ use engine::error::Error;
 use engine::request::client_link::ClientLink;
 use engine::resources::blocking_work::off_reactor;
 use ledger::entry::{Prefix, ReplicaNeed};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,10 +62,11 @@ pub(super) async fn ping_during_cold_start(app: &App, pool: &str, link: &ClientL
 
 /// Looks up the address of the replica that admission assigned to the request, and stores it in `request`. Returns whether
 /// the replica was found.
-pub(super) async fn locate_replica(app: &App, request: &mut ParsedRequest, admitted: &AdmissionPermit) -> bool {
+pub(super) async fn locate_replica(app: &App, request: &mut ParsedRequest, admitted: &mut AdmissionPermit) -> bool {
     let pool = &request.estimate.resolved.pool;
     let tried = &mut request.attempts.replicas;
     let Some((base, need)) = pool.first_target().base().zip(tried.need.as_ref()) else { return false };
-    tried.current = app.replicas.locate(&pool.label, base, admitted.replica(), need).await.map(Box::new);
+    let lookup = pin!(app.replicas.locate(&pool.label, base, admitted.replica(), need));
+    tried.current = admitted.hold_during(lookup).await.map(Box::new);
     tried.current.is_some()
 }

@@ -24,6 +24,7 @@ use engine::upstream::{self, Checkout, Destination, Payload, UpstreamResponse};
 use gateway_config::prices::Price;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response};
+use std::pin::pin;
 use std::sync::Arc;
 use store::usage::decisions::Decision;
 use tokio::time::Instant;
@@ -66,7 +67,7 @@ pub(super) async fn send(
     prepared: PreparedCall,
     context: &mut RequestContext,
 ) -> Result<SentCall, Error> {
-    let PreparedCall { permit, probe, checkout, encoded, batch_response } = prepared;
+    let PreparedCall { mut permit, probe, checkout, encoded, batch_response } = prepared;
     let EncodedRequest { wire, path, body, cache_write_percent } = encoded;
     let UpstreamBody { body, rewrites, omitted, changed, .. } = body;
     let target = &chosen.target;
@@ -78,7 +79,7 @@ pub(super) async fn send(
 
     let mut headers = upstream::for_target(&request.headers, target, wire != request.outline.wire);
     // The pass comes before the terms, which copy its deal from the context.
-    attach_pass(app, request, target, (wire, &body), &mut headers, context).await;
+    permit.hold_during(pin!(attach_pass(app, request, target, (wire, &body), &mut headers, context))).await;
     let mut options = Box::new(relay_options(app, request, (target, wire), rewrites, context, deadline));
     let mut terms = Box::new(call_terms(app, request, chosen, (wire, cache_write_percent), context));
     terms.decision = take_decision(context, target, &terms.price, batch_response.is_some());

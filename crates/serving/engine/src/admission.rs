@@ -13,7 +13,7 @@ pub mod priority;
 mod proposals;
 mod providers;
 mod remaining_quota;
-mod renewal;
+pub(crate) mod renewal;
 mod report_throttle;
 pub(crate) mod restart_refunds;
 pub mod running_calls;

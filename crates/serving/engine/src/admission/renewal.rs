@@ -4,7 +4,10 @@ use super::{Admission, AdmissionPermit};
 use ledger::holder::LeaseHolder;
 use ledger::model::{Spend, TenantLimits};
 use parking_lot::Mutex;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 /// The longest time for which a slow step keeps a permit provisional. It covers the handshakes with a distant provider.
@@ -53,15 +56,16 @@ impl AdmissionPermit {
     ///
     /// The units of a provisional permit keep their buckets from refilling, so requests to an unreachable target could
     /// block all other requests. If the step takes more than a second, the units therefore count as spent.
-    pub async fn hold_during<T>(&mut self, mut step: impl Future<Output = T> + Unpin) -> T {
-        if let Ok(output) = tokio::time::timeout(PROVISIONAL_TIME_MAX, &mut step).await {
-            return output;
-        }
+    pub async fn hold_during<T>(&mut self, step: impl Future<Output = T> + Unpin) -> T {
+        run_step(step, || self.count_as_spent()).await
+    }
+
+    /// Lets the buckets refill the units of this permit, even if it has expired.
+    pub(crate) fn count_as_spent(&mut self) {
         let target_ticket = self.target_permit.as_mut().and_then(|permit| permit.ticket.as_mut());
         for (shared, ticket) in self.ticket.iter_mut().chain(target_ticket) {
             shared.with_state(|state| state.holder.confirm(ticket));
         }
-        step.await
     }
 
     /// Records that the upstream provably did not process the request, so that dropping this permit refunds its whole
@@ -69,4 +73,17 @@ impl AdmissionPermit {
     pub(crate) fn mark_unprocessed(&mut self) {
         self.set_sent(false);
     }
+}
+
+/// Runs a step that precedes the sending of a request, and calls `on_hang` if it takes more than a second.
+pub(crate) async fn run_step<T>(mut step: impl Future<Output = T> + Unpin, on_hang: impl FnOnce()) -> T {
+    // Most steps do not wait, and then need no timer.
+    if let Poll::Ready(output) = poll_fn(|context| Poll::Ready(Pin::new(&mut step).poll(context))).await {
+        return output;
+    }
+    if let Ok(output) = tokio::time::timeout(PROVISIONAL_TIME_MAX, &mut step).await {
+        return output;
+    }
+    on_hang();
+    step.await
 }

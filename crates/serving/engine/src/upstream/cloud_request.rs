@@ -134,7 +134,7 @@ impl Client {
             if let TargetLocation::Http { credentials, .. } = &target.address { Some(credentials) } else { None };
         let (credential, second) = match keys.map(|keys| keys.primary_and_fallback()) {
             Some((Some(first), second)) => (CloudCredential::Key(first), second),
-            _ => (self.cloud_credential(target).await?, None),
+            _ => (gate.hold_during(Box::pin(self.cloud_credential(target))).await?, None),
         };
         let response = self.send_once(&request, &credential, checkout, gate.clone(), deadline).await?;
         if response.status() != StatusCode::UNAUTHORIZED {

@@ -118,7 +118,7 @@ impl Client {
         let connection = match self.reuse_or_checkout(base, address_trust(target), checkout) {
             Some(checkout) => checkout.0,
             None if gate.has_closed() => return Err(Error::UpstreamUnreachable),
-            None => Box::pin(self.pool.checkout(base, address_trust(target))).await,
+            None => gate.hold_during(Box::pin(self.pool.checkout(base, address_trust(target)))).await,
         };
         let connection = connection.map_err(|failure| record_failure(target, &gate, &failure))?;
         // Nothing may wait between the gate and the first poll of `send`. If the gate is closed, the connection returns

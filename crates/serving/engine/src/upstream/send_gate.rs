@@ -1,7 +1,7 @@
 //! The final check before a request is sent upstream: its admission must still be valid, and its target must still be
 //! callable.
 
-use crate::admission::AdmissionPermit;
+use crate::admission::{AdmissionPermit, renewal};
 use crate::routing::circuits::{CircuitStatus, Circuits, Probe};
 use crate::routing::{Cause, Target, UnprocessedReason};
 use parking_lot::{Mutex, MutexGuard};
@@ -115,6 +115,11 @@ impl SendGate {
         let is_open = state.may_call() && state.permit.as_mut().is_some_and(AdmissionPermit::confirm);
         drop(state);
         is_open || self.try_pass()
+    }
+
+    /// Works like [`AdmissionPermit::hold_during`] for the permit of this gate.
+    pub(crate) async fn hold_during<T>(&self, step: impl Future<Output = T> + Unpin) -> T {
+        renewal::run_step(step, || self.lock().permit.iter_mut().for_each(AdmissionPermit::count_as_spent)).await
     }
 
     /// Records that the upstream did not process the request. Such a request is not charged and gets no usage record.

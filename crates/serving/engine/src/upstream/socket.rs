@@ -49,7 +49,8 @@ impl Client {
         deadline: Instant,
         memory: BufferReservation,
     ) -> Result<UpstreamResponse, Error> {
-        let (url, mut headers, secret) = self.prepare_handshake(target, path, headers).await?;
+        let (url, mut headers, secret) =
+            gate.hold_during(Box::pin(self.prepare_handshake(target, path, headers))).await?;
         if !gate.try_start() {
             return Err(Error::UpstreamUnreachable);
         }
