@@ -2,6 +2,7 @@
 //! statements.
 
 mod backup;
+pub(crate) mod commit_watch;
 pub mod config_plans;
 mod connections;
 mod database;

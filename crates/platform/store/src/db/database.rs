@@ -1,5 +1,6 @@
 //! Opens and migrates the SQLite or PostgreSQL database that stores keys and usage records.
 
+use super::commit_watch;
 use super::connections::{self, ACQUIRE_TIMEOUT, ProbeConnection, run_detached};
 use super::error::{DatabaseError, is_access_denied, sqlx_cause};
 use super::hosts::Hosts;
@@ -369,6 +370,7 @@ impl Database {
     /// Returns an error if the database rejects the operation or is unavailable.
     pub fn fetch_all(&self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
         Box::pin(async move {
+            commit_watch::record_statement(&query);
             match self.pool() {
                 Pool::Sqlite(pool) => Ok(wrap_rows(query.for_sqlite().fetch_all(pool).await?, Row::Sqlite)),
                 Pool::Postgres(pool) => Ok(wrap_rows(
@@ -385,6 +387,7 @@ impl Database {
     /// Returns an error if the database rejects the operation or is unavailable.
     pub fn fetch_optional(&self, query: Query) -> BoxFuture<'_, Result<Option<Row>, sqlx::Error>> {
         Box::pin(async move {
+            commit_watch::record_statement(&query);
             match self.pool() {
                 Pool::Sqlite(pool) => Ok(query.for_sqlite().fetch_optional(pool).await?.map(Row::Sqlite)),
                 Pool::Postgres(pool) => Ok(query
@@ -402,6 +405,7 @@ impl Database {
     /// Returns an error if the database rejects the operation or is unavailable.
     pub fn run(&self, query: Query) -> BoxFuture<'_, Result<u64, sqlx::Error>> {
         Box::pin(async move {
+            commit_watch::record_statement(&query);
             match self.pool() {
                 Pool::Sqlite(pool) => Ok(query.for_sqlite().execute(pool).await?.rows_affected()),
                 Pool::Postgres(pool) => {

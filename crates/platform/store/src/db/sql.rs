@@ -81,6 +81,10 @@ pub enum Value {
 }
 
 impl Query {
+    pub(super) fn is_select(&self) -> bool {
+        self.text.starts_with("SELECT ")
+    }
+
     fn new(text: Cow<'static, str>, unnumbered: Option<Cow<'static, str>>) -> Self {
         Self { text, unnumbered, values: Vec::new(), list_len: None }
     }

@@ -146,6 +146,7 @@ impl DbTransaction {
     /// Returns an error if the database rejects the operation or is unavailable.
     pub fn commit(self) -> BoxFuture<'static, Result<(), sqlx::Error>> {
         Box::pin(async move {
+            super::commit_watch::record_commit();
             match self {
                 Self::Sqlite(tx) => tx.commit().await,
                 Self::Postgres(tx) => tx.commit().await,

@@ -11,7 +11,7 @@ use super::{
     OwnerRef, Secret,
 };
 use crate::audit::Actor;
-use crate::db::Lane;
+use crate::db::{Lane, commit_watch};
 use crate::error::StoreError;
 use crate::identity::Caller;
 use futures_util::future::BoxFuture;
@@ -363,16 +363,17 @@ impl Identity {
     }
 
     /// Runs a write on the database, and fails without further waiting if the database is down. If the database stops
-    /// responding after the write has started, returns `StoreError::Indeterminate`, because the write might have been
+    /// responding after a commit was sent, returns `StoreError::Indeterminate`, because the write might have been
     /// committed.
     pub(crate) async fn write<T: Send>(
         &self,
         work: impl Future<Output = Result<T, StoreError>> + Send,
     ) -> Result<T, StoreError> {
-        match self.inner.layers.sql_breaker.run_while_up(work).await {
+        let (outcome, may_have_committed) = commit_watch::watch(self.inner.layers.sql_breaker.run_while_up(work)).await;
+        match outcome {
             Ok(done) => done,
-            Err(StoreDown { was_queried: true }) => Err(StoreError::Indeterminate(sqlx::Error::PoolTimedOut)),
-            Err(StoreDown { was_queried: false }) => Err(StoreError::Down(sqlx::Error::PoolTimedOut)),
+            Err(StoreDown { .. }) if may_have_committed => Err(StoreError::Indeterminate(sqlx::Error::PoolTimedOut)),
+            Err(StoreDown { .. }) => Err(StoreError::Down(sqlx::Error::PoolTimedOut)),
         }
     }
 
