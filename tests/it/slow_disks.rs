@@ -1,4 +1,4 @@
-//! Nearby nodes whose disks are so slow that an admission expires before the leader has decided on a second one.
+//! Nearby nodes that stall, e.g. with disks so slow that an admission expires before the leader has decided on another.
 
 use crate::mcp::setup::{McpClient, add_server, grant};
 use crate::rig::{GATEWAYD, join_replies, sized_body, spawn_chat, usage_row_for};
@@ -100,4 +100,40 @@ async fn tool_calls_wait_for_the_budget_that_a_restarted_node_refunds() {
     let (replies, restarted) = tokio::join!(join_all(calls), cluster.restart(leader % 3 + 1));
     restarted.unwrap();
     assert!(replies.iter().all(|reply| !reply.is_error()), "{replies:?}");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_new_cluster_names_a_member_that_accepts_a_request_and_hangs() {
+    let hanging = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let free = support::free_addresses(2).unwrap();
+    let addresses = [free[0], hanging.local_addr().unwrap(), free[1]];
+    let members: Vec<String> = (1..).zip(addresses).map(|(id, address)| format!("{id}={address}")).collect();
+    tokio::spawn(axum::serve(hanging, axum::Router::new().fallback(std::future::pending::<()>)).into_future());
+    let dir = tempfile::tempdir().unwrap();
+    let config = support::Config::one_node(dir.path(), support::ADMIN_KEY)
+        .set("identity.database_url", format!("sqlite:{}", dir.path().join("identity.db").display()))
+        .set("peer.listen", free[0].to_string())
+        .set("cluster.initial_members", members);
+    let node = support::GatewayBuilder::serve(GATEWAYD, dir.path(), config).start().await.unwrap();
+    let reason = format!("node 2 at {}: the node did not save the cluster ID", addresses[1]);
+    crate::rig::wait_until(async || node.log().contains(&reason)).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_cluster_status_shows_a_node_that_stalls_briefly_as_alive() {
+    let cluster = ClusterBuilder::new(GATEWAYD, 3).start().await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let follower = &cluster.nodes[leader % 3];
+    follower.pause().unwrap();
+    // One status query waits for 700 ms.
+    let resume = async {
+        tokio::time::sleep(Duration::from_millis(900)).await;
+        follower.resume().unwrap();
+    };
+    let (response, ()) =
+        tokio::join!(cluster.clients[leader - 1].admin(reqwest::Method::GET, "/cluster", None), resume);
+    let (_, status) = response.unwrap();
+    assert_eq!(status["nodes"][leader % 3]["alive"], true, "{status}");
 }

@@ -23,6 +23,8 @@ use crate::types::{Membership, Node, NodeId, TypeConfig};
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum wait for a completed change to appear in the member list.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that a node has to save a cluster ID. A node whose disk hangs still keeps its connections alive.
+const ADOPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for a ping. It is far longer than any supported round trip, so high latency cannot make a ping fail.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -38,7 +40,9 @@ pub(crate) async fn assign_cluster_id(
     let request = peer::AdoptRequest { cluster_id: cluster.to_vec(), node_id: node };
     let request =
         dialer.credentials.add_replaced_header(dialer.credentials.add_headers(Request::new(request), node, None));
-    let response = client.adopt(request).await?.into_inner();
+    let response = tokio::time::timeout(ADOPT_TIMEOUT, client.adopt(request)).await;
+    let timed_out = |_| Status::deadline_exceeded("the node did not save the cluster ID in time; check its disk");
+    let response = response.map_err(timed_out)??.into_inner();
     let store_uuid =
         response.store_uuid.try_into().map_err(|_| Status::internal("the store UUID must be 16 bytes long"))?;
     Ok((store_uuid, response.level.max(1)))

@@ -273,6 +273,6 @@ impl Cluster {
 
 async fn status(client: &GatewayClient) -> Option<Json> {
     let request = client.admin(reqwest::Method::GET, "/cluster", None);
-    let (status, body) = tokio::time::timeout(Duration::from_secs(2), request).await.ok()?.ok()?;
+    let (status, body) = tokio::time::timeout(Duration::from_secs(4), request).await.ok()?.ok()?;
     (status == 200).then_some(body)
 }

@@ -256,6 +256,10 @@ impl From<firewall::rules::BadRule> for AdminError {
     }
 }
 
+/// Marks an error response that depends on the feature level in this node's copy of the cluster state.
+#[derive(Clone, Copy)]
+pub(crate) struct LevelConflict;
+
 impl IntoResponse for AdminError {
     fn into_response(self) -> Response {
         let (status, code, field) = self.status_code_and_field();
@@ -266,6 +270,9 @@ impl IntoResponse for AdminError {
             part: if let Self::Unavailable(part) = &self { Some(part.clone()) } else { None },
         };
         let mut response = json(status, &ErrorResponse { error });
+        if status == StatusCode::CONFLICT && field == Some("level") {
+            response.extensions_mut().insert(LevelConflict);
+        }
         if status == StatusCode::UNAUTHORIZED {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }

@@ -114,11 +114,10 @@ impl Admin {
 
     /// Returns an error that names `feature` unless the cluster has finalized its upgrade to `release`.
     pub(crate) fn require_release(&self, feature: &str, release: u8) -> Result<(), AdminError> {
-        // An empty ledger is at the lowest feature level, whatever the cluster's level is.
-        if !self.capacity.has_ledger_state() {
-            return Err(AdminError::CommitIndexUnknown);
-        }
-        self.capacity.leader().with_state(|state| crate::error::require_release(feature, release, state))
+        // Read this first, because the node can join between the two checks.
+        let has_joined = self.capacity.has_joined();
+        let checked = self.capacity.leader().with_state(|state| crate::error::require_release(feature, release, state));
+        checked.map_err(|error| if has_joined { error } else { AdminError::CommitIndexUnknown })
     }
 
     /// Parses the `allowed_ips` field of a request. A non-empty list is rejected until the cluster upgrade is

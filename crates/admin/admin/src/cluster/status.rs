@@ -186,7 +186,15 @@ impl Capacity {
 /// first checks its entire copy of the replicated state for corruption.
 pub(crate) async fn query_status(leader: &Leader, thorough: bool) -> ClusterStatus {
     let group = leader.group();
-    let members = if thorough { group.verify_members().await } else { group.query_members().await };
+    let mut members = if thorough { group.verify_members().await } else { group.query_members().await };
+    // A short stall of either node makes a query time out, so a member counts as unresponsive only after two queries.
+    if !thorough && members.iter().any(|(_, status)| status.is_none()) {
+        for (member, second) in group.query_members().await {
+            if let Some((_, status @ None)) = members.iter_mut().find(|(known, _)| known.id == member.id) {
+                *status = second;
+            }
+        }
+    }
     let metrics = group.metrics();
     let statuses: Vec<&MemberStatus> = members.iter().filter_map(|(_, status)| status.as_ref()).collect();
     let mark = raft::divergence::common_digest_index(&statuses);

@@ -30,11 +30,7 @@ pub(crate) async fn collect(leader: &Leader) -> Vec<Finding> {
     if leader.group().contact_status() == ContactStatus::Removed {
         return Vec::new();
     }
-    let mut status = query_status(leader, false).await;
-    // A short stall of either node makes a query time out, so one missing response is not enough for a finding.
-    if status.nodes.iter().any(|node| !node.alive) {
-        status = with_earlier_responses(query_status(leader, false).await, &status);
-    }
+    let status = query_status(leader, false).await;
     let mut reached_by_peers = BTreeSet::new();
     if status.reaches_majority() && status.nodes.iter().any(|node| !node.alive) {
         let witnesses = status.nodes.iter().filter(|node| node.alive && node.id != status.node_id);
@@ -45,17 +41,6 @@ pub(crate) async fn collect(leader: &Leader) -> Vec<Finding> {
     let now = rfc3339(base::clock::wall_us());
     let all = findings_from_status(&status, &reached_by_peers).into_iter();
     all.map(|(_, finding)| Finding { since: now.clone(), ..finding }).collect()
-}
-
-/// Merges two status queries. A node that responded only to the `earlier` query keeps its entry from that query.
-fn with_earlier_responses(mut status: ClusterStatus, earlier: &ClusterStatus) -> ClusterStatus {
-    for node in status.nodes.iter_mut().filter(|node| !node.alive) {
-        if let Some(response) = earlier.nodes.iter().find(|other| other.id == node.id && other.alive) {
-            node.clone_from(response);
-            status.change_waits_for.retain(|id| *id != response.id);
-        }
-    }
-    status
 }
 
 /// Returns the members that respond to this node, including the node itself.
@@ -222,13 +207,6 @@ mod tests {
 
     fn advises_removal(findings: &[Issue], id: u64) -> bool {
         findings.iter().any(|finding| finding.next.contains(&format!("cluster remove {id}")))
-    }
-
-    #[test]
-    fn only_a_node_that_misses_both_queries_is_reported() {
-        let second = ClusterStatus { change_waits_for: vec![2], ..status(1, &[1, 3, 4]) };
-        let both = with_earlier_responses(second, &status(1, &[1, 2]));
-        assert_eq!(subjects(&findings(&both, &[])), [("node_down", "5")]);
     }
 
     #[test]

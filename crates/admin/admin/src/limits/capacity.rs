@@ -62,11 +62,17 @@ impl Capacity {
     /// Creates the handle from `ledger`, this node's copy of the replicated cluster state.
     pub fn new(ledger: NodeLedger) -> Self {
         let NodeLedger { shared, leader, node, share_percent, pools } = ledger;
-        let keys = KeyLedger::new(leader.clone());
+        let keys = KeyLedger::new(leader.clone()).with_admission(shared.clone());
         let seeds = SeedTable::default();
         seeds.replace_all(pools);
         let cluster_use = Arc::new(ClusterUsage::new(shared.clone(), leader.clone()));
         Self { shared, leader, node, keys, seeds, share_percent, cluster_usage: cluster_use }
+    }
+
+    /// Returns whether this process has registered with the cluster. Until then, it can be replaying log entries from
+    /// before an upgrade.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.shared.has_joined()
     }
 
     /// Returns the handle for revoking API keys in the replicated cluster state (the ledger).

@@ -4,6 +4,7 @@
 //! outbox table in the database, and the leader then copies it to the ledger.
 
 use crate::error::AdminError;
+use engine::admission::waiting::SharedAdmission;
 use jobs::{Job, Schedule};
 use ledger::entry::Op;
 use ledger::model::{Credential, Scope, ScopeKind, TenantLimits};
@@ -26,6 +27,8 @@ const RETENTION_DAYS: u64 = 366;
 #[derive(Clone, Debug)]
 pub struct KeyLedger {
     leader: Leader,
+    /// The node's admission state, or `None` in a handle that only revokes keys.
+    admission: Option<Arc<SharedAdmission>>,
     /// The credentials whose revocation this node has sent to the Raft leader but may not have applied locally yet. The
     /// list lets the node reject these credentials immediately, even if the node is removed from the cluster and never
     /// receives the log entry.
@@ -34,7 +37,11 @@ pub struct KeyLedger {
 
 impl KeyLedger {
     pub(crate) fn new(leader: Leader) -> Self {
-        Self { leader, unapplied_revocations: Arc::default() }
+        Self { leader, admission: None, unapplied_revocations: Arc::default() }
+    }
+
+    pub(super) fn with_admission(self, admission: Arc<SharedAdmission>) -> Self {
+        Self { admission: Some(admission), ..self }
     }
 
     /// Permanently revokes `credentials` on every node. `expires_wall_us` is the time at which the key expires anyway,
@@ -165,7 +172,9 @@ impl LedgerView for KeyLedger {
     }
 
     fn supports_sign_in(&self) -> Option<bool> {
-        (self.leader.group().applied_index() > 0).then(|| self.leader.with_state(|state| state.has_release(3)))
+        let has_joined = self.admission.as_ref().is_some_and(|admission| admission.has_joined());
+        let is_supported = self.leader.with_state(|state| state.has_release(3));
+        (has_joined || is_supported).then_some(is_supported)
     }
 
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits> {

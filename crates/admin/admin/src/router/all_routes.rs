@@ -5,7 +5,7 @@ use super::route::{ADMIN_PREFIX, Route, method_filter, serve, user_route};
 use super::{openapi, route_table};
 use crate::auth::access_rule::AccessRule;
 use crate::auth::authentication::guard;
-use crate::error::AdminError;
+use crate::error::{AdminError, LevelConflict};
 use crate::routes::access::owners::invitations;
 use crate::routes::access::{
     device_login, litellm, me, oauth, oauth_clients, oauth_consent, own_budget, own_keys, sign_in,
@@ -320,7 +320,13 @@ async fn require_ledger(State(admin): State<Admin>, request: Request, next: Next
     if is_ledger_route && !admin.capacity.has_ledger_state() {
         return AdminError::CommitIndexUnknown.into_response();
     }
-    next.run(request).await
+    let has_joined = admin.capacity.has_joined();
+    let response = next.run(request).await;
+    // A node that is replaying the log can be at a lower feature level than the cluster.
+    match response.extensions().get::<LevelConflict>() {
+        Some(_) if !has_joined => AdminError::CommitIndexUnknown.into_response(),
+        _ => response,
+    }
 }
 
 #[cfg(test)]

@@ -184,7 +184,7 @@ impl SharedAdmission {
 
     /// Returns whether this process has registered with the cluster. Until then, the node may not know the cluster's
     /// feature level.
-    pub(crate) fn has_joined(&self) -> bool {
+    pub fn has_joined(&self) -> bool {
         self.incarnation.get().is_some()
     }
 
