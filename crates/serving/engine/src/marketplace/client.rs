@@ -5,6 +5,9 @@ use http::Method;
 use serde_json::Value;
 use std::time::Duration;
 
+/// The path of supplier discovery. A repeated request is safe, because it tops up the same passes to the same amount.
+pub(super) const DISCOVERY_PATH: &str = "/v1/marketplace/discover";
+
 /// The timeout for ordinary marketplace API calls. It is short because a client request may be waiting for the result.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for submitting usage reports to the marketplace. It can be long because no client request waits for the
@@ -83,6 +86,7 @@ impl MarketplaceClient {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, MarketplaceError> {
+        let is_repeatable = method.is_idempotent() || path == DISCOVERY_PATH;
         let mut request = self.http.request(method, format!("{}{path}", self.base_url)).timeout(timeout);
         if !self.key.is_empty() {
             request = request.bearer_auth(&self.key);
@@ -91,7 +95,13 @@ impl MarketplaceClient {
             request = request.json(body);
         }
         let unavailable = |error: reqwest::Error| MarketplaceError::Unavailable(net::root_cause(&error.without_url()));
-        let response = request.send().await.map_err(unavailable)?;
+        let copy = is_repeatable.then(|| request.try_clone()).flatten();
+        let response = match (request.send().await, copy) {
+            // A marketplace instance that stops closes its idle connections, and another instance can serve the request.
+            (Err(error), Some(copy)) if !error.is_connect() && !error.is_timeout() => copy.send().await,
+            (outcome, _) => outcome,
+        };
+        let response = response.map_err(unavailable)?;
         let status = response.status();
         let read = read_document(response, RESPONSE_BYTES_MAX).await;
         let read = read.map_err(|cause| MarketplaceError::Unavailable(format!("the response {cause}")))?;

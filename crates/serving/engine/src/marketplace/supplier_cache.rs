@@ -1,7 +1,7 @@
 //! Discovers the suppliers of a model through the marketplace and caches them for five minutes. Entries are refreshed
 //! before they expire, so that requests do not wait.
 
-use super::client::{MarketplaceClient, MarketplaceError};
+use super::client::{DISCOVERY_PATH, MarketplaceClient, MarketplaceError};
 use crate::routing::{HeldPass, Supplier, Target};
 use base::clock;
 use gateway_config::MarketplaceMode;
@@ -256,7 +256,7 @@ impl SupplierCache {
         }
         // The terms that the operator accepted allow sending only these fields.
         let query = json!({ "model": &**model, "region": self.0.config.region, "max_price": self.0.config.max_price_usd_per_million });
-        let response = self.0.client.request(Method::POST, "/v1/marketplace/discover", Some(&query)).await;
+        let response = self.0.client.request(Method::POST, DISCOVERY_PATH, Some(&query)).await;
         let read = response.and_then(|mut discovery| {
             if let Some(block) = discovery["blocked"].as_str() {
                 return Err(MarketplaceError::Rejected(block.to_owned()));
