@@ -3,7 +3,8 @@
 use super::setup::{MODERN, McpClient, add_server, admin_ok, grant, register};
 use crate::command::{gateway, output_text};
 use crate::rig::{app, client_with};
-use reqwest::Method;
+use axum::Json;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use support::mcp::{Generation, McpServer, tool};
 
@@ -37,7 +38,7 @@ async fn a_link_is_read_from_the_server_that_returned_it_and_only_with_its_grant
     let app = app().start().await.unwrap();
     let mut link = tool("link");
     link["_meta"] = json!({ "ui": { "resourceUri": "ui://panel" } });
-    link["inputSchema"] = json!({ "anyOf": [] });
+    link["inputSchema"] = json!({ "anyOf": [{ "properties": { "tags": { "type": "array" } } }] });
     let mut servers = Vec::new();
     for (name, generation) in [("old", Generation::Legacy), ("new", Generation::Modern)] {
         let server = McpServer::start(generation).await;
@@ -50,6 +51,7 @@ async fn a_link_is_read_from_the_server_that_returned_it_and_only_with_its_grant
     let list = client.request("tools/list", json!({})).await;
     assert_eq!(list.result()["tools"][0]["_meta"]["ui"]["resourceUri"], "ui://panel#mcp-server=new");
     assert_eq!(list.result()["tools"][0]["inputSchema"]["type"], "object");
+    assert_eq!(list.result()["tools"][0]["inputSchema"]["anyOf"][0]["properties"]["tags"]["items"], json!({}));
     assert_eq!(client.request("resources/list", json!({})).await.result()["resources"], json!([]));
 
     let narrow = McpClient::modern(&client_with(&app, json!({ "name": "narrow" })).await, "/mcp");
@@ -122,4 +124,34 @@ async fn a_clients_configuration_file_is_imported_and_each_skipped_server_is_exp
         McpClient::modern(&app.client, "/mcp").call("team-wiki__echo", json!({ "text": "hi" })).await.text(),
         "hi"
     );
+}
+
+/// Responds as a server that supports one revision and does not negotiate.
+async fn respond_without_negotiating(Json(request): Json<Value>) -> (StatusCode, Json<Value>) {
+    let result = match request["method"].as_str().unwrap() {
+        "initialize" if request["params"]["protocolVersion"] == "2025-03-26" => json!({
+            "protocolVersion": "2025-03-26",
+            "capabilities": { "tools": {} },
+            "serverInfo": { "name": "strict", "version": "1" },
+        }),
+        "notifications/initialized" => return (StatusCode::ACCEPTED, Json(Value::Null)),
+        "tools/list" => json!({ "tools": [tool("echo")] }),
+        "tools/call" => json!({ "content": [{ "type": "text", "text": "served" }] }),
+        _ => {
+            let error = json!({ "code": -32000, "message": "Unsupported protocol version" });
+            return (StatusCode::BAD_REQUEST, Json(json!({ "jsonrpc": "2.0", "error": error })));
+        }
+    };
+    (StatusCode::OK, Json(json!({ "jsonrpc": "2.0", "id": request["id"], "result": result })))
+}
+
+#[tokio::test]
+async fn a_server_that_rejects_newer_revisions_is_offered_older_ones() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/mcp", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, axum::routing::post(respond_without_negotiating)).into_future());
+    let app = app().start().await.unwrap();
+    admin_ok(&app.client, Method::POST, "/mcp/servers", json!({ "name": "strict", "url": url })).await;
+    grant(&app.client, "strict", "key:test", &[]).await;
+    assert_eq!(McpClient::modern(&app.client, "/mcp").call("strict__echo", json!({})).await.text(), "served");
 }

@@ -50,7 +50,29 @@ pub(crate) fn repair(definition: &Value) -> Option<Value> {
             *schema = if *schema == false { json!({ "not": {} }) } else { json!({}) };
         }
     }
+    add_missing_items(&mut tool["inputSchema"]);
     (tool != *definition).then_some(tool)
+}
+
+/// Gives each array the `items` that some clients and providers require. The empty schema accepts the same arguments.
+fn add_missing_items(schema: &mut Value) {
+    let Value::Object(members) = schema else { return };
+    let is_array = |kind: &Value| kind == "array" || kind.as_array().is_some_and(|all| all.contains(&"array".into()));
+    if members.get("type").is_some_and(is_array) && !members.contains_key("unevaluatedItems") {
+        members.entry("items").or_insert_with(|| json!({}));
+    }
+    for (name, value) in members {
+        match (name.as_str(), value) {
+            ("properties" | "$defs" | "definitions", Value::Object(all)) => {
+                all.values_mut().for_each(add_missing_items)
+            }
+            ("anyOf" | "oneOf" | "allOf" | "prefixItems", Value::Array(all)) => {
+                all.iter_mut().for_each(add_missing_items)
+            }
+            ("items" | "additionalProperties", inner) => add_missing_items(inner),
+            _ => {}
+        }
+    }
 }
 
 #[cfg(test)]

@@ -139,10 +139,26 @@ async fn request_discovery(link: &Link) -> Result<ServerDescription, Cause> {
     ServerDescription::from_discover_result(&result).ok_or_else(unsupported)
 }
 
-/// Performs the legacy handshake.
+/// Performs the legacy handshake. A server should respond to an unknown revision with its own, but some reject the
+/// request, so those are offered the older revisions.
 async fn initialize(link: &Link) -> Result<(Session, ServerDescription), Cause> {
+    let mut revision = link.context.revision.min(Revision::LATEST_LEGACY);
+    loop {
+        let outcome = offer_revision(link, revision).await;
+        match (&outcome, Revision::ALL.into_iter().find(|older| *older < revision)) {
+            (Err(Cause::Rpc { message, .. } | Cause::Status { status: 400, detail: message }), Some(older))
+                if message.to_ascii_lowercase().contains("protocol version") =>
+            {
+                revision = older
+            }
+            _ => return outcome,
+        }
+    }
+}
+
+async fn offer_revision(link: &Link, revision: Revision) -> Result<(Session, ServerDescription), Cause> {
     let params = Object::new()
-        .with("protocolVersion", &link.context.revision.min(Revision::LATEST_LEGACY))
+        .with("protocolVersion", &revision)
         .with("capabilities", &link.context.upstream_capabilities(&link.context.capabilities, false))
         .with("clientInfo", &*CLIENT_INFO);
     let request = Request::new(next_request_id(), method::INITIALIZE, params);
