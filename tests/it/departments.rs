@@ -5,8 +5,12 @@ use crate::command::{cli_json, gateway, output_text};
 use crate::market::{Seller, chat_until_served, llama_body, start_buyers, start_market};
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, all_rows, wait_until, wait_until_idle};
 use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayClient, MarketplaceProcess, RecordingProxy, Reply};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 /// Starts three nodes for a department that has no marketplace account yet.
 async fn start_without_account(market: &MarketplaceProcess) -> Cluster {
@@ -243,4 +247,54 @@ async fn the_marketplace_reads_tier_and_priority_of_a_sellers_keys_at_its_gatewa
     let nightly = response["keys"].as_array().unwrap().iter().find(|key| key["name"] == "nightly").unwrap();
     assert_eq!((&nightly["tier"], &nightly["priority"]), (&json!("external"), &json!(7)));
     assert!(market.request("GET", &path, Some(&other), Value::Null).await.is_err());
+}
+
+/// Relays a connection, but closes it instead of forwarding every second discovery request, starting with the first.
+async fn drop_discoveries(mut client: TcpStream, mut server: TcpStream, count: Arc<AtomicUsize>) {
+    let (mut requests, mut to_client) = client.split();
+    let (mut responses, mut to_server) = server.split();
+    let forward = async {
+        let mut buffer = [0; 4096];
+        while let Ok(length @ 1..) = requests.read(&mut buffer).await {
+            let is_discovery = buffer[..length].starts_with(b"POST /v1/marketplace/discover");
+            if is_discovery && count.fetch_add(1, Ordering::Relaxed).is_multiple_of(2) {
+                return;
+            }
+            to_server.write_all(&buffer[..length]).await.unwrap();
+        }
+    };
+    tokio::select! {
+        () = forward => {}
+        _ = tokio::io::copy(&mut responses, &mut to_client) => {}
+    }
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_purchase_survives_a_marketplace_connection_that_closes() {
+    let market = start_market().await;
+    let _seller = Seller::start(&market, "seller", 8.0, 8).await;
+    let [_, key] = market.create_account("buyer", 10.0).await.unwrap();
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let app = crate::rig::app()
+        .pool("llama", |pool| pool.set("dialect", "marketplace"))
+        .set("provider.marketplace.base_url", format!("http://{}", proxy.local_addr().unwrap()))
+        .set("provider.marketplace.api_key", key)
+        .set("provider.marketplace.max_price_usd_per_million", 20.0)
+        .set("provider.marketplace.allowed_networks", vec![toml::Value::from("127.0.0.0/8")]);
+    let address = market.address().to_string();
+    let discoveries = Arc::new(AtomicUsize::new(0));
+    let count = discoveries.clone();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = proxy.accept().await {
+            tokio::spawn(drop_discoveries(client, TcpStream::connect(&address).await.unwrap(), count.clone()));
+        }
+    });
+    let app = app.start().await.unwrap();
+    cli_json(&app.gateway, &["marketplace", "enable", "--buy", "--accept-terms", "1"]).await;
+    cli_json(&app.gateway, &["marketplace", "allow", "key:test"]).await;
+    let reply = app.client.chat(&llama_body("x")).await.unwrap();
+    assert_eq!(reply.status, 200, "{}", reply.json());
+    assert!(discoveries.load(Ordering::Relaxed) >= 2);
+    assert!(!app.gateway.log().contains("supplier discovery failed"));
 }

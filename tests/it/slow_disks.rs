@@ -111,7 +111,7 @@ async fn a_new_cluster_names_a_member_that_accepts_a_request_and_hangs() {
     let members: Vec<String> = (1..).zip(addresses).map(|(id, address)| format!("{id}={address}")).collect();
     tokio::spawn(axum::serve(hanging, axum::Router::new().fallback(std::future::pending::<()>)).into_future());
     let dir = tempfile::tempdir().unwrap();
-    let config = support::Config::one_node(dir.path(), support::ADMIN_KEY)
+    let config = support::Config::one_node(dir.path(), &"a".repeat(40))
         .set("identity.database_url", format!("sqlite:{}", dir.path().join("identity.db").display()))
         .set("peer.listen", free[0].to_string())
         .set("cluster.initial_members", members);

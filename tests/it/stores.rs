@@ -416,3 +416,28 @@ async fn a_node_with_known_keys_starts_with_a_wrong_database_password() {
     crate::rig::wait_until(async || app.gateway.log().contains("password authentication failed")).await;
     assert!(!app.gateway.log().contains("first-password"));
 }
+
+#[tokio::test]
+async fn the_outcome_of_a_change_is_unknown_only_if_the_database_stops_during_its_commit() {
+    let stores = Stores::start();
+    let app = stores.app().start().await.unwrap();
+    let create = async |name| app.client.admin(Method::POST, "/teams", Some(&json!({ "name": name }))).await.unwrap().0;
+    stores.postgres.pause().unwrap();
+    let before_commit = create("first").await;
+    stores.postgres.resume().unwrap();
+    assert_eq!(before_commit, 503);
+    wait_until(async || create("first").await == 201).await;
+
+    let slow_commit = "CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql \
+        AS 'BEGIN PERFORM pg_sleep(60); RETURN NULL; END'; \
+        CREATE CONSTRAINT TRIGGER stall AFTER INSERT ON teams INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION stall()";
+    stores.postgres.sql("gateway", slow_commit).unwrap();
+    let pause = async {
+        let sleeping = "SELECT query FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+        wait_until(async || stores.postgres.sql("gateway", sleeping).unwrap().contains("COMMIT")).await;
+        stores.postgres.pause().unwrap();
+    };
+    let (during_commit, ()) = tokio::join!(create("second"), pause);
+    stores.postgres.resume().unwrap();
+    assert_eq!(during_commit, 504);
+}

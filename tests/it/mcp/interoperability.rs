@@ -151,7 +151,7 @@ async fn a_server_that_rejects_newer_revisions_is_offered_older_ones() {
     let url = format!("http://{}/mcp", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, axum::routing::post(respond_without_negotiating)).into_future());
     let app = app().start().await.unwrap();
-    admin_ok(&app.client, Method::POST, "/mcp/servers", json!({ "name": "strict", "url": url })).await;
+    admin_ok(&app.client, Method::POST, "/mcp-servers", json!({ "name": "strict", "url": url })).await;
     grant(&app.client, "strict", "key:test", &[]).await;
     assert_eq!(McpClient::modern(&app.client, "/mcp").call("strict__echo", json!({})).await.text(), "served");
 }
