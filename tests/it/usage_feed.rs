@@ -125,7 +125,9 @@ async fn restart_and_run(app: &mut TestApp, job: &str) {
 async fn the_feed_follows_fallback_refunds_corrections_and_erasures() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path();
-    let app = with_folder(app().pool("m", |pool| pool), folder).start().await.unwrap();
+    // Only a hosted model has a fallback price.
+    let hosted = app().pool("m", |pool| pool.set("on_disconnect", "stops"));
+    let app = with_folder(hosted, folder).start().await.unwrap();
     cli_json(&app.gateway, &["user", "create", "--name", "zoe"]).await;
     let client = client_with(&app, json!({ "name": "app", "user": "zoe", "budget_usd": 30 })).await;
     let reply = client.chat_with(&sized_body("m", "walrus", 30), &[("x-tokligence-tag", "zoe")]).await.unwrap();
