@@ -19,6 +19,7 @@ mod models;
 mod origin;
 mod pipeline;
 mod prompt_files;
+mod prompt_turn;
 mod realtime_route;
 mod relay;
 mod request_encoding;

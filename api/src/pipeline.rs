@@ -37,6 +37,7 @@ pub(crate) use end_user::take_end_user;
 use crate::boxed_future::box_in_place;
 use crate::cost::estimate::CostEstimate;
 use crate::origin::Origin;
+use crate::prompt_turn::ClientPrompt;
 use crate::relay::{self, CacheStep, RelayOptions};
 use crate::request_encoding::{EncodingInput, PreparedRequest};
 use crate::responses::{StoredConversation, finish_compaction};
@@ -114,6 +115,8 @@ struct ParsedRequest {
     estimate: CostEstimate,
     attempts: Attempts,
     prepared: PreparedRequest,
+    /// The prompt to hash for the analysis of cache misses, if any.
+    prompt: Option<Box<ClientPrompt>>,
     parsing: ParsingCost,
     /// The state of the request while it replaces an expired admission permit with a new permit. `None` if no permit is
     /// being renewed.
@@ -176,6 +179,7 @@ impl ParsedRequest {
             headers,
             parsing,
             files: self.original.files.as_deref(),
+            prompt: self.prompt.as_deref(),
         }
     }
 

@@ -5,6 +5,7 @@
 //! permit expires during encoding, the small request is then encoded before admission too.
 
 use crate::cost::estimate::CostEstimate;
+use crate::prompt_turn::{ClientPrompt, OpenTurn};
 use crate::responses::StoredConversation;
 use bytes::Bytes;
 use dialects::chat::RequestChanges;
@@ -15,7 +16,7 @@ use dialects::files::InlinedFiles;
 use dialects::models::Profile;
 use dialects::provider_tools::ToolCap;
 use dialects::request_outline::RequestOutline;
-use dialects::{UpstreamBody, Wire, embed, responses::reply};
+use dialects::{UpstreamBody, Wire, cache_breakpoints, embed, responses::reply};
 use engine::error::Error;
 use engine::request::body::ParsingCost;
 use engine::resources::blocking_work::scan_off_reactor;
@@ -33,6 +34,7 @@ pub(crate) struct EncodedRequest {
     /// The cost of writing a token to the provider's prompt cache, as a percentage of the input price: `[short-lived
     /// cache, cache of an hour or longer]`.
     pub(crate) cache_write_percent: [u64; 2],
+    pub(crate) turn: Option<Box<OpenTurn>>,
 }
 
 /// The values from a request that the gateway needs when it builds a translated response: tool names, fields to echo
@@ -59,6 +61,7 @@ pub(crate) struct EncodingInput<'a> {
     pub(crate) parsing: &'a ParsingCost,
     /// The uploaded files that were inlined into `body`.
     pub(crate) files: Option<&'a InlinedFiles>,
+    pub(crate) prompt: Option<&'a ClientPrompt>,
 }
 
 /// The encoded forms of a large request, ready to be sent once it is admitted.
@@ -83,6 +86,7 @@ struct EncodingParams {
     /// The field that this target has rejected, for which `profile` was changed.
     repaired_field: Option<&'static str>,
     history_removal: Option<HistoryRemoval>,
+    has_long_cache: bool,
     cloud: Option<Box<(Cloud, ClaudeHeaders)>>,
 }
 
@@ -123,6 +127,7 @@ impl EncodingParams {
             output_field: target.output_field,
             repaired_field: repair.map(|repair| repair.field),
             history_removal: source.attempts.history_removal(target),
+            has_long_cache: source.estimate.resolved.pool.has_long_cache() && profile.is_claude(),
             cloud: target.cloud.as_ref().map(|cloud| Box::new((cloud.api, cloud.claude_headers(source.headers)))),
         })
     }
@@ -154,6 +159,11 @@ impl EncodingParams {
                 written.omitted.push("earlier_reasoning".into());
                 written.body = dialects::share_long_strings(&body, without.into());
             }
+            if form.has_long_cache
+                && let Some(extended) = cache_breakpoints::extend_to_one_hour(&written.body.to_bytes())
+            {
+                written.body = dialects::share_long_strings(&body, extended.into());
+            }
             let is_reported =
                 |field: &&str| written.changed.contains(field) || written.omitted.iter().any(|name| name == field);
             written.changed.extend(form.repaired_field.filter(|field| !is_reported(field)));
@@ -172,6 +182,7 @@ impl EncodingParams {
         let Self { wire, ref model, profile, .. } = *self;
         let is_stream = source.outline.params.stream;
         Ok(EncodedRequest {
+            turn: self.hash_prompt(source, &written).await?,
             wire,
             path: match (&self.endpoint_path, self.cloud.as_deref()) {
                 (Some(path), _) => path.clone(),
@@ -181,6 +192,18 @@ impl EncodingParams {
             body: written,
             cache_write_percent: profile.cache_write_percent(),
         })
+    }
+
+    async fn hash_prompt(
+        &self,
+        source: EncodingInput<'_>,
+        sent: &UpstreamBody,
+    ) -> Result<Option<Box<OpenTurn>>, Error> {
+        let Some(prompt) = source.prompt.cloned() else { return Ok(None) };
+        let sent = sent.body.clone();
+        let wires = [source.outline.wire, self.wire];
+        let profile = self.profile;
+        scan_off_reactor(source.body, move |_| prompt.hash(&sent, wires, profile)).await
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) use interruption::InterruptionTerms;
 
 use crate::cost::tool_costs::ToolCosts;
 use crate::cost::usage_learner::UsageLearner;
+use crate::prompt_turn::OpenTurn;
 use bytes::Bytes;
 use dialects::chat::{ResponseLabels, ResponseSummary, Usage, UsageBasis};
 use dialects::endpoints::{EndpointKind, ReportedUsage, UsageEstimate};
@@ -151,6 +152,8 @@ pub(crate) struct CallTerms {
     pub(crate) decision: Option<Box<Decision>>,
     /// The call's part of its request's log entry.
     pub(crate) log: Option<AttemptLog>,
+    /// The hashes of the call's prompt, if they are recorded.
+    pub(crate) turn: Option<Box<OpenTurn>>,
     /// The line of the batch file that the call executes, or `None` if the call is not part of a batch.
     pub(crate) batch: Option<Arc<dyn BatchLine>>,
 }

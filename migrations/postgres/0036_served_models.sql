@@ -214,3 +214,45 @@ CREATE TRIGGER usage_to_feed_on_insert AFTER INSERT ON usage_entries
     REFERENCING NEW TABLE AS written FOR EACH STATEMENT EXECUTE FUNCTION queue_for_feed();
 CREATE TRIGGER usage_to_feed_on_update AFTER UPDATE ON usage_entries
     REFERENCING NEW TABLE AS written FOR EACH STATEMENT EXECUTE FUNCTION queue_for_feed();
+
+-- The keyed hashes of the last day's prompts, by which a conversation's turns are matched and compared.
+CREATE TABLE prompt_turns (
+    request BYTEA NOT NULL PRIMARY KEY,
+    started_at BIGINT NOT NULL,
+    stored_at BIGINT NOT NULL,
+    -- The time of the next search for the previous turn. NULL: the turn has been analyzed.
+    due_at BIGINT,
+    prompt BIGINT NOT NULL,
+    anchor BIGINT NOT NULL,
+    -- NULL: the first turn of a conversation.
+    previous_prompt BIGINT,
+    previous_anchor BIGINT,
+    turn BYTEA NOT NULL
+);
+CREATE INDEX prompt_turns_by_prompt ON prompt_turns (prompt, started_at);
+CREATE INDEX prompt_turns_by_anchor ON prompt_turns (anchor, started_at);
+CREATE INDEX prompt_turns_due ON prompt_turns (due_at) WHERE due_at IS NOT NULL;
+
+-- One row for each prompt cache miss, and one for a caller's other turns in each quarter hour.
+CREATE TABLE prompt_cache_results (
+    -- The request ID of a miss. Every ID starts with a time.
+    id BYTEA NOT NULL PRIMARY KEY,
+    -- All zeros: the caller has no team, or no user.
+    team_id BYTEA NOT NULL,
+    user_id BYTEA NOT NULL,
+    key_id BYTEA NOT NULL,
+    client TEXT NOT NULL,
+    model TEXT NOT NULL,
+    pool TEXT NOT NULL,
+    -- NULL: no miss.
+    cause TEXT,
+    by_gateway BIGINT NOT NULL,
+    turns BIGINT NOT NULL,
+    unmatched BIGINT NOT NULL,
+    unpriced BIGINT NOT NULL,
+    tokens BIGINT NOT NULL,
+    loss_nano_usd BIGINT NOT NULL,
+    -- What a one-hour cache would have avoided, and what it would have added to the cost of writes.
+    avoided_nano_usd BIGINT NOT NULL,
+    added_nano_usd BIGINT NOT NULL
+);

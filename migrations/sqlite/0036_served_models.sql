@@ -209,3 +209,45 @@ END;
 CREATE TRIGGER usage_to_feed_on_update AFTER UPDATE ON usage_entries WHEN EXISTS (SELECT 1 FROM usage_feed) BEGIN
     INSERT INTO usage_feed_queue (request_id, started_at) VALUES (NEW.request_id, NEW.started_at);
 END;
+
+-- The keyed hashes of the last day's prompts, by which a conversation's turns are matched and compared.
+CREATE TABLE prompt_turns (
+    request BLOB NOT NULL PRIMARY KEY,
+    started_at INTEGER NOT NULL,
+    stored_at INTEGER NOT NULL,
+    -- The time of the next search for the previous turn. NULL: the turn has been analyzed.
+    due_at INTEGER,
+    prompt INTEGER NOT NULL,
+    anchor INTEGER NOT NULL,
+    -- NULL: the first turn of a conversation.
+    previous_prompt INTEGER,
+    previous_anchor INTEGER,
+    turn BLOB NOT NULL
+) STRICT;
+CREATE INDEX prompt_turns_by_prompt ON prompt_turns (prompt, started_at);
+CREATE INDEX prompt_turns_by_anchor ON prompt_turns (anchor, started_at);
+CREATE INDEX prompt_turns_due ON prompt_turns (due_at) WHERE due_at IS NOT NULL;
+
+-- One row for each prompt cache miss, and one for a caller's other turns in each quarter hour.
+CREATE TABLE prompt_cache_results (
+    -- The request ID of a miss. Every ID starts with a time.
+    id BLOB NOT NULL PRIMARY KEY,
+    -- All zeros: the caller has no team, or no user.
+    team_id BLOB NOT NULL,
+    user_id BLOB NOT NULL,
+    key_id BLOB NOT NULL,
+    client TEXT NOT NULL,
+    model TEXT NOT NULL,
+    pool TEXT NOT NULL,
+    -- NULL: no miss.
+    cause TEXT,
+    by_gateway INTEGER NOT NULL,
+    turns INTEGER NOT NULL,
+    unmatched INTEGER NOT NULL,
+    unpriced INTEGER NOT NULL,
+    tokens INTEGER NOT NULL,
+    loss_nano_usd INTEGER NOT NULL,
+    -- What a one-hour cache would have avoided, and what it would have added to the cost of writes.
+    avoided_nano_usd INTEGER NOT NULL,
+    added_nano_usd INTEGER NOT NULL
+) STRICT;

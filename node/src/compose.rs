@@ -133,6 +133,7 @@ impl Node {
         start_serving_jobs(&app, &capacity).await;
         let batches = Batches::new(&api, app.clone(), (*group).clone(), data.path()).map_err(anyhow::Error::msg)?;
         let admin_key = reveal_secret("admin_key", &api.identity.admin_key)?;
+        app.set_prompt_key(&admin_key);
         let mcp = Mcp::new(&api, app.clone(), (*group).clone(), &admin_key);
         let key = AdminKey::new(&admin_key);
         let admin = Admin::start(key, &api, app.clone(), capacity, prices, data.path()).await;

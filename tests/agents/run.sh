@@ -22,6 +22,7 @@ python3 tests/agents/agents.py --bin "$BIN" --agents "$dir/node_modules/.bin"
 python3 tests/agents/matrix_real.py --bin "$BIN" --agents "$dir/node_modules/.bin" ${RECORD:+--record}
 python3 -m venv "$dir/python" && "$dir/python/bin/pip" install --quiet --disable-pip-version-check fastmcp==4.2.12
 "$dir/python/bin/python" tests/agents/search.py "$BIN" "$dir/node_modules/.bin"
+python3 tests/agents/prompt_caches.py --bin "$BIN" --agents "$dir/node_modules/.bin"
 python3 tests/agents/clouds.py --bin "$BIN" --agents "$dir/node_modules/.bin"
 python3 tests/agents/sockets.py --bin "$BIN" --agents "$dir/node_modules/.bin"
 python3 tests/agents/compaction.py --bin "$BIN" --agents "$dir/node_modules/.bin"

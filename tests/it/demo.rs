@@ -61,6 +61,7 @@ async fn logs_statistics_reports_and_budgets_agree_about_the_sample_traffic() {
     let report = get(&node, &format!("/usage/summary?by=team&{day}")).await;
     assert_eq!(total["cost_nano_usd"], sum(report["sums"].as_array().unwrap(), "cost_nano_usd"));
     wait_until(async || get(&node, "/usage/verify").await["agree"] == true).await;
+    wait_until(async || get(&node, "/cache-misses").await["causes"][0]["cause"] == "expired").await;
 
     let rejected = &logs(&node, &format!("{day}&key=catalog-enrichment&status=429")).await[0];
     let explanation = get(&node, &format!("/why?id={}", rejected["id"].as_str().unwrap())).await.to_string();

@@ -14,6 +14,7 @@ mod billing;
 mod browser;
 mod budget_periods;
 mod bursts;
+mod cache_misses;
 mod capacity;
 mod capture;
 mod catalog;

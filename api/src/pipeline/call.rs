@@ -287,7 +287,7 @@ async fn prepare_call(
         let wire = request.outline.wire;
         let body = UpstreamBody::default();
         let cache_write_percent = *cache_write_percent;
-        return Some((EncodedRequest { wire, path: String::new(), body, cache_write_percent }, None));
+        return Some((EncodedRequest { wire, path: String::new(), body, cache_write_percent, turn: None }, None));
     }
     let request_max = request.estimate.resolved.pool.request_max;
     if chosen.target.cloud.is_some()

@@ -258,6 +258,7 @@ pub(super) fn call_terms(
         deal: context.deal.clone(),
         decision: None,
         log: None,
+        turn: None,
         batch: request.origin.batch_line().cloned(),
     }
 }

@@ -9,6 +9,7 @@ use crate::cost::estimate::{ChargedModel, Payer};
 use crate::model_policy::{self, ModelNames, resolve_allowed_model};
 use crate::origin::Origin;
 use crate::prompt_files::{FileOwner, inline_files};
+use crate::prompt_turn::ClientPrompt;
 use crate::request_encoding::PreparedRequest;
 use crate::{request_rules, responses};
 use bytes::Bytes;
@@ -86,6 +87,7 @@ pub(super) async fn read(
     let max_wait = cold_start_wait(app, &estimate.resolved.pool, &headers)?.unwrap_or(max_wait);
 
     let mut request = Box::new(ParsedRequest {
+        prompt: client_prompt(app, &origin, &caller, &original),
         origin,
         caller,
         credentials: PresentedCredentials { headers: HeaderMap::new(), uri, end_user },
@@ -117,6 +119,13 @@ pub(super) async fn read(
     request.attempts = plan_attempts(app, &request, affinity);
     request.credentials.headers = headers;
     Ok(ReadOutcome::Parsed(request))
+}
+
+/// Returns the prompt to hash, if the request can be a turn of a conversation.
+fn client_prompt(app: &App, origin: &Origin, caller: &Caller, original: &OriginalRequest) -> Option<Box<ClientPrompt>> {
+    let OriginalRequest { outline, name, body, .. } = original;
+    let is_turn = outline.kind.is_none() && !outline.wire.is_embedding() && origin.batch_line().is_none();
+    is_turn.then(|| ClientPrompt::new(app, caller, name, body))?
 }
 
 /// Returns the client's headers that are forwarded upstream.

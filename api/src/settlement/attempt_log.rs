@@ -145,6 +145,10 @@ impl Call {
         let EndedCall { intent, target, ending, usage, gate_status, http_status, details } = ended;
         let terms = &mut *self.terms;
         let log = terms.log.as_mut()?;
+        let turn = terms.turn.take().filter(|_| (200..300).contains(&http_status));
+        if let Some(turn) = turn.and_then(|turn| turn.close(intent, usage, &terms.price, terms.cache_write_percent)) {
+            log.tracker.set_turn(turn);
+        }
         let is_withdrawn = matches!(gate_status, GateStatus::Expired | GateStatus::CircuitOpen);
         let head = AttemptHead {
             number: intent.call.attempt,

@@ -24,6 +24,7 @@ export const pages = () => [
   { name: 'usage-export', path: '/usage?by=key&team=search', prepare: page => page.click('.export summary') },
   { name: 'usage-requests', path: '/usage?tab=requests&by=model', gateway: 'demo' },
   { name: 'usage-caching', path: '/usage?tab=caching', gateway: 'demo' },
+  { name: 'usage-cache-misses', path: '/usage?tab=misses', gateway: 'demo' },
   { name: 'usage-closing', path: '/usage?tab=closing', as: 'finance' },
 ];
 

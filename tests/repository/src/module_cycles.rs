@@ -108,7 +108,8 @@ pub(crate) fn uses_of(folder: &str) -> Dependencies {
     // Attribute each name that the crate root re-exports to the module that defines it.
     let mut shown = BTreeMap::new();
     for line in lib.lines().filter_map(|line| line.strip_prefix("pub use ")?.strip_suffix(';')) {
-        let (module, names) = line.split_once("::").expect("a module is named");
+        // A whole crate that is re-exported belongs to no module.
+        let Some((module, names)) = line.split_once("::") else { continue };
         names.split(|c: char| !c.is_alphanumeric() && c != '_').for_each(|name| _ = shown.insert(name, module));
     }
     let mut uses = Dependencies::new();

@@ -9,14 +9,15 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// The workspace crates that each crate may depend on.
-const LAYERS: [(&str, &[&str]); 34] = [
+const LAYERS: [(&str, &[&str]); 35] = [
     ("build_commit", &[]),
     ("base", &[]),
     ("jobs", &["base"]),
     ("ledger", &[]),
     ("tokenizer", &[]),
     ("json_string", &[]),
-    ("dialects", &["json_string", "tokenizer"]),
+    ("prompt_cache", &["json_string"]),
+    ("dialects", &["json_string", "prompt_cache", "tokenizer"]),
     ("firewall", &["ledger"]),
     ("proto", &["ledger"]),
     ("raft", &["base", "jobs", "ledger", "proto"]),

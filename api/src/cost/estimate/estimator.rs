@@ -327,7 +327,7 @@ impl Estimator<'_> {
                     usual.clamp(2 * typical_output::INITIAL_OUTPUT_TOKENS, CONTENDED_OUTPUT_TOKENS)
                 }
             },
-            prompt_percent: if options.has_long_cache { for_hours } else { for_minutes },
+            prompt_percent: if options.has_long_cache || pool.has_long_cache() { for_hours } else { for_minutes },
             options: options
                 .with_regional_pricing(estimate.price.region_percent.is_some() && is_regional(&estimate.resolved)),
             has_session_budget: self.session.is_some(),

@@ -81,6 +81,7 @@ pub(super) fn hasher(
         wait_until: _,
         attempts: _,
         prepared: _,
+        prompt: _,
         parsing: _,
         renewal: _,
         checkout: _,

@@ -68,7 +68,7 @@ pub(super) async fn send(
     context: &mut RequestContext,
 ) -> Result<SentCall, Error> {
     let PreparedCall { mut permit, probe, checkout, encoded, batch_response } = prepared;
-    let EncodedRequest { wire, path, body, cache_write_percent } = encoded;
+    let EncodedRequest { wire, path, body, cache_write_percent, turn } = encoded;
     let UpstreamBody { body, rewrites, omitted, changed, .. } = body;
     let target = &chosen.target;
     let deadline = request.attempts.deadline(request.estimate.resolved.pool.request_max);
@@ -82,6 +82,7 @@ pub(super) async fn send(
     permit.hold_during(pin!(attach_pass(app, request, target, (wire, &body), &mut headers, context))).await;
     let mut options = Box::new(relay_options(app, request, (target, wire), rewrites, context, deadline));
     let mut terms = Box::new(call_terms(app, request, chosen, (wire, cache_write_percent), context));
+    terms.turn = turn.map(|turn| turn.with_target(context.attempt.provider.as_ref()));
     terms.decision = take_decision(context, target, &terms.price, batch_response.is_some());
     if let Some(trace) = &terms.trace {
         headers.insert(TRACEPARENT, trace.traceparent_header());

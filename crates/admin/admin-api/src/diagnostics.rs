@@ -5,6 +5,7 @@ pub mod advice;
 pub mod alert_destinations;
 pub mod alert_rules;
 pub mod alerts;
+pub mod cache_misses;
 pub mod doctor;
 pub mod explanations;
 pub mod impact;

@@ -305,7 +305,7 @@ enum TopLevelCommand {
     Why(why::WhyArgs),
     /// Preview how a limit change would have affected past requests.
     Preview(preview::PreviewArgs),
-    /// Recommend limit changes based on recent traffic.
+    /// Recommend limit changes, and show what prompt cache misses cost.
     ///
     /// By default, the command analyzes the requests of the last 7 days.
     Advise(time_range::TimeRangeArgs),

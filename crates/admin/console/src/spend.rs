@@ -1,6 +1,7 @@
 //! The Usage & spend page: spend and requests by team, model, key, user, tag or time, cache savings, and month closing.
 
 mod budgets;
+mod cache_misses;
 mod caching;
 mod chart;
 mod closing;
@@ -22,8 +23,13 @@ use report::Report;
 use selection::Selection;
 
 const TITLE: &str = "Usage & spend";
-const TABS: [(&str, &str); 4] =
-    [("spend", "Spend"), ("requests", "Requests"), ("caching", "Caching"), ("closing", "Month closing")];
+const TABS: [(&str, &str); 5] = [
+    ("spend", "Spend"),
+    ("requests", "Requests"),
+    ("caching", "Caching"),
+    ("misses", "Cache misses"),
+    ("closing", "Month closing"),
+];
 /// The query parameters that apply to every tab, in addition to the time range.
 const SHARED_PARAMS: [&str; 9] = ["month", "through", "by", "team", "user", "key", "model", "provider", "tag"];
 
@@ -35,6 +41,7 @@ pub(crate) async fn page(view: &View) -> Page {
     let page = match tabs.selected() {
         "closing" => closing::page(view, selection.period.today).await,
         "caching" => Page::new(TITLE, caching::content(&selection).await).with_actions(actions),
+        "misses" => Page::new(TITLE, cache_misses::content(&selection).await).with_actions(actions),
         tab => Page::new(TITLE, Report::fetch(&selection, tab == "requests").await.content()).with_actions(actions),
     };
     page.with_header(html! { (tabs) }).refresh_every(0)

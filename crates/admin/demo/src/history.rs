@@ -5,6 +5,7 @@ use crate::captures;
 use crate::company::WORKLOADS;
 use crate::error::DemoError;
 use crate::incidents::{self, Ending};
+use crate::prompt_caches::PromptCaches;
 use crate::random::Random;
 use crate::records::PastRequest;
 use crate::state::Secrets;
@@ -37,6 +38,7 @@ pub(crate) struct History {
     /// The time at which each request rate limit has its full burst capacity again.
     refilled_us: BTreeMap<Scope, u64>,
     charges: Charges,
+    caches: PromptCaches,
     captures: Vec<captures::PendingCapture>,
 }
 
@@ -55,7 +57,15 @@ impl History {
             callers.push(own.into_iter().chain(extra_callers.next().unwrap_or_default()).collect());
         }
         let charges = Charges::new(calendar.clone());
-        Self { app: app.clone(), traffic, callers, refilled_us: BTreeMap::new(), charges, captures: Vec::new() }
+        Self {
+            app: app.clone(),
+            traffic,
+            callers,
+            refilled_us: BTreeMap::new(),
+            charges,
+            caches: PromptCaches::default(),
+            captures: Vec::new(),
+        }
     }
 
     /// Writes the requests of `period`, and returns their usage of quotas. Each part is written only after the database
@@ -97,7 +107,11 @@ impl History {
         let served = attempts.last().filter(|last| matches!(last.ending, Ending::Success));
         let served = served.filter(|_| request.at_us >= captured_from_us && request.guardrail.is_none());
         let capture = served.and_then(|attempt| captures::start(&self.app, request, &caller, attempt));
-        PastRequest::new(&self.app, request, &caller, capture.is_some()).serve(&attempts, &mut self.charges)?;
+        PastRequest::new(&self.app, request, &caller, capture.is_some()).serve(
+            &attempts,
+            &mut self.charges,
+            &mut self.caches,
+        )?;
         self.captures.extend(capture);
         Ok(())
     }

@@ -98,7 +98,8 @@ pub(crate) fn attempts(request: &SampleRequest, created_us: u64) -> Vec<SampleAt
     }
     let mut attempts = Vec::new();
     for model in std::iter::once(request.model).chain(request.model.fallback) {
-        let first = random.weighted(model.targets, |(_, weight)| *weight);
+        let first =
+            Random::new(request.thread.unwrap_or(random.number())).weighted(model.targets, |(_, weight)| *weight);
         for (target, _) in model.targets.iter().cycle().skip(first).take(model.targets.len()) {
             let attempt = attempt(request, (model, target), created_us, &mut random);
             let is_retried = matches!(attempt.ending, Ending::Failure(failure) if failure.status != INVALID.status);

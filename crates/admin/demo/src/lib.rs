@@ -13,6 +13,7 @@ mod error;
 mod history;
 mod incidents;
 mod live;
+mod prompt_caches;
 mod provider;
 mod random;
 mod records;

@@ -3,6 +3,7 @@
 use crate::budgets::Charges;
 use crate::company::{Application, cached_percent};
 use crate::incidents::{Ending, SampleAttempt};
+use crate::prompt_caches::{PromptCaches, WRITE_PERCENT};
 use crate::random::Random;
 use crate::traffic::SampleRequest;
 use dialects::chat::Usage;
@@ -71,6 +72,7 @@ impl<'a> PastRequest<'a> {
             tag: request.tag.map(Arc::from),
             head,
             details: LogDetails { session, is_captured, ..LogDetails::default() },
+            turn: None,
         };
         Self { app, request, caller, entry }
     }
@@ -103,9 +105,16 @@ impl<'a> PastRequest<'a> {
     }
 
     /// Records the request's `attempts`, and adds their usage to `charges`.
-    pub(crate) fn serve(mut self, attempts: &[SampleAttempt], charges: &mut Charges) -> io::Result<()> {
+    pub(crate) fn serve(
+        mut self,
+        attempts: &[SampleAttempt],
+        charges: &mut Charges,
+        caches: &mut PromptCaches,
+    ) -> io::Result<()> {
         for (number, attempt) in (0..).zip(attempts) {
-            let usage = self.usage(attempt);
+            let mut usage = self.usage(attempt);
+            let price = self.price(attempt.model.name);
+            self.entry.turn = caches.next_turn(self.caller.key_id(), (self.request, attempt), &price, &mut usage);
             let settled = self.settlement(attempt, &usage);
             let charged = Spend {
                 tokens: settled.charged_tokens,
@@ -158,7 +167,7 @@ impl<'a> PastRequest<'a> {
     }
 
     fn settlement(&self, attempt: &SampleAttempt, usage: &Usage) -> SettledAttempt {
-        let terms = BillingTerms::default();
+        let terms = BillingTerms { cache_write_percent: WRITE_PERCENT, ..BillingTerms::default() };
         let matches =
             self.request.guardrail.map(|guardrail| format!("{}={}:1", guardrail.rule, guardrail.mode.as_str()));
         let is_cached = usage.cache_hit_price_percent.is_some();

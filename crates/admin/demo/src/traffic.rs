@@ -20,6 +20,8 @@ const HOURLY_PERCENT: [f64; 24] = [
 const NIGHTLY_MINUTES: Range<u64> = 120..128;
 const NIGHTLY_RPM: u64 = 8;
 const SESSION_US: u64 = 50 * MINUTE_US;
+/// The number of turns that an agent or a developer sends within one minute, before the next pause.
+const BURST_TURNS: u64 = 3;
 
 /// The amount of sample data.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +50,8 @@ pub(crate) struct SampleRequest {
     pub(crate) tag: Option<&'static str>,
     /// The number of the agent session.
     pub(crate) session: Option<u64>,
+    /// The ID of the growing conversation that the request continues. It determines the model and the target.
+    pub(crate) thread: Option<u64>,
     pub(crate) conversation: Option<&'static [&'static str]>,
     /// The guardrail that the request's text matches.
     pub(crate) guardrail: Option<&'static Guardrail>,
@@ -70,11 +74,28 @@ impl SampleRequest {
             output_tokens: random.around(tokens[1], spread),
             tag: (!tags.is_empty()).then(|| tags[random.index(tags.len())]),
             session: (*application == Application::Agent).then(|| at_us / SESSION_US * 2 + random.number() % 2),
+            thread: None,
             conversation: is_chat.then(|| CONVERSATIONS[random.index(CONVERSATIONS.len())]),
             guardrail: GUARDRAILS.iter().find(|guardrail| is_chat && random.chance(guardrail.percent)),
             is_repeat: *application == Application::Search && random.chance(24.0),
             seed: random.number(),
         }
+    }
+
+    /// Returns several turns of one conversation, in the minute that starts at `minute_us`.
+    fn burst(minute_us: u64, index: usize, random: &mut Random) -> Vec<Self> {
+        let Workload { models, tokens, .. } = &WORKLOADS[index];
+        let Self { session, seed, .. } = Self::new(minute_us, index, random);
+        let mut shared = Random::new((index, session, minute_us / SESSION_US));
+        let thread = Some(shared.number());
+        let model = models[shared.weighted(models, |(_, weight)| *weight)].0;
+        let gap_us = MINUTE_US / BURST_TURNS;
+        let turn = |number| {
+            let at_us = minute_us + number * gap_us + seed % gap_us;
+            let input_tokens = tokens[0] * 3 / 4 + tokens[0] * (at_us % SESSION_US) / SESSION_US / 2;
+            Self { session, thread, model, input_tokens, ..Self::new(at_us, index, random) }
+        };
+        (0..BURST_TURNS).map(turn).collect()
     }
 
     pub(crate) fn workload(&self) -> &'static Workload {
@@ -122,14 +143,19 @@ impl Traffic {
                 break;
             }
             let workload = random.weighted(&WORKLOADS, |workload| workload.weight);
-            requests.push(SampleRequest::new(at_us, workload, &mut random));
+            let Workload { application, user, .. } = &WORKLOADS[workload];
+            if *application != Application::Agent && user.is_none() {
+                requests.push(SampleRequest::new(at_us, workload, &mut random));
+            } else if random.number().is_multiple_of(BURST_TURNS) {
+                requests.extend(SampleRequest::burst(minute * MINUTE_US, workload, &mut random));
+            }
         }
         let job = WORKLOADS.iter().position(|workload| workload.application == Application::NightlyJob);
         if let Some(job) = job.filter(|_| NIGHTLY_MINUTES.contains(&(minute % DAY_MINUTES))) {
             let times = (0..NIGHTLY_RPM).map(|number| minute * MINUTE_US + number * MINUTE_US / NIGHTLY_RPM);
             requests.extend(times.map(|at_us| SampleRequest::new(at_us, job, &mut random)));
-            requests.sort_by_key(|request| request.at_us);
         }
+        requests.sort_by_key(|request| request.at_us);
         requests
     }
 

@@ -7,11 +7,12 @@
 //! caching), so caching pays off from the second request.
 
 use crate::Wire;
-use crate::chat::{Part, PromptCaching, Request, RequestChanges, Role, Text};
+use crate::chat::{Part, PromptCaching, Request, RequestChanges, Role, Text, ToolChoice};
 use crate::json::iter_elements;
-use crate::json_edit::{contains, replace_slices, value_at};
+use crate::json_edit::{Object, contains, edit_objects, remove, replace_slices, value_at};
 use crate::models::Profile;
 use highway::HighwayHasher;
+use prompt_cache::Marking;
 use std::hash::{Hash, Hasher};
 
 /// The maximum number of cache breakpoints that Anthropic accepts.
@@ -19,6 +20,44 @@ const BREAKPOINTS_MAX: usize = 4;
 
 /// The `cache_control` value that makes Anthropic cache a prompt prefix for five minutes after its last use.
 const EPHEMERAL_CONTROL: &str = r#"{"type":"ephemeral"}"#;
+
+/// The size from which a first turn that offers tools is taken to start an agent's run. Marking such turns pays if more
+/// than about one in five is followed by a second turn.
+const AGENT_BYTES_MIN: usize = 16 << 10;
+
+/// The paths of the breakpoints in a request. Tool schemas and tool arguments can have fields with the same names.
+const BREAKPOINT_PATHS: [&[&str]; 4] = [
+    &["cache_control"],
+    &["system|tools|messages", "cache_control|cachePoint"],
+    &["messages|toolConfig", "content|tools", "cache_control|cachePoint"],
+    &["messages", "content", "content", "cache_control"],
+];
+
+/// Returns the party that places the breakpoints of a request that arrives in the format `from` and is sent in `to`.
+pub fn marking([from, to]: [Wire; 2], profile: Profile) -> Marking {
+    // Other models behind the Messages API ignore breakpoints.
+    if !is_supported(to, profile) || to == Wire::Anthropic && !profile.is_claude() {
+        return Marking::Provider;
+    }
+    if [from, to] == [Wire::Anthropic; 2] { Marking::Client } else { Marking::Gateway }
+}
+
+/// Gives every breakpoint in a request to Claude a lifetime of one hour. Returns `None` if there are no breakpoints.
+///
+/// The client's lifetimes are replaced too, because Anthropic rejects a long lifetime that follows a short one.
+pub fn extend_to_one_hour(body: &[u8]) -> Option<String> {
+    let body = simdutf8::basic::from_utf8(body).ok()?;
+    let mut extend = |breakpoint: &mut Object<'_>| {
+        remove(breakpoint, "ttl");
+        breakpoint.push(("ttl".into(), "\"1h\""));
+        true
+    };
+    let mut edited: Option<String> = None;
+    for path in BREAKPOINT_PATHS {
+        edited = edit_objects(edited.as_deref().unwrap_or(body), path, &mut extend).or(edited);
+    }
+    edited
+}
 
 /// Returns whether the model in `profile` accepts cache breakpoints in the API format `wire`.
 pub(crate) fn is_supported(wire: Wire, profile: Profile) -> bool {
@@ -48,7 +87,9 @@ pub(crate) fn insert_defaults(request: &mut Request, changes: RequestChanges<'_>
     if request.turns.iter().flat_map(|turn| &turn.parts).any(is_breakpoint) {
         return;
     }
-    let is_conversation = request.turns.iter().any(|turn| turn.role == Role::Assistant);
+    let may_call_tools = !request.tools.is_empty() && matches!(request.tool_choice, None | Some(ToolChoice::Auto));
+    let is_agent = may_call_tools && request.bytes >= AGENT_BYTES_MIN;
+    let is_conversation = is_agent || request.turns.iter().any(|turn| turn.role == Role::Assistant);
     let (beginning, turns) = placement(changes.caching, is_conversation, || prefix_hash(request, changes.model));
     let mark = || Part::CacheBreakpoint(EPHEMERAL_CONTROL.to_owned());
     if beginning && let Some(turn) = request.turns.iter_mut().rfind(|turn| turn.role == Role::System) {
@@ -71,7 +112,12 @@ pub(crate) fn mark_chat(body: &str, changes: &RequestChanges<'_>) -> Option<Stri
     let messages: Vec<(Role, &str)> = iter_elements(messages).map(|message| (role(message), message)).collect();
     let turns = || messages.chunk_by(|a, b| a.0 == b.0);
     let system = turns().next().filter(|turn| turn[0].0 == Role::System);
-    let is_conversation = messages.iter().any(|(role, _)| *role == Role::Assistant);
+    let is_agent = || {
+        body.len() >= AGENT_BYTES_MIN
+            && value_at(body, &["tools"]).is_some_and(|tools| iter_elements(tools).next().is_some())
+            && matches!(value_at(body, &["tool_choice"]), None | Some("\"auto\""))
+    };
+    let is_conversation = messages.iter().any(|(role, _)| *role == Role::Assistant) || is_agent();
     let (beginning, later) = placement(changes.caching, is_conversation, || {
         let mut hash = HighwayHasher::default();
         (changes.model, value_at(body, &["tools"])).hash(&mut hash);

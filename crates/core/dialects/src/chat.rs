@@ -93,8 +93,8 @@ pub enum PromptCaching<'a> {
     /// Cache no prompts.
     #[default]
     Off,
-    /// Cache prompts that are likely to be sent again: conversations from their second turn on, and prompt prefixes
-    /// that the `RecentPrefixes` record has seen recently.
+    /// Cache prompts that are likely to be sent again: agents' runs, other conversations from their second turn on,
+    /// and prompt prefixes that the `RecentPrefixes` record has seen recently.
     Auto(&'a dyn RecentPrefixes),
     /// Cache all prompts.
     Always,

@@ -150,6 +150,16 @@ impl Profile {
         self.cache_write_percent
     }
 
+    /// Returns the time for which the provider keeps an unused prompt by default, in seconds, or 0 if it is unknown.
+    pub fn cache_lifetime_s(self) -> u32 {
+        self.cache_lifetime_s.unwrap_or(match &*self.origin.family.of {
+            // OpenAI introduced the 30-minute minimum together with the fee for cache writes, in GPT-5.6.
+            "openai" if self.cache_write_percent[0] > 100 => 1_800,
+            of if of == "openai" || self.is_claude() || self.cache_points => 300,
+            _ => 0,
+        })
+    }
+
     /// Returns whether the model can produce reasoning tokens, which a stream may omit. A model can do so although it
     /// accepts no reasoning setting.
     pub fn may_reason(self) -> bool {

@@ -68,6 +68,21 @@ pub fn short_plain_len(bytes: &[u8]) -> Option<usize> {
     None
 }
 
+/// Returns the offset of the first byte that equals `wanted`.
+#[inline]
+pub(crate) fn find(bytes: &[u8], wanted: u8) -> Option<usize> {
+    let (blocks, rest) = bytes.as_chunks::<32>();
+    for (number, block) in blocks.iter().enumerate() {
+        let mask =
+            |half: usize| u8x16::from_array(block.as_chunks().0[half]).simd_eq(u8x16::splat(wanted)).to_bitmask();
+        let marks = mask(0) | mask(1) << 16;
+        if marks > 0 {
+            return Some(32 * number + marks.trailing_zeros() as usize);
+        }
+    }
+    Some(32 * blocks.len() + rest.iter().position(|byte| *byte == wanted)?)
+}
+
 /// Counts the bytes that equal any byte in `wanted`.
 #[inline]
 pub(crate) fn count<const N: usize>(bytes: &[u8], wanted: [u8; N]) -> usize {

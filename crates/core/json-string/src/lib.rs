@@ -37,6 +37,20 @@ pub fn find_end(bytes: &[u8]) -> Option<usize> {
     None
 }
 
+/// Works like [`find_end`], but is faster because it does not validate the string.
+#[inline]
+pub fn find_closing_quote(bytes: &[u8]) -> Option<usize> {
+    let mut from = 0;
+    loop {
+        let at = from + block::find(&bytes[from..], b'"')?;
+        let backslashes = bytes[..at].iter().rev().take_while(|byte| **byte == b'\\').count();
+        if backslashes.is_multiple_of(2) {
+            return Some(at);
+        }
+        from = at + 1;
+    }
+}
+
 /// Returns a quick upper bound on the number of values in a JSON text. Every value but the first follows a comma or an
 /// opening bracket, so this counts those characters, including the ones inside strings.
 pub fn max_value_count(bytes: &[u8]) -> usize {
@@ -177,6 +191,7 @@ mod tests {
         let found = find_end(inside.as_bytes());
         assert_eq!(found, raw.map(|raw| raw.get().len() - 2), "{inside:?}");
         if let Some(end) = found {
+            assert_eq!(find_closing_quote(inside.as_bytes()), found, "{inside:?}");
             assert_eq!(decode(&inside[..end]), serde_json::from_str(&text[..end + 2]).ok(), "{inside:?}");
         }
     }

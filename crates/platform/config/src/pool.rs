@@ -233,6 +233,9 @@ pub enum Cache {
     Off,
     /// Caches all prompts.
     Always,
+    /// Works like `Auto`, but Claude keeps every cached prompt for an hour, including those that the client marked.
+    #[serde(rename = "1h")]
+    OneHour,
 }
 
 /// The request field that carries the output token limit.

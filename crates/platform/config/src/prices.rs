@@ -2,6 +2,7 @@
 //! prices in effect.
 
 mod bill;
+mod cache_premium;
 mod fallback;
 mod fields;
 mod images;

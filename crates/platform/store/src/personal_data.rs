@@ -98,6 +98,8 @@ pub const DATA_STORES: &[DataStore] = &[
             "open_alerts",
             "outbox",
             "prices",
+            "prompt_cache_results",
+            "prompt_turns",
             "quota_repairs",
             "request_log_index",
             "request_log_summaries",

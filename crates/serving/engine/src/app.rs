@@ -39,6 +39,7 @@ use crate::storage::response_store::ResponseStoreHandle;
 use crate::upstream::attempts::{RetrySettings, RoutingPolicy};
 use crate::upstream::health_check::HealthChecker;
 use crate::upstream::{Client, WithheldHeaders};
+use dialects::prompt_cache::HashKey;
 use futures_util::future::BoxFuture;
 use gateway_config::Config;
 use gateway_config::prices::Prices;
@@ -46,6 +47,7 @@ use http::HeaderValue;
 use jobs::{Job, Jobs};
 use ledger::model::NodeId;
 use parking_lot::RwLock;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -192,6 +194,8 @@ pub struct App {
     /// The store of the uploaded files that prompts refer to. It is set once at startup.
     pub prompt_files: OnceLock<Box<dyn PromptFiles>>,
     pub search_tool: OnceLock<SearchTool>,
+    /// The key of the stored prompt hashes. It is not set if the request log is off.
+    pub prompt_key: OnceLock<HashKey>,
 }
 
 /// The settings that only the configuration file sets, and that never change while the node runs.
@@ -321,9 +325,17 @@ impl App {
             batch_peer: OnceLock::new(),
             prompt_files: OnceLock::new(),
             search_tool: OnceLock::new(),
+            prompt_key: OnceLock::new(),
             started_at: Instant::now(),
             draining: AtomicBool::new(false),
         }))
+    }
+
+    /// Derives the key of prompt hashes from the admin key, which all nodes share and which is not in the database.
+    pub fn set_prompt_key(&self, admin_key: &str) {
+        if self.activity.decisions.is_enabled() {
+            self.prompt_key.get_or_init(|| HashKey::new(Sha256::digest(format!("prompt hashes {admin_key}")).into()));
+        }
     }
 
     /// Returns the node's job runner.

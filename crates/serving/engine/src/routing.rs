@@ -314,10 +314,15 @@ impl Pool {
     /// Returns the policy that decides for which prompts the gateway enables Anthropic's prompt caching.
     pub fn caching_policy(&self) -> PromptCaching<'_> {
         match self.cache {
-            gateway_config::Cache::Auto => PromptCaching::Auto(&self.prompt_prefixes),
+            gateway_config::Cache::Auto | gateway_config::Cache::OneHour => PromptCaching::Auto(&self.prompt_prefixes),
             gateway_config::Cache::Off => PromptCaching::Off,
             gateway_config::Cache::Always => PromptCaching::Always,
         }
+    }
+
+    /// Returns whether all cache marks in requests to Claude are extended to one hour.
+    pub fn has_long_cache(&self) -> bool {
+        self.cache == gateway_config::Cache::OneHour
     }
 
     /// Returns the first target, which represents the pool wherever a single target is needed.

@@ -1,6 +1,7 @@
 //! The endpoint that evaluates the current limits against recorded requests.
 
 use super::ANALYSIS_TAG as TAG;
+use super::cache_misses::CacheMissReport;
 use super::limit_description::LimitDescription;
 use crate::{Endpoint, NoBody, TimeRange};
 use schemars::JsonSchema;
@@ -51,6 +52,9 @@ pub struct Advice {
     pub waits_behind: Vec<QueueAdvice>,
     /// The recommended changes to limits, each with its simulated effect.
     pub would_save: Vec<Recommendation>,
+    /// The cost and the causes of prompt cache misses. It is omitted if no conversation was analyzed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cache_misses: Option<CacheMissReport>,
 }
 
 /// The statistics of one limit in the replay: its peak usage, and the requests that it rejected or delayed.

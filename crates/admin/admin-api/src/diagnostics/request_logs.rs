@@ -1,5 +1,6 @@
 //! The endpoints that search and follow the request log.
 
+use super::cache_misses::CacheMissCause;
 use super::limit_description::LimitDescription;
 use crate::{Access, Dollars, Endpoint, NoBody, NoQuery, Page, Tag, TimeRange, is_false};
 use schemars::JsonSchema;
@@ -241,6 +242,9 @@ pub struct RequestLogEntry {
     pub cost_nano_usd: u64,
     /// Whether the tokens and the cost are an estimate, because a provider did not report an attempt's usage.
     pub estimated: bool,
+    /// The prompt cache miss of this request. It appears a few seconds after the entry, and is omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prompt_cache_miss: Option<CacheMissCause>,
     /// The attempts, oldest first.
     pub attempts: Vec<RequestLogAttempt>,
 }

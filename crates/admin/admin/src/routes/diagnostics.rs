@@ -2,6 +2,7 @@
 
 pub(crate) mod advice;
 pub(crate) mod alerts;
+pub(crate) mod cache_misses;
 pub(crate) mod doctor;
 pub(crate) mod explain_request;
 pub(crate) mod limit_impact;

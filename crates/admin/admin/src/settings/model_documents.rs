@@ -259,7 +259,7 @@ impl ModelDocuments {
         let require =
             |feature, release| self.documents.leader().with_state(|state| require_release(feature, release, state));
         let converse = require("Bedrock's Converse API", 4);
-        let new_settings = require("Setting `on_disconnect`, `failure_rules` or this value of `takes`", 5);
+        let new_settings = require("Setting `on_disconnect`, `failure_rules` or this value of `takes` or `cache`", 5);
         move |file, before, after| match (converse, new_settings) {
             (Err(error), _) if super::model_validation::needs_converse_support(file, before, after) => Err(error),
             (_, Err(error)) if super::model_validation::has_new_settings(after) => Err(error),

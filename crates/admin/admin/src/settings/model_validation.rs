@@ -42,8 +42,8 @@ pub(crate) fn needs_converse_support(file: &Config, before: &AddedModels, after:
 /// Returns whether any model or target in `added` has a setting that the previous release rejects.
 pub(crate) fn has_new_settings(added: &AddedModels) -> bool {
     // A key in JSON text cannot be confused with a value, whose quotes are escaped.
-    let keys = ["\"on_disconnect\":", "\"failure_rules\":"];
-    let lines_of_takes = ["\"stream_options", r#""off = \"\"""#];
+    let keys = ["\"on_disconnect\":", "\"failure_rules\":", r#""cache":"1h""#];
+    let lines_of_takes = ["\"stream_options", "\"cache_lifetime_s", r#""off = \"\"""#];
     serde_json::to_string(&added.models)
         .is_ok_and(|models| keys.iter().chain(&lines_of_takes).any(|key| models.contains(key)))
 }

@@ -3,7 +3,7 @@
 use super::labels::{error_message, failure, request_url, status_badge};
 use super::timeline::{color, track};
 use crate::formatting::{count, money, plural, time, took};
-use crate::ui::icon;
+use crate::ui::{Tone, badge, icon};
 use crate::view::View;
 use admin_api::TimeRange;
 use admin_api::diagnostics::request_logs::{self, ListLogsQuery, RequestLogEntry};
@@ -87,6 +87,12 @@ fn step(request: &RequestLogEntry, span: Range<u64>, total_us: u64) -> Markup {
                 span { (count(request.input_tokens)) " input, " (count(request.output_tokens)) " output tokens" }
             }
             @if request.cost_nano_usd > 0 { span { (money(request.cost_nano_usd)) } }
+            @if let Some(miss) = &request.prompt_cache_miss {
+                (badge(Tone::Warning, "Prompt cache miss"))
+                span title=(miss.fix) {
+                    (miss.label) @if miss.loss_nano_usd > 0 { ", " (money(miss.loss_nano_usd)) " lost" }
+                }
+            }
             @if request.outcome != "success" { (status_badge(&request.outcome, request.status)) }
             @if let Some(message) = error_message(request) { span { (message) } }
         }

@@ -24,8 +24,7 @@ const COLUMNS: [Column; 7] = [
 pub(super) async fn content(selection: &Selection<'_>) -> Markup {
     let view = selection.view;
     let UsageFilter { key, user, team, model, provider: target, tag, .. } = selection.filter.clone();
-    let admin_api::Period { from, to, .. } = selection.period.query();
-    let time = admin_api::TimeRange { last_s: None, from: from.or_else(|| Some("1971-01-01".to_owned())), to };
+    let time = time_range(selection);
     let by = Some(StatsGrouping::Model);
     let options = StatsOptions { by, top: Some(MODELS_MAX), model, target, tag, time, ..StatsOptions::default() };
     // A team lead cannot read prices.
@@ -66,6 +65,11 @@ pub(super) async fn content(selection: &Selection<'_>) -> Markup {
         } }
         @for note in stats.iter().flat_map(|stats| &stats.notes) { p.hint { (with_code_spans(note)) } }
     }
+}
+
+pub(super) fn time_range(selection: &Selection<'_>) -> admin_api::TimeRange {
+    let admin_api::Period { from, to, .. } = selection.period.query();
+    admin_api::TimeRange { last_s: None, from: from.or_else(|| Some("1971-01-01".to_owned())), to }
 }
 
 fn tiles(total: &StatsFigures, response: Option<f64>, prompt: Option<f64>) -> Markup {

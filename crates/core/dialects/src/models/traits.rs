@@ -95,6 +95,8 @@ capabilities! {
     /// The price of writing to the prompt cache, as a percentage of the input token price. The first value is for cache
     /// entries that last minutes, and the second for entries that last hours.
     cache_write_percent: [u64; 2] = [100, 100],
+    /// The time for which the provider keeps an unused prompt in its cache, in seconds, if the operator has stated it.
+    cache_lifetime_s: Option<u32> = None,
     /// Whether OpenAI's Responses API should be preferred over Chat Completions for this model, because the model works
     /// better with it.
     wants_responses: bool = false,

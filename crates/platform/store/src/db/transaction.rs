@@ -23,6 +23,16 @@ impl DbTransaction {
         table: &'static str,
         rows: Vec<[Value; N]>,
     ) -> Result<(), sqlx::Error> {
+        self.upsert_rows(table, rows, "").await
+    }
+
+    /// Works like [`Self::insert_rows`], and ends each statement with the clause `on_conflict`.
+    pub(crate) async fn upsert_rows<const N: usize>(
+        &mut self,
+        table: &'static str,
+        rows: Vec<[Value; N]>,
+        on_conflict: &'static str,
+    ) -> Result<(), sqlx::Error> {
         let mut rows = rows.into_iter();
         let mut statement = (0, String::new());
         while rows.len() > 0 {
@@ -31,7 +41,7 @@ impl DbTransaction {
             if statement.0 != count {
                 let row = |row: usize| (1..=N).map(|column| format!("${}", row * N + column)).collect::<Vec<_>>();
                 let values: Vec<String> = (0..count).map(|number| format!("({})", row(number).join(", "))).collect();
-                statement = (count, format!("INSERT INTO {table} VALUES {}", values.join(", ")));
+                statement = (count, format!("INSERT INTO {table} VALUES {} {on_conflict}", values.join(", ")));
             }
             self.run(dynamic_sql(statement.1.clone()).bind_all(rows.by_ref().take(count).flatten())).await?;
         }

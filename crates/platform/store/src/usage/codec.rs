@@ -24,7 +24,7 @@ use reader::RecordReader;
 /// - Version 8 added provider request IDs, billing details and decisions.
 /// - Version 9 added request log entries and the words of [`BillingDetails`], and is written only for those.
 /// - Version 10 added the served model, the reported cost and the quotas of ancestor teams, and is written only for
-///   attempts with a served model or such quotas.
+///   attempts with a served model or such quotas. It also added prompt hashes to request log entries.
 const VERSION: u8 = 10;
 const VERSION_WITH_WORDS: u8 = 9;
 const VERSION_WITH_TERMS: u8 = 8;
@@ -106,6 +106,7 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
         RecordRef::Settled(_, SettledAttempt { billing_details: Some(billed), .. }) if !billed.words.is_empty() => {
             VERSION_WITH_WORDS
         }
+        RecordRef::Log { record, .. } if record.turn.is_some() => VERSION,
         RecordRef::Log { .. } => VERSION_WITH_WORDS,
         RecordRef::Settled(_, end) if end.provider_request_id.is_some() || end.billing_details.is_some() => {
             VERSION_WITH_TERMS

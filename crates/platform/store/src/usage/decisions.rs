@@ -4,6 +4,8 @@
 //! The records are written to the usage journal and stored in the database in pages. Previews of limit changes replay
 //! them. They are never read for admission and never cause a rejection.
 
+mod cache_report;
+mod cache_results;
 mod limit;
 mod log_erasure;
 mod log_filter;
@@ -19,17 +21,19 @@ mod log_terms;
 mod maintenance;
 mod packer;
 mod page;
+mod prompt_turns;
 mod record;
 mod refunds;
 mod short_text;
 mod table;
 
+pub use cache_report::{CacheLoss, CacheLossGroups, CacheReport, ModelTurns, cache_misses};
 pub use limit::{ReachedLimit, ReachedLimitOwner, dimension_from_number, dimension_number};
 pub use log_filter::{LogFilter, LogThresholds, StatusFilter};
 pub use log_reader::LoggedRequest;
 pub use log_record::{
     AttemptDetails, AttemptHead, CacheStatus, ERROR_MESSAGE_MAX, LogDetails, LogEntry, LogError, LogHead, LogRecord,
-    LogUsage, Outcome, RequestLog, STATUS_CLIENT_CLOSED, UNKNOWN_ENDPOINT,
+    LogUsage, NAME_MAX, Outcome, RequestLog, STATUS_CLIENT_CLOSED, UNKNOWN_ENDPOINT,
 };
 pub use log_search::{LogSearch, SearchResult};
 pub use log_tail::{LogTail, TailCursor, tail_log};

@@ -161,6 +161,7 @@ fn new_record(context: &RequestContext) -> LogRecord {
             ..LogHead::default()
         },
         details: LogDetails { session: context.content.session_id, ..LogDetails::default() },
+        turn: None,
     }
 }
 

@@ -387,6 +387,7 @@ impl ToolCall {
                 is_captured: context.log.is_captured,
                 ..LogDetails::default()
             },
+            turn: None,
         }
     }
 

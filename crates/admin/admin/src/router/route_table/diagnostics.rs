@@ -26,6 +26,7 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::stats::GET, crate::routes::diagnostics::stats::show),
         serve(api::stats::GET_LIMITS, crate::routes::diagnostics::stats::limits::show),
         serve(api::advice::GET, advice::advice),
+        serve(api::cache_misses::GET, crate::routes::diagnostics::cache_misses::show),
         serve(api::impact::GET, limit_impact::show),
         serve(api::impact::REFUND, limit_impact::refund).self_audited(),
     ]

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::format::{rfc3339, shell_quote};
 use store::identity::Tier;
-use store::usage::decisions::ReachedLimitOwner;
+use store::usage::decisions::{CallerIds, ReachedLimitOwner};
 
 /// The maximum number of rows in each list of the advice report.
 const LINES_MAX: usize = 25;
@@ -38,6 +38,7 @@ pub(crate) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
     let AdviceQuery { requests_max, time } = input.query()?;
     let requests_max = requests_max.unwrap_or(u64::MAX);
     let time = relative_time::read_range(&admin, &time, Some(DEFAULT_DAYS))?;
+    let cache_misses = super::cache_misses::load(&admin, time.clone(), CallerIds::default(), None).await?;
     let current = admin.replays.current_limits();
     let baseline = [Scenario { records_limit_effects: true, ..Scenario::default() }];
     let mut outcome = admin.replays.run(&current, &baseline, (time.clone(), requests_max)).await?;
@@ -69,6 +70,7 @@ pub(crate) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
         never_binds: never_reached,
         waits_behind: contention_rows(&bindings, &by_key),
         would_save,
+        cache_misses: Some(cache_misses).filter(|report| report.turns > 0),
     }))
 }
 

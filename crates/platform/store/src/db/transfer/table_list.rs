@@ -3,7 +3,7 @@
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-pub(super) const TABLES: [&str; 73] = [
+pub(super) const TABLES: [&str; 75] = [
     "teams",
     "users",
     "more_teams",
@@ -73,6 +73,8 @@ pub(super) const TABLES: [&str; 73] = [
     "decision_pages",
     "request_log_index",
     "request_log_summaries",
+    "prompt_turns",
+    "prompt_cache_results",
     "quota_repairs",
     "firewall_counts",
     "firewall_refusals",

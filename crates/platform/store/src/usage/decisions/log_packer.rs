@@ -1,7 +1,7 @@
 //! Encodes request log records for the journal, and collects them for one transaction. This module performs no I/O.
 //!
-//! The layout is `is_stored u8 | head length u16 | head | request ID, caller, tag and details`. The length lets the
-//! shipper recognize a head that it has already decoded.
+//! The layout is `is_stored u8 | head length u16 | head | request ID, caller, tag and details | optional turn`. The
+//! length lets the shipper recognize a head that it has already decoded.
 
 use super::log_record::{LogEntry, LogRecord, RequestLog};
 use super::page::{BINCODE_CONFIG, encode_into};
@@ -17,6 +17,9 @@ pub(in crate::usage) fn encode_log_record(buffer: &mut Vec<u8>, record: &LogReco
     let length = u16::try_from(buffer.len() - start).unwrap_or(u16::MAX);
     buffer[start - 2..start].copy_from_slice(&length.to_le_bytes());
     encode_into(buffer, (&record.request, &record.caller, &record.tag, &record.details));
+    if let Some(turn) = &record.turn {
+        encode_into(buffer, turn);
+    }
 }
 
 /// A buffer that decodes request log records from the journal.
@@ -48,9 +51,10 @@ impl LogCollector {
     fn decode(&mut self, node: u64, bytes: &[u8]) -> Option<LogEntry> {
         let (&[is_stored, low, high], rest) = bytes.split_first_chunk()?;
         let (head, rest) = rest.split_at_checked(u16::from_le_bytes([low, high]).into())?;
-        let (request, caller, tag, details) = bincode::decode_from_slice(rest, BINCODE_CONFIG).ok()?.0;
+        let ((request, caller, tag, details), length) = bincode::decode_from_slice(rest, BINCODE_CONFIG).ok()?;
+        let turn = bincode::decode_from_slice(&rest[length..], BINCODE_CONFIG).ok().map(|(turn, _)| turn);
         let head = self.head_index(head)?;
-        Some(LogEntry { request, node, caller, tag, head, details, is_stored: is_stored > 0 })
+        Some(LogEntry { request, node, caller, tag, head, details, is_stored: is_stored > 0, turn })
     }
 
     fn head_index(&mut self, encoded: &[u8]) -> Option<usize> {

@@ -95,6 +95,7 @@ impl RequestLog {
                     head: *head_indexes.get(head)?,
                     details,
                     is_stored: true,
+                    turn: None,
                 });
             }
         }

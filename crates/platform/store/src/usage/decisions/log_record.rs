@@ -9,6 +9,7 @@ use super::short_text::ShortText;
 use crate::mcp_names::{MCP_ENDPOINT, is_mcp_name};
 use crate::usage::record::Intent;
 use bincode::{Decode, Encode};
+use dialects::prompt_cache::Turn;
 use std::sync::Arc;
 
 /// The status of a request whose client disconnected before the response started, as in nginx's access log.
@@ -20,7 +21,7 @@ pub const UNKNOWN_ENDPOINT: &str = "unknown";
 /// The maximum stored length of an error message, in bytes.
 pub const ERROR_MESSAGE_MAX: usize = 400;
 /// The maximum stored length of a model name, target name or tag, in bytes.
-const NAME_MAX: usize = 400;
+pub const NAME_MAX: usize = 400;
 /// The space that one journal record has for the attempts in [`LogHead::earlier`], in bytes.
 const ATTEMPT_BYTES_MAX: usize = 5_000;
 /// An upper bound on the encoded size of an attempt without its names and its message.
@@ -39,6 +40,8 @@ pub struct LogRecord {
     pub head: LogHead,
     /// The request's timing and usage.
     pub details: LogDetails,
+    /// The hashes of the last attempt's prompt. Only clusters at level 8 may record them.
+    pub turn: Option<Box<Turn>>,
 }
 
 /// A set of request log entries: those of one time slot, or those of one database transaction.
@@ -68,6 +71,8 @@ pub struct LogEntry {
     /// Whether the entry is stored in a page. It is false only for an entry that is shipped while
     /// `usage.decisions_days` is 0, which counts only toward the statistics.
     pub is_stored: bool,
+    /// The hashes of the prompt, while the entry is being shipped. Pages do not contain them.
+    pub turn: Option<Box<Turn>>,
 }
 
 /// The part of a request log entry that is often identical for many requests.
@@ -336,6 +341,7 @@ impl LogRecord {
                 ..LogHead::default()
             },
             details: LogDetails { session: intent.session, last, ..LogDetails::default() },
+            turn: None,
         }
     }
 

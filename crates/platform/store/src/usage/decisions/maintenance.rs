@@ -1,7 +1,7 @@
 //! Merges pages of decisions and enforces their age and size limits.
 
 use super::page::SLOT_US;
-use super::{log_summary, table};
+use super::{cache_results, log_summary, prompt_turns, table};
 use crate::db::Database;
 use crate::db::sql::{dynamic_sql, sql};
 use jobs::{Job, Jobs, Schedule};
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 const SLOTS_PER_HOUR: u64 = 3_600_000_000 / SLOT_US;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(300);
+const ANALYSIS_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum number of `decision_pages` rows that one statement deletes, which keeps lock times short.
 const DELETE_BATCH_SIZE: u64 = 200;
 
@@ -32,8 +33,13 @@ pub struct DecisionRetention {
 }
 
 /// Starts the job that deletes the oldest decision records when they exceed the age or size limit in `retention`, and
-/// summarizes the request log's index. It is safe to run on every node.
+/// summarizes the request log's index. Also starts the analysis of prompt cache misses. Both are safe to run on every
+/// node.
 pub fn start_decision_cleanup(jobs: &Jobs, database: Database, retention: DecisionRetention) {
+    let analysis = Job::new("prompt-cache-analysis").needs_database();
+    jobs.schedule(analysis, Schedule::every(ANALYSIS_INTERVAL), database.clone(), |database| {
+        Box::pin(async move { Ok(prompt_turns::analyze(database, base::clock::wall_us()).await?) })
+    });
     // A starting node has more urgent queries.
     let schedule = Schedule::every(CLEANUP_INTERVAL).first_after(Duration::from_secs(10));
     jobs.schedule(Job::new("decision-retention").needs_database(), schedule, database, move |database| {
@@ -59,6 +65,8 @@ pub(super) async fn remove(database: &Database, retention: DecisionRetention, wa
                     (SELECT slot, node, id FROM decision_pages WHERE slot < $1 LIMIT $2)");
     let delete = delete.bind(first).bind(DELETE_BATCH_SIZE);
     while database.run(delete.clone()).await? == DELETE_BATCH_SIZE {}
+    prompt_turns::remove_old(database, wall_us).await?;
+    cache_results::remove_before(database, by_age * SLOT_US).await?;
     super::log_index::remove_before(database, first).await?;
     log_summary::remove_before(database, first).await
 }

@@ -30,6 +30,7 @@ pub(in crate::usage) async fn add_decisions(
     decisions: &Packer,
     log: &RequestLog,
 ) -> Result<BTreeMap<u64, (usize, usize)>, sqlx::Error> {
+    super::prompt_turns::add(tx, log).await?;
     let times = ShippingTimes::next(tx, node).await?;
     insert_pages(tx, node, decisions.pages(log), &times).await
 }

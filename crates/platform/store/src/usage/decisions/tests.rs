@@ -71,7 +71,7 @@ fn logged(key: u8, ms: u64) -> LogRecord {
         is_captured: true,
         ..LogDetails::default()
     };
-    let mut record = LogRecord { request, caller, tag: Some("nightly".into()), head, details };
+    let mut record = LogRecord { request, caller, tag: Some("nightly".into()), head, details, turn: None };
     let error = LogError { code: ShortText::new("server_error"), message: "Overloaded".into(), is_from_provider: true };
     let sent = AttemptHead { model: "m".into(), target: "first".into(), was_sent: true, ..AttemptHead::default() };
     record.push_attempt(
@@ -111,7 +111,7 @@ fn collect(records: &[LogRecord]) -> RequestLog {
 fn as_records(log: &RequestLog) -> Vec<LogRecord> {
     let record = |(head, entry): (&LogHead, &LogEntry)| {
         let LogEntry { request, caller, tag, details, .. } = entry.clone();
-        LogRecord { request, caller, tag, head: head.clone(), details }
+        LogRecord { request, caller, tag, head: head.clone(), details, turn: None }
     };
     log.iter().map(record).collect()
 }

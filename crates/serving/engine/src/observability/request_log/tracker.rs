@@ -4,6 +4,7 @@ use super::errors::log_error;
 use super::{FinishedRequest, RequestLogger};
 use crate::error::Error;
 use crate::observability::traces::RequestTrace;
+use dialects::prompt_cache::Turn;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use store::identity::Caller;
@@ -132,6 +133,13 @@ impl RequestTracker {
         let Recipients { logger, caller, trace, .. } = &self.recipients;
         logger.observe(&FinishedRequest { record: &record, caller: caller.as_deref(), trace: trace.as_deref() });
         Some(record)
+    }
+
+    /// Adds the hashes of the open attempt's prompt to the entry.
+    pub fn set_turn(&self, turn: Turn) {
+        if let Some(record) = &mut self.state.lock().record {
+            record.turn = Some(Box::new(turn));
+        }
     }
 
     /// Replaces the error of the attempt that ended last.

@@ -4,6 +4,7 @@ use crate::auth::viewer::Viewer;
 use crate::doctor::findings::scope_argument;
 use crate::error::AdminError;
 use crate::format::describe_limit;
+use crate::routes::diagnostics::cache_misses::describe;
 use crate::state::Admin;
 use admin_api::diagnostics::limit_description::LimitDescription;
 use admin_api::diagnostics::request_logs::{RequestLogAttempt, RequestLogEntry, RequestLogError};
@@ -12,7 +13,9 @@ use ledger::model::{KeyId, Scope, ScopeKind, TeamId, UserId};
 use std::collections::{BTreeMap, BTreeSet};
 use store::format::rfc3339;
 use store::identity::ReportSize;
-use store::usage::decisions::{AttemptDetails, AttemptHead, LogError, LoggedRequest, ReachedLimit, ReachedLimitOwner};
+use store::usage::decisions::{
+    AttemptDetails, AttemptHead, LogError, LoggedRequest, ReachedLimit, ReachedLimitOwner, cache_misses,
+};
 use store::usage::{CallId, RequestId, estimated_attempts};
 
 type Names = BTreeMap<Scope, String>;
@@ -32,9 +35,13 @@ pub(super) async fn entries(
     let mut names = admin.identity.try_names(&owners).await?;
     names.extend(sessions.into_iter().filter_map(|scope| Some((scope, display_name(&admin.sessions.get(scope)?)))));
     let ids: Vec<_> = requests.iter().flat_map(charged_attempts).collect();
-    let load = async move |database| Ok(estimated_attempts(&database, &ids).await?);
-    let estimated = admin.identity.run_report(ReportSize::Page, load).await?;
-    let view = |request| RequestLogEntry {
+    let request_ids = requests.iter().map(|request| request.entry.request).collect();
+    let load = async move |database| {
+        Ok((estimated_attempts(&database, &ids).await?, cache_misses(&database, request_ids).await?))
+    };
+    let (estimated, misses) = admin.identity.run_report(ReportSize::Page, load).await?;
+    let view = |request: &LoggedRequest| RequestLogEntry {
+        prompt_cache_miss: misses.get(&request.entry.request).map(describe),
         estimated: charged_attempts(request).any(|id| estimated.contains(&id)),
         ..entry(request, viewer, &names)
     };
@@ -87,6 +94,7 @@ fn entry(LoggedRequest { head, entry }: &LoggedRequest, viewer: Viewer<'_>, name
         cached_tokens: usage.cached_tokens,
         cost_nano_usd: usage.cost_nano_usd,
         estimated: false,
+        prompt_cache_miss: None,
         attempts: (1..).zip(head.attempts(details)).map(attempt).collect(),
     }
 }
