@@ -344,6 +344,8 @@ fn demote_late_system_turns(request: &mut Request) {
                     let reminder = format!("<system-reminder>\n{}\n</system-reminder>", text.decode());
                     request.push_part(Role::User, Part::Text(reminder.into()));
                 }
+                // A cache breakpoint must stay with the text that it follows.
+                part if has_started && turn.role == Role::System => request.push_part(Role::User, part),
                 part => request.push_part(turn.role, part),
             }
         }
