@@ -194,9 +194,11 @@ impl CostEstimate {
         let terms = BillingTerms { cache_write_percent: [worst.prompt_percent; 2], kind: None, is_conservative };
         let completion = worst.output_max.saturating_mul(worst.choices);
         let usage = worst.options.worst_usage(self.prompt_tokens, completion, &self.price, terms);
+        let cache_written = self.prompt_tokens;
+        let cache_written_long = if worst.options.has_long_cache { cache_written } else { 0 };
         let cost = match worst.has_session_budget {
             true => self.price.max_cost(&usage, terms),
-            false => self.price.bill(&Usage { cache_written: self.prompt_tokens, ..usage }, terms).nano_usd,
+            false => self.price.bill(&Usage { cache_written, cache_written_long, ..usage }, terms).nano_usd,
         };
         cost.saturating_add(worst.reserve_nano_usd)
     }

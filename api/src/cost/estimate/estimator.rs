@@ -307,6 +307,7 @@ impl Estimator<'_> {
         let pool = &estimate.resolved.pool;
         let profile = pool.profile(&estimate.model);
         let [for_minutes, for_hours] = profile.cache_write_percent();
+        let options = options.with_long_cache(pool.has_long_cache());
         let model_max = if self.is_voice() { VOICE_OUTPUT_MAX } else { profile.output_to_reserve(UNKNOWN_OUTPUT_MAX) };
         let context_left = pool.context_max.map_or(u64::MAX, |maximum| maximum.saturating_sub(self.context_tokens()));
         WorstCase {
@@ -327,7 +328,7 @@ impl Estimator<'_> {
                     usual.clamp(2 * typical_output::INITIAL_OUTPUT_TOKENS, CONTENDED_OUTPUT_TOKENS)
                 }
             },
-            prompt_percent: if options.has_long_cache || pool.has_long_cache() { for_hours } else { for_minutes },
+            prompt_percent: if options.has_long_cache { for_hours } else { for_minutes },
             options: options
                 .with_regional_pricing(estimate.price.region_percent.is_some() && is_regional(&estimate.resolved)),
             has_session_budget: self.session.is_some(),

@@ -92,6 +92,11 @@ impl TokenOptions {
         Self { in_region: self.in_region || in_region, ..self }
     }
 
+    /// Returns these options with long-lived cache writes if the model's settings request them.
+    pub(super) fn with_long_cache(self, has_long_cache: bool) -> Self {
+        Self { has_long_cache: self.has_long_cache || has_long_cache, ..self }
+    }
+
     /// Returns the most expensive usage that the request's options allow for `prompt` input tokens and `completion`
     /// output tokens. Image and video output is considered whenever the model has a price for it, because the model can
     /// produce it without being asked.
