@@ -24,7 +24,7 @@ NEEDS_MARKS = ("anthropic", "bedrock", "openrouter")
 
 def blocks(body: Json) -> Iterator[Json]:
     """Yields the parts of a prompt in the order in which providers cache them."""
-    yield from body.get("toolConfig", body).get("tools", [])
+    yield from body.get("tools") or body["toolConfig"]["tools"]
     system = {"content": body.get("system") or body.get("instructions"), **body.get("systemInstruction", {})}
     for message in [system, *(body.get("messages") or body.get("input") or body["contents"])]:
         yield {name: value for name, value in message.items() if name not in ("content", "parts")}

@@ -143,9 +143,9 @@ async fn the_offered_lifetime_saves_what_the_report_predicted() {
     let text = output_text(&gateway(&app.gateway, &["advise"]).await);
     assert!(text.contains("2 of 4 turns missed") && text.contains("Cache expired") && text.contains(command), "{text}");
 
-    // The budget covers a write of 4,000 tokens at 125% of the input price, but not at 200%.
+    // The budget covers the estimate of 6,000 tokens at 125% of the input price, but not at 200%.
     let fits_budget = async |name: &str| {
-        let client = client_with(&app, json!({ "name": name, "budget_nano_usd": 4_000 * INPUT * 170 / 100 })).await;
+        let client = client_with(&app, json!({ "name": name, "budget_nano_usd": 6_000 * INPUT * 170 / 100 })).await;
         client.chat(&chat_body("brief", &" the".repeat(4_000), 8)).await.unwrap().status == 200
     };
     assert!(fits_budget("short").await);
@@ -157,6 +157,20 @@ async fn the_offered_lifetime_saves_what_the_report_predicted() {
     let export = output_text(&gateway(&app.gateway, &["config", "export"]).await);
     assert!(export.contains("cache = \"1h\""), "{export}");
     assert_eq!(get(&app.client, "/cache-misses").await["lifetimes"], json!([]));
+}
+
+#[tokio::test]
+async fn a_mark_on_a_late_system_message_survives_translation() {
+    let provider = Provider::start().await;
+    let app = start_node(&provider).await;
+    let mark = json!({ "type": "ephemeral" });
+    let late = json!({ "role": "system", "content": [{ "type": "text", "text": "b", "cache_control": mark }] });
+    let mut body = chat_body("sonnet", "a", 8);
+    body["messages"].as_array_mut().unwrap().push(late);
+    body["tools"] = json!([{ "type": "function", "function": { "name": "read" } }]);
+    app.client.chat(&body).await.unwrap();
+    let sent = provider.account.lock().unwrap().last_request.take();
+    assert_eq!(sent["messages"][0]["content"][1]["cache_control"], mark, "{sent}");
 }
 
 /// Sends two turns, of which the second has other tools.
@@ -177,7 +191,7 @@ async fn reports_follow_roles_renames_and_erasure() {
     }
     run("user create --name lee --team red --role team_lead").await;
     run("user create --name zelda --team pink").await;
-    let lead = client_with(&app, json!({ "name": "lead", "user": "lee" })).await;
+    let lead = client_with(&app, json!({ "name": "lead", "user": "lee", "scopes": ["admin"] })).await;
     let member = client_with(&app, json!({ "name": "zelda-laptop", "user": "zelda", "session_budget_usd": 5 })).await;
     let other = client_with(&app, json!({ "name": "bot", "team": "blue" })).await;
     miss_once("<b>agent", &member, &provider).await;
@@ -195,7 +209,7 @@ async fn reports_follow_roles_renames_and_erasure() {
     assert_eq!([0, 1].map(|at| &entries[at]["prompt_cache_miss"]), [&own["causes"][0], &Value::Null]);
     let (_, console) = ConsoleClient::new(&app.gateway, app.client.admin_key()).await;
     let page = console.get("/console/usage?tab=misses").await.1;
-    assert!(page.contains("Tools changed") && page.contains("&lt;b&gt;agent"), "{page}");
+    assert!(["Tools changed", "&lt;b&gt;agent", "Month closing"].iter().all(|text| page.contains(text)), "{page}");
     let session = entries[0]["session_id"].as_str().unwrap();
     let page = console.get(&format!("/console/logs?tab=sessions&session={session}")).await.1;
     assert_eq!(page.matches("Prompt cache miss").count(), 1, "{page}");

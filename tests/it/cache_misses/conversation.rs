@@ -22,9 +22,12 @@ pub(super) fn models(provider: &Provider) -> [toml::Table; 2] {
     );
     let models: toml::Table = models.parse().unwrap();
     let price = format!(
-        "input_nano_usd_per_1k = {}, cached_input_nano_usd_per_1k = {}, output_nano_usd_per_1k = 1000",
+        "input_nano_usd_per_1k = {}, cached_input_nano_usd_per_1k = {}, output_nano_usd_per_1k = 1000, \
+         cache_write_nano_usd_per_1k = {}, cache_write_1h_nano_usd_per_1k = {}",
         INPUT * 1_000,
-        INPUT * 100
+        INPUT * 100,
+        INPUT * 1_250,
+        INPUT * 2_000
     );
     let prices: Vec<String> = models.keys().map(|name| format!("{name} = {{ {price} }}")).collect();
     [models, prices.join("\n").parse().unwrap()]

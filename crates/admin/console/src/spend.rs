@@ -35,7 +35,7 @@ const SHARED_PARAMS: [&str; 9] = ["month", "through", "by", "team", "user", "key
 
 pub(crate) async fn page(view: &View) -> Page {
     // A team lead cannot read the corrections of other teams.
-    let tabs = Tabs::new(view, &TABS[..if view.is_lead() { 3 } else { 4 }]).keeping(&SHARED_PARAMS);
+    let tabs = Tabs::new(view, &TABS[..if view.is_lead() { 4 } else { 5 }]).keeping(&SHARED_PARAMS);
     let selection = Selection::new(view, wall_us());
     let actions = html! { div.usage-actions { (selection.period) (export::menu(&selection)) } };
     let page = match tabs.selected() {

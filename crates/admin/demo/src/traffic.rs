@@ -20,6 +20,8 @@ const HOURLY_PERCENT: [f64; 24] = [
 const NIGHTLY_MINUTES: Range<u64> = 120..128;
 const NIGHTLY_RPM: u64 = 8;
 const SESSION_US: u64 = 50 * MINUTE_US;
+/// The time for which a conversation grows. An agent resumes it in several sessions.
+const THREAD_US: u64 = 6 * SESSION_US;
 /// The number of turns that an agent or a developer sends within one minute, before the next pause.
 const BURST_TURNS: u64 = 3;
 
@@ -86,13 +88,13 @@ impl SampleRequest {
     fn burst(minute_us: u64, index: usize, random: &mut Random) -> Vec<Self> {
         let Workload { models, tokens, .. } = &WORKLOADS[index];
         let Self { session, seed, .. } = Self::new(minute_us, index, random);
-        let mut shared = Random::new((index, session, minute_us / SESSION_US));
+        let mut shared = Random::new((index, session.map(|number| number % 2), minute_us / THREAD_US));
         let thread = Some(shared.number());
         let model = models[shared.weighted(models, |(_, weight)| *weight)].0;
         let gap_us = MINUTE_US / BURST_TURNS;
         let turn = |number| {
             let at_us = minute_us + number * gap_us + seed % gap_us;
-            let input_tokens = tokens[0] * 3 / 4 + tokens[0] * (at_us % SESSION_US) / SESSION_US / 2;
+            let input_tokens = tokens[0] * 3 / 4 + tokens[0] * (at_us % THREAD_US) / THREAD_US / 2;
             Self { session, thread, model, input_tokens, ..Self::new(at_us, index, random) }
         };
         (0..BURST_TURNS).map(turn).collect()

@@ -46,7 +46,7 @@ fn render(view: &View, report: &CacheMissReport) -> Markup {
             (tile("Caused by the gateway", Unit::NanoUsd, report.gateway_loss_nano_usd, "Routing and translation"))
             (tile("Misses", Unit::Count, report.misses, &format!("In {}", plural(report.turns, "turn"))))
         }
-        @for advice in &report.lifetimes { div.notice {
+        @for advice in &report.lifetimes { p class=(if advice.saving_nano_usd > 0 { "notice" } else { "quiet" }) {
             (advice.sentence)
             @if let Some(command) = &advice.command { " To enable it, run " code { (command) } "." }
         } }
