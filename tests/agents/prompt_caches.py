@@ -24,7 +24,7 @@ NEEDS_MARKS = ("anthropic", "bedrock", "openrouter")
 
 def blocks(body: Json) -> Iterator[Json]:
     """Yields the parts of a prompt in the order in which providers cache them."""
-    yield from body.get("tools") or body["toolConfig"]["tools"]
+    yield from body.get("tools") or body.get("toolConfig", {}).get("tools", [])
     system = {"content": body.get("system") or body.get("instructions"), **body.get("systemInstruction", {})}
     for message in [system, *(body.get("messages") or body.get("input") or body["contents"])]:
         yield {name: value for name, value in message.items() if name not in ("content", "parts")}
@@ -42,6 +42,7 @@ class CachingTask(Task):
         self.read_tokens: list[int] = []
 
     def next_step(self, provider: str, body: Json) -> Step | None:
+        assert provider == self.primary, "The task must not use the fallback"
         is_last = len(self.prompt_tokens) == TURNS - 1
         self.served_by = [provider] * (CALL + is_last)
         step = super().next_step(provider, body)
