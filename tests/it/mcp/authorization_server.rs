@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use support::mcp::{Generation, McpServer};
 
-pub(super) struct Protected {
+pub(super) struct ProtectedServer {
     pub(super) server: McpServer,
     pub(super) address: std::net::SocketAddr,
     /// While a test holds this lock, tokens are issued but their responses wait.
@@ -27,7 +27,7 @@ pub(super) struct Issuer {
     pub(super) last_request: String,
 }
 
-impl Protected {
+impl ProtectedServer {
     pub(super) async fn start() -> Arc<Self> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -72,7 +72,7 @@ impl Protected {
 }
 
 async fn serve(
-    State(own): State<Arc<Protected>>,
+    State(own): State<Arc<ProtectedServer>>,
     uri: Uri,
     headers: HeaderMap,
     form: String,

@@ -1,6 +1,6 @@
 //! Users connect their accounts at MCP servers with OAuth.
 
-use super::authorization_server::{Protected, parameter};
+use super::authorization_server::{ProtectedServer, parameter};
 use super::setup::{McpClient, McpReply, grant, register};
 use super::sign_in::{sign_in, three_nodes};
 use crate::access::company::{Caller, without_sso};
@@ -14,8 +14,8 @@ const START: &str = "POST /api/v1/me/mcp-servers/jira/connection";
 const FINISH: &str = "PUT /api/v1/me/mcp-servers/jira/connection";
 const LINK: &str = "/console/mcp/jira?tab=token";
 
-async fn add_jira(root: &Caller) -> (Arc<Protected>, Caller) {
-    let jira = Protected::start().await;
+async fn add_jira(root: &Caller) -> (Arc<ProtectedServer>, Caller) {
+    let jira = ProtectedServer::start().await;
     let settings = json!({
         "personal_token": { "oauth": {} }, "allowed_networks": ["127.0.0.1"], "stateful": true,
         "check_interval_s": 3600,
@@ -186,7 +186,7 @@ async fn a_preregistered_client_stays_with_its_issuer_through_an_export_and_a_re
     jira.server.revoke_tokens();
     assert_eq!(echo(&ann).await.text(), "hi");
 
-    let other = Protected::start().await;
+    let other = ProtectedServer::start().await;
     jira.server.script(|script| script.authorization_server = Some(format!("http://{}", other.address)));
     ann.expect_rejection(START, Value::Null, 400, "authorization server has changed").await;
     app.restart().await.unwrap();

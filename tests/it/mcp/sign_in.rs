@@ -1,6 +1,6 @@
 //! MCP clients sign in through the gateway, and get tokens that work only for MCP.
 
-use super::authorization_server::{Protected, parameter};
+use super::authorization_server::{ProtectedServer, parameter};
 use super::setup::{McpClient, add_server, grant};
 use crate::access::company::{Caller, Company, GROUPS, assert_rejected, without_sso};
 use crate::matrix::operations::mcp::start_tls_proxy;
@@ -233,7 +233,7 @@ async fn only_a_user_that_scim_manages_refreshes_after_the_session() {
 #[tokio::test]
 async fn a_metadata_document_is_fetched_only_from_an_allowed_host_and_network() {
     let dir = tempfile::tempdir().unwrap();
-    let host = Protected::start().await;
+    let host = ProtectedServer::start().await;
     let (id, authority) = start_tls_proxy(dir.path(), host.address).await;
     host.issuer().metadata = json!({ "client_id": id, "client_name": "Published", "redirect_uris": [REDIRECT] });
     let start = async |allowed: &str| {

@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::discovery::{self, AuthorizationServer, checked_url};
 use crate::failure::{Cause, excerpt};
 use crate::server::{Server, parse_url};
-use crate::token_endpoint::{Issued, TokenEndpoint, bearer_header};
+use crate::token_endpoint::{TokenEndpoint, TokenResponse, bearer_header};
 use crate::transport::Transport;
 use base::clock::cluster_wall_us;
 use base64::Engine;
@@ -89,7 +89,7 @@ impl UserTokens {
         TokenEndpoint { client_secret, ..self.endpoint.clone() }
     }
 
-    fn updated(self, endpoint: TokenEndpoint, issued: Issued) -> Self {
+    fn updated(self, endpoint: TokenEndpoint, issued: TokenResponse) -> Self {
         let now = cluster_wall_us();
         // A token without a lifetime is used until the server rejects it.
         let lifetime_us = issued.lifetime_s.filter(|it| *it > 0).map_or(u64::MAX, |it| it.saturating_mul(1_000_000));

@@ -63,7 +63,7 @@ impl Client {
 
     /// Sends a client's request, converted to the server's generation.
     ///
-    /// If the server has lost the session or rejects an expired access token, the request is repeated once.
+    /// If the server has lost the session or rejects an expired access token, the request is repeated.
     pub fn start(
         &self,
         server: &Arc<Server>,

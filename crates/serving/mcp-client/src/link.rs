@@ -92,6 +92,8 @@ impl Link {
         headers.insert(ACCEPT, HeaderValue::from_static("application/json, text/event-stream"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let mut rejected = None;
+        // A user's first replacement can be another node's token, which has expired too.
+        let mut renewals_left = if self.context.personal_token.is_some() { 2 } else { 1 };
         loop {
             let (credentials, has_token) = self.credentials(rejected.as_ref()).await.map_err(Failure::NotRun)?;
             headers.extend(credentials.clone());
@@ -102,9 +104,10 @@ impl Link {
             {
                 connection.require_scopes(scopes).await;
             }
-            if response.status() != StatusCode::UNAUTHORIZED || !has_token || rejected.is_some() {
+            if response.status() != StatusCode::UNAUTHORIZED || !has_token || renewals_left == 0 {
                 return Ok((response, Secrets { credentials, server: self.server.clone() }));
             }
+            renewals_left -= 1;
             rejected = credentials.get(AUTHORIZATION).cloned();
         }
     }

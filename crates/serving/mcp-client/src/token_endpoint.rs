@@ -24,7 +24,7 @@ pub(crate) struct TokenEndpoint {
 }
 
 /// A successful token response.
-pub(crate) struct Issued {
+pub(crate) struct TokenResponse {
     pub(crate) access_token: String,
     pub(crate) refresh_token: Option<String>,
     pub(crate) lifetime_s: Option<u64>,
@@ -50,7 +50,7 @@ impl TokenEndpoint {
         transport: &Transport,
         server: &Server,
         fields: &[(&str, &str)],
-    ) -> Result<Issued, TokenError> {
+    ) -> Result<TokenResponse, TokenError> {
         loop {
             let resource = self.resource.as_deref().map(|resource| ("resource", resource));
             let form = [fields, resource.as_slice()].concat();
@@ -101,12 +101,12 @@ impl TokenEndpoint {
     }
 }
 
-fn read_tokens(document: &Object) -> Option<Issued> {
+fn read_tokens(document: &Object) -> Option<TokenResponse> {
     if document.string("token_type").is_some_and(|name| !name.eq_ignore_ascii_case("bearer")) {
         return None;
     }
     let token = |name| document.string(name).filter(|token| !token.is_empty());
-    Some(Issued {
+    Some(TokenResponse {
         access_token: token("access_token").filter(|token| bearer_header(token).is_ok())?,
         refresh_token: token("refresh_token"),
         lifetime_s: document.decode("expires_in").or_else(|| document.string("expires_in")?.parse().ok()),
