@@ -9,7 +9,7 @@ PREVIOUS ?= HEAD~1
 
 .PHONY: test-long slow-tests jepsen-load bench-timing console-short growth-short \
 	books distance access prices litellm budgets batches market week move month fuzz jepsen jepsen-self-test \
-	jepsen-previous agents rollout clouds converse conformance mcp-conformance frameworks kinds names models-check ollama real-servers replicas \
+	jepsen-previous agents rollout clouds converse conformance mcp-conformance mcp-sign-in frameworks kinds names models-check ollama real-servers replicas \
 	qualify upgrade-check soak soak-load bench-overload sim-replicas sim-groups sdk dist-check containers \
 	console-check clippy-sabotage sim bench bench-compare bench-disk bench-mcp bench-rivals bench-company \
 	bench-console bench-preview bench-cluster bench-parents bench-distance bench-logs bench-reports bench-stats stats-load growth \
@@ -17,7 +17,7 @@ PREVIOUS ?= HEAD~1
 
 # The suites of `make test-long`. CONTRIBUTING.md lists their areas, and the suites that need more than these tools.
 LONG = slow-tests doc-tests sim access budgets books distance month jepsen-load growth-short console-check sdk agents \
-	rollout frameworks clouds converse mcp-conformance ollama real-servers admin-client prices models-check litellm tracing scim
+	rollout frameworks clouds converse mcp-conformance mcp-sign-in ollama real-servers admin-client prices models-check litellm tracing scim
 
 test-long: services ## Run the long suites, which takes hours (needs pip, micromamba and Node.js 22)
 	@$(MAKE) --no-print-directory --keep-going --jobs 1 $(LONG)
@@ -123,6 +123,9 @@ conformance: ## Validate responses against the vendors' schemas and run the Open
 
 mcp-conformance: ## Run the official MCP conformance suite directly and through the gateway (needs Node.js 22)
 	@CARGO="$(CARGO)" sh tests/mcp/run.sh
+
+mcp-sign-in: test-programs ## Test MCP sign-in with the conformance suite and real clients (needs micromamba and Chromium)
+	@ONLY="$(ONLY)" sh tests/mcp/sign-in/run.sh "$(PROGRAMS)"
 
 frameworks: ## Test LangChain, the Vercel AI SDK and other client libraries against strict mock providers (ONLY=name)
 	@CARGO="$(CARGO)" ONLY="$(ONLY)" sh tests/frameworks/run.sh

@@ -181,7 +181,7 @@ class Balancer:
                     while chunk := response.read1():
                         self.wfile.write(chunk)
 
-            do_GET = do_POST = do_DELETE = do_HEAD = forward
+            do_GET = do_POST = do_PATCH = do_DELETE = do_HEAD = forward
 
         self.server = providers.Server(Handler)
         self.url = self.server.url

@@ -30,6 +30,7 @@ scripts py | xargs -n 1 dirname | sort -u | while read -r folder; do
     # Every folder can import the package `harness`. Some also import the scripts of other folders.
     case $folder in
         tests/qualify) export MYPYPATH=tests/python:tests/soak:tests/agents ;;
+        tests/mcp/sign-in) export MYPYPATH=tests/python:tests/agents ;;
         tests/upgrade) export MYPYPATH=tests/python:tests/soak ;;
         *) export MYPYPATH=tests/python ;;
     esac
