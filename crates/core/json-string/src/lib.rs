@@ -38,7 +38,7 @@ pub fn find_end(bytes: &[u8]) -> Option<usize> {
 }
 
 /// Works like [`find_end`], but is faster because it does not validate the string.
-#[inline(always)]
+#[inline]
 pub fn find_closing_quote(bytes: &[u8]) -> Option<usize> {
     let mut from = 0;
     loop {

@@ -24,14 +24,14 @@ impl Digest {
         Self { hasher: empty.clone(), empty, buffer: [0; BUFFER_BYTES], buffered: 0, bytes: 0 }
     }
 
-    #[inline(always)]
     fn add(&mut self, token: &[u8]) {
         self.bytes += token.len();
         if let Some(free) = self.buffer.get_mut(self.buffered..self.buffered + token.len()) {
             free.copy_from_slice(token);
             self.buffered += token.len();
         } else {
-            self.flush_with(token);
+            self.flush();
+            self.hasher.append(token);
         }
     }
 
@@ -44,15 +44,13 @@ impl Digest {
         }
     }
 
-    #[inline(never)]
-    fn flush_with(&mut self, token: &[u8]) {
+    fn flush(&mut self) {
         self.hasher.append(&self.buffer[..std::mem::take(&mut self.buffered)]);
-        self.hasher.append(token);
     }
 
     /// Returns the hash of the input, and starts a new hash.
     pub(crate) fn take(&mut self) -> u64 {
-        self.flush_with(&[]);
+        self.flush();
         self.bytes = 0;
         std::mem::replace(&mut self.hasher, self.empty.clone()).finalize64()
     }
