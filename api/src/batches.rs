@@ -41,18 +41,17 @@ pub fn authenticate<'a>(
     })
 }
 
-/// Authenticates a request to the MCP endpoint of `server`, or to `/mcp`, and determines who pays.
+/// Authenticates a request to an MCP endpoint, and determines who pays.
 ///
 /// # Errors
 /// Returns the same errors as [`authenticate`].
 pub fn authenticate_mcp<'a>(
     app: &'a App,
     head: &'a http::request::Parts,
-    server: Option<&'a str>,
     client: Option<IpAddr>,
 ) -> BoxFuture<'a, Result<Arc<Caller>, Error>> {
     Box::pin(async move {
-        let caller = credential::authenticate_mcp(&app.identity, head, server, client).await?;
+        let caller = credential::authenticate_mcp(&app.identity, head, client).await?;
         credential::check_address(credential::resolve_payer(&app.identity, caller, &head.headers).await?, client)
     })
 }

@@ -61,14 +61,14 @@ pub(crate) async fn authenticate_key(
     accept_lookup(identity, lookup, presented, client)
 }
 
-/// Authenticates a request to the MCP endpoint of `server`, or to `/mcp`. Only these accept an MCP client's token.
+/// Authenticates a request to `/mcp` or `/mcp/NAME`. Only these endpoints accept an MCP client's token.
 pub(crate) async fn authenticate_mcp(
     identity: &Identity,
     head: &http::request::Parts,
-    server: Option<&str>,
     client: Option<IpAddr>,
 ) -> Result<Arc<Caller>, Error> {
     let presented = key_from_headers(&head.headers).ok_or(Error::NoKey)?;
+    let server = head.uri.path().trim_end_matches('/').strip_prefix("/mcp/");
     match KeyHash::from_mcp_token(presented, server) {
         Some(hash) => accept_lookup(identity, identity.lookup_hash(hash).await, presented, client),
         None => authenticate_key(identity, &head.headers, &head.uri, client).await,

@@ -46,8 +46,12 @@ pub(super) async fn wait(
 ) -> Result<Request, Box<Response<Body>>> {
     let body_bytes = body_bytes(&request);
     let (head, body) = request.into_parts();
+    let is_mcp = head.uri.path().split('/').nth(1) == Some("mcp");
     // The route reports an invalid key. Here it only means the lowest priority.
-    let caller = credential::authenticate_key(&app.identity, &head.headers, &head.uri, arrival.client).await.ok();
+    let caller = match is_mcp {
+        true => credential::authenticate_mcp(&app.identity, &head, arrival.client).await.ok(),
+        false => credential::authenticate_key(&app.identity, &head.headers, &head.uri, arrival.client).await.ok(),
+    };
     let mut request = Request::from_parts(head, body);
     let class = caller.as_ref().map_or(Class::ANONYMOUS, |caller| Class {
         priority: request_priority(app, caller, &request),
@@ -60,7 +64,7 @@ pub(super) async fn wait(
     request.extensions_mut().insert(arrival);
     let mut context = inference::new_context(app, &request, routes::detect_family(&request));
     context.caller = caller;
-    let mut response = if request.uri().path().split('/').nth(1) == Some("mcp") {
+    let mut response = if is_mcp {
         context.log.set_mcp_route();
         inference::finish(app, &context, Err(Error::Shed))
     } else if is_model_call(&request) {

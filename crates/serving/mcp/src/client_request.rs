@@ -75,8 +75,7 @@ impl UnreadRequest {
         if !node.origins.allows(&head.headers) {
             return Err(forbidden_origin());
         }
-        let caller = api::batches::authenticate_mcp(&node.app, &head, server_name.as_deref(), context.arrival.client);
-        let caller = match caller.await {
+        let caller = match api::batches::authenticate_mcp(&node.app, &head, context.arrival.client).await {
             Ok(caller) => context.caller.insert(caller).clone(),
             Err(error) => return Err(reject(&node, &head, &mut context, error)),
         };
