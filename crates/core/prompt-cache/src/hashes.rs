@@ -236,8 +236,8 @@ impl<'a> Reader<'a> {
             let history = history.finalize64();
             Position { history, anchor: response.unwrap_or(history) }
         };
-        self.hashes.end = position((self.history.clone(), last_response));
         self.hashes.previous = previous.map(position);
+        self.hashes.end = position((self.history.clone(), last_response));
         self.hashes.new_permille = ((unread_at_previous - self.scanner.rest.len()) * 1_000 / self.body_bytes) as u16;
         self.hashes.is_marked |= is_marked;
         Some(())
