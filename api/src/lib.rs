@@ -35,6 +35,7 @@ mod stream_keepalive;
 #[cfg(test)]
 mod tests;
 mod unsupported_routes;
+mod wake_filter;
 
 pub use routes::router;
 pub use server::{DrainOutcome, serve};

@@ -7,8 +7,10 @@ mod deadline;
 mod endpoints;
 mod event_reader;
 mod first_event;
+mod runtime_load;
 mod socket_call;
 mod stream;
+mod write_batch;
 
 use crate::response_headers::BUFFERING;
 use crate::responses::StoredConversation;
@@ -141,19 +143,20 @@ pub(crate) async fn relay(
         let is_array = terms.meta.is_array;
         // External guardrails inspect events, so the array is built from their output.
         terms.meta.is_array &= external.is_none();
+        let memory = terms.memory.sibling();
         let mut relay = Box::new(stream::Relay::new(client, call, head.status, body, *terms));
         let body = if let (Some(rules), Some(counts)) = (external, counts) {
             let completion = DeferredCompletion::default();
             relay.completion = Some(completion.clone());
             Body::new(ExternalFilterStream::new(
-                Body::new(ClientStream::new(relay)),
+                Body::new(ClientStream::new(relay, memory)),
                 rules,
                 (counts, completion),
                 (wire, is_array),
                 id,
             ))
         } else {
-            Body::new(ClientStream::new(relay))
+            Body::new(ClientStream::new(relay, memory))
         };
         let mut response = Response::new(body);
         if is_translated {

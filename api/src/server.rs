@@ -9,6 +9,7 @@ mod socket;
 
 use crate::cors::{self, AllowedOrigins};
 use crate::sockets::{self, SocketHandover};
+use crate::wake_filter::WakeFilter;
 use crate::{azure, routes};
 use axum::Router;
 use axum::body::Body;
@@ -289,7 +290,7 @@ async fn serve_requests(
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _stream: stream }))
         })
     });
-    let closing = Box::pin(wait_for_close(state, version, activity));
+    let closing = when_woken(Box::pin(wait_for_close(state, version, activity)));
     match version {
         Version::Http1 => {
             let timer = RequestTimer { activity: activity.clone(), header_timeout: state.timeouts.first_bytes };
@@ -323,6 +324,12 @@ async fn serve_requests(
         }
     }
     Ok(())
+}
+
+/// Keeps `future` from being polled for each chunk of the connection's streams.
+fn when_woken(mut future: impl Future<Output = ()> + Unpin) -> impl Future<Output = ()> + Unpin {
+    let mut filter = WakeFilter::new();
+    std::future::poll_fn(move |cx| filter.poll(cx, |cx| future.poll_unpin(cx)))
 }
 
 /// Waits until a connection should close gracefully, because it was evicted or the node is stopping.

@@ -101,3 +101,42 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
     let shed_entries = entries.iter().filter(|(head, _)| head.status == 529);
     assert_eq!(shed_entries.map(|(_, entry)| entry.details.request_count()).sum::<u64>(), shed);
 }
+
+/// Reads a stream, and returns its chunks as the gateway framed them.
+async fn read_chunks(client: &GatewayClient, words: usize) -> Vec<String> {
+    let body =
+        json!({"model": "m", "stream": true, "max_tokens": words, "messages": [{"role": "user", "content": "x"}]});
+    let mut response = client.request(Method::POST, "/v1/chat/completions").json(&body).send().await.unwrap();
+    let mut chunks = Vec::new();
+    while let Some(chunk) = response.chunk().await.unwrap() {
+        chunks.push(String::from_utf8(chunk.into()).unwrap());
+    }
+    chunks
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn a_busy_node_joins_chunks_without_changing_them_or_holding_the_first_token() {
+    const WORDS: usize = 100;
+    let reply = Reply::tokens(WORDS as u64).chunk_delay(Duration::from_millis(1));
+    let app = app().pool("m", |pool| pool).script(reply).counters_only().start().await.unwrap();
+    let choices = |chunks: &[String]| -> Vec<Value> {
+        let parse =
+            |event: &str| serde_json::from_str::<Value>(&event[6..]).map_or(event.into(), |it| it["choices"].clone());
+        chunks.concat().split_terminator("\n\n").map(parse).collect()
+    };
+    let expected = choices(&read_chunks(&app.client, WORDS).await);
+    let mut has_joined = false;
+    for streams in [50, 100, 200, 400, 400] {
+        for chunks in futures_util::future::join_all((0..streams).map(|_| read_chunks(&app.client, WORDS))).await {
+            assert_eq!(choices(&chunks), expected);
+            let mut words = chunks.iter().map(|chunk| chunk.matches("word").count()).filter(|count| *count > 0);
+            assert_eq!(words.next(), Some(1));
+            has_joined |= words.any(|count| count > 1);
+        }
+        if has_joined {
+            return;
+        }
+    }
+    panic!("no chunks were joined");
+}

@@ -52,7 +52,7 @@ pub(super) struct Relay {
     scanner: EventScanner,
     pub(super) reader: Reader,
     /// The size of the counted output after the previous chunk.
-    output_size: u64,
+    pub(super) output_size: u64,
     /// Whether the client has been given a chunk and has not asked for the next.
     waits_for_client: bool,
     /// Why the gateway has ended the client's stream while the upstream is still open.
@@ -66,7 +66,7 @@ pub(super) struct Relay {
     id: RequestId,
     http_status: u16,
     idle_max: Duration,
-    last_byte: Instant,
+    pub(super) last_byte: Instant,
     /// The idle time after which the client receives a ping.
     ping_after: Duration,
     /// The time at which data was last sent to the client.
@@ -314,6 +314,17 @@ impl Relay {
         self.reader.out.extend_from_slice(rest.as_bytes());
         self.reader.write_interruption(error);
         Bytes::from(std::mem::take(&mut self.reader.out))
+    }
+
+    /// Returns whether output can wait for later chunks. The end of a stream and audio cannot. Guardrails withhold text
+    /// themselves, so any of their chunks could contain the first token.
+    pub(super) fn can_delay_output(&self) -> bool {
+        let is_running = self.call.as_ref().is_some_and(|call| !call.progress.is_finished);
+        is_running
+            && self.stop.is_none()
+            && !self.reader.failed
+            && self.reader.kind.is_none()
+            && self.screening.is_none()
     }
 
     /// Drops everything that serves only the client, so that the rest of the stream is just counted. Returns whether

@@ -63,6 +63,13 @@ impl ResponseMemory {
         Self { reservation: self.reservation.sibling(), overflow: None, bytes: 0 }
     }
 
+    /// Makes a separate reservation of exactly `bytes`, for a buffer that the response can do without. Returns `None` if
+    /// the budget is full.
+    pub fn reserve_optional(&self, bytes: usize) -> Option<MemoryReservation> {
+        let mut reservation = self.reservation.sibling();
+        reservation.resize(bytes).then_some(reservation)
+    }
+
     /// Changes the reservation to `bytes` without waiting.
     ///
     /// # Errors
