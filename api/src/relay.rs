@@ -1,8 +1,8 @@
 //! Relays an upstream response to the client, either event by event or buffered, and settles the call before the last
 //! byte.
 
-mod abandonment;
 mod cached;
+mod client_stream;
 mod deadline;
 mod endpoints;
 mod event_reader;
@@ -15,10 +15,10 @@ mod write_batch;
 use crate::response_headers::BUFFERING;
 use crate::responses::StoredConversation;
 use crate::settlement::{Call, CallEnding, InterruptSource};
-use abandonment::ClientStream;
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 pub(crate) use cached::{CacheStep, CacheWriter};
+use client_stream::ClientStream;
 use dialects::chat::{Event, ModelResponse as WholeAnswer, ResponseSummary, StopReason, Usage};
 use dialects::endpoints::{EndpointKind, OutputKind};
 use dialects::json_limits::Input;
