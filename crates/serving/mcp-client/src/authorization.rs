@@ -26,7 +26,7 @@ const SECRET_IN_HEADER: &str = "client_secret_basic";
 const SECRET_IN_BODY: &str = "client_secret_post";
 const OFFLINE_ACCESS: &str = "offline_access";
 
-/// How the gateway presents itself to a server's authorization server.
+/// The gateway's settings as a client of a server's authorization server.
 pub struct ClientOptions {
     /// The URL to which the user returns. It must differ for each server, so that no server can receive the code that
     /// was issued for another (RFC 9700, section 4.4.2.2).

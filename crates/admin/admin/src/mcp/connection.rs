@@ -27,7 +27,7 @@ const FAILURE_US: u64 = 1_000_000;
 /// The cause that asks the user to connect again.
 const DISCONNECTED: Cause = Cause::Unauthorized { status: 401 };
 
-/// What all connections to one server share.
+/// The state that all connections to one server share.
 pub(super) struct OAuthServer {
     pub(super) identity: Identity,
     pub(super) jobs: Jobs,

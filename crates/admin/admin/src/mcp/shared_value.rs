@@ -5,7 +5,7 @@ use ledger::model::UserId;
 use store::error::StoreError;
 use store::identity::{Identity, KeyHash};
 
-/// What a shared value holds.
+/// The type of a shared value.
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose {
     /// The encrypted state of a connection that its user has not finished.
