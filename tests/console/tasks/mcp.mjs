@@ -63,6 +63,7 @@ async function addServers(gateway) {
 
 export const pages = () => [
   { name: 'mcp', path: '/mcp' },
+  { name: 'mcp-connections', path: '/mcp?tab=connections' },
   { name: 'mcp-add', path: '/mcp?dialog=create' },
   { name: 'mcp-tools', path: '/mcp/handbook' },
   { name: 'mcp-limits', path: '/mcp/handbook?dialog=limits:search' },
@@ -117,6 +118,14 @@ async function manageServer(page, gateway, server) {
   await open(row(page, 'X-Api-Key'), 'Remove');
   await submit(page, 'Remove credential');
   await page.getByText('No credentials').waitFor();
+  await server.script({ oauth_client: ['app', 'secret-2'] });
+  await open(page, 'Add credential');
+  await choose(page, 'User sign-in');
+  await field(page, 'Registered client ID').fill('app');
+  await field(page, 'Registered client secret').fill('secret-2');
+  await submit(page, 'Test and save');
+  const { oauth } = (await gateway.admin('GET', '/mcp-servers/wiki')).settings.personal_token;
+  assert.deepEqual(oauth, { client_id: 'app', issuer: new URL(server.url).origin });
   await open(page, 'Delete server');
   await submit(page, 'Delete server');
   assert.equal(await row(page, 'wiki').count(), 0);
