@@ -15,6 +15,8 @@ async fn agents_that_share_a_key_do_not_share_a_servers_session() {
     let _old = add_server(&app.client, "old", Generation::Legacy, json!({})).await;
     let offers_modern = async |path| {
         let reply = McpClient::modern(&app.client, path).request("server/discover", json!({})).await;
+        let newer = McpClient::new(&app.client, path, "2099-01-01").request("tools/list", json!({})).await;
+        assert_eq!(newer.last()["error"]["data"]["supported"], reply.result()["supportedVersions"]);
         reply.result()["supportedVersions"][0] == MODERN
     };
     grant(&app.client, "new", "key:test", &[]).await;

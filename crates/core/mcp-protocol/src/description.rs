@@ -60,12 +60,17 @@ impl ServerDescription {
     /// Returns the result of `server/discover`. It lists a modern revision only if the server has one, so that a client
     /// of a legacy server falls back to the handshake. Only then does the client have its own session at the server.
     pub fn discover_result(&self) -> Object {
-        let mut offered = Revision::ALL.to_vec();
-        offered.retain(|revision| self.revision.is_modern() || !revision.is_modern());
-        let mut result = self.common_members(&self.capabilities).with("supportedVersions", &offered);
+        let mut result = self.common_members(&self.capabilities).with("supportedVersions", &self.offered_revisions());
         result.set_meta(Object::new().with(meta::SERVER_INFO, &self.complete_info()));
         adapt_result(method::DISCOVER, &mut result, Revision::LATEST);
         result
+    }
+
+    /// Returns the revisions that a client should choose from.
+    pub fn offered_revisions(&self) -> Vec<Revision> {
+        let mut offered = Revision::ALL.to_vec();
+        offered.retain(|revision| self.revision.is_modern() || !revision.is_modern());
+        offered
     }
 
     fn common_members(&self, capabilities: &Object) -> Object {

@@ -66,12 +66,12 @@ impl RpcError {
         Self::new(code::INVALID_PARAMS, message)
     }
 
-    /// Creates the error for an unsupported revision, which lists the supported revisions.
-    pub fn unsupported_version(requested: &str) -> Self {
+    /// Creates the error for an unsupported revision, which lists the `offered` revisions.
+    pub fn unsupported_version(requested: &str, offered: &[Revision]) -> Self {
         let requested = format!("{requested:.64}");
-        let supported = Revision::ALL.map(Revision::as_str).join(", ");
+        let supported = offered.iter().map(|revision| revision.as_str()).collect::<Vec<_>>().join(", ");
         let message = format!("The protocol version \"{requested}\" is not supported. Use one of {supported}.");
-        let data = Object::new().with("supported", &Revision::ALL).with("requested", &requested);
+        let data = Object::new().with("supported", offered).with("requested", &requested);
         Self::new(code::UNSUPPORTED_VERSION, message).with_data(&data)
     }
 

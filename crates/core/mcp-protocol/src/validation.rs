@@ -49,7 +49,7 @@ pub fn validate_request(headers: &HeaderMap, request: &Request) -> Result<Revisi
 }
 
 fn parse_revision(text: &str) -> Result<Revision, Rejection> {
-    Revision::parse(text).ok_or_else(|| Rejection::bad_request(RpcError::unsupported_version(text)))
+    Revision::parse(text).ok_or_else(|| Rejection::bad_request(RpcError::unsupported_version(text, &Revision::ALL)))
 }
 
 fn has_text(headers: &HeaderMap, name: &HeaderName, expected: &str) -> bool {

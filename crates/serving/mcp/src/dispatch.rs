@@ -49,13 +49,27 @@ pub(crate) async fn handle(client: ClientRequest, context: Box<RequestContext>, 
 async fn handle_request(client: ClientRequest, context: Box<RequestContext>, request: Request) -> Response<Body> {
     let revision = match validate_request(&client.head.headers, &request) {
         Ok(revision) => revision,
-        Err(rejection) => return Reply::from_rejection(Some(request.id), rejection).into_response(),
+        Err(mut rejection) => {
+            if rejection.error.code == mcp_protocol::code::UNSUPPORTED_VERSION {
+                rejection.error = unsupported_version(&client, &rejection.error);
+            }
+            return Reply::from_rejection(Some(request.id), rejection).into_response();
+        }
     };
     let server_methods = SERVER_METHODS.into_iter().filter(|_| client.server_name.is_some());
     match server_methods.chain([method::TOOLS_CALL, method::RESOURCES_READ]).find(|method| *method == request.method) {
         Some(method) => Forwarding { client, revision, method }.respond(context, request).await,
         None => respond_from_catalog(&client, revision, request),
     }
+}
+
+/// Makes `error` offer the same revisions as `server/discover`, because a newer client chooses from either list.
+fn unsupported_version(client: &ClientRequest, error: &RpcError) -> RpcError {
+    let all = client.node.app.mcp_servers.snapshot();
+    let server = client.server_name.as_deref().and_then(|name| target::find_server(&all, client, name).ok());
+    let description = catalog::describe(&all, server.map(|server| &**server), &client.caller);
+    let requested = error.extra.object("data").and_then(|data| data.string("requested")).unwrap_or_default();
+    RpcError::unsupported_version(&requested, &description.offered_revisions())
 }
 
 fn respond_from_catalog(client: &ClientRequest, revision: Revision, request: Request) -> Response<Body> {
