@@ -79,7 +79,8 @@ struct CreditStatus {
 impl UsageCounts {
     /// Merges the later usage report `new` into these counts. Counts are cumulative, and an omitted count keeps its
     /// previous value.
-    pub(super) fn merge(&mut self, new: Self) {
+    pub(super) fn merge(&mut self, mut new: Self) {
+        new.remove_placeholders(self);
         let before = std::mem::take(self);
         *self = Self {
             input_tokens: new.input_tokens.or(before.input_tokens),
@@ -97,6 +98,25 @@ impl UsageCounts {
             r#type: None,
             model: None,
         };
+    }
+
+    /// Removes the zeros that some servers send for the input counts that they have reported `before`. A zero is real if
+    /// its tokens have moved to another count, e.g. when a cache write turns out to be a cache read.
+    fn remove_placeholders(&mut self, before: &Self) {
+        let Some(earlier) = before.token_usage() else { return };
+        let has_moved = self.cache_read_input_tokens > Some(earlier.cached)
+            || self.cache_creation_input_tokens > Some(earlier.cache_written)
+            || self.token_usage().is_some_and(|usage| usage.prompt == earlier.prompt);
+        if self.cache_creation_input_tokens == Some(0) {
+            self.cache_creation = has_moved.then(CacheWrites::default);
+        }
+        if !has_moved {
+            for count in
+                [&mut self.input_tokens, &mut self.cache_read_input_tokens, &mut self.cache_creation_input_tokens]
+            {
+                *count = count.filter(|tokens| *tokens > 0);
+            }
+        }
     }
 
     /// Converts Anthropic's token counts to the gateway's [`Usage`]. Returns `None` if no input tokens have been
