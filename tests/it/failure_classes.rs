@@ -124,6 +124,24 @@ async fn an_unknown_finish_reason_fails_over_without_output_and_is_incomplete_wi
 }
 
 #[tokio::test]
+async fn an_empty_stream_fails_over_and_an_empty_finish_reason_does_not_end_a_stream() {
+    let app = app().pool("backup", |pool| pool).pool("m", |pool| pool.set("fallback", vec!["backup"]));
+    let app = app.set("circuit.failures", 0).start().await.unwrap();
+    let half = json!({"choices": [{"index": 0, "delta": {"content": "Half a"}, "finish_reason": ""}]});
+    for (stream, expected) in [
+        ("data: {\"choices\":[]}\n\ndata: [DONE]\n\n".to_owned(), "spare"),
+        (format!("data: {half}\n\n"), r#""error":{"#),
+    ] {
+        let reply = Reply::raw_body("text/event-stream", &stream);
+        app.upstream.set(Script::from(Reply::tokens(1).text("spare")).on_model("m", reply));
+        for path in [CHAT, "/v1/messages", "/v1/responses"] {
+            let (status, body) = ask(&app.client, path, "m", "hello", true).await;
+            assert!(status == 200 && body.contains(expected), "{path}: {body}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_unclassified_error_is_shown_without_the_prompt_until_a_rule_classifies_it() {
     let app = app().pool("backup", |pool| pool).start().await.unwrap();
     let url = app.upstream.base_url();

@@ -50,6 +50,8 @@ impl EventInspector for ContentDetector {
                 }
                 Event::Start { .. } | Event::Usage(_) | Event::Open(Block::Text | Block::Thinking | Block::Refusal) => {
                 }
+                // A stream that ends without content or a finish reason counts as interrupted.
+                Event::Done if !self.is_non_chat => {}
                 _ => self.has_content = true,
             }
         }

@@ -5,6 +5,10 @@
 use crate::chat::Event;
 use std::collections::VecDeque;
 
+/// The number of stream bytes that a reader accepts while it delays output, so that a block that never ends cannot fill
+/// the memory. The longest responses have about half as many.
+pub(crate) const DELAYED_BYTES_MAX: usize = 64 << 20;
+
 /// Reorders the events of interleaved content blocks so that blocks are emitted one at a time. One block is open and
 /// the others are buffered, each identified by the upstream's block index.
 #[derive(Debug, Default)]

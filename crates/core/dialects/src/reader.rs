@@ -51,7 +51,7 @@ impl Reader {
             Wire::Responses => FormatReader::Responses(responses::stream::Reader::default()),
             Wire::Converse => FormatReader::Converse(converse::stream::Reader::default()),
             Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch | Wire::BedrockEmbed => {
-                FormatReader::Chat(openai::stream::Reader::default())
+                FormatReader::Chat(openai::stream::Reader::new(seed))
             }
         };
         Self {

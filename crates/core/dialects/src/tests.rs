@@ -11,6 +11,7 @@ mod fixtures;
 mod fuzz;
 mod garbage;
 mod growth;
+mod irregular_streams;
 mod requests;
 mod usage;
 mod vendors;

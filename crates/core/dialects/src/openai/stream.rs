@@ -2,7 +2,7 @@
 
 use super::usage::{parse_usage, record_citations, record_tier};
 use crate::Family;
-use crate::block_sequencer::BlockSequencer;
+use crate::block_sequencer::{BlockSequencer, DELAYED_BYTES_MAX};
 use crate::chat::{BillingExtras, Block, Event, Failure, GeneratedImage, StopReason};
 use crate::json::{self, lenient};
 use crate::reasoning_details::PendingDetails;
@@ -11,6 +11,9 @@ use crate::untranslatable::{SkippedParts, UNKNOWN_PART};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+
+const UNNAMED_CALL: &str = "contains a tool call without a name";
 
 /// Parses an upstream's Chat Completions response, streaming or not, into format-independent events.
 #[derive(Debug, Default)]
@@ -19,6 +22,14 @@ pub(crate) struct Reader {
     open: Option<BlockKind>,
     /// The tool calls, in the order in which they started.
     calls: Vec<ToolCallState>,
+    /// The tool calls whose name has yet to arrive, by the upstream's index.
+    unnamed_calls: BTreeMap<u64, UnnamedCall>,
+    /// The text and reasoning that arrived between the chunks of a tool call. Emitting them would end that call.
+    delayed_text: Vec<(BlockKind, Block, String)>,
+    /// The size of the events that arrived while any output was delayed.
+    delayed_bytes: usize,
+    /// A value unique to this response. Generated call IDs include it, because agents drop a call with a repeated ID.
+    seed: String,
     sequencer: BlockSequencer,
     extras: BillingExtras,
     /// Whether the upstream sends reasoning as plain text. Its reasoning details then only repeat that text.
@@ -43,6 +54,13 @@ struct ToolCallState {
     index: u64,
     id: String,
     arguments: BraceCounter,
+}
+
+/// The parts of a tool call that arrived before its name.
+#[derive(Debug, Default)]
+struct UnnamedCall {
+    id: Option<String>,
+    arguments: String,
 }
 
 /// A bracket counter that detects when a JSON object that arrives in chunks is complete.
@@ -162,6 +180,8 @@ struct ToolCallDelta<'a> {
     id: Option<String>,
     #[serde(borrow)]
     function: Option<Function<'a>>,
+    /// A call to a custom tool, for which no function name will follow.
+    custom: Option<IgnoredAny>,
     #[serde(default, deserialize_with = "crate::json::small_tree")]
     extra_content: Option<serde_json::Value>,
 }
@@ -191,14 +211,17 @@ struct Part<'a> {
 }
 
 impl Reader {
+    pub(crate) fn new(seed: &str) -> Self {
+        Self { seed: seed.to_owned(), ..Self::default() }
+    }
+
     /// Parses a non-streaming response.
     ///
     /// # Errors
     /// Returns a description of the problem if the body is malformed.
     pub(crate) fn parse_response(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         self.read(body, out)?;
-        self.end_output(out);
-        Ok(())
+        self.end_output(out)
     }
 
     /// Parses the data of one stream event.
@@ -207,9 +230,15 @@ impl Reader {
     /// Returns a description of the problem if the data is malformed.
     pub(crate) fn read(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if data == "[DONE]" {
-            self.end_output(out);
+            self.end_output(out)?;
             out.push(Event::Done);
             return Ok(());
+        }
+        if self.sequencer.has_buffered_blocks() || !self.delayed_text.is_empty() || !self.unnamed_calls.is_empty() {
+            self.delayed_bytes += data.len();
+            if self.delayed_bytes > DELAYED_BYTES_MAX {
+                return Err("is too large");
+            }
         }
         let mut repaired = String::new();
         let chunk: Chunk<'_> = json::parse_deduplicated(data, &mut repaired).ok_or(json::UNREADABLE)?;
@@ -239,9 +268,15 @@ impl Reader {
                 return Ok(());
             }
             self.handle_delta(choice.delta.or(choice.message).unwrap_or_default(), out)?;
-            if let Some(reason) = choice.finish_reason {
-                self.end_output(out);
-                out.push(Event::Stop(parse_stop(&reason)));
+            // Some servers send an empty reason in every chunk (openai/codex#6728).
+            if let Some(reason) = choice.finish_reason.filter(|reason| !reason.is_empty()) {
+                let is_only_text = self.calls.is_empty() && self.open == Some(BlockKind::Text);
+                self.end_output(out)?;
+                out.push(Event::Stop(match parse_stop(&reason) {
+                    // The client would look for a tool call that does not exist.
+                    StopReason::Tool if is_only_text => StopReason::End,
+                    stop => stop,
+                }));
             }
         }
         chunk.service_tier.into_iter().for_each(|raw| record_tier(raw.get(), &mut self.extras));
@@ -268,6 +303,7 @@ impl Reader {
         for (place, step) in delta.tool_calls.into_iter().flatten().enumerate() {
             self.handle_call_delta(place as u64, step, out)?;
         }
+        self.emit_delayed_text(out);
         delta.images.into_iter().flatten().for_each(|image| self.push_image(image.image_url, out));
         if delta.audio.is_some_and(|audio| audio.data.is_some()) {
             self.skipped.add_content("audio");
@@ -299,8 +335,12 @@ impl Reader {
     }
 
     /// Ends all blocks, and emits the remaining reasoning details.
-    fn end_output(&mut self, out: &mut Vec<Event>) {
+    fn end_output(&mut self, out: &mut Vec<Event>) -> Result<(), &'static str> {
+        if !self.unnamed_calls.is_empty() {
+            return Err(UNNAMED_CALL);
+        }
         self.sequencer.end_all(out);
+        self.emit_delayed_text(out);
         match (self.details.client(), self.open) {
             (Some(Family::Gemini), Some(BlockKind::Tool)) => {
                 out.extend(self.details.take_signature().map(Event::Signature));
@@ -309,6 +349,19 @@ impl Reader {
             // details only after a tool call.
             (Some(Family::Anthropic), Some(BlockKind::Text)) if self.calls.is_empty() => {}
             _ => self.emit_details(out),
+        }
+        Ok(())
+    }
+
+    fn awaits_arguments(&self) -> bool {
+        self.sequencer.open_block_index().is_some_and(|open| !self.calls[open as usize].arguments.is_complete())
+    }
+
+    fn emit_delayed_text(&mut self, out: &mut Vec<Event>) {
+        if !self.awaits_arguments() {
+            for (kind, block, text) in std::mem::take(&mut self.delayed_text) {
+                self.push_text(kind, block, Some(text), out);
+            }
         }
     }
 
@@ -354,6 +407,9 @@ impl Reader {
 
     fn push_text(&mut self, kind: BlockKind, block: Block, text: Option<String>, out: &mut Vec<Event>) {
         let Some(text) = text.filter(|text| !text.is_empty()) else { return };
+        if self.awaits_arguments() {
+            return self.delayed_text.push((kind, block, text));
+        }
         self.open_block(kind, block, out);
         out.push(Event::Delta(text));
     }
@@ -380,26 +436,42 @@ impl Reader {
         let function = step.function.unwrap_or_default();
         let id = step.id.filter(|id| !id.is_empty());
         let name = function.name.filter(|name| !name.is_empty());
+        // Arguments should be a string that contains JSON, but accept a raw JSON value too.
+        let raw = function.arguments.map(RawValue::get).filter(|raw| *raw != "null");
+        let mut arguments =
+            raw.map_or_else(String::new, |raw| serde_json::from_str(raw).unwrap_or_else(|_| raw.to_owned()));
         let known = self.calls.iter().rposition(|call| call.index == index);
         let is_same = |call: &ToolCallState| id.as_ref().map_or(!call.arguments.is_complete(), |id| *id == call.id);
         let continued_call = known.filter(|at| name.is_none() || is_same(&self.calls[*at]));
         let at = match (continued_call, name) {
             (Some(at), _) if self.sequencer.contains(at as u64) => at,
-            // Ignore chunks that arrive after the call has ended.
-            (Some(_), None) => return Ok(()),
-            (_, Some(name)) => self.start_call(index, id, name, out),
-            (None, None) => return Err("contains a tool call without a name"),
+            // The call has ended, so the client can receive no more of it.
+            (Some(at), None) => {
+                if !self.calls[at].arguments.is_complete() && !arguments.trim().is_empty() {
+                    self.skipped.add_content("arguments after the end of their tool call");
+                }
+                return Ok(());
+            }
+            (_, Some(name)) => {
+                let earlier = self.unnamed_calls.remove(&index).unwrap_or_default();
+                arguments.insert_str(0, &earlier.arguments);
+                self.start_call(index, id.or(earlier.id), name, out)
+            }
+            (None, None) if step.custom.is_some() => return Err(UNNAMED_CALL),
+            (None, None) => {
+                let call = self.unnamed_calls.entry(index).or_default();
+                call.id = call.id.take().or(id);
+                call.arguments.push_str(&arguments);
+                return Ok(());
+            }
         };
         let signature = step.extra_content.as_ref().and_then(|extra| extra["google"]["thought_signature"].as_str());
         if let Some(text) = signature {
             self.sequencer.push(at as u64, Event::Signature(text.to_owned()), out);
         }
-        // Arguments should be a string that contains JSON, but accept a raw JSON value too.
-        let arguments = function.arguments.map(RawValue::get).filter(|raw| *raw != "null");
-        let arguments = arguments.map(|raw| serde_json::from_str(raw).unwrap_or_else(|_| raw.to_owned()));
-        if let Some(text) = arguments.filter(|text: &String| !text.is_empty()) {
-            self.calls[at].arguments.push(&text);
-            self.sequencer.push(at as u64, Event::Delta(text), out);
+        if !arguments.is_empty() {
+            self.calls[at].arguments.push(&arguments);
+            self.sequencer.push(at as u64, Event::Delta(arguments), out);
         }
         self.end_complete_calls(out);
         Ok(())
@@ -411,7 +483,7 @@ impl Reader {
             self.end_block(out);
             self.open = Some(BlockKind::Tool);
         }
-        let id = id.unwrap_or_else(|| format!("call_{}", at + 1));
+        let id = id.unwrap_or_else(|| format!("call_{}_{at}", self.seed));
         // Reusing an index ends the previous call with that index.
         if let Some(before) = self.calls.iter().rposition(|call| call.index == index) {
             self.sequencer.end(before as u64, out);
@@ -435,7 +507,7 @@ impl Reader {
 
 pub(crate) fn parse_stop(reason: &str) -> StopReason {
     match reason {
-        "stop" | "" => StopReason::End,
+        "stop" => StopReason::End,
         // Some compatible servers forward Anthropic's words.
         "length" | "max_tokens" => StopReason::Length,
         "tool_calls" | "function_call" | "tool_use" => StopReason::Tool,

@@ -110,7 +110,9 @@ fn read_labels(body: &[u8], labels: &mut ResponseLabels) {
     }
     let Ok(response) = serde_json::from_slice::<Response>(body) else { return };
     labels.record_id(&response.id.unwrap_or_default());
-    for reason in response.choices.into_iter().filter_map(|choice| choice.finish_reason) {
+    for reason in
+        response.choices.into_iter().filter_map(|choice| choice.finish_reason).filter(|reason| !reason.is_empty())
+    {
         labels.record_stop(&super::stream::parse_stop(&reason));
     }
 }
@@ -164,9 +166,9 @@ pub(super) fn parse_by_field<'a>(text: &'a str, summary: &mut ResponseSummary) -
     Some(fields)
 }
 
-/// Records `raw`, the JSON value of a `finish_reason` field.
+/// Records `raw`, the JSON value of a `finish_reason` field. Some servers send an empty string instead of `null`.
 pub(super) fn record_finish_reason(raw: &str, summary: &mut ResponseSummary) {
-    if raw != "null" {
+    if raw != "null" && raw != r#""""# {
         summary.record_stop(&super::stream::parse_stop(raw.trim_matches('"')));
     }
 }

@@ -2,12 +2,14 @@
 
 use super::read::REDACTED_PREFIX;
 use super::usage::{HostedTools, ToolUsage, UsageCounts};
+use crate::block_sequencer::{BlockSequencer, DELAYED_BYTES_MAX};
 use crate::chat::{Block, Event, Failure, GeneratedImage, StopReason, ToolKind, Usage};
 use crate::json::{self, lenient};
 use crate::reported_cost::{WithCost, with_cost};
 use crate::untranslatable::{SkippedParts, UNKNOWN_PART};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 
 /// The types of the output items that record OpenAI's own processing, and that a client does not have to act on.
 /// Source: `ResponseOutputItem` in OpenAI's SDK.
@@ -36,13 +38,17 @@ const STEP_ITEMS: [&str; 18] = [
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
     has_started: bool,
-    /// The `(output_index, type)` of the content block that is currently being emitted, or `None` between blocks.
-    open: Option<(u64, BlockKind)>,
-    /// The `summary_index` of the reasoning summary part that last received text. When text arrives for a different
-    /// part, a blank line is inserted to separate the two parts.
-    part: u64,
-    /// Whether the open block has any content yet.
-    has_text: bool,
+    /// The latest block of each output item that is not done, by `output_index`.
+    blocks: BTreeMap<u64, BlockState>,
+    /// The `output_index` of the open block that is not a tool call. Such a block ends when the next one starts, whereas
+    /// a tool call delays later blocks until its item is done.
+    open_text: Option<u64>,
+    sequencer: BlockSequencer,
+    /// The size of the events that arrived while output items overlapped.
+    delayed_bytes: usize,
+    /// Whether any output item has produced a block or is done.
+    has_items: bool,
+    has_message: bool,
     has_tools: bool,
     has_refusal: bool,
     hosted: HostedTools,
@@ -59,6 +65,17 @@ enum BlockKind {
     Refusal,
     Thinking,
     Tool,
+    /// An image or redacted reasoning, which has no chunks.
+    Whole,
+}
+
+#[derive(Debug)]
+struct BlockState {
+    kind: BlockKind,
+    call_id: Option<String>,
+    /// The `summary_index` that last received text, or `None` if the block is still empty. A blank line separates the
+    /// parts of a reasoning summary.
+    part: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -88,7 +105,7 @@ struct Response<'a> {
     #[serde(default, deserialize_with = "lenient")]
     status: Option<String>,
     #[serde(borrow, default)]
-    output: Vec<&'a RawValue>,
+    output: Option<Vec<&'a RawValue>>,
     #[serde(default, deserialize_with = "lenient")]
     incomplete_details: Option<IncompleteDetails>,
     #[serde(default, deserialize_with = "with_cost")]
@@ -138,6 +155,13 @@ struct Item {
     extra_content: Option<serde_json::Value>,
 }
 
+/// The fields that identify an item, which can be read without copying its content.
+#[derive(Default, Deserialize)]
+struct ItemHead {
+    r#type: String,
+    call_id: Option<String>,
+}
+
 #[derive(Deserialize)]
 struct Part {
     #[serde(default)]
@@ -161,10 +185,8 @@ impl Reader {
             return Ok(());
         }
         out.push(Event::Start { id: response.id.clone(), model: response.model.clone() });
-        for (index, raw) in response.output.iter().enumerate() {
-            self.record_hosted_call(raw);
-            let item = serde_json::from_str(raw.get()).map_err(|_| json::UNREADABLE)?;
-            self.handle_item_done(index as u64, item, out)?;
+        for (index, raw) in (0..).zip(response.output.iter().flatten()) {
+            self.read_done_item(index, Some(raw), out)?;
         }
         self.emit_stop(&response, out);
         self.final_response = Some(body.to_owned());
@@ -177,8 +199,18 @@ impl Reader {
     /// Returns a description of the problem if the data is malformed.
     pub(crate) fn parse_event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if data == "[DONE]" {
+            self.sequencer.end_all(out);
             out.push(Event::Done);
             return Ok(());
+        }
+        if self.blocks.len() > 1 || self.sequencer.has_buffered_blocks() {
+            self.delayed_bytes += data.len();
+            if self.delayed_bytes > DELAYED_BYTES_MAX {
+                // Parsing continues, because a stream that is passed through still needs its usage.
+                self.skipped.add_content("too much interleaved output");
+                self.sequencer.end_all(out);
+                self.blocks.clear();
+            }
         }
         let mut repaired = String::new();
         let step: StreamEvent<'_> = json::parse_deduplicated(data, &mut repaired).ok_or(json::UNREADABLE)?;
@@ -193,10 +225,7 @@ impl Reader {
                 self.handle_delta(index, BlockKind::Thinking, &step, out)?;
             }
             "response.function_call_arguments.delta" => self.handle_delta(index, BlockKind::Tool, &step, out)?,
-            "response.output_item.done" => {
-                step.item.into_iter().for_each(|raw| self.record_hosted_call(raw));
-                self.handle_item_done(index, parse_item(step.item)?, out)?;
-            }
+            "response.output_item.done" => self.read_done_item(index, step.item, out)?,
             "response.completed" | "response.incomplete" | "response.failed" => self.finish(step.response, out)?,
             "error" => out.push(Event::Failed(super::super::openai::stream::parse_error(0, &wrap_error(data)))),
             // Ignore the steps of provider-run tools and future event types.
@@ -205,8 +234,34 @@ impl Reader {
         Ok(())
     }
 
-    fn record_hosted_call(&mut self, raw: &RawValue) {
-        self.hosted.record(serde_json::from_str(raw.get()).unwrap_or_default());
+    fn read_done_item(&mut self, index: u64, raw: Option<&RawValue>, out: &mut Vec<Event>) -> Result<(), &'static str> {
+        self.has_items = true;
+        self.hosted.record(raw.and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default());
+        self.handle_item_done(index, parse_item(raw)?, out)
+    }
+
+    /// Emits the output that only the final response contains. Its positions can differ from the stream's indexes, so
+    /// an item counts as missing only if the stream had none of its type, or left that very tool call open.
+    fn emit_missing_output(&mut self, output: &[&RawValue], out: &mut Vec<Event>) {
+        let Self { has_items, has_message, has_tools, .. } = *self;
+        self.end_text(out);
+        for (index, raw) in (0..).zip(output) {
+            let head: ItemHead = serde_json::from_str(raw.get()).unwrap_or_default();
+            let is_open_call =
+                head.call_id.is_some() && self.blocks.get(&index).is_some_and(|block| block.call_id == head.call_id);
+            let is_missing = match head.r#type.as_str() {
+                "message" => !has_message,
+                "function_call" => !has_tools,
+                _ => !has_items,
+            };
+            if is_missing {
+                self.blocks.remove(&index);
+            }
+            if (is_missing || is_open_call) && self.read_done_item(index, Some(raw), out).is_err() {
+                self.skipped.add_content(UNKNOWN_PART);
+            }
+        }
+        self.sequencer.end_all(out);
     }
 
     fn start(&mut self, response: Option<&RawValue>, out: &mut Vec<Event>) -> Result<(), &'static str> {
@@ -224,6 +279,7 @@ impl Reader {
             out.push(Event::Failed(to_failure(read.error.unwrap_or_default())));
             return Ok(());
         }
+        self.emit_missing_output(read.output.as_deref().unwrap_or_default(), out);
         self.emit_stop(&read, out);
         self.final_response = response.map(|raw| raw.get().to_owned());
         out.push(Event::Done);
@@ -254,7 +310,8 @@ impl Reader {
     }
 
     fn handle_item_added(&mut self, index: u64, item: &Item, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        self.open = None;
+        self.end_text(out);
+        self.blocks.remove(&index);
         match item.r#type.as_str() {
             "function_call" => self.open_call(index, item, out)?,
             "web_search_call" | "x_search_call" => out.push(Event::ProviderTool(ToolKind::WebSearch)),
@@ -276,11 +333,25 @@ impl Reader {
     }
 
     fn open_block(&mut self, index: u64, kind: BlockKind, block: Block, out: &mut Vec<Event>) {
-        self.open = Some((index, kind));
-        self.part = 0;
-        self.has_text = false;
+        self.end_text(out);
+        self.sequencer.end(index, out);
+        self.open_text = (kind != BlockKind::Tool).then_some(index);
+        self.has_items = true;
+        self.has_message |= matches!(kind, BlockKind::Text | BlockKind::Refusal);
         self.has_refusal |= kind == BlockKind::Refusal;
-        out.push(Event::Open(block));
+        let call_id = if let Block::Tool { id, .. } = &block { Some(id.clone()) } else { None };
+        self.blocks.insert(index, BlockState { kind, call_id, part: None });
+        self.sequencer.start(index, Event::Open(block), out);
+    }
+
+    fn end_text(&mut self, out: &mut Vec<Event>) {
+        if let Some(index) = self.open_text.take() {
+            self.sequencer.end(index, out);
+        }
+    }
+
+    fn is_open(&self, index: u64, kind: BlockKind) -> bool {
+        self.sequencer.contains(index) && self.blocks.get(&index).is_some_and(|block| block.kind == kind)
     }
 
     fn handle_delta(
@@ -308,30 +379,28 @@ impl Reader {
         if text.is_empty() {
             return Ok(());
         }
-        if self.open != Some((index, kind)) {
-            if self.open.is_some_and(|(open, _)| open > index) || kind == BlockKind::Tool {
+        if !self.is_open(index, kind) {
+            if self.open_text.is_some_and(|open| open > index) || kind == BlockKind::Tool {
                 return Err("contains output items in an inconsistent order");
             }
             let block = match kind {
                 BlockKind::Refusal => Block::Refusal,
                 BlockKind::Thinking => Block::Thinking,
-                BlockKind::Text | BlockKind::Tool => Block::Text,
+                BlockKind::Text | BlockKind::Tool | BlockKind::Whole => Block::Text,
             };
             self.open_block(index, kind, block, out);
         }
-        if self.has_text && std::mem::replace(&mut self.part, part) != part {
-            out.push(Event::Delta("\n\n".to_owned()));
+        let last_part = self.blocks.get_mut(&index).and_then(|block| block.part.replace(part));
+        if last_part.is_some_and(|last| last != part) {
+            self.sequencer.push(index, Event::Delta("\n\n".to_owned()), out);
         }
-        self.part = part;
-        self.has_text = true;
-        out.push(Event::Delta(text.to_owned()));
+        self.sequencer.push(index, Event::Delta(text.to_owned()), out);
         Ok(())
     }
 
     /// Handles a completed item and emits any content that did not arrive as deltas.
     fn handle_item_done(&mut self, index: u64, item: Item, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        let is_open = self.open.is_some_and(|(open, _)| open == index);
-        let is_written = is_open && self.has_text;
+        let is_written = self.blocks.get(&index).is_some_and(|block| block.part.is_some());
         let is_text = |part: &Part| part.text.is_some() || ["output_text", "refusal"].contains(&part.r#type.as_str());
         if item.r#type == "message"
             && !item.content.iter().flatten().all(|part| is_text(part) || part.refusal.is_some())
@@ -340,15 +409,18 @@ impl Reader {
         }
         match item.r#type.as_str() {
             "function_call" => {
+                let is_open = self.blocks.get(&index).is_some_and(|block| block.kind == BlockKind::Tool);
                 if !is_open {
                     self.open_call(index, &item, out)?;
                 }
-                if !is_written {
+                if !is_open || !is_written {
                     self.push_text(index, BlockKind::Tool, 0, item.arguments.as_deref().unwrap_or_default(), out)?;
                 }
                 let signature =
                     item.extra_content.as_ref().and_then(|extra| extra["google"]["thought_signature"].as_str());
-                out.extend(signature.map(|text| Event::Signature(text.to_owned())));
+                if let Some(text) = signature {
+                    self.sequencer.push(index, Event::Signature(text.to_owned()), out);
+                }
             }
             "message" if !is_written => {
                 for part in item.content.into_iter().flatten() {
@@ -364,7 +436,7 @@ impl Reader {
             "image_generation_call" => match item.result.filter(|data| !data.is_empty()) {
                 Some(data) => {
                     let image = GeneratedImage::from_format(data, item.output_format.as_deref());
-                    out.push(Event::Open(Block::Image(image)));
+                    self.open_block(index, BlockKind::Whole, Block::Image(image), out);
                 }
                 None => self.skipped.add_tool_step(),
             },
@@ -373,7 +445,9 @@ impl Reader {
             kind if kind.ends_with("_call") => self.skipped.add_content("a call to a tool that is not a function"),
             _ => self.skipped.add_content(UNKNOWN_PART),
         }
-        self.open = None;
+        self.blocks.remove(&index);
+        self.open_text = self.open_text.filter(|open| *open != index);
+        self.sequencer.end(index, out);
         Ok(())
     }
 
@@ -398,13 +472,13 @@ impl Reader {
         }
         let Some(signature) = item.encrypted_content.filter(|text| !text.is_empty()) else { return Ok(()) };
         if let Some(data) = signature.strip_prefix(REDACTED_PREFIX) {
-            out.push(Event::Open(Block::Redacted(data.to_owned())));
+            self.open_block(index, BlockKind::Whole, Block::Redacted(data.to_owned()), out);
             return Ok(());
         }
-        if self.open != Some((index, BlockKind::Thinking)) {
+        if !self.is_open(index, BlockKind::Thinking) {
             self.open_block(index, BlockKind::Thinking, Block::Thinking, out);
         }
-        out.push(Event::Signature(signature));
+        self.sequencer.push(index, Event::Signature(signature), out);
         Ok(())
     }
 }

@@ -36,7 +36,7 @@ fn malformed_but_legible_input_is_parsed() {
     Reader::new(Wire::Chat, "s").parse_response(call.as_bytes(), &mut events).unwrap();
     let answer = ModelResponse::from_events(events);
     let calls: Vec<_> = answer.blocks.iter().map(|said| (said.block.clone(), said.arguments())).collect();
-    assert_eq!(calls, [(tool("call_1", "f"), r#"{"a":[1]}"#), (tool("call_2", "g"), "{}")]);
+    assert_eq!(calls, [(tool("call_s_0", "f"), r#"{"a":[1]}"#), (tool("call_s_1", "g"), "{}")]);
     let late = r#"{"type":"content_block_delta","index":3,"delta":{"type":"text_delta","text":"hello"}}"#;
     assert_eq!(read_texts(Wire::Anthropic, &[late]).unwrap().joined_text(|block| *block == Block::Text), "hello");
 }
@@ -83,7 +83,9 @@ fn an_unstarted_tool_call_is_reported_and_unusual_streams_are_parsed() {
         events.iter().try_for_each(|event| reader.parse_event(event.to_string().as_bytes(), &mut out)).map(|()| out)
     };
     let call = |call: Value| json!({"choices": [{"delta": {"tool_calls": [call]}}]});
-    assert!(read(Wire::Chat, &[call(json!({"index": 0, "function": {"arguments": "{"}}))]).is_err());
+    let end = json!({"choices": [{"finish_reason": "tool_calls"}]});
+    assert!(read(Wire::Chat, &[call(json!({"index": 0, "function": {"arguments": "{"}})), end]).is_err());
+    assert!(read(Wire::Chat, &[call(json!({"index": 0, "custom": {"name": "f"}}))]).is_err());
     let began = |index, id| call(json!({"index": index, "id": id, "function": {"name": "f", "arguments": ""}}));
     // Two calls with the same index remain separate calls.
     let events = read(Wire::Chat, &[began(0, "a"), began(0, "b")]).unwrap();
