@@ -1,10 +1,12 @@
 //! A mock provider for the full model check. The first path segment selects its one fault, or names a healthy account.
 
 use axum::Json;
+use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -17,6 +19,8 @@ pub(super) const OUTPUT_PRICE: u64 = 15_000;
 pub(super) struct Accounts {
     /// The number of requests and their cost in nano-USD, by account.
     pub(super) bills: BTreeMap<String, (u64, u64)>,
+    /// The accounts whose unfinished stream the gateway has closed.
+    pub(super) canceled: BTreeSet<String>,
     seen: BTreeSet<(String, String)>,
 }
 
@@ -81,6 +85,14 @@ fn rejection(accounts: &SharedAccounts, fault: &str, headers: &HeaderMap, body: 
             let message = format!("Invalid key {key} of org-acme\u{1b}[2J for ann@acme.example at {host}");
             Some(error(StatusCode::UNAUTHORIZED, &message))
         }
+        "fails-after-cancel" if accounts.lock().unwrap().seen.contains(&(fault.to_owned(), String::new())) => {
+            let key = headers["authorization"].to_str().unwrap();
+            Some(error(StatusCode::SERVICE_UNAVAILABLE, &format!("No slot for {key}.")))
+        }
+        "leaks-in-stream" if body["stream"] == true => {
+            let key = headers["authorization"].to_str().unwrap().replace('-', "\\u002d");
+            Some(event_stream([], &format!("data: {{\"error\":{{\"message\":\"Revoked {key}\"}}}}\n\n")))
+        }
         "text-only" if body.to_string().contains("image_url") => Some(error(StatusCode::BAD_REQUEST, "No vision")),
         "busy-once" if accounts.lock().unwrap().seen.insert((fault.to_owned(), String::new())) => {
             Some(([("retry-after-ms", "20")], error(StatusCode::TOO_MANY_REQUESTS, "Slow down")).into_response())
@@ -92,6 +104,33 @@ fn rejection(accounts: &SharedAccounts, fault: &str, headers: &HeaderMap, body: 
 fn event_stream(events: impl IntoIterator<Item = Value>, end: &str) -> Response {
     let events: String = events.into_iter().map(|event| format!("data: {event}\n\n")).collect();
     ([("content-type", "text/event-stream")], events + end).into_response()
+}
+
+fn is_long_stream(body: &Value) -> bool {
+    body["stream"] == true && body["messages"].to_string().contains("Count from")
+}
+
+/// Records a cancellation when the server drops the response that owns this value.
+struct OpenStream {
+    accounts: SharedAccounts,
+    account: String,
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.accounts.lock().unwrap().canceled.insert(self.account.clone());
+    }
+}
+
+/// Sends `events` and half of another event, and then stalls until the gateway closes the stream.
+fn unfinished_stream(accounts: SharedAccounts, account: &str, events: &[Value]) -> Response {
+    accounts.lock().unwrap().seen.insert((account.to_owned(), String::new()));
+    let open = OpenStream { accounts, account: account.to_owned() };
+    let stall = stream::once(async move {
+        let _open = open;
+        std::future::pending().await
+    });
+    event_stream(events.to_vec(), "data: {\"cho").map(|body| Body::from_stream(body.into_data_stream().chain(stall)))
 }
 
 fn with_limits(fault: &str, mut response: Response) -> Response {
@@ -142,6 +181,7 @@ async fn chat(
     ];
     match fault {
         "truncates" => event_stream(events.into_iter().take(1), ""),
+        _ if is_long_stream(&body) && fault != "buffers" => unfinished_stream(accounts, fault, &events[..1]),
         "no-stream-usage" => event_stream(events.into_iter().take(2), "data: [DONE]\n\n"),
         _ => event_stream(events, "data: [DONE]\n\n"),
     }
@@ -185,5 +225,5 @@ async fn messages(
         json!({ "type": "message_delta", "delta": { "stop_reason": reason }, "usage": usage }),
         json!({ "type": "message_stop" }),
     ];
-    event_stream(events, "")
+    if is_long_stream(&body) { unfinished_stream(accounts, &fault, &events[..3]) } else { event_stream(events, "") }
 }

@@ -16,7 +16,8 @@ const HEADING: &str = "Full check";
 
 #[derive(Debug, Args)]
 pub(crate) struct FullCheckArgs {
-    /// Check each client API format, streaming, tools, images, prompt caching, usage, price and rate limit headers.
+    /// Check each client API format, streaming, cancellation, the output limit, tools, images, prompt caching, usage,
+    /// price and rate limit headers.
     #[arg(long, help_heading = HEADING)]
     pub(super) full: bool,
     /// Spending cap in USD for all targets together, e.g. 0.10. Defaults to 0.50.

@@ -2,6 +2,7 @@
 //! only a few tokens. `full_check.rs` runs a more thorough check under a spending cap.
 
 mod anonymize;
+mod canceled_stream;
 mod converse;
 mod full_check;
 mod other_endpoints;

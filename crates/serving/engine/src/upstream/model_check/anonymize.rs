@@ -1,5 +1,5 @@
 //! Removes the details that identify an account or a network from a provider's message, so that the message can be
-//! published. The credentials that were sent are removed before this step.
+//! published.
 
 use gateway_config::redact::PLACEHOLDER;
 
@@ -29,6 +29,22 @@ pub(super) fn anonymize(text: &str, private: &[String], host: Option<&str>, mode
         if is_hidden { format!("{PLACEHOLDER}{}", &piece[word.len()..]) } else { piece.to_owned() }
     });
     words.collect()
+}
+
+/// Replaces `key` wherever it is not part of a longer word. This covers API keys that are too short to be masked in
+/// response bodies, which are common on self-hosted servers.
+pub(super) fn remove_key(text: &str, key: &str) -> String {
+    let mut cleaned = String::new();
+    let mut copied = 0;
+    for (start, _) in text.match_indices(key).filter(|_| !key.is_empty()) {
+        let end = start + key.len();
+        if !text[..start].ends_with(char::is_alphanumeric) && !text[end..].starts_with(char::is_alphanumeric) {
+            cleaned.push_str(&text[copied..start]);
+            cleaned.push_str(PLACEHOLDER);
+            copied = end;
+        }
+    }
+    cleaned + &text[copied..]
 }
 
 fn is_identifying(word: &str) -> bool {

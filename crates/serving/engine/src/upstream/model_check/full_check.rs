@@ -1,5 +1,5 @@
-//! The full check of one target: each client API format, streaming, tools, images, caching, usage, price and rate limit
-//! headers. The checks run one at a time, so that each request's cost is known before the next is sent.
+//! The full check of one target: each client API format, streaming, tools, images, caching, cancellation, usage, price
+//! and rate limit headers. The checks run one at a time, so that each request's cost is known before the next is sent.
 
 use super::Client;
 use super::probe_sender::{ProbeError, ProbeSender, Reply};
@@ -22,6 +22,7 @@ enum Check {
     ToolResult,
     Image,
     Caching,
+    CanceledStream,
     Usage,
     Price,
     RateLimitHeaders,
@@ -33,7 +34,7 @@ const fn text(format: Wire, is_stream: bool) -> Check {
 
 /// The name, title and type of each check, in order. The output limit is checked early because the cap depends on it,
 /// and the most expensive requests are sent last.
-const CHECKS: [(&str, &str, Check); 17] = [
+const CHECKS: [(&str, &str, Check); 18] = [
     ("chat", "Chat Completions", text(Wire::Chat, false)),
     ("output_limit", "Output token limit", Check::OutputLimit),
     ("chat_stream", "Chat Completions, streaming", text(Wire::Chat, true)),
@@ -48,6 +49,7 @@ const CHECKS: [(&str, &str, Check); 17] = [
     ("tool_result", "Tool result", Check::ToolResult),
     ("image", "Image input", Check::Image),
     ("caching", "Prompt caching", Check::Caching),
+    ("canceled_stream", "Canceled stream", Check::CanceledStream),
     ("usage", "Token usage", Check::Usage),
     ("price", "Price", Check::Price),
     ("rate_limit_headers", "Rate limit headers", Check::RateLimitHeaders),
@@ -157,10 +159,29 @@ impl FullCheck {
                 reply => verdicts::image(&reply?),
             },
             Check::Caching => self.check_caching(cap).await?,
+            Check::CanceledStream => self.check_canceled_stream(cap).await?,
             Check::Usage => verdicts::usage(&self.text_replies),
             Check::Price => verdicts::price(&self.sender, &self.text_replies[0].1),
             Check::RateLimitHeaders => verdicts::rate_limit_headers(&self.sender, &self.text_replies[0].1.headers),
         })
+    }
+
+    async fn check_canceled_stream(&mut self, cap: &mut SpendingCap) -> Result<Verdict, ProbeError> {
+        let probe = Probe::canceled_stream();
+        // The request that follows the stream has a shorter prompt, so it cannot cost more.
+        self.sender.admit(&probe, 2, cap)?;
+        let stream = self.sender.send(&probe, cap).await?;
+        let canceled_at_us = base::clock::wall_us();
+        if let Some(verdict) = verdicts::ended_before_cancellation(&stream) {
+            return Ok(verdict);
+        }
+        tokio::time::sleep(self.sender.cancel_grace()).await;
+        match self.sender.send(&Probe::text(Wire::Chat, false), cap).await {
+            Err(ProbeError::Rejected(reason) | ProbeError::Failed(reason)) => {
+                Ok(CheckStatus::Failed.because(format!("The request after a canceled stream failed. {reason}")))
+            }
+            next => next.map(|_| verdicts::canceled_stream(&self.sender, canceled_at_us)),
+        }
     }
 
     async fn check_caching(&mut self, cap: &mut SpendingCap) -> Result<Verdict, ProbeError> {

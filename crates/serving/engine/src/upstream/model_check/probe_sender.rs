@@ -1,11 +1,12 @@
 //! Sends one request of the full model check to a target, within the spending cap, and reads the response as a client
 //! would receive it.
 
-use super::anonymize::anonymize;
+use super::anonymize::{anonymize, remove_key};
+use super::canceled_stream::{ReceivedBody, read_and_cancel};
 use super::probes::{OUTPUT_TOKENS, Probe};
 use super::spending_cap::SpendingCap;
 use super::{CheckRequest, Client, MESSAGE_CHARS_MAX, REQUEST_TIMEOUT, SendFailure, read_body};
-use crate::routing::{Target, pacing};
+use crate::routing::{Target, TargetLocation, pacing};
 use base::clock::wall_us;
 use base::format::money;
 use bytes::Bytes;
@@ -22,6 +23,8 @@ use std::time::Duration;
 
 /// The longest `Retry-After` that a rate-limited request waits for before its only retry.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(30);
+/// The longest wait for a provider to release a canceled request, which keeps a check within the CLI's timeout.
+const CANCEL_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A successful response to a test request.
 #[derive(Debug)]
@@ -35,6 +38,8 @@ pub(super) struct Reply {
     pub(super) usage: Option<Usage>,
     /// The cost that the provider reported, in nano-USD.
     pub(super) reported_cost: Option<u64>,
+    /// Whether the gateway closed the response before its end.
+    pub(super) is_canceled: bool,
 }
 
 /// The reason that a test request has no [`Reply`], with a message for the user.
@@ -47,11 +52,11 @@ pub(super) enum ProbeError {
     Failed(String),
 }
 
-/// An upstream response that has been read completely.
+/// An upstream response that has been read.
 struct RawResponse {
     status: StatusCode,
     headers: HeaderMap,
-    body: Bytes,
+    body: ReceivedBody,
 }
 
 /// Sends test requests to one target.
@@ -117,10 +122,10 @@ impl ProbeSender {
                     ProbeError::Rejected(format!("The gateway cannot translate the request: {reason}"))
                 })?;
         let max_cost = self.max_cost(probe);
-        let mut received = self.exchange(&request).await;
+        let mut received = self.exchange(&request, probe.cancels).await;
         if let Some(wait) = received.as_ref().ok().and_then(|received| self.retry_delay(received)) {
             tokio::time::sleep(wait).await;
-            received = self.exchange(&request).await;
+            received = self.exchange(&request, probe.cancels).await;
         }
         // A provider does not charge for a request that it rejects.
         let is_free =
@@ -131,6 +136,8 @@ impl ProbeSender {
         };
         let cost = reply.as_ref().ok().and_then(|reply| self.cost(reply));
         let cost = cost.unwrap_or(if is_free { 0 } else { max_cost });
+        // The usage of a canceled stream is incomplete, and the provider may generate the whole response.
+        let cost = if reply.as_ref().is_ok_and(|reply| reply.is_canceled) { cost.max(max_cost) } else { cost };
         cap.charge(cost);
         if cost > max_cost {
             self.unbounded = Some(format!("a request cost {} instead of at most {}", money(cost), money(max_cost)));
@@ -138,14 +145,24 @@ impl ProbeSender {
         reply
     }
 
-    async fn exchange(&mut self, request: &CheckRequest) -> Result<RawResponse, SendFailure> {
+    /// Returns the time after which the gateway reuses the concurrency slot of a canceled request.
+    pub(super) fn cancel_grace(&self) -> Duration {
+        self.client.cancel_grace.min(CANCEL_WAIT_MAX)
+    }
+
+    async fn exchange(&mut self, request: &CheckRequest, cancels: bool) -> Result<RawResponse, SendFailure> {
         let exchange = async {
             let content = (HeaderValue::from_static("application/json"), request.body.clone());
             let (mut response, secrets) = self.client.post(&self.target, &request.path, content).await?;
             self.secrets.push(secrets);
             let status = response.status();
             let headers = std::mem::take(response.headers_mut());
-            Ok(RawResponse { status, headers, body: read_body(response).await.map_err(SendFailure::sent)? })
+            let body = if cancels && status.is_success() {
+                read_and_cancel(response, request.wire).await.map_err(SendFailure::sent)?
+            } else {
+                ReceivedBody { bytes: read_body(response).await.map_err(SendFailure::sent)?, is_canceled: false }
+            };
+            Ok(RawResponse { status, headers, body })
         };
         let timed_out = || SendFailure::sent(format!("timed out after {} s", REQUEST_TIMEOUT.as_secs()));
         tokio::time::timeout(REQUEST_TIMEOUT, exchange).await.unwrap_or_else(|_| Err(timed_out()))
@@ -177,7 +194,12 @@ impl ProbeSender {
 
     /// Returns `text` without credentials, account details and control characters, shortened to a readable length.
     pub(super) fn publishable(&self, text: &str) -> String {
-        let text = self.secrets.iter().fold(text.to_owned(), |text, secrets| secrets.remove_from(&text));
+        let mut text = self.secrets.iter().fold(text.to_owned(), |text, secrets| secrets.remove_from(&text));
+        if let TargetLocation::Http { credentials, .. } = &self.target.address
+            && let Some(credential) = credentials.active().credential
+        {
+            text = remove_key(&text, &credential.key_text());
+        }
         let host = self.target.base().and_then(reqwest::Url::host_str);
         let project = self.target.cloud.as_ref().and_then(|cloud| cloud.project.as_deref());
         let private: Vec<String> = project.into_iter().map(str::to_lowercase).collect();
@@ -187,7 +209,7 @@ impl ProbeSender {
 }
 
 fn read_reply(probe: &Probe, request: CheckRequest, received: RawResponse) -> Result<Reply, ProbeError> {
-    let RawResponse { status, headers, body } = received;
+    let RawResponse { status, headers, body: ReceivedBody { bytes: body, is_canceled } } = received;
     let wire = request.wire;
     if !status.is_success() {
         let message = dialects::parse_error(wire.family(), status.as_u16(), &body).message;
@@ -200,15 +222,15 @@ fn read_reply(probe: &Probe, request: CheckRequest, received: RawResponse) -> Re
     let upstream = ModelResponse::from_events(events.clone());
     let usage = upstream.usage.clone();
     let reported_cost = reported_cost(&body);
-    if wire == probe.format {
-        return Ok(Reply { response: upstream, body, headers, usage, reported_cost });
+    if wire == probe.format || is_canceled {
+        return Ok(Reply { response: upstream, body, headers, usage, reported_cost, is_canceled });
     }
     let body = translate(probe, events, &upstream);
     let translated = read_events(Reader::new(probe.format, "check"), &body, probe.is_stream)
         .map_err(|problem| ProbeError::Failed(format!("The gateway could not translate the response. {problem}")))?;
     // A writer always completes its stream, so only the upstream's events show whether the response was complete.
     let response = ModelResponse { stop: upstream.stop, ..ModelResponse::from_events(translated) };
-    Ok(Reply { response, body, headers, usage, reported_cost })
+    Ok(Reply { response, body, headers, usage, reported_cost, is_canceled })
 }
 
 /// Collects the data of each server-sent event.

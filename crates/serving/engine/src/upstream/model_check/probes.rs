@@ -10,6 +10,10 @@ pub(super) const OUTPUT_TOKENS: u64 = 512;
 pub(super) const SHORT_OUTPUT_TOKENS: u64 = 16;
 /// The last number that the model is asked to count to, which does not fit in [`SHORT_OUTPUT_TOKENS`].
 pub(super) const LAST_NUMBER: &str = "60";
+/// The last number of the stream that is canceled. The whole output fits in [`OUTPUT_TOKENS`].
+const CANCELED_LAST_NUMBER: &str = "110";
+/// A lower bound on the tokens of that output, in which each number and each comma is at least one token.
+pub(super) const UNCANCELED_TOKENS_MIN: u64 = 200;
 
 pub(super) const TOOL_NAME: &str = "get_door_code";
 pub(super) const TOOL_RESULT: &str = "4817";
@@ -33,6 +37,8 @@ pub(super) struct Probe {
     /// The client's API format.
     pub(super) format: Wire,
     pub(super) is_stream: bool,
+    /// Whether to close the stream after its first output.
+    pub(super) cancels: bool,
     pub(super) body: Value,
     pub(super) output_max: u64,
     /// Whether to mark the prompt for providers that cache only on request.
@@ -45,6 +51,7 @@ impl Probe {
         Self {
             format: Wire::Chat,
             is_stream: false,
+            cancels: false,
             body: json!({ "messages": messages }),
             output_max: OUTPUT_TOKENS,
             marks_cache: false,
@@ -65,10 +72,19 @@ impl Probe {
         Self { format, is_stream, body, ..chat }
     }
 
+    fn count_to(last: &str) -> Self {
+        let prompt = format!("Count from 1 to {last}, separated by commas. Write only the numbers.");
+        Self::chat(&json!([{ "role": "user", "content": prompt }]))
+    }
+
+    /// Requests a stream that is long enough to be canceled.
+    pub(super) fn canceled_stream() -> Self {
+        Self { is_stream: true, cancels: true, ..Self::count_to(CANCELED_LAST_NUMBER) }
+    }
+
     /// Requests more output than the output token limit allows.
     pub(super) fn long_output() -> Self {
-        let prompt = format!("Count from 1 to {LAST_NUMBER}, separated by commas. Write only the numbers.");
-        Self { output_max: SHORT_OUTPUT_TOKENS, ..Self::chat(&json!([{ "role": "user", "content": prompt }])) }
+        Self { output_max: SHORT_OUTPUT_TOKENS, ..Self::count_to(LAST_NUMBER) }
     }
 
     /// Requests a tool call. `tool_choice` is not set, because some models reject it and some servers ignore it.

@@ -1,9 +1,12 @@
 //! Judges the responses of the full model check.
 
 use super::probe_sender::{ProbeError, ProbeSender, Reply};
-use super::probes::{IMAGE_COLOR, LAST_NUMBER, OUTPUT_TOKENS, SHORT_OUTPUT_TOKENS, TOOL_NAME, TOOL_RESULT};
-use base::format::{count, money, price_per_million};
+use super::probes::{
+    IMAGE_COLOR, LAST_NUMBER, OUTPUT_TOKENS, SHORT_OUTPUT_TOKENS, TOOL_NAME, TOOL_RESULT, UNCANCELED_TOKENS_MIN,
+};
+use base::format::{count, money, price_per_million, time};
 use dialects::chat::{Block, StopReason, Usage};
+use gateway_config::OnDisconnect;
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 
@@ -142,6 +145,37 @@ pub(super) fn caching(first: &Reply, second: &Reply) -> Verdict {
     } else {
         Warning.because(format!("The provider reported no cached tokens for a repeated prompt of {all} tokens."))
     }
+}
+
+/// Returns the verdict for a stream that left nothing to cancel, or `None` if the stream was canceled.
+pub(super) fn ended_before_cancellation(reply: &Reply) -> Option<Verdict> {
+    if reply.is_canceled && reply.response.stop.is_none() {
+        return None;
+    }
+    Some(truncated(reply).unwrap_or_else(|| {
+        Warning.because("The response ended before it could be canceled. Check whether a proxy buffers streams.")
+    }))
+}
+
+/// Describes a successful cancellation. Only the provider's own records show what it billed for a closed stream, so
+/// the message explains how to verify the gateway's assumption.
+pub(super) fn canceled_stream(sender: &ProbeSender, canceled_at_us: u64) -> Verdict {
+    let price = &sender.price;
+    let assumption = match sender.target.on_disconnect {
+        OnDisconnect::Stops => format!(
+            "the provider stops billing. If the provider's log shows over {UNCANCELED_TOKENS_MIN} output tokens \
+             without reasoning, set `on_disconnect` to `continues`"
+        ),
+        setting if setting.is_hosted() || setting == OnDisconnect::Auto && price.is_known() && !price.is_free() => {
+            "the provider bills the whole response".to_owned()
+        }
+        _ => "you host the server. Otherwise, set `on_disconnect` to `continues`".to_owned(),
+    };
+    Passed.because(format!(
+        "Canceled at {}, and the next request succeeded. Billing was not verified. The gateway assumes that \
+         {assumption}.",
+        time(canceled_at_us)
+    ))
 }
 
 /// Judges the usage of the text responses. Each comes with the title of its check.
