@@ -16,7 +16,7 @@ firewall list; firewall stats; firewall test ACME-1; key list; key show idle; ma
 model show media; pool list; price list; profile list; quota show team:lab; refusals; replica list; route explain chat;
 session list; target key list; team list; team show lab; telemetry show; time-rule list; time-rule next; top --once;
 usage corrections; usage export --by team,model; usage export --format focus; usage list; user list; user show ann;
-why exhausted
+why exhausted; logs; mcp list; mcp show wiki; alert destination list; model price builtin; config export
 """
 WRITES = """
 team create --name {name} --budget-usd 5; user create --name {name} --email {name}@example.com --team {name};

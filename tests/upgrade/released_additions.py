@@ -1,11 +1,8 @@
-"""Checks the features that need the new feature level: rejected before the upgrade is finalized, working afterward."""
-
-from collections.abc import Iterator
+"""Sets up the features that release 0.2.0 added with that release's CLI, and checks that a node serves them."""
 
 from cluster import Cluster
-from deployment import NODES
 from harness.waiting import wait_for
-from http_client import Response, chat_body, upload
+from http_client import chat_body, upload
 
 COMMANDS = [
     "mcp create wiki --url {url}/mcp",
@@ -20,44 +17,21 @@ COMMANDS = [
     "capture on key:newcomer",
     "alert destination set ops --type webhook --url-file alerts.url",
     "model price builtin enable",
-    "logs",
+    "mcp grant wiki key:newcomer",
+    "quota adjust key:newcomer --quota budget-usd-total --by 60",
 ]
-FIX = "gateway cluster upgrade finalize"
+ALERTS_PATH = "/ops/hooks/alerts"
 
 
-def prepare(cluster: Cluster) -> None:
-    (cluster.folder / "alerts.url").write_text(f"{cluster.services.url}/ops/hooks/alerts")
+def configure(cluster: Cluster) -> str:
+    """Returns the ID of an uploaded document."""
+    (cluster.folder / "alerts.url").write_text(cluster.services.url + ALERTS_PATH)
     cluster.create_key("office")
-    cluster.create_key("newcomer", "--budget-usd-total 1")
-
-
-def upload_document(cluster: Cluster, node: int) -> Response:
-    url = f"{cluster.url(node)}/v1/files"
-    return upload(url, cluster.keys["newcomer"], {"purpose": "user_data"}, "a.txt", b"Plans")
-
-
-def check_rejected(cluster: Cluster, node: int) -> Iterator[str]:
-    """An upgraded node rejects each feature with a message that contains the fix."""
-    for command in COMMANDS:
-        result = cluster.try_cli(command.format(url=cluster.services.url), node)
-        if result.returncode == 0 or FIX not in result.stderr:
-            yield f"`gateway {command}` exited with code {result.returncode}: {result.stdout[:200]}{result.stderr}"
-    response = upload_document(cluster, node)
-    if response.status == 200 or FIX not in response.text:
-        yield f"a file upload returned {response.status}: {response.text}"
-
-
-def check_enabled(cluster: Cluster) -> None:
-    """The same commands succeed, and take effect on every node."""
+    cluster.create_key("newcomer", "--budget-usd-total 100")
     for command in COMMANDS:
         cluster.cli(command.format(url=cluster.services.url))
-    cluster.cli("mcp grant wiki key:newcomer")
-    cluster.cli("alert test ops")
-    assert cluster.services.paths["/ops/hooks/alerts"], "the alert destination received nothing"
-    cluster.cli("quota adjust key:newcomer --quota budget-usd-total --by 0.6")
-    file_id = upload_document(cluster, 1).json()["id"]
-    for node in NODES:
-        check_node(cluster, node, file_id)
+    files = f"{cluster.url(1)}/v1/files"
+    return str(upload(files, cluster.keys["newcomer"], {"purpose": "user_data"}, "a.txt", b"Plans").json()["id"])
 
 
 def check_node(cluster: Cluster, node: int, file_id: str) -> None:
@@ -75,3 +49,6 @@ def check_node(cluster: Cluster, node: int, file_id: str) -> None:
     body = chat_body("chat", messages=[{"role": "user", "content": [{"type": "file", "file": {"file_id": file_id}}]}])
     request_id = cluster.request(node, "newcomer", "/v1/chat/completions", body).expect(200).headers["x-request-id"]
     wait_for("the request log", lambda: request_id in cluster.cli("logs --key newcomer --output json", node), 30)
+    alerts = cluster.services.paths[ALERTS_PATH]
+    cluster.cli("alert test ops", node)
+    assert cluster.services.paths[ALERTS_PATH] > alerts, "the alert destination received nothing"

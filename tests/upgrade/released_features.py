@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 from subprocess import PIPE, STDOUT
 
+import released_additions
 from cluster import Cluster
 from harness.waiting import wait_for
 from http_client import chat_body, upload
@@ -93,7 +94,9 @@ class ReleasedFeatures:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.configure()
+        self.document_id = released_additions.configure(cluster)
         self.sign_in()
+        wait_for("the end user's record", self.create_end_user)
         for model in ("claude", "chat"):
             cluster.chat(2, "idle", model, X_Tokligence_Session="nightly").expect(200)
         cluster.chat(1, "agent", "chat", X_Tokligence_Session="stopped").expect(200)
@@ -150,6 +153,11 @@ class ReleasedFeatures:
                     print(cluster.services.issuer.authorize(query[1]), file=login.stdin, flush=True)
         assert login.returncode == 0, "`gateway login` failed"
 
+    def create_end_user(self) -> bool:
+        """Returns whether the end user is stored. If the database is slow, a request succeeds without storing one."""
+        self.cluster.chat(1, "chat-server", "chat", X_User_Email="eve@example.com").expect(200)
+        return any(profile["had_by"]["users"] for profile in self.cluster.read(1, "/profiles")["profiles"])
+
     def correct_usage(self) -> None:
         """Reprices recorded requests, and closes a billing month."""
         cluster = self.cluster
@@ -166,12 +174,16 @@ class ReleasedFeatures:
             self.check_sign_in,
             self.check_guardrails,
             self.check_stored_results,
+            self.check_additions,
         ]
         for group in groups:
             try:
                 group(node)
             except AssertionError as error:
                 yield f"{group.__name__}: {error}"
+
+    def check_additions(self, node: int) -> None:
+        released_additions.check_node(self.cluster, node, self.document_id)
 
     def check_api_formats(self, node: int) -> None:
         cluster = self.cluster

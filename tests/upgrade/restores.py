@@ -8,7 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-import noon_clock
+import new_features
+import shifted_clock
 import stored_state
 from cluster import Cluster
 from deployment import NODES
@@ -16,6 +17,8 @@ from harness import postgres
 from harness.waiting import wait_for
 
 FIXTURES = Path(__file__).resolve().parents[1] / "golden/stored"
+LEDGER_ONLY_RELEASES = ("93975bf", "c22e63d")
+RELEASES = (*LEDGER_ONLY_RELEASES, "8aec84b", "af0c3911")
 # The restored node. Its port is not one of the old cluster's.
 NODE = 4
 FIXTURE_MODELS = """
@@ -72,11 +75,12 @@ def start(cluster: Cluster, *environment: str) -> None:
     cluster.cli("cluster status", NODE)
 
 
-def finalize(cluster: Cluster) -> None:
+def finalize(cluster: Cluster) -> Iterator[str]:
     """A restored cluster has its backup's feature level, so the new features need this step."""
-    assert cluster.try_cli("logs", NODE).returncode != 0, "the restored cluster already has the new feature level"
+    new_features.prepare(cluster, NODE)
+    yield from new_features.check_rejected(cluster, NODE)
     cluster.cli("cluster upgrade finalize", NODE)
-    cluster.cli("logs", NODE)
+    new_features.enable(cluster, NODE)
 
 
 def check_live_backup(cluster: Cluster, backup: Backup, with_dump: bool) -> Iterator[str]:
@@ -102,15 +106,15 @@ def check_live_backup(cluster: Cluster, backup: Backup, with_dump: bool) -> Iter
             if (response := cluster.chat(NODE, key, model, text)).status != status:
                 yield f"key {key} got {response.status} for model {model}: {response.text}"
         if backup.name == "previous":
-            finalize(cluster)
-        elif "wiki" not in cluster.cli("mcp list", NODE):
+            yield from finalize(cluster)
+        if "wiki" not in cluster.cli("mcp list", NODE):
             yield "the MCP server is missing"
     finally:
         cluster.shut_down(NODE)
 
 
 def check_fixture(cluster: Cluster, release: str) -> Iterator[str]:
-    """Restores a backup that contains only the ledger. The release's SQLite file takes the place of a dump."""
+    """Restores the backup that a release recorded. The release's SQLite file takes the place of a dump."""
     recorded = json.loads((FIXTURES / release / "seen.json").read_text())
     old = cluster.folder / f"old_{release}"
     with tarfile.open(FIXTURES / release / "data.tgz") as archive:
@@ -120,6 +124,7 @@ def check_fixture(cluster: Cluster, release: str) -> Iterator[str]:
     cluster.cli(f"database move --from sqlite:{old}/identity.db --to {database} --once", build="current")
     old_config = f"""
         upstream.proxy = "none"
+        batches.retention_days = 3650
         responses.retention_hours = 1000000
         [identity]
         database_url = "{database}"
@@ -127,12 +132,14 @@ def check_fixture(cluster: Cluster, release: str) -> Iterator[str]:
     """ + FIXTURE_MODELS.format(url=cluster.services.url)
     restore(cluster, name, re.sub(r"(?m)^ +", "", old_config), str(FIXTURES / release / "ledger.backup"))
     for settings in ("firewall.json", "target-keys.json"):
-        if (old / settings).exists():
+        if release in LEDGER_ONLY_RELEASES and (old / settings).exists():
             shutil.copy(old / settings, cluster.folder / name)
     cluster.keys |= {f"{release}-{key}": secret for key, secret in recorded["keys"].items()}
     try:
-        # The recorded limits are the daytime ones. A stored schedule lowers them from 22:00 to 06:00 UTC.
-        start(cluster, *noon_clock.environment(cluster))
+        # A stored schedule lowers limits from 22:00 to 06:00 UTC, so the time of day has to match the recording.
+        schedules = recorded["seen"].get("/time-rules", {}).get("time_rules", [])
+        is_night = any(schedule["name"] == "night" and schedule["in_force"] for schedule in schedules)
+        start(cluster, *shifted_clock.environment(cluster, 2 if is_night else 12))
         yield from stored_state.differences(recorded["seen"], stored_state.read(cluster, NODE, list(recorded["seen"])))
         cluster.chat(NODE, f"{release}-app", "quick").expect(200)
         cluster.chat(NODE, f"{release}-revoked", "quick").expect(401)
@@ -140,7 +147,7 @@ def check_fixture(cluster: Cluster, release: str) -> Iterator[str]:
         stored = cluster.request(NODE, f"{release}-app", f"/v1/responses/{response['id']}").json()
         if stored["output"] != response["output"]:
             yield "the stored response changed"
-        finalize(cluster)
+        yield from finalize(cluster)
         wait_for("a request after finalizing", lambda: cluster.chat(NODE, f"{release}-app", "quick").status == 200)
     finally:
         cluster.shut_down(NODE)

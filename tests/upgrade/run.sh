@@ -3,7 +3,7 @@
 # PREVIOUS_BIN and BIN specify folders with prebuilt `gatewayd` and `gateway` programs.
 set -eu
 cd "$(dirname "$0")/../.."
-release=8aec84b
+release=af0c3911
 target=${CARGO_TARGET_DIR:-$PWD/target}
 
 for program in cc openssl psql python3 redis-server; do

@@ -63,12 +63,13 @@ class Upgrade:
         report.step("set up the previous release")
         cluster.start_previous_release()
         self.features = ReleasedFeatures(cluster)
-        new_features.prepare(cluster)
         self.load = Load(cluster)
         self.load.start()
         self.report.check("node 1 serves the previous release's features", partial(self.features.check, 1))
         time.sleep(SETTLE_SECONDS)
         self.backup = restores.create_backup(cluster, "previous")
+        # This follows the backup, because each restored cluster is prepared separately.
+        new_features.prepare(cluster, 1)
 
     def check_state(self, node: int) -> Iterator[str]:
         state = stored_state.read(self.cluster, node, list(self.backup.state))
@@ -166,7 +167,7 @@ class Upgrade:
             for with_dump in (False, True):
                 claim = f"a backup of the {backup.name} build is restored {'with' if with_dump else 'without'} a dump"
                 self.report.check(claim, partial(restores.check_live_backup, cluster, backup, with_dump))
-        for release in ("93975bf", "c22e63d"):
+        for release in restores.RELEASES:
             self.report.check(f"a backup of {release} is restored", partial(restores.check_fixture, cluster, release))
         self.report.check("no node panicked", self.check_logs)
 
