@@ -136,3 +136,34 @@ async fn a_node_killed_while_holding_a_quota_slice_is_charged_once_for_its_usage
     // At most four in-flight requests are charged even though they did not reach the upstream.
     assert!((allowed - 4..=allowed).contains(&passed), "{passed} of {allowed}");
 }
+
+#[tokio::test]
+async fn a_restarted_node_that_lags_behind_becomes_ready_and_refunds_its_slice_after_catching_up() {
+    let (mut cluster, clients) = start_with_quota(50_000_000).await;
+    let leader = cluster.leader().await.unwrap();
+    let node = leader % 3 + 1;
+    wait_until(async || {
+        for _ in 0..20 {
+            send_chat(&clients[node - 1]).await.unwrap();
+        }
+        let usage = quota_usage(&cluster, leader - 1).await;
+        usage[0].as_u64().unwrap() + usage[1].as_u64().unwrap() > cluster.upstream.stats().requests * COST
+    })
+    .await;
+    cluster.nodes[node - 1].kill9().await.unwrap();
+    let used = cluster.upstream.stats().requests * COST;
+
+    // The node can register with the leader, but receives no log entries.
+    cluster.isolate(node, true);
+    cluster.cut_outgoing(node, false);
+    cluster.restart(node).await.unwrap();
+    wait_until(async || quota_usage(&cluster, leader - 1).await[0].as_u64() > Some(used)).await;
+    let readiness =
+        async || cluster.clients[node - 1].request(Method::GET, "/health/ready").send().await.unwrap().status();
+    let while_behind = readiness().await;
+
+    cluster.isolate(node, false);
+    wait_until(async || quota_usage(&cluster, leader - 1).await == json!([used, 0])).await;
+    wait_until(async || readiness().await == 200).await;
+    assert_eq!(while_behind, 503);
+}

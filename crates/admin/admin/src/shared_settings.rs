@@ -8,6 +8,7 @@ use crate::doctor::production::node_facts::{self, NodeFacts, StartupSettings};
 use crate::limits::capacity::Capacity;
 use crate::limits::cluster_usage::ClusterUsage;
 use crate::mcp::registry::Registry;
+use crate::settings::documents::STARTUP_TIMEOUT;
 use crate::settings::model_documents::ModelDocuments;
 use crate::settings::rule_documents::RuleDocuments;
 use crate::targets::key_rotation::TargetKeys;
@@ -16,10 +17,14 @@ use engine::marketplace::Marketplace;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use store::backup_files::SETTING_FILES;
 use store::price_book::PriceBook;
 use store::private_file;
+
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node's replicated settings. Clones share the same state.
 #[derive(Clone)]
@@ -92,7 +97,23 @@ impl SharedSettings {
             settings.models.documents().start_sync()
         );
         settings.models.apply_file_limits().await;
+        let syncing = settings.clone().sync_after_joining(capacity.has_synced.clone());
+        let syncing = group.jobs().critical("settings-start", syncing);
+        if capacity.has_joined() {
+            // After the timeout, the node starts and reports that it is not ready yet.
+            let _ = tokio::time::timeout(STARTUP_TIMEOUT, syncing).await;
+        }
         settings
+    }
+
+    /// Sets `has_synced`, which keeps load balancers away from a new node that has no models or guardrail rules yet. One
+    /// attempt is enough, because a document that every node has lost must not take the cluster out of service.
+    async fn sync_after_joining(self, has_synced: Arc<AtomicBool>) {
+        while !self.app.admission.has_joined() {
+            tokio::time::sleep(JOIN_POLL_INTERVAL).await;
+        }
+        tokio::join!(self.rules.documents().try_sync(), self.models.documents().try_sync());
+        has_synced.store(true, Ordering::Release);
     }
 
     /// Returns this node's facts for the production checklist, or `None` while the node is starting.

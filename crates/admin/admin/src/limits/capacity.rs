@@ -25,12 +25,14 @@ use raft::group::membership_check::ContactStatus;
 use raft::{Leader, ProposeError};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The reason that the readiness check reports while the node is being drained.
 pub(crate) const DRAINED_REASON: &str = "this node is being drained";
 pub(crate) const REMOVED_REASON: &str = "this node was removed from the cluster";
 pub(crate) const LEFT_REASON: &str = "this node has stopped participating in the cluster";
+const JOINING_REASON: &str = "this node is still loading the cluster's state and settings";
 
 /// The number of pools (models or targets with limits) to read from the replicated state at a time. Reads are batched
 /// because each read blocks the node from applying log entries and admitting requests.
@@ -56,6 +58,8 @@ pub struct Capacity {
     pub(crate) share_percent: u8,
     /// The tracker of each model's usage of its limits, summed over all nodes.
     pub(crate) cluster_usage: Arc<ClusterUsage>,
+    /// Whether this process has joined the cluster, and has then tried to fetch the models and guardrail rules.
+    pub(crate) has_synced: Arc<AtomicBool>,
 }
 
 impl Capacity {
@@ -66,7 +70,16 @@ impl Capacity {
         let seeds = SeedTable::default();
         seeds.replace_all(pools);
         let cluster_use = Arc::new(ClusterUsage::new(shared.clone(), leader.clone()));
-        Self { shared, leader, node, keys, seeds, share_percent, cluster_usage: cluster_use }
+        Self {
+            shared,
+            leader,
+            node,
+            keys,
+            seeds,
+            share_percent,
+            cluster_usage: cluster_use,
+            has_synced: Arc::default(),
+        }
     }
 
     /// Returns whether this process has registered with the cluster. Until then, it can be replaying log entries from
@@ -417,10 +430,12 @@ impl LimitStatus for Capacity {
         // A lease was also confirmed by a majority, and a busy node always has a lease.
         let has_lease = self.shared.lock().holder.lease_until() > clock_now();
         let contact = self.leader.group().contact_status();
+        let ready =
+            if self.has_synced.load(Ordering::Acquire) { Health::Ready } else { Health::NotReady(JOINING_REASON) };
         let modes = match (contact, self.shared.degraded_modes()) {
-            (ContactStatus::Isolated, _) if has_lease => return Health::Ready,
+            (ContactStatus::Isolated, _) if has_lease => return ready,
             (ContactStatus::Removed, _) => return Health::NotReady(REMOVED_REASON),
-            (ContactStatus::Confirmed, None) => return Health::Ready,
+            (ContactStatus::Confirmed, None) => return ready,
             (_, Some(modes)) => modes,
             // These are the modes that would apply if a request arrived.
             (ContactStatus::Isolated, None) => self.shared.modes_if_isolated(),

@@ -50,7 +50,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum time that startup waits for the latest settings document from other nodes. After the timeout, startup
 /// proceeds and the fetch continues in the background. A fetch normally needs four round trips, which take at most 600
 /// ms on supported networks.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum time that a settings change waits for all reachable nodes to apply it before the admin API responds. The
 /// response lists any node that is late. The nodes have already received the document, so applying it takes about two
@@ -201,6 +201,11 @@ impl<K: Kind> Documents<K> {
             Box::pin(documents.run_sync(settled, reporter))
         });
         let _ = tokio::time::timeout(STARTUP_TIMEOUT, first).await;
+    }
+
+    /// Makes one attempt to fetch and apply the document that this node's copy of the ledger refers to.
+    pub(crate) async fn try_sync(&self) {
+        self.sync_once().await;
     }
 
     async fn with_store<T: Send + 'static>(

@@ -225,6 +225,7 @@ async fn join_ledger(
     journal: Journal,
 ) -> Result<(), StartError> {
     let incarnation = register_process(&leader, &options).await?;
+    wait_for_registration(&leader, options.node, incarnation).await?;
     settle_past_incarnations(&leader, &options, &journal).await?;
     create_missing_pools(&leader, &options).await?;
     let stamp = leader.with_state(ledger::state::State::stamp);
@@ -240,6 +241,19 @@ async fn register_process(leader: &Leader, options: &Options) -> Result<Incarnat
         Some(Outcome::Up(incarnation)) => Ok(*incarnation),
         _ => Err(StartError::Ledger("a newer process has already started with this node's ID".to_owned())),
     }
+}
+
+/// Waits until this node's copy of the ledger contains its registration. A proposal waits only briefly for that, and an
+/// older copy lacks the charges to correct and the pools that already exist.
+async fn wait_for_registration(leader: &Leader, node: NodeId, incarnation: Incarnation) -> Result<(), StartError> {
+    while leader.with_state(|state| state.lease_id(node)).is_none_or(|lease| lease.incarnation < incarnation) {
+        let stopped = leader.group().watch_fatal_error().borrow().clone();
+        if let Some(reason) = stopped {
+            return Err(StartError::Ledger(reason));
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+    Ok(())
 }
 
 /// Corrects what the ledger charged for this node's earlier process runs (incarnations), using the actual usage in the
