@@ -1,9 +1,11 @@
 //! Tests updates of the provider catalog, servers' own reports, and the retry after a rejected field.
 
+use crate::access::company::{Company, GROUPS};
 use crate::billing::list_prices::start_proxy;
 use crate::circuits::gateway;
 use crate::console::signed_in;
 use crate::failure_classes::error;
+use crate::matrix::access::restore_from_backup;
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, client_with, usage_row_for, wait_until};
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -147,6 +149,25 @@ async fn a_price_is_previewed_held_approved_and_rolled_back_and_the_operator_win
     assert_eq!(client.admin(Method::PUT, &format!("/prices/{MODEL}"), Some(&price)).await.unwrap().0, 200);
     update(client, dir, 7.0, "").await;
     assert_eq!(charged_usd(client).await, 1);
+}
+
+#[tokio::test]
+async fn an_update_applies_to_budgets_and_survives_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_upstream, (proxy, authority)) = start_groq(dir.path()).await;
+    let mut company = Company::start_with(GROUPS, |app| {
+        app.set("upstream.proxy", proxy).env("SSL_CERT_FILE", &authority).pool(MODEL, at_groq)
+    })
+    .await;
+    for usd in [10.0, 30.0] {
+        update(&company.app.client, dir.path(), usd, "").await;
+    }
+    assert_eq!(charged_usd(&client_with(&company.app, json!({"name": "app", "budget_usd": 5})).await).await, 10);
+    wait_until(async || company.root.get("~/quotas/key:app").await["quotas"][0]["used"] == 100_000).await;
+    let before = company.root.get("~/catalog").await;
+    assert_eq!(before["held"][0]["model"], MODEL);
+    restore_from_backup(&mut company).await;
+    wait_until(async || company.root.get("~/catalog").await == before).await;
 }
 
 /// Runs until the daily update has found a retirement date for a model that one key uses through an alias.

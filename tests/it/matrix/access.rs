@@ -1,6 +1,7 @@
 //! Matrix tests of identities, limits and prices.
 
 mod budgets;
+mod canceled;
 mod lifecycle;
 mod litellm;
 mod outage;
@@ -8,6 +9,7 @@ mod oversized;
 mod policy;
 mod recovery;
 mod roles;
+mod rollout;
 
 use crate::access::company::{Caller, Company, GROUPS};
 use crate::command::{cli_json, gateway, output_text, run};
