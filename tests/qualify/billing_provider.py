@@ -15,6 +15,7 @@ import ssl
 import sys
 import threading
 import time
+from pathlib import Path
 
 import mcp_cluster
 import plan
@@ -23,6 +24,7 @@ from evidence import Json, Receipt
 from harness import providers
 
 RESPONSE_SECONDS = 0.4
+SLOW_RESPONSE_SECONDS = 4
 CHUNKS = 4
 FLAKY_SHARE = 0.25
 RECEIPT_NUMBERS = itertools.count()
@@ -100,13 +102,16 @@ class Handler(providers.Handler):
             started=time.monotonic(),
             max_tokens=body.get("max_tokens") or body.get("max_completion_tokens") or body.get("max_output_tokens", 0),
             placeholders=len(plan.PLACEHOLDER.findall(prompt)),
+            is_health_check=self.headers["user-agent"] == "tokligence-health-check",
             protected=plan.PROTECTED.findall(prompt),
         )
+        factor = int(Path(plan.LIST_FACTOR_FILE).read_text()) if receipt.model == "listed" else 1
+        seconds = SLOW_RESPONSE_SECONDS if plan.SLOW_PROMPT in prompt else RESPONSE_SECONDS
         try:
-            self.send(receipt, self.respond(prompt, body, receipt))
+            self.send(receipt, self.respond(prompt, body, receipt), seconds)
         finally:
             receipt.ended = receipt.ended or time.monotonic()
-            receipt.cost = plan.cost(receipt.model, receipt.input_tokens, receipt.output_tokens)
+            receipt.cost = factor * plan.cost(receipt.model, receipt.input_tokens, receipt.output_tokens)
             with BILL_LOCK, open("receipts.jsonl", "a") as bill:
                 print(json.dumps(dataclasses.asdict(receipt)), file=bill)
 
@@ -123,7 +128,7 @@ class Handler(providers.Handler):
             receipt.status = 400
             return {"type": "error", "error": {"type": "invalid_request_error", "message": str(rejection)}}
 
-    def send(self, receipt: Receipt, response: Json | list[str]) -> None:
+    def send(self, receipt: Receipt, response: Json | list[str], seconds: float) -> None:
         is_stream = isinstance(response, list)
         chunks = response if isinstance(response, list) else [json.dumps(response)]
         self.send_response(receipt.status)
@@ -131,7 +136,7 @@ class Handler(providers.Handler):
         self.send_header("transfer-encoding", "chunked")
         self.send_header("x-request-id", receipt.id)
         for index, chunk in enumerate(chunks):
-            time.sleep(RESPONSE_SECONDS / len(chunks))
+            time.sleep(seconds / len(chunks))
             if index == 0:
                 self.end_headers()
             if index == len(chunks) - 1:

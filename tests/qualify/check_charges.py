@@ -1,6 +1,9 @@
 """Matches each line of the providers' bill and each tool call with exactly one usage record. There is no tolerance.
 
-The manual allows one difference (docs/reference/accounting.md, "Failed requests"). If a node is killed, each
+The manual allows two differences. A health check is billed, but has no usage record (docs/reference/routing.md, "Target
+health"). Each one must be small, must contain no client's prompt, and must follow a separate failure of its target.
+
+The other difference is in docs/reference/accounting.md, "Failed requests". If a node is killed, each
 attempt that it had admitted but not completed is recorded as `lost`, and is charged the full amount that it reserved.
 The provider may or may not have received such an attempt. Each `lost` record must therefore meet all of these conditions:
 
@@ -19,6 +22,7 @@ from evidence import Evidence, Json, Receipt
 IN_FLIGHT_SECONDS = 10
 # An attempt reaches the provider within this time.
 ARRIVAL_SECONDS = 0.5
+HEALTH_CHECK_TOKENS = 16
 CACHE = "answer-cache"
 
 
@@ -38,6 +42,8 @@ def match(evidence: Evidence) -> tuple[list[tuple[Receipt, Json | None]], list[J
             unmatched[record["provider_request_id"] or (request_of(record), record["provider"])].append(record)
     pairs: list[tuple[Receipt, Json | None]] = []
     for receipt in evidence.receipts:
+        if receipt.is_health_check:
+            continue
         candidates = unmatched[receipt.id] or unmatched[receipt.request_id, receipt.target]
         pairs.append((receipt, candidates.pop() if candidates else None))
     remaining = [record for records in unmatched.values() for record in records]
@@ -60,14 +66,16 @@ def take_lost_line(evidence: Evidence, receipt: Receipt, remaining: list[Json]) 
 
 def bill(evidence: Evidence) -> Results:
     pairs, remaining = match(evidence)
+    canceled = {request.number for request in evidence.requests if request.kind == "canceled stream"}
     for receipt, record in pairs:
         if record is None:
             yield f"no usage record for {receipt}"
         elif record["status"] == "lost":
             yield OK if record["cost_nano_usd"] >= receipt.cost else f"{record} is charged less than {receipt}"
         else:
+            is_cut = receipt.number in canceled and record["status"] == "cut"
             expected = {
-                "status": "ok" if receipt.status == 200 else "failed",
+                "status": "cut" if is_cut else "ok" if receipt.status == 200 else "failed",
                 "provider": receipt.target,
                 "prompt_tokens": receipt.input_tokens,
                 "completion_tokens": receipt.output_tokens,
@@ -86,6 +94,23 @@ def bill(evidence: Evidence) -> Results:
             yield f"no provider billed {record}"
 
 
+def health_checks(evidence: Evidence) -> Results:
+    unchecked: Counter[str] = Counter()
+    for receipt in evidence.receipts:
+        if receipt.is_health_check:
+            yield equal(f"prompt and limit of {receipt}", (receipt.number, receipt.max_tokens), (-1, HEALTH_CHECK_TOKENS))
+            yield OK if unchecked[receipt.target] > 0 else f"no failure preceded {receipt}"
+            unchecked[receipt.target] -= 1
+        unchecked[receipt.target] += receipt.status != 200
+
+
+def paid_by(evidence: Evidence, record: Json, name: str) -> str:
+    caller = evidence.callers[name]
+    actual = (record["key_id"], record["user_id"], record["team_id"])
+    expected = (caller.key_id or record["key_id"], caller.user_id or record["user_id"], evidence.teams[caller.team].id)
+    return equal(f"key, user and team of {record['request_id']}", actual, expected)
+
+
 def tool_calls(evidence: Evidence) -> Results:
     ran = Counter((call.request_id, call.server) for call in evidence.tool_calls)
     recorded = defaultdict(list)
@@ -98,13 +123,14 @@ def tool_calls(evidence: Evidence) -> Results:
         yield OK if ran[call] == 1 or (is_lost and not ran[call]) else f"the tool call {call} ran {ran[call]} times"
     for request in evidence.requests:
         if request.kind == "tool" and not request.error:
-            keys = [record["key_id"] for server in plan.MCP_SERVERS for record in recorded[request.id, server]]
-            yield equal(f"keys charged for {request}", keys, [evidence.callers[request.caller].key_id])
+            records = [record for server in plan.MCP_SERVERS for record in recorded[request.id, server]]
+            yield equal(f"number of charges for {request}", len(records), 1)
+            yield from (paid_by(evidence, record, request.caller) for record in records)
 
 
 def lost_attempts(evidence: Evidence) -> Results:
     nodes = {entry["id"]: entry["node"] for entry in evidence.reports.log}
-    completed = {request.id for request in evidence.requests if not request.error and request.kind != "batch line"}
+    completed = {r.id for r in evidence.requests if not r.error and r.kind not in ("batch line", "canceled stream")}
     max_tokens = {id(record): receipt.max_tokens for receipt, record in match(evidence)[0]}
     for record in evidence.reports.usage:
         if record["status"] != "lost":
@@ -125,6 +151,8 @@ def lost_attempts(evidence: Evidence) -> Results:
         else:
             output = max_tokens.get(id(record), plan.MAX_TOKENS)
             reserved = plan.cost(model, record["reserved_tokens"] - output, output)
+            if model == "listed":
+                reserved *= [factor.value for factor in evidence.list_factors if factor.started < started][-1]
             yield equal(f"cost of {record}", record["cost_nano_usd"], reserved)
 
 
@@ -133,9 +161,7 @@ def payers(evidence: Evidence) -> Results:
     requests = {request.number: request for request in evidence.requests}
     for receipt, record in match(evidence)[0]:
         if record and (request := requests.get(receipt.number)):
-            caller = evidence.callers[request.caller]
-            expected = (caller.key_id or record["key_id"], evidence.teams[caller.team].id)
-            yield equal(f"key and team of {record['request_id']}", (record["key_id"], record["team_id"]), expected)
+            yield paid_by(evidence, record, request.caller)
 
 
 def first_record(evidence: Evidence, status: str = "ok", tool: bool = False) -> Json:
@@ -162,6 +188,10 @@ def repeat_a_record(evidence: Evidence) -> None:
     evidence.reports.usage.append(dict(first_record(evidence)))
 
 
+def disguise_a_request(evidence: Evidence) -> None:
+    next(receipt for receipt in evidence.receipts if receipt.target == "on-demand").is_health_check = True
+
+
 def drop_a_tool_record(evidence: Evidence) -> None:
     evidence.reports.usage.remove(first_record(evidence, tool=True))
 
@@ -181,6 +211,7 @@ def charge_another_team(evidence: Evidence) -> None:
 
 CHECKS = [
     Check("Every charge matches the providers' bill", bill, (overcharge_by_one, drop_a_record, repeat_a_record)),
+    Check("Health checks were small and followed failures", health_checks, (disguise_a_request,)),
     Check("Every tool call was charged once", tool_calls, (drop_a_tool_record,)),
     Check(
         "Attempts in flight at a kill were charged their reservation",

@@ -39,8 +39,9 @@ class Trend:
 
 
 def steady_period(evidence: Evidence) -> tuple[float, float]:
-    """Returns the time of the last kill, and a third of the time from then to the end of the run."""
-    start = max((fault.ended for fault in evidence.faults if fault.kind.startswith("kill")), default=evidence.started)
+    """Returns the time of the last kill or replacement, and a third of the time from then to the end of the run."""
+    restarts = [fault.ended for fault in evidence.faults if fault.kind.startswith(("kill", "replace"))]
+    start = max(restarts, default=evidence.started)
     return start, (evidence.ended - start) / 3
 
 

@@ -11,8 +11,6 @@ from check import OK, Check, Results
 from checks import SEND_WITHIN_SECONDS
 from evidence import AgentRun, Evidence, Limit, Receipt
 
-# The manual promises 200 ms for a limit change. A request that was admitted before then also needs time to arrive.
-CHANGE_SECONDS = 2
 # Windows up to this length are checked individually. Longer ones are covered by each setting's whole period.
 WINDOW_SECONDS = 30
 # A limit counts as reached if this share of it was used.
@@ -29,6 +27,10 @@ class Use:
     amount: int
 
 
+def is_in_month(evidence: Evidence, limit: Limit, sent: float, received: float) -> bool:
+    return {"": True, "old": received < evidence.month_end, "new": sent >= evidence.month_end}[limit.month]
+
+
 def uses_of(evidence: Evidence, limit: Limit) -> list[Use]:
     requests = {request.number: request for request in evidence.requests}
     uses = []
@@ -40,7 +42,8 @@ def uses_of(evidence: Evidence, limit: Limit) -> list[Use]:
             continue
         amounts = {"requests": 1, "tokens": receipt.input_tokens + receipt.output_tokens, "nano-USD": receipt.cost}
         sent = request.started if request else evidence.started
-        uses.append(Use(sent, receipt.started, receipt.ended, amounts[limit.unit]))
+        if is_in_month(evidence, limit, sent, receipt.started):
+            uses.append(Use(sent, receipt.started, receipt.ended, amounts[limit.unit]))
     return uses
 
 
@@ -49,7 +52,7 @@ def periods(limit: Limit) -> Iterator[tuple[float, float, int]]:
     ends = [setting.started for setting in limit.settings[1:]] + [math.inf]
     for setting, end in zip(limit.settings, ends, strict=True):
         # A total also covers everything that was used before it was raised.
-        yield 0 if limit.kind == "total" else setting.ended + CHANGE_SECONDS, end, setting.value
+        yield 0 if limit.kind == "total" else setting.ended + plan.CHANGE_SECONDS, end, setting.value
     if len(limit.settings) > 1 and limit.kind != "total":
         yield 0, math.inf, max(setting.value for setting in limit.settings)
 
@@ -111,7 +114,8 @@ def reached(evidence: Evidence) -> Results:
             yield OK if share >= USED_SHARE_MIN[limit.kind] else f"{limit.name} of {value:,} was only {share:.0%} used"
         if not limit.diverts:
             callers = limit.callers or ("flood",)
-            is_rejected = any(r.status == 429 and r.caller in callers for r in evidence.requests)
+            rejected = (r for r in evidence.requests if r.status == 429 and r.caller in callers)
+            is_rejected = any(is_in_month(evidence, limit, r.started, r.ended) for r in rejected)
             yield OK if is_rejected else f"{limit.name} never rejected a request"
 
 
@@ -159,6 +163,10 @@ def exceed_a_budget_by_one(evidence: Evidence) -> None:
     limit.settings[0].value = sum(use.amount for use in uses_of(evidence, limit)) - 1
 
 
+def spend_both_months_in_one(evidence: Evidence) -> None:
+    evidence.month_end = evidence.ended
+
+
 def drop_most_receipts(evidence: Evidence) -> None:
     evidence.receipts = evidence.receipts[::4]
 
@@ -175,7 +183,13 @@ CHECKS = [
     Check(
         "No limit or budget was exceeded at the providers",
         not_exceeded,
-        (triple_the_request_rate, triple_the_token_rate, triple_the_concurrency, exceed_a_budget_by_one),
+        (
+            triple_the_request_rate,
+            triple_the_token_rate,
+            triple_the_concurrency,
+            exceed_a_budget_by_one,
+            spend_both_months_in_one,
+        ),
     ),
     Check("Every limit was reached", reached, (drop_most_receipts, drop_the_rejections)),
     Check("No agent run exceeded its session budget", session_budgets, (repeat_the_tool_calls,)),

@@ -43,10 +43,12 @@ def summaries(evidence: Evidence) -> Results:
 def statistics(evidence: Evidence) -> Results:
     """Amounts come from the usage records, and request counts from the request log."""
     reports = evidence.reports
+    # The log shows the name that a client requested. Statistics omit unknown names, because clients can invent them.
+    log = [e | {"model": None} if (e["model"], e["status"]) == ("listed", 404) else e for e in reports.log]
     for by, groups in reports.stats.items():
         figures = {group["name" if by == "model" else "id"] or "": group["total"] for group in groups}
         records = grouped(reports.usage, "model" if by == "model" else f"{by}_id")
-        entries = grouped([e for e in reports.log if e["endpoint_type"]], "model" if by == "model" else f"{by}_id")
+        entries = grouped([e for e in log if e["endpoint_type"]], "model" if by == "model" else f"{by}_id")
         for group in figures.keys() | records.keys() | entries.keys():
             total = figures.get(group, Counter())
             amounts = [total[name] for name in ("usage_records", *STATS_AMOUNTS)]
@@ -135,6 +137,9 @@ def quota_counters(evidence: Evidence) -> Results:
         kind, owner = scope["scope"].split(":")
         count, cost, *_ = totals(records[kind][owner])
         for quota in scope["quotas"]:
+            # `check_finance` checks the monthly budgets.
+            if quota["quota"] == "budget_nano_usd":
+                continue
             expected = {"budget_total_nano_usd": cost, "requests_total": count}[quota["quota"]]
             yield equal(f"{quota['quota']} of {scope['name']}", quota["used"], expected)
     if reports.verification:
@@ -168,7 +173,8 @@ def drop_rejections(evidence: Evidence) -> None:
 
 
 def change_a_counter(evidence: Evidence) -> None:
-    next(quota for scope in evidence.reports.quotas for quota in scope["quotas"])["used"] += 1
+    quotas = (quota for scope in evidence.reports.quotas for quota in scope["quotas"])
+    next(quota for quota in quotas if quota["quota"] == "budget_total_nano_usd")["used"] += 1
 
 
 CHECKS = [

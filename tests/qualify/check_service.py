@@ -11,15 +11,19 @@ from evidence import Evidence, Request
 
 # A queued request is shed after at most this time.
 SHED_SECONDS = 2
-# The manual promises that a model change reaches all nodes within a second.
-APPLY_SECONDS = 2
 KINDS: tuple[str, ...] = ("chat", "messages", "cache", "tool", "storage", "batch line", "sign-in", "response")
-KINDS += ("file in a prompt", "previous response", "conversation in a prompt")
+KINDS += ("file in a prompt", "previous response", "conversation in a prompt", "canceled stream")
 
 
 def was_on_killed_node(evidence: Evidence, request: Request) -> bool:
     kills = evidence.faults_during("kill", request.started, request.ended)
     return any(kill.node == request.node or request.kind == "sign-in" for kill in kills)
+
+
+def was_deactivated(evidence: Evidence, request: Request) -> bool:
+    periods = zip(evidence.faults_of("deactivate"), evidence.faults_of("reactivate"), strict=True)
+    overlaps = any(off.started <= request.ended and request.started <= on.ended for off, on in periods)
+    return overlaps and request.caller in plan.EMPLOYEE_CALLERS
 
 
 def outcome(evidence: Evidence, request: Request) -> str:
@@ -32,6 +36,10 @@ def outcome(evidence: Evidence, request: Request) -> str:
         return "blocked by a guardrail"
     if request.status == 429 and evidence.callers[request.caller].is_limited:
         return "rejected by a limit"
+    if request.status in (401, 403) and was_deactivated(evidence, request):
+        return "sent by a deactivated user"
+    if (request.model, request.status) == ("listed", 404) and evidence.faults_during("retire", 0, request.ended):
+        return "sent to the retired model"
     is_shed = request.status in (503, 529) and "overloaded" in request.error
     if is_shed and evidence.faults_during("burst", request.started - SHED_SECONDS, request.ended):
         return "shed during a burst"
@@ -69,9 +77,14 @@ def routed(evidence: Evidence) -> Results:
             continue
         expected = {request.model}
         if request.model == "best":
-            before = sum(apply.ended + APPLY_SECONDS < request.started for apply in applies)
+            before = sum(apply.ended + plan.CHANGE_SECONDS < request.started for apply in applies)
             after = sum(apply.started < request.ended for apply in applies)
             expected = {plan.APPLIED[count % len(plan.APPLIED)][1] for count in (before, after)}
+        elif request.model == "stable":
+            moves = evidence.faults_of("move_alias")
+            is_done = any(move.ended + plan.CHANGE_SECONDS < request.started for move in moves)
+            has_started = any(move.started < request.ended for move in moves)
+            expected = {"chat-mini" if is_moved else "listed" for is_moved in (is_done, has_started)}
         elif request.is_cheap:
             expected = {"chat-mini"}
         elif request.model == "flaky" or request.caller == "team-budget":
@@ -103,6 +116,8 @@ def exercised(evidence: Evidence) -> Results:
         "flaky on flaky",
         "flaky on chat-mini",
         "best on chat-mini",
+        "stable on listed",
+        "stable on chat-mini",
     ]
     expected += [f"{agent} with the task {task}" for agent in ("claude", "codex") for task in ("file", "tools")]
     for item in (*expected, "a cache hit"):
@@ -134,6 +149,10 @@ def ignore_the_alias_change(evidence: Evidence) -> None:
     evidence.faults = [fault for fault in evidence.faults if fault.kind != "apply"]
 
 
+def ignore_the_alias_move(evidence: Evidence) -> None:
+    evidence.faults.remove(evidence.faults_of("move_alias")[0])
+
+
 def skip_the_failover(evidence: Evidence) -> None:
     evidence.faults = [fault for fault in evidence.faults if fault.kind != "failover"]
 
@@ -146,6 +165,6 @@ CHECKS = [
     Check("Every fault and feature was exercised", exercised, (skip_the_failover,)),
     Check("Allowed requests were served", served, (fail_a_request, disconnect_before_any_kill)),
     Check("Coding agents completed their tasks", agents_finished, (fail_an_agent,)),
-    Check("Aliases, rules and fallbacks chose the right model", routed, (ignore_the_alias_change,)),
+    Check("Aliases, rules and fallbacks chose the right model", routed, (ignore_the_alias_change, ignore_the_alias_move)),
     Check("No node panicked", no_panics, (log_a_panic,)),
 ]

@@ -26,8 +26,13 @@ class Response:
         return json.loads(self.text)
 
 
-def send(port: int, method: str, path: str, headers: dict[str, str], body: object = None) -> Response:
-    """Sends one request on a new connection. A body that is not `bytes` is sent as JSON."""
+def send(
+    port: int, method: str, path: str, headers: dict[str, str], body: object = None, cancels: bool = False
+) -> Response:
+    """Sends one request on a new connection. A body that is not `bytes` is sent as JSON.
+
+    If `cancels` is set, the client disconnects after the first line of a successful response.
+    """
     data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
     received = http.client.HTTPMessage()
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_SECONDS)) as connection:
@@ -35,7 +40,9 @@ def send(port: int, method: str, path: str, headers: dict[str, str], body: objec
             connection.request(method, path, data, {"Content-Type": "application/json"} | headers)
             response = connection.getresponse()
             received = response.headers
-            return Response(response.status, response.read().decode(errors="replace"), received)
+            with response:
+                content = response.readline() if cancels and response.status == 200 else response.read()
+            return Response(response.status, content.decode(errors="replace"), received)
         except (OSError, http.client.HTTPException) as error:
             return Response(0, repr(error), received)
 

@@ -1,11 +1,15 @@
 """Measures resource use during the run, and collects the bills and the gateway's reports afterward."""
 
 import contextlib
+import csv
 import json
 import os
 import re
 import subprocess
 import time
+from collections import Counter
+from datetime import timedelta
+from decimal import Decimal
 from pathlib import Path
 from urllib.parse import quote
 
@@ -13,9 +17,9 @@ import plan
 from billing_provider import request_id_of
 from client import admin, any_node, send
 from cluster import Cluster
-from deployment import NODES
-from evidence import Json, Receipt, Sample, ToolCall
+from evidence import Evidence, Json, Receipt, Sample, ToolCall
 from harness.waiting import WaitTimeout, wait_for
+from harness.warehouse import Warehouse, add_up
 from tenants import PRODUCT_TEAMS, Tenants
 
 GROUPINGS = ("team", "user", "key", "model")
@@ -37,7 +41,7 @@ def size_of(path: Path) -> int:
 def sample(cluster: Cluster) -> Sample:
     """Measures what is running. Memory excludes mapped files, because the kernel can drop them and hide growth."""
     values = {}
-    for node in NODES:
+    for node in cluster.members:
         if process := cluster.host.processes.get(f"node{node}"):
             with contextlib.suppress(OSError):
                 if memory := re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text()):
@@ -60,6 +64,42 @@ def request_log(cluster: Cluster, last_seconds: int) -> list[Json]:
         if not page["next"]:
             return entries
         after = f"&after={quote(page['next'])}"
+
+
+def monthly_spend(cluster: Cluster) -> dict[str, dict[str, int]]:
+    months = [f"{cluster.clock.month_end - timedelta(days=days):%Y-%m}" for days in (1, 0)]
+
+    def exported(file_format: str, column: str, scale: int) -> dict[str, int]:
+        spend = {}
+        for month in months:
+            lines = cluster.cli("usage", "export", "--month", month, "--format", file_format).splitlines()
+            spend[month] = int(scale * sum(Decimal(row[column]) for row in csv.DictReader(lines)))
+        return spend
+
+    trend: Counter[str] = Counter()
+    for series in admin(cluster, "GET", f"/usage/trend?step=month&top=20&from={months[0]}-01")["series"]:
+        trend.update(series["values"])
+    return {
+        "summary": {row["of"]: row["cost_nano_usd"] for row in admin(cluster, "GET", "/usage/summary?by=month")["sums"]},
+        "CSV": exported("csv", "cost_nano_usd", 1),
+        "FOCUS": exported("focus", "BilledCost", 10**9),
+        "trend": dict(trend),
+    }
+
+
+def load_warehouse(cluster: Cluster, evidence: Evidence) -> None:
+    """The feed uses a folder, because S3 signatures contain the time, and the S3 server's clock cannot be shifted."""
+    reports = evidence.reports
+    feed = cluster.folder / "feed"
+    warehouse = Warehouse(cluster.folder, f"file('{feed}/{{files}}', 'JSONEachRow')")
+    with contextlib.closing(warehouse.session):
+        with contextlib.suppress(WaitTimeout):
+            wait_for("the last delivery", lambda: warehouse.totals() == add_up(reports.usage), seconds=SETTLE_SECONDS)
+        reports.warehouse_totals = warehouse.totals()
+        rows = warehouse.session.query("SELECT * EXCEPT revision FROM gateway_usage FINAL", "JSONEachRow")
+        reports.warehouse_rows = [json.loads(line) for line in rows.bytes().splitlines()]
+    clock = evidence.clock
+    reports.deliveries = [clock.to_monotonic(file.stat().st_mtime + clock.ahead) for file in feed.glob("*.jsonl.gz")]
 
 
 def collect(tenants: Tenants) -> None:
@@ -87,7 +127,14 @@ def collect(tenants: Tenants) -> None:
     }
     scopes |= {f"key:{caller.key_id}" for caller in evidence.callers.values() if caller.key_id}
     reports.quotas = [admin(cluster, "GET", f"/quotas/{scope}") for scope in sorted(scopes)]
-    for node in NODES:
+    for parent in plan.PARENT_TEAMS:
+        reports.parent_quotas.append(admin(cluster, "GET", f"/quotas/team:{parent}"))
+        rows = admin(cluster, "GET", f"/usage/summary?by=team&team={parent}")["sums"]
+        reports.parent_spend[parent] = sum(row["cost_nano_usd"] for row in rows)
+    reports.monthly = monthly_spend(cluster)
+    load_warehouse(cluster, evidence)
+    evidence.observed["final members"] = sorted(node["id"] for node in admin(cluster, "GET", "/cluster")["nodes"])
+    for node in cluster.host.nodes:
         reports.server_logs += (cluster.folder / f"node{node}.log").read_text().splitlines()
 
     bill = (cluster.folder / "receipts.jsonl").read_text().splitlines()

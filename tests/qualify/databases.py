@@ -58,6 +58,9 @@ class Databases:
 
     def fail_over(self) -> None:
         """Crashes the primary while the standby lags behind, and promotes the standby. The last commits are lost."""
+        # The change of the previous step must not be among the lost commits, because nothing would repeat it.
+        position = self.query("SELECT pg_current_wal_flush_lsn()")[0][0]
+        wait_for("the standby", lambda: self.query(f"SELECT 1 FROM pg_stat_replication WHERE flush_lsn >= '{position}'"))
         self.host.kill("replication")
         time.sleep(LOST_COMMITS_SECONDS)
         self.host.kill("postgres", signal.SIGQUIT)

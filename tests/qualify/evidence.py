@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+from harness.warehouse import Totals
 from wall_clock import WallClock
 
 Json = dict[str, Any]
@@ -16,6 +17,7 @@ class Caller:
     team: str
     secret: str
     key_id: str = ""
+    user_id: str | None = None
     headers: dict[str, str] = field(default_factory=dict)
     # Whether the caller sends more than its limits allow. For all other callers, a 429 response is a failure.
     is_limited: bool = False
@@ -75,6 +77,7 @@ class Receipt:
     output_tokens: int = 0
     cost: int = 0
     placeholders: int = 0
+    is_health_check: bool = False
     # The argument of the MCP tool call that the response requests.
     tool_call: str = ""
     protected: list[str] = field(default_factory=list)
@@ -142,6 +145,8 @@ class Limit:
     burst: int = 0
     # Whether excess requests go to another target or model, or wait, instead of being rejected.
     diverts: bool = False
+    # For a monthly budget, the month that this limit describes.
+    month: Literal["", "old", "new"] = ""
 
 
 @dataclass
@@ -164,6 +169,14 @@ class Reports:
     # The totals that each team's lead gets.
     lead_stats: dict[str, Json] = field(default_factory=dict)
     quotas: list[Json] = field(default_factory=list)
+    parent_quotas: list[Json] = field(default_factory=list)
+    parent_spend: dict[str, int] = field(default_factory=dict)
+    # Each month's spend by the type of report, such as `FOCUS`.
+    monthly: dict[str, dict[str, int]] = field(default_factory=dict)
+    warehouse_rows: list[Json] = field(default_factory=list)
+    warehouse_totals: Totals = field(default_factory=dict)
+    # The times at which the usage feed's files were written.
+    deliveries: list[float] = field(default_factory=list)
     verification: Json = field(default_factory=dict)
     server_logs: list[str] = field(default_factory=list)
 
@@ -172,6 +185,7 @@ class Reports:
 class Evidence:
     started: float = 0.0
     ended: float = 0.0
+    month_end: float = 0.0
     clock: WallClock = field(default_factory=WallClock)
     teams: dict[str, Team] = field(default_factory=dict)
     callers: dict[str, Caller] = field(default_factory=dict)
@@ -182,12 +196,18 @@ class Evidence:
     agent_runs: list[AgentRun] = field(default_factory=list)
     probes: list[Probe] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
+    list_factors: list[Setting] = field(default_factory=list)
+    # The results of single administrative requests, by subject.
+    observed: dict[str, object] = field(default_factory=dict)
     samples: list[Sample] = field(default_factory=list)
     reports: Reports = field(default_factory=Reports)
 
     def start_of(self, record: Json) -> float:
         """Returns the monotonic start time of a usage record."""
         return self.clock.to_monotonic(record["started_at"] / 1e6)
+
+    def faults_of(self, kind: str) -> list[Fault]:
+        return [fault for fault in self.faults if fault.kind == kind]
 
     def faults_during(self, kind: str, started: float, ended: float) -> list[Fault]:
         """Returns the overlapping faults whose kind starts with `kind`."""

@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 import plan
 import workload
 from client import admin
-from deployment import NODES
 from evidence import Fault, Setting
 from harness.waiting import wait_for
 from recorder import Recorder
@@ -19,7 +18,25 @@ ROUND_SECONDS = 300
 DOWNTIME_SECONDS = 6
 # The manual promises that nodes usually find the new primary within 3 seconds of its promotion.
 FAILOVER_RECOVERY_SECONDS = 5
-KINDS = ("burst", "apply", "rename", "limits", "redis", "kill_follower", "kill_leader", "failover")
+# The share of the run after which the month ends.
+MONTH_END = 0.45
+# The steps that run once, each after a share of the run. The monthly budgets are exhausted before they are raised, and
+# again before the month ends. Like kills, replacements leave the second half of the run to the memory check.
+STEPS = (
+    (0.10, "approve_budget"),
+    (0.11, "raise_budget"),
+    (0.13, "change_price"),
+    (0.18, "replace_node"),
+    (0.26, "move_team"),
+    (0.32, "replace_node"),
+    (0.47, "replace_node"),
+    (0.55, "approve_too_late"),
+    (0.60, "approve_price"),
+    (0.70, "move_alias"),
+    (0.80, "retire_model"),
+)
+KINDS: tuple[str, ...] = ("burst", "apply", "rename", "limits", "redis", "kill_follower", "kill_leader", "failover")
+KINDS += ("deactivate", "refresh_token", *(kind for _, kind in STEPS))
 
 
 def round_count(seconds: float) -> int:
@@ -34,9 +51,9 @@ def schedule(seconds: float, chance: random.Random) -> list[tuple[float, str]]:
     """
     rounds = round_count(seconds)
     last_with_kills = (rounds - 1) // 2
-    planned = []
+    planned = [(share * seconds, kind) for share, kind in STEPS]
     for number in range(rounds):
-        kinds = ["burst", "apply", "rename", "redis"]
+        kinds = ["burst", "apply", "rename", "redis", "deactivate", "refresh_token"]
         if number <= last_with_kills:
             kinds += ["kill_follower", "kill_leader_during_burst" if number % 2 else "kill_leader"]
         if number == last_with_kills:
@@ -46,7 +63,7 @@ def schedule(seconds: float, chance: random.Random) -> list[tuple[float, str]]:
         kinds.insert(len(kinds) // 2, "limits")
         for index, kind in enumerate(kinds):
             planned.append((seconds / rounds * (number + (index + 0.6) / len(kinds)), kind))
-    return planned
+    return sorted(planned)
 
 
 class Faults:
@@ -87,15 +104,15 @@ class Faults:
         host = self.cluster.host
         with self.recorded(kind, node):
             host.kill(f"node{node}")
-            self.cluster.serving = [other for other in NODES if other != node]
+            self.cluster.serving = [other for other in self.cluster.members if other != node]
         time.sleep(DOWNTIME_SECONDS)
         host.start_node(node)
         host.wait_until_ready(node)
-        self.cluster.serving = list(NODES)
+        self.cluster.serving = list(self.cluster.members)
 
     def kill_follower(self) -> None:
         leader = self.leader()
-        self.kill("kill_follower", self.chance.choice([node for node in NODES if node != leader]))
+        self.kill("kill_follower", self.chance.choice([node for node in self.cluster.members if node != leader]))
 
     def kill_leader(self) -> None:
         self.kill("kill_leader", self.leader())

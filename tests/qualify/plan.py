@@ -1,4 +1,4 @@
-"""The fixed parts of the scenario: models, prices, protected text and storage limits."""
+"""The fixed parts of the scenario: models, prices, parent teams, protected text and storage limits."""
 
 import re
 
@@ -10,7 +10,12 @@ PRICES = {
     "scarce": (700, 5_000),
     "claude-sonnet-5-5": (3, 5_000),
     "gpt": (2, 4_900),
+    "listed": (130, 310),
 }
+# The model `listed` costs these multiples of its price in turn, which the gateway learns only from the catalog.
+LIST_FACTORS = (4, 5, 15)
+LIST_FACTOR_FILE = "list-factor"
+LISTED_HOST = "api.groq.com"
 TOOL_PRICE = 50_000_000
 MCP_SERVERS = {"wiki": "modern", "tickets": "legacy"}
 MAX_TOKENS = 32
@@ -20,6 +25,25 @@ SCARCE_SLOTS = 4
 # The request rate of the target `provisioned`, and the model of the alias `best`. Each apply selects the next pair.
 APPLIED = ((2, "chat"), (3, "chat-mini"))
 SESSION_BUDGET = 250_000_000
+# The provider responds slowly to a prompt with this text, so that the client can leave first.
+SLOW_PROMPT = "Take your time."
+
+# Each team's parent at the start. A parent precedes its subteams.
+PARENTS = {"company": None, "products": "company", "operations": "company", "sales": "company"}
+PARENT_TEAMS = tuple(PARENTS)
+PARENTS |= {"search": "products", "support": "products", "labs": "products", "legal": "operations"}
+PARENTS |= {"retail": "sales", "wholesale": "sales"}
+MOVED_TEAM = "support"
+NEW_PARENT = "operations"
+# The credentials of the user whom the directory deactivates.
+EMPLOYEE_CALLERS = ("employee", "MCP client")
+NEW_NODES = (4, 5, 6)
+
+# The manual promises 200 ms for a limit change, and a second for a model change. A request that was admitted before
+# then also needs time to arrive.
+CHANGE_SECONDS = 2
+# The manual promises that a deactivation reaches all nodes within this time.
+SCIM_SECONDS = 5
 
 # Every name, tag, prompt and file of a team contains the team's canary.
 CANARY = re.compile(r"canary[a-f]{10}")
@@ -47,6 +71,7 @@ def models_file(provider: str) -> str:
     prices = "".join(
         f'[prices."{model}"]\ninput_nano_usd_per_1k = {1000 * price[0]}\noutput_nano_usd_per_1k = {1000 * price[1]}\n'
         for model, price in PRICES.items()
+        if model != "listed"
     )
     return f"""
 format = 2
@@ -69,6 +94,10 @@ base_url = "{provider}/claude-sonnet-5-5/v1"
 [provider.local.gpt]
 api = "responses"
 base_url = "{provider}/gpt/v1"
+[provider.local.listed]
+base_url = "https://{LISTED_HOST}/listed/v1"
+api_key = "unused"
 [aliases]
+stable = "listed"
 best = "{APPLIED[0][1]}"
 {prices}"""

@@ -3,6 +3,7 @@
     applications, SSO users, Claude Code and Codex -> three nodes, 30 ms apart, with mutual TLS
         -> PostgreSQL with TLS and a streaming standby, 10 ms away, and Redis
         -> scripted providers with TLS, 100 ms away, and two MCP servers
+        -> the usage feed, which ClickHouse loads at the end
 
 The run exits with 1 if a check fails, and then keeps its logs and its evidence.
 """
@@ -23,6 +24,7 @@ import collect
 import faults
 import tenants
 import verdicts
+from administration import Administration
 from cluster import Cluster
 from evidence import Evidence
 from recorder import Recorder
@@ -32,7 +34,7 @@ PROGRAMS = ("gatewayd", "gateway", "scripted-upstream")
 SAMPLE_SECONDS = 10
 CLOCK_SECONDS = 0.1
 PROGRESS_SECONDS = 60
-MINUTES_MIN = 4
+MINUTES_MIN = 6
 
 
 def log(evidence: Evidence, message: str) -> None:
@@ -55,7 +57,7 @@ def drive(state: tenants.Tenants, seconds: float, seed: int, scale: float) -> No
     evidence = state.evidence
     recorder = Recorder(state)
     chance = random.Random(seed)
-    injector = faults.Faults(recorder, chance, scale)
+    injector = Administration(recorder, chance, scale, seconds)
     traffic = Traffic(recorder, seed, scale)
 
     def wait_until(offset: float) -> None:
@@ -64,22 +66,26 @@ def drive(state: tenants.Tenants, seconds: float, seed: int, scale: float) -> No
                 raise RuntimeError(problems[0])
             time.sleep(0.2)
 
+    state.cluster.clock.start_countdown()
+    evidence.clock.ahead = state.cluster.clock.ahead
     evidence.started = time.monotonic()
     evidence.clock.sample()
     traffic.start()
+    traffic.in_turn(1, [injector.listed.request])
     traffic.in_turn(CLOCK_SECONDS, [lambda _: evidence.clock.sample()])
     traffic.in_turn(SAMPLE_SECONDS, [lambda _: evidence.samples.append(collect.sample(state.cluster))])
     traffic.in_turn(PROGRESS_SECONDS, [lambda _: log_progress(evidence)])
     try:
         for offset, kind in faults.schedule(seconds, chance):
             wait_until(offset)
-            log(evidence, f"fault: {kind.replace('_', ' ')}")
+            log(evidence, kind.replace("_", " "))
             getattr(injector, kind)()
         wait_until(max(seconds, time.monotonic() - evidence.started + 5))
     except BaseException:
         traffic.abort()
         raise
     evidence.ended = time.monotonic()
+    evidence.month_end = evidence.clock.to_monotonic(state.cluster.clock.month_end.timestamp())
     log(evidence, "waiting for the last requests")
     traffic.stop()
     if traffic.crashes:
@@ -130,7 +136,7 @@ def main() -> int:
     for program in PROGRAMS:
         shutil.copy(options.bin / program, folder)
     print(f"Running for {options.minutes:g} minutes with seed {options.seed}. Logs are in {folder}")
-    cluster = Cluster(folder, options.tools.resolve(), options.slow)
+    cluster = Cluster(folder, options.tools.resolve(), options.slow, faults.MONTH_END * 60 * options.minutes)
     evidence = run(cluster, 60 * options.minutes, options.seed, options.rate)
     if not verdicts.judge(evidence):
         print(f"FAILED with seed {options.seed}. The logs and the evidence are in {folder}")

@@ -37,8 +37,8 @@ class Recorder:
         self.tenants = tenants
         self.evidence = tenants.evidence
 
-    def start(self, caller: str, kind: str, depends_since: float | None = None) -> Request:
-        node = random.choice(self.tenants.cluster.serving)
+    def start(self, caller: str, kind: str, depends_since: float | None = None, node: int = 0) -> Request:
+        node = node or random.choice(self.tenants.cluster.serving)
         request = Request(next(NUMBERS), caller, kind, node, time.monotonic(), depends_since)
         self.evidence.requests.append(request)
         return request
@@ -56,7 +56,7 @@ class Recorder:
         caller = self.evidence.callers[request.caller]
         common = bearer(caller.secret) | caller.headers | {"X-Tokligence-Tag": f"tag-{self.canary(caller.name)}"}
         port = self.tenants.cluster.host.port(f"node{request.node}")
-        response = send(port, method, path, common | (headers or {}), body)
+        response = send(port, method, path, common | (headers or {}), body, request.kind == "canceled stream")
         request.ended = time.monotonic()
         request.status = response.status
         request.id = response.headers.get("X-Request-Id", "")

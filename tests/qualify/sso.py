@@ -4,11 +4,11 @@ import base64
 import hashlib
 import re
 import secrets
-import time
 from urllib.parse import parse_qs, urlencode, urljoin, urlsplit
 
-from client import Response, any_node, send
+from client import Response, any_node, call, send
 from cluster import Cluster
+from evidence import Json
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 CLI_REDIRECT = "http://127.0.0.1/"
@@ -52,15 +52,19 @@ def sign_in_to_console(cluster: Cluster, user: str) -> dict[str, str]:
     return browser.headers()
 
 
-def sign_in(cluster: Cluster, user: str) -> str:
+def challenge_of(verifier: str) -> dict[str, str]:
+    challenge = base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest()).decode().rstrip("=")
+    return {"code_challenge": challenge, "code_challenge_method": "S256"}
+
+
+def sign_in(cluster: Cluster, user: str, issuer: str = "company") -> str:
     """Signs in as `gateway login` does, and returns the session's secret."""
     verifier = secrets.token_urlsafe(48)
-    challenge = base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest()).decode().rstrip("=")
     shared = {"redirect_uri": CLI_REDIRECT, "nonce": secrets.token_urlsafe(16)}
     query = shared | {"client_id": "tokligence", "response_type": "code", "scope": "openid email profile"}
-    query |= {"code_challenge": challenge, "code_challenge_method": "S256"}
-    redirect = Browser().authorize(f"{cluster.url('issuer')}/auth?{urlencode(query)}", user)
-    exchange = shared | {"issuer": "company", "verifier": verifier}
+    query |= challenge_of(verifier)
+    redirect = Browser().authorize(f"{cluster.url(issuer)}/auth?{urlencode(query)}", user)
+    exchange = shared | {"issuer": issuer, "verifier": verifier}
     exchange["code"] = parse_qs(urlsplit(redirect).query)["code"][0]
     response = send(any_node(cluster), "POST", "/api/v1/sign-in", {}, exchange)
     if response.status >= 300 or not response.status:
@@ -68,9 +72,29 @@ def sign_in(cluster: Cluster, user: str) -> str:
     return str(response.json()["key"])
 
 
+def request_tokens(port: int, form: dict[str, str]) -> Json:
+    response = send(port, "POST", "/oauth/token", FORM, urlencode(form).encode())
+    if response.status != 200:
+        raise RuntimeError(f"the token request returned {response.status}: {response.text}")
+    return dict(response.json())
+
+
+def sign_in_mcp_client(cluster: Cluster, session: str) -> Json:
+    """Registers an MCP client, allows it as the session's user, and returns its tokens. Each step can use any node."""
+    registration = {"client_name": "Editor", "redirect_uris": [CLI_REDIRECT]}
+    client = send(any_node(cluster), "POST", "/oauth/register", {}, registration).json()
+    verifier = secrets.token_urlsafe(48)
+    shared = {"client_id": client["client_id"], "redirect_uri": CLI_REDIRECT}
+    query = urlencode(shared | {"response_type": "code"} | challenge_of(verifier))
+    consent = call(cluster, session, "POST", "/api/v1/me/mcp-clients", {"query": query, "allow": True})
+    code = parse_qs(urlsplit(consent["redirect_url"]).query)["code"][0]
+    form = shared | {"grant_type": "authorization_code", "code": code, "code_verifier": verifier}
+    return request_tokens(any_node(cluster), form)
+
+
 def access_token(cluster: Cluster, user: str, groups: list[str]) -> str:
     """Returns a JWT that a client can send instead of an API key."""
-    now = int(time.time())
+    now = int(cluster.clock.now())
     claims = {"sub": user, "email": f"{user}@example.com", "email_verified": True, "name": user, "groups": groups}
     body = {"claims": claims | {"iat": now, "exp": now + 86_400}, "by": "itself"}
-    return send(cluster.host.port("issuer"), "POST", "/sign", {}, body).text
+    return send(cluster.host.port("company"), "POST", "/sign", {}, body).text

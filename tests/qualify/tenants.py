@@ -13,15 +13,16 @@ from evidence import Caller, Evidence, Json, Limit, Setting, Team
 
 # These teams use every feature, and try to read each other's data.
 PRODUCT_TEAMS = ("search", "support", "legal")
-OTHER_TEAMS = ("research", "metered", "platform")
+OTHER_TEAMS = ("research", "metered", "platform", "labs", "retail", "wholesale")
 # This user belongs to the teams `search` and `legal`.
 SHARED_USER = "consultant"
-# This budget is never reached. It makes the cluster keep a counter that the checks can compare.
-AMPLE = {"budget_total_nano_usd": 10**15}
+# These budgets are never reached. They make the cluster keep counters that the checks can compare.
+AMPLE = {"budget_total_nano_usd": 10**15, "budget_nano_usd": 10**15}
 THRESHOLD_PERCENT = 50
 TOKENS_PER_SECOND = 50
 BURST_TOKENS = 500
-CHAT_COST = plan.cost("chat", int(statistics.mean(plan.INPUT_TOKENS)), int(statistics.mean(plan.OUTPUT_TOKENS)))
+MEAN_TOKENS = (int(statistics.mean(plan.INPUT_TOKENS)), int(statistics.mean(plan.OUTPUT_TOKENS)))
+CHAT_COST = plan.cost("chat", *MEAN_TOKENS)
 
 
 @dataclass
@@ -41,7 +42,7 @@ class Tenants:
         return f"{team}-{role}-{self.evidence.teams[team].canary}"
 
     def add(self, name: str, team: str, key: Json, is_limited: bool = False) -> str:
-        self.evidence.callers[name] = Caller(name, team, key["key"], key["id"], is_limited=is_limited)
+        self.evidence.callers[name] = Caller(name, team, key["key"], key["id"], key["user_id"], is_limited=is_limited)
         self.evidence.teams[team].ids.add(key["id"])
         return str(key["id"])
 

@@ -22,6 +22,7 @@ Action = Callable[[random.Random], None]
 # Requests per second. Unlike the other rates, these are not scaled, because they must exceed the callers' limits.
 LIMITED_RATES = {"rate": 4, "concurrency": 3, "tokens-a": 1.2, "tokens-b": 1.2}
 LIMITED_RATES |= {"quota": 1, "user budget": 1, "team-budget": 1}
+MONTHLY_BUDGET_RATES = {"retail": 0.5, "wholesale": 0.5, "invited": 1}
 STORAGE_TASKS = (stored_data.file_in_prompt, stored_data.stored_response, stored_data.conversation, stored_data.batch)
 
 
@@ -88,7 +89,13 @@ class Traffic:
         recorder = self.recorder
         bind = functools.partial
         for caller, rate in LIMITED_RATES.items():
-            self.at_rate(rate, bind(workload.limited_chat, recorder, caller))
+            self.at_rate(rate, bind(workload.chat, recorder, caller, "chat"))
+        for caller, rate in MONTHLY_BUDGET_RATES.items():
+            self.at_rate(rate, bind(workload.chat, recorder, caller, "chat-mini"))
+        # These rates are not scaled either, because even a short run must reach every node.
+        self.at_rate(0.3, bind(workload.chat, recorder, "employee", "chat-mini"))
+        self.at_rate(0.3, bind(workload.tool_call, recorder, "MCP client"))
+        self.at_rate(0.3, bind(workload.canceled_stream, recorder, "support"))
         for caller in ("search token", f"search {SHARED_USER}", f"legal {SHARED_USER}"):
             self.at_rate(self.scale, bind(workload.mixed_chat, recorder, caller))
         for index, team in enumerate(PRODUCT_TEAMS):

@@ -3,7 +3,9 @@
 import pickle
 from collections import Counter
 
+import check_administration
 import check_charges
+import check_finance
 import check_growth
 import check_limits
 import check_privacy
@@ -12,7 +14,16 @@ import check_service
 from check import Check, NotChecked
 from evidence import Evidence
 
-MODULES = (check_limits, check_service, check_privacy, check_charges, check_reports, check_growth)
+MODULES = (
+    check_limits,
+    check_service,
+    check_administration,
+    check_privacy,
+    check_charges,
+    check_reports,
+    check_finance,
+    check_growth,
+)
 VIOLATIONS_SHOWN = 8
 
 
@@ -42,8 +53,9 @@ def judge(evidence: Evidence) -> bool:
     print(
         f"\n{len(evidence.requests):,} client requests and {len(evidence.receipts):,} provider requests. Faults: {faults}"
     )
-    for line in (*check_limits.describe(evidence), *check_service.describe(evidence), *check_growth.describe(evidence)):
-        print(f"  {line}")
+    for module in (check_limits, check_service, check_finance, check_growth):
+        for line in module.describe(evidence):
+            print(f"  {line}")
 
     saved = pickle.dumps(evidence)
     failures = {}

@@ -15,10 +15,12 @@ STEP_SECONDS_MIN = 0.05
 class WallClock:
     # The Unix time from which each offset applies, and the offset: Unix time minus monotonic time.
     offsets: list[tuple[float, float]] = field(default_factory=list)
+    # The seconds by which the gateway's clock is ahead of the machine's.
+    ahead: int = 0
 
     def sample(self) -> None:
         before = time.monotonic()
-        unix = time.time()
+        unix = time.time() + self.ahead
         if time.monotonic() - before < STEP_SECONDS_MIN / 2:
             self.record(unix, before)
 

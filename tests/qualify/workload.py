@@ -1,4 +1,4 @@
-"""The requests of applications: chats, cached questions, tool calls and overload bursts."""
+"""The requests of applications: chats, canceled streams, cached questions, tool calls and overload bursts."""
 
 import random
 import time
@@ -32,12 +32,18 @@ def chat_body(model: str, prompt: str, stream: bool = False) -> Json:
     return {"model": model, "max_tokens": plan.MAX_TOKENS, "stream": stream, "messages": messages}
 
 
-def limited_chat(recorder: Recorder, caller: str, chance: random.Random) -> None:
-    request = recorder.start(caller, "chat")
-    request.model = "chat"
-    recorder.generate(
-        request, "/v1/chat/completions", chat_body("chat", recorder.prompt(request), chance.random() < 0.5)
-    )
+def chat(recorder: Recorder, caller: str, model: str, chance: random.Random, node: int = 0) -> None:
+    request = recorder.start(caller, "chat", node=node)
+    request.model = model
+    body = chat_body(model, recorder.prompt(request), chance.random() < 0.5)
+    recorder.generate(request, "/v1/chat/completions", body)
+
+
+def canceled_stream(recorder: Recorder, caller: str, chance: random.Random, node: int = 0) -> None:
+    request = recorder.start(caller, "canceled stream", node=node)
+    request.model = chance.choice(["chat", "best"])
+    body = chat_body(request.model, f"{recorder.prompt(request)} {plan.SLOW_PROMPT}", stream=True)
+    recorder.send(request, "POST", chance.choice(["/v1/chat/completions", "/v1/messages"]), body)
 
 
 def mixed_chat(recorder: Recorder, caller: str, chance: random.Random) -> None:
@@ -63,8 +69,8 @@ def cached_question(recorder: Recorder, caller: str, _: random.Random) -> None:
     recorder.generate(request, "/v1/chat/completions", chat_body(request.model, prompt))
 
 
-def tool_call(recorder: Recorder, caller: str, chance: random.Random) -> None:
-    request = recorder.start(caller, "tool")
+def tool_call(recorder: Recorder, caller: str, chance: random.Random, node: int = 0) -> None:
+    request = recorder.start(caller, "tool", node=node)
     tool = f"{chance.choice(list(plan.MCP_SERVERS))}__echo"
     prompt = recorder.prompt(request)
     meta = {"io.modelcontextprotocol/protocolVersion": MCP_VERSION, "io.modelcontextprotocol/clientCapabilities": {}}

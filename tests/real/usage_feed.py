@@ -5,8 +5,6 @@ The totals must equal `gateway usage export` after node kills, outages and a pri
 
 import http.client
 import json
-import os
-import re
 import signal
 import subprocess
 import sys
@@ -14,8 +12,6 @@ import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from datetime import UTC, datetime
-from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
@@ -23,12 +19,10 @@ import boto3
 from botocore.config import Config
 from harness import client, nodes, ports, postgres
 from harness.waiting import wait_for
+from harness.warehouse import Totals, Warehouse, add_up
 from object_store import CHAT, KEY_ID, SECRET, objects, seaweedfs
 
-GUIDE = Path(__file__).parents[2] / "docs/limits/usage-feed.md"
 NODES = (1, 2, 3)
-# The attempts, tokens and cost in nano-USD for each day, team and model.
-Totals = dict[tuple[str, str | None, str], tuple[int, int, int]]
 
 
 class Cluster:
@@ -124,52 +118,6 @@ class Traffic:
         wait_for("traffic", lambda: all(self.served[node] >= before[node] + 40 for node in self.cluster.nodes))
 
 
-class Warehouse:
-    """An embedded ClickHouse with the table of the manual."""
-
-    def __init__(self, folder: Path, url: str) -> None:
-        # Without these settings, the AWS SDK in ClickHouse can query the cloud's metadata service or use a proxy.
-        os.environ.update(AWS_EC2_METADATA_DISABLED="true", AWS_DEFAULT_REGION="us-east-1", no_proxy="127.0.0.1")
-        from chdb.session import Session
-
-        create, load, self.report = re.findall(r"```sql\n(.*?)```", GUIDE.read_text(), re.DOTALL)
-        load, replaced = re.subn(r"https://[^/]+/BUCKET", f"{url}/feed", load)
-        assert replaced == 1
-        self.load = load.replace("SECRET_ACCESS_KEY", SECRET).replace("ACCESS_KEY_ID", KEY_ID)
-        self.files = f"s3('{url}/feed/usage/*', '{KEY_ID}', '{SECRET}', 'JSONEachRow')"
-        self.session = Session(str(folder / "clickhouse"))
-        self.query(create)
-        # A merge would hide a query that counts replaced rows.
-        self.query("SYSTEM STOP MERGES")
-
-    def query(self, text: str) -> list[Any]:
-        lines = self.session.query(text, "JSONCompactEachRow").bytes().splitlines()
-        return [json.loads(line, parse_float=Decimal) for line in lines]
-
-    def totals(self) -> Totals:
-        self.query(self.load)
-        return {
-            (day, team, model): (int(attempts), int(tokens), int(usd * 10**9))
-            for day, team, model, attempts, tokens, usd in self.query(self.report)
-        }
-
-    def check_file_names(self) -> None:
-        files = self.query(f"SELECT _file, count(), sum(cost_nano_usd) FROM {self.files} GROUP BY _file")
-        assert files and all(name.endswith(f".rows{rows}.cost{cost}.jsonl.gz") for name, rows, cost in files), files
-        print(f"ok: {len(files)} files with {sum(int(file[1]) for file in files)} rows state their own totals")
-
-
-def add_up(records: list[Any]) -> Totals:
-    totals: Totals = {}
-    for record in records:
-        day = datetime.fromtimestamp(record["started_at"] // 10**6, UTC).date().isoformat()
-        group = (day, record["team_id"], record["model"])
-        attempts, tokens, cost = totals.get(group, (0, 0, 0))
-        tokens += record["prompt_tokens"] + record["completion_tokens"]
-        totals[group] = (attempts + 1, tokens, cost + record["cost_nano_usd"])
-    return totals
-
-
 def compare(cluster: Cluster, warehouse: Warehouse, event: str) -> int:
     """Waits until the warehouse has the totals of the export, and returns the total cost."""
 
@@ -228,7 +176,7 @@ def main(programs: Path, tools: Path) -> None:
         keys = {"aws_access_key_id": KEY_ID, "aws_secret_access_key": SECRET}
         s3 = boto3.client("s3", "us-east-1", endpoint_url=url, config=Config(proxies={}), **keys)
         s3.create_bucket(Bucket="feed")
-        warehouse = Warehouse(folder, url)
+        warehouse = Warehouse(folder, f"s3('{url}/feed/usage/{{files}}', '{KEY_ID}', '{SECRET}', 'JSONEachRow')")
         stack.callback(warehouse.session.close)
         check_faults(Cluster(stack, programs, folder, url), warehouse, s3)
         warehouse.check_file_names()

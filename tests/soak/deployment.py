@@ -32,6 +32,9 @@ class Deployment:
         self.admin_key = f"adm_{secrets.token_hex(24)}"
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.ports: dict[str, int] = {}
+        # All nodes, including any that will join later.
+        self.nodes: tuple[int, ...] = NODES
+        self.node_environment: dict[str, str] = {}
 
     def start(self, llama_server: Path, llama_model: Path) -> None:
         self.create_certificates()
@@ -97,22 +100,25 @@ class Deployment:
 
     def leader(self) -> int | None:
         """Returns the leader if all running nodes agree on one that is running."""
-        running = [node for node in NODES if f"node{node}" in self.processes]
+        running = [node for node in self.nodes if f"node{node}" in self.processes]
         leaders = {self.call(f"node{node}", "/api/v1/admin/cluster")["leader_id"] for node in running}
         return next((node for node in running if leaders == {node}), None)
 
     def start_node(self, node: int) -> None:
-        self.spawn(f"node{node}", self.gatewayd, "serve", "--config", f"node{node}.toml")
+        variables = [f"{name}={value}" for name, value in self.node_environment.items()]
+        self.spawn(f"node{node}", "env", *variables, self.gatewayd, "serve", "--config", f"node{node}.toml")
 
     def wait_until_ready(self, node: int) -> None:
         wait_for(f"node {node}", lambda: self.call(f"node{node}", "/health/ready"))
 
-    def create_certificates(self) -> None:
-        self.run("sh", HERE.parents[1] / "config/cluster/certificates.sh", "peers", len(NODES))
+    def create_certificates(self, names: str = "IP:127.0.0.1") -> None:
+        self.run("sh", HERE.parents[1] / "config/cluster/certificates.sh", "peers", len(self.nodes))
         new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"]
+        # A test can set the clock more than a month ahead.
+        new += ["-days", "90"]
         self.run(*new, "-subj", "/CN=soak CA", "-keyout", "ca.key", "-out", "ca.pem")
         signed = ["-CA", "ca.pem", "-CAkey", "ca.key", "-keyout", "server.key", "-out", "server.crt"]
-        extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+        extensions = ["-addext", f"subjectAltName={names}", "-addext", "basicConstraints=CA:FALSE"]
         self.run(*new, "-subj", "/CN=127.0.0.1", *signed, *extensions)
 
     def start_postgres(self) -> None:
@@ -171,7 +177,7 @@ class Deployment:
         wait_for("llama.cpp", lambda: self.call("llama", "/health"))
 
     def start_haproxy(self) -> None:
-        servers = "\n".join(f"server node{node} 127.0.0.1:{self.port(f'node{node}')} check" for node in NODES)
+        servers = "\n".join(f"server node{node} 127.0.0.1:{self.port(f'node{node}')} check" for node in self.nodes)
         # HAProxy retries only connections that were refused, never a request that a node may have received.
         (self.folder / "haproxy.cfg").write_text(f"""
             global
