@@ -110,7 +110,7 @@ async fn each_fault_of_a_provider_is_reported_by_its_own_check() {
         ("claude", ["", "", ""]),
         ("busy-once", ["", "", ""]),
         ("leaks", ["chat", "", &all_but_first]),
-        ("empty", [&format!("{texts} tool_result image"), "", ""]),
+        ("empty", [&format!("{texts} tool_result image"), "canceled_stream", ""]),
         ("no-streaming", [STREAMS, "", ""]),
         ("truncates", [&format!("{STREAMS} usage"), "", ""]),
         ("ignores-limit", ["output_limit", "", AFTER_LIMIT]),

@@ -181,7 +181,9 @@ async fn chat(
     ];
     match fault {
         "truncates" => event_stream(events.into_iter().take(1), ""),
-        _ if is_long_stream(&body) && fault != "buffers" => unfinished_stream(accounts, fault, &events[..1]),
+        _ if is_long_stream(&body) && !matches!(fault, "buffers" | "empty") => {
+            unfinished_stream(accounts, fault, &events[..1])
+        }
         "no-stream-usage" => event_stream(events.into_iter().take(2), "data: [DONE]\n\n"),
         _ => event_stream(events, "data: [DONE]\n\n"),
     }
