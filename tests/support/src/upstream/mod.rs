@@ -8,12 +8,12 @@
 mod chat;
 mod control;
 mod formats;
-mod http2;
 mod playback;
 mod rate_limits;
 mod record;
 mod responses;
 mod script;
+mod tls;
 mod wire;
 
 pub use rate_limits::ProviderLimits;
@@ -95,10 +95,10 @@ impl Upstream {
     /// # Errors
     /// Returns an error if the certificate files are invalid or no port can be bound.
     pub async fn listen_http2(&mut self, files: &CertificateFiles) -> anyhow::Result<SocketAddr> {
-        let tls = http2::acceptor(files)?;
+        let tls = tls::acceptor(files)?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let addr = listener.local_addr()?;
-        self.http2_servers.spawn(http2::accept(listener, tls, Arc::clone(&self.shared)));
+        self.http2_servers.spawn(tls::accept(listener, tls, Arc::clone(&self.shared)));
         Ok(addr)
     }
 
