@@ -8,6 +8,7 @@ pub(super) use stream::send;
 
 use super::dialer::Socket;
 use super::poll_now;
+use crate::resources::core_runtimes;
 use bytes::Bytes;
 use h2::client::SendRequest;
 use keepalive::{Liveness, WatchedSocket};
@@ -39,6 +40,8 @@ const CANCELED_STREAM_GRACE: Duration = Duration::from_secs(10);
 pub(super) struct Http2 {
     sender: SendRequest<Bytes>,
     liveness: Arc<Liveness>,
+    /// The index of the per-core runtime whose task drives the connection.
+    pub(super) core: usize,
     connect_time: Duration,
     /// The boot clock time, in microseconds, at which a stream was last released. It is initially the time at which the
     /// connection was opened.
@@ -77,6 +80,7 @@ impl Http2 {
         Ok(Arc::new(Self {
             sender,
             liveness,
+            core: core_runtimes::current_core(),
             connect_time: started.elapsed(),
             released_us: AtomicU64::new(base::clock::boot_us()),
             was_used: AtomicBool::new(false),

@@ -195,14 +195,16 @@ impl Origin {
 }
 
 impl State {
-    /// Reserves a free HTTP/2 stream, or else takes the most recently used idle HTTP/1.1 connection, preferably one
-    /// that the current core opened. Returns `None` if neither is available.
+    /// Reserves a free HTTP/2 stream, or else takes the most recently used idle HTTP/1.1 connection. Returns `None` if
+    /// neither is available. The current core's connections come first, because any other wakes two threads per chunk.
     fn take_free(&mut self, idle_timeout: Duration) -> Option<Transport> {
-        if let Some(connection) = self.multiplexed.iter().find(|connection| connection.try_reserve_stream()) {
+        let current = core_runtimes::current_core();
+        let connections = |is_local| self.multiplexed.iter().filter(move |it| (it.core == current) == is_local);
+        if let Some(connection) = connections(true).chain(connections(false)).find(|it| it.try_reserve_stream()) {
             return Some(Transport::Http2(connection.clone()));
         }
         let core_count = self.idle.len();
-        for core in (0..core_count).map(|offset| (core_runtimes::current_core() + offset) % core_count) {
+        for core in (0..core_count).map(|offset| (current + offset) % core_count) {
             while let Some(mut connection) = self.idle[core].pop_back() {
                 if (connection.is_new() || connection.idle_time() < idle_timeout) && connection.is_ready() {
                     return Some(Transport::Http1(connection));
