@@ -31,6 +31,7 @@ pub(crate) use usage::BillingExtras;
 pub(crate) use usage::valid_model_name;
 pub use usage::{BillingTier, HostedCalls, MediaTokens, SubCall, Units, Usage, UsageBasis};
 
+use crate::delta_template::DeltaTemplate;
 use crate::endpoints::ReportedUsage;
 use crate::models::Profile;
 use crate::tokens::{Meter, TokenSource};
@@ -134,6 +135,18 @@ pub struct ResponseSummary {
     tools_started: HostedCalls,
     /// The size of the stream's audio chunks, in bytes of base64.
     pub(crate) audio_bytes: u64,
+    /// The latest event of a Chat Completions stream that is passed through.
+    pub(crate) repeated: RepeatedEvent,
+}
+
+/// An event whose successors are read by comparison.
+#[derive(Debug, Default)]
+pub(crate) struct RepeatedEvent {
+    pub(crate) template: DeltaTemplate,
+    /// The offset at which the event's text ends.
+    pub(crate) text_end: usize,
+    /// The part of the event that the client does not receive, which may be empty.
+    pub(crate) removed: std::ops::Range<usize>,
 }
 
 impl ResponseSummary {
@@ -152,6 +165,7 @@ impl ResponseSummary {
             extras: BillingExtras::default(),
             tools_started: HostedCalls::default(),
             audio_bytes: 0,
+            repeated: RepeatedEvent::default(),
         }
     }
 

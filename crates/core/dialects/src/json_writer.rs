@@ -71,10 +71,20 @@ pub(crate) fn quoted(text: &str) -> String {
 }
 
 impl Object<'_> {
-    fn write_name(&mut self, name: &str) -> &mut Vec<u8> {
+    fn start_field(&mut self) {
         if !std::mem::replace(&mut self.is_first, false) {
             self.out.push(b',');
         }
+    }
+
+    /// Writes the fields of `object`, which [`object_text`] has built with at least one field.
+    pub(crate) fn fields_of(&mut self, object: &str) {
+        self.start_field();
+        self.out.extend_from_slice(&object.as_bytes()[1..object.len() - 1]);
+    }
+
+    fn write_name(&mut self, name: &str) -> &mut Vec<u8> {
+        self.start_field();
         quote(self.out, name);
         self.out.push(b':');
         self.out
@@ -92,7 +102,7 @@ impl Object<'_> {
     }
 
     pub(crate) fn integer(&mut self, name: &str, value: u64) -> &mut Self {
-        self.write_name(name).extend_from_slice(value.to_string().as_bytes());
+        self.write_name(name).extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
         self
     }
 

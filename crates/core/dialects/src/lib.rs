@@ -16,6 +16,7 @@ pub mod cloud;
 mod context_overflow;
 pub mod conversation;
 pub mod converse;
+mod delta_template;
 pub mod embed;
 pub mod end_user;
 pub mod endpoints;

@@ -1,6 +1,7 @@
 //! Reads an upstream response in any API format as format-independent events.
 
 use crate::chat::{Block, Event};
+use crate::delta_template::DeltaTemplate;
 use crate::stop_sequences::StopFilter;
 use crate::surrogates::SurrogateJoiner;
 use crate::untranslatable::SkippedParts;
@@ -18,6 +19,7 @@ pub struct Reader {
     /// apply those sequences itself.
     stop_filter: Option<StopFilter>,
     surrogates: SurrogateJoiner,
+    template: DeltaTemplate,
     rules: FailureRules,
 }
 
@@ -60,6 +62,7 @@ impl Reader {
             seed: seed.to_owned(),
             stop_filter: None,
             surrogates: SurrogateJoiner::default(),
+            template: DeltaTemplate::default(),
             rules: FailureRules::default(),
         }
     }
@@ -131,16 +134,29 @@ impl Reader {
         let joined = self.surrogates.join(text);
         let text = &*joined;
         let known = out.len();
-        let read = match &mut self.format_reader {
-            FormatReader::Chat(reader) => reader.read(text, out),
-            FormatReader::Anthropic(reader) => reader.parse_event(text, out),
-            FormatReader::Gemini(reader) => reader.read(text, out),
-            FormatReader::Responses(reader) => reader.parse_event(text, out),
-            FormatReader::Converse(reader) => reader.parse_event(text, out),
-        };
-        let read = read.and_then(|()| self.read_logprobs(text, out, known));
+        let read = self.read_event(text, out).and_then(|()| self.read_logprobs(text, out, known));
         self.revert_rewrites(out, known);
         read
+    }
+
+    fn read_event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
+        if let Some(text) = self.template.read(data).and_then(|(text, _)| text.decode()) {
+            out.push(Event::Delta(text.into_owned()));
+            return Ok(());
+        }
+        let known = out.len();
+        // Whether the event leaves the parser in the state in which it would find the next such event.
+        let is_repeatable = match &mut self.format_reader {
+            FormatReader::Chat(reader) => reader.read(data, out).map(|()| reader.has_read_only_text),
+            FormatReader::Anthropic(reader) => reader.parse_event(data, out).map(|()| reader.has_read_delta),
+            FormatReader::Gemini(reader) => reader.read(data, out).map(|()| false),
+            FormatReader::Responses(reader) => reader.parse_event(data, out).map(|()| false),
+            FormatReader::Converse(reader) => reader.parse_event(data, out).map(|()| false),
+        }?;
+        if let (true, [Event::Delta(text)]) = (is_repeatable, &out[known..]) {
+            self.template.learn(data, text);
+        }
+        Ok(())
     }
 
     /// Parses a non-streaming response and appends the resulting events to `out`.

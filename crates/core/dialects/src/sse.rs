@@ -7,22 +7,35 @@
 //! lone CR is treated as data.
 
 use crate::chat::EventAction;
+use crate::json_writer::{self, Object};
 use bytes::{Bytes, BytesMut};
 use std::borrow::Cow;
 use std::ops::Range;
 
 /// The size in bytes of the largest buffer that is reused. A larger one would stay allocated until the stream ends.
 const KEPT_BUFFER_BYTES_MAX: usize = 64 << 10;
+/// A size that most events fit into, so that writing one does not grow its buffer in steps.
+const USUAL_EVENT_BYTES: usize = 320;
 
 /// Appends one server-sent event to `out`: an `event:` line if `name` is set, and a `data:` line with `data`.
 pub fn write(out: &mut Vec<u8>, name: Option<&str>, data: &str) {
+    write_with(out, name, |out| out.extend_from_slice(data.as_bytes()));
+}
+
+/// Works like [`write`], but the data is a JSON object whose fields are written by `fields`.
+pub(crate) fn write_object(out: &mut Vec<u8>, name: Option<&str>, fields: impl FnOnce(&mut Object<'_>)) {
+    write_with(out, name, |out| json_writer::object(out, fields));
+}
+
+fn write_with(out: &mut Vec<u8>, name: Option<&str>, data: impl FnOnce(&mut Vec<u8>)) {
+    out.reserve(USUAL_EVENT_BYTES);
     if let Some(name) = name {
         out.extend_from_slice(b"event: ");
         out.extend_from_slice(name.as_bytes());
         out.push(b'\n');
     }
     out.extend_from_slice(b"data: ");
-    out.extend_from_slice(data.as_bytes());
+    data(out);
     out.extend_from_slice(b"\n\n");
 }
 

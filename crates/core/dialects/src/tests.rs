@@ -12,6 +12,7 @@ mod fuzz;
 mod garbage;
 mod growth;
 mod irregular_streams;
+mod repeated_events;
 mod requests;
 mod usage;
 mod vendors;

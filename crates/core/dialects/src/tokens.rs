@@ -296,6 +296,11 @@ impl Meter {
         Some(MeterCheckpoint { counted: self.counted, buffered_len: self.buffer.len() })
     }
 
+    /// Returns what was added since `mark`, if it is only text that is still buffered.
+    pub(crate) fn text_since(&self, mark: &MeterCheckpoint) -> Option<&str> {
+        self.buffer.get(mark.buffered_len..).filter(|_| self.counted == mark.counted)
+    }
+
     /// Rolls back everything that was added since `mark`.
     pub(crate) fn roll_back(&mut self, mark: &MeterCheckpoint) {
         self.counted = mark.counted;

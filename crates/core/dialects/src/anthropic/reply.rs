@@ -57,11 +57,10 @@ impl Writer {
         self.start(out);
         self.end_block(out);
         let reason = stop_reason(self.stop.as_ref(), self.has_tools, self.has_refusal);
-        let text = object_text(|o| {
+        sse::write_object(out, Some("message_delta"), |o| {
             o.text("type", "message_delta").object("delta", |o| write_stop(o, reason, self.stop.as_ref()));
             o.object("usage", |o| write_token_counts(o, &self.usage()));
         });
-        sse::write(out, Some("message_delta"), &text);
         sse::write(out, Some("message_stop"), r#"{"type":"message_stop"}"#);
     }
 
@@ -76,7 +75,7 @@ impl Writer {
             return;
         }
         let usage = self.usage();
-        let text = object_text(|o| {
+        sse::write_object(out, Some("message_start"), |o| {
             o.text("type", "message_start").object("message", |o| {
                 write_metadata(o, &self.meta);
                 o.array("content", |_| {}).null("stop_reason").null("stop_sequence");
@@ -84,7 +83,6 @@ impl Writer {
                 o.object("usage", |o| write_usage(o, &usage));
             });
         });
-        sse::write(out, Some("message_start"), &text);
     }
 
     fn start_block(&mut self, block: Block, out: &mut Vec<u8>) {
@@ -94,12 +92,11 @@ impl Writer {
         self.has_refusal |= block == Block::Refusal;
         let index = self.block_count;
         self.block_count += 1;
-        let text = object_text(|o| {
+        sse::write_object(out, Some("content_block_start"), |o| {
             o.text("type", "content_block_start").integer("index", index);
             let block_content = BlockContent { block: block.clone(), text: String::new(), signature: None };
             o.object("content_block", |o| write_block(o, &block_content, "null"));
         });
-        sse::write(out, Some("content_block_start"), &text);
         self.open_block = Some(block);
     }
 
@@ -114,19 +111,19 @@ impl Writer {
     }
 
     fn write_delta_event(&self, out: &mut Vec<u8>, delta: impl FnOnce(&mut Object<'_>)) {
-        let text = object_text(|o| {
+        sse::write_object(out, Some("content_block_delta"), |o| {
             o.text("type", "content_block_delta")
                 .integer("index", self.block_count.saturating_sub(1))
                 .object("delta", delta);
         });
-        sse::write(out, Some("content_block_delta"), &text);
     }
 
     fn end_block(&mut self, out: &mut Vec<u8>) {
         if self.open_block.take().is_some() {
             let index = self.block_count.saturating_sub(1);
-            let text = object_text(|o| _ = o.text("type", "content_block_stop").integer("index", index));
-            sse::write(out, Some("content_block_stop"), &text);
+            sse::write_object(out, Some("content_block_stop"), |o| {
+                _ = o.text("type", "content_block_stop").integer("index", index)
+            });
         }
     }
 }

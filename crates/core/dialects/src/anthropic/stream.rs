@@ -20,6 +20,8 @@ pub(crate) struct Reader {
     /// The JSON arguments that arrived in the `content_block_start` event of each open tool call, as `(block index,
     /// arguments)`. They are emitted when the block ends, unless later deltas stream the arguments instead.
     initial_inputs: Vec<(u64, String)>,
+    /// Whether the latest event was a `content_block_delta`.
+    pub(crate) has_read_delta: bool,
     pub(crate) skipped: SkippedParts,
 }
 
@@ -127,6 +129,7 @@ impl Reader {
         let mut repaired = String::new();
         let step: StreamEvent<'_> = json::parse_deduplicated(data, &mut repaired).ok_or(json::UNREADABLE)?;
         let index = step.index.unwrap_or_else(|| self.sequencer.open_block_index().unwrap_or(0));
+        self.has_read_delta = step.r#type == "content_block_delta";
         match step.r#type.as_str() {
             "message_start" => {
                 let message = step.message.ok_or("starts without a message")?;

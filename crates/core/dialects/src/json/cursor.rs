@@ -228,7 +228,7 @@ impl<'a> Cursor<'a> {
         is_match
     }
 
-    pub(super) fn rest(&self) -> &'a [u8] {
+    pub(crate) fn rest(&self) -> &'a [u8] {
         &self.text.as_bytes()[self.offset..]
     }
 }

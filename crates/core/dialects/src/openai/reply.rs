@@ -10,6 +10,8 @@ use crate::{ResponseMeta, sse};
 #[derive(Debug)]
 pub(crate) struct Writer {
     meta: ResponseMeta,
+    /// A JSON object with the fields with which every chunk starts.
+    metadata: String,
     has_started: bool,
     call_count: u64,
     image_count: u64,
@@ -27,8 +29,13 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(crate) fn new(meta: ResponseMeta) -> Self {
+        let metadata = object_text(|o| {
+            o.text("id", &format!("chatcmpl-{}", meta.id)).text("object", "chat.completion.chunk");
+            o.integer("created", meta.created_s).text("model", &meta.model);
+        });
         Self {
             meta,
+            metadata,
             has_started: false,
             call_count: 0,
             image_count: 0,
@@ -93,11 +100,10 @@ impl Writer {
         let reason = finish_reason(self.stop.as_ref(), self.call_count > 0);
         self.write_choice(out, Some(reason), |_| {});
         if let Some(usage) = self.usage.as_ref().filter(|_| self.meta.wants_usage) {
-            let text = object_text(|o| {
-                self.write_metadata(o);
+            sse::write_object(out, None, |o| {
+                o.fields_of(&self.metadata);
                 o.array("choices", |_| {}).object("usage", |o| write_usage(o, usage));
             });
-            sse::write(out, None, &text);
         }
         sse::write(out, None, "[DONE]");
     }
@@ -165,8 +171,8 @@ impl Writer {
 
     fn write_choice(&mut self, out: &mut Vec<u8>, reason: Option<&str>, delta: impl FnOnce(&mut Object<'_>)) {
         let tokens = std::mem::take(&mut self.logprobs);
-        let text = object_text(|o| {
-            self.write_metadata(o);
+        sse::write_object(out, None, |o| {
+            o.fields_of(&self.metadata);
             o.array("choices", |choices| {
                 choices.object(|o| {
                     logprobs::write_chat(o.integer("index", 0).object("delta", delta), &tokens);
@@ -177,12 +183,6 @@ impl Writer {
                 });
             });
         });
-        sse::write(out, None, &text);
-    }
-
-    fn write_metadata(&self, o: &mut Object<'_>) {
-        o.text("id", &format!("chatcmpl-{}", self.meta.id)).text("object", "chat.completion.chunk");
-        o.integer("created", self.meta.created_s).text("model", &self.meta.model);
     }
 }
 

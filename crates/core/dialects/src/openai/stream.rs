@@ -34,6 +34,8 @@ pub(crate) struct Reader {
     extras: BillingExtras,
     /// Whether the upstream sends reasoning as plain text. Its reasoning details then only repeat that text.
     has_plain_reasoning: bool,
+    /// Whether the latest event added to nothing that is collected over several events, such as a tool call.
+    pub(crate) has_read_only_text: bool,
     pub(crate) details: PendingDetails,
     pub(crate) skipped: SkippedParts,
 }
@@ -234,7 +236,10 @@ impl Reader {
             out.push(Event::Done);
             return Ok(());
         }
-        if self.sequencer.has_buffered_blocks() || !self.delayed_text.is_empty() || !self.unnamed_calls.is_empty() {
+        let is_delayed =
+            self.sequencer.has_buffered_blocks() || !self.delayed_text.is_empty() || !self.unnamed_calls.is_empty();
+        self.has_read_only_text = !is_delayed;
+        if is_delayed {
             self.delayed_bytes += data.len();
             if self.delayed_bytes > DELAYED_BYTES_MAX {
                 return Err("is too large");
@@ -287,6 +292,7 @@ impl Reader {
     }
 
     fn handle_delta(&mut self, delta: Delta<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
+        self.has_read_only_text &= delta.reasoning_details.is_none() && delta.tool_calls.is_none();
         let reasoning = delta.reasoning_content.or(delta.reasoning).filter(|text| !text.is_empty());
         self.has_plain_reasoning |= reasoning.is_some();
         let in_details = delta.reasoning_details.map(|raw| self.details.push(raw.get())).transpose()?;

@@ -1,9 +1,9 @@
 //! Extracts the data that the gateway needs from a Chat Completions response or stream event.
 
-use super::super::json::{self, Cursor, Field, range_in};
+use super::super::json::{self, Cursor, Field, RawString, range_in};
 use super::event;
 use super::usage::{has_audio, parse_usage, record_citations, record_tier};
-use crate::chat::{EventAction, ResponseLabels, ResponseSummary};
+use crate::chat::{EventAction, RepeatedEvent, ResponseLabels, ResponseSummary};
 use crate::tokens::TokenSource;
 use memchr::memmem;
 use serde::Deserialize;
@@ -131,6 +131,10 @@ pub fn read_event(data: &[u8], injected: bool, summary: &mut ResponseSummary) ->
         return EventAction::Forward;
     }
     let Ok(text) = from_utf8(data) else { return EventAction::Forward };
+    if let Some(action) = read_repeated(text, summary) {
+        return action;
+    }
+    let mark = summary.output_meter.checkpoint(text.len());
     let Some(fields) = event::parse_single_pass(text, summary).or_else(|| parse_by_field(text, summary)) else {
         return EventAction::Forward;
     };
@@ -138,18 +142,40 @@ pub fn read_event(data: &[u8], injected: bool, summary: &mut ResponseSummary) ->
         read_labels(data, labels);
     }
     record_citations(data, &mut summary.extras);
-    if has_audio(data) {
+    let is_audio = has_audio(data);
+    if is_audio {
         summary.audio_bytes += data.len() as u64;
     }
     fields.service_tier.into_iter().for_each(|raw| record_tier(raw, &mut summary.extras));
     record_usage(fields.usage, summary);
-    match fields.null_usage {
-        Some(raw) if injected => {
-            usage_field_range(data, range_in(text, raw)).map_or(EventAction::Forward, EventAction::ForwardWithout)
+    let removed = match fields.null_usage {
+        Some(raw) if injected => usage_field_range(data, range_in(text, raw)),
+        None if injected && fields.has_no_choice && memmem::find(data, b"\"usage\"").is_some() => {
+            return EventAction::Discard;
         }
-        None if injected && fields.has_no_choice && memmem::find(data, b"\"usage\"").is_some() => EventAction::Discard,
-        _ => EventAction::Forward,
+        _ => None,
+    };
+    if !is_audio
+        && !summary.finished
+        && let Some(output) = mark.and_then(|mark| summary.output_meter.text_since(&mark)).filter(|it| !it.is_empty())
+        && let Some(text_end) = summary.repeated.template.learn(text, output)
+    {
+        (summary.repeated.text_end, summary.repeated.removed) = (text_end, removed.clone().unwrap_or_default());
     }
+    removed.map_or(EventAction::Forward, EventAction::ForwardWithout)
+}
+
+/// Reads an event without parsing it, if it differs from the previous one only in its text.
+fn read_repeated(event: &str, summary: &mut ResponseSummary) -> Option<EventAction> {
+    let RepeatedEvent { template, text_end, removed } = &mut summary.repeated;
+    let (text, end) = template.read(event)?;
+    summary.output_meter.add_buffered(match text {
+        RawString::Plain(text) => TokenSource::Text(text),
+        RawString::Escaped(text) => TokenSource::Escaped(text),
+    });
+    let moved = |at: usize| if at < *text_end { at } else { at - *text_end + end };
+    let removed = moved(removed.start)..moved(removed.end);
+    Some(if removed.is_empty() { EventAction::Forward } else { EventAction::ForwardWithout(removed) })
 }
 
 /// Parses a stream event one field at a time and updates `summary`, so that a malformed field does not prevent the

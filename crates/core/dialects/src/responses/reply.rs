@@ -255,11 +255,10 @@ impl Writer {
     fn emit_event(&mut self, event: &str, more: impl FnOnce(&mut Object<'_>), out: &mut Vec<u8>) {
         let sequence = self.sequence;
         self.sequence += 1;
-        let text = object_text(|o| {
+        sse::write_object(out, Some(event), |o| {
             o.text("type", event).integer("sequence_number", sequence);
             more(o);
         });
-        sse::write(out, Some(event), &text);
     }
 
     fn response_with_status(&self, status: Status) -> String {
