@@ -211,7 +211,7 @@ bench-disk: ## Measure the disk space per request
 bench-mcp: ## Measure the latency and CPU time added to an MCP tool call (needs wrk; RIVAL=litellm adds LiteLLM)
 	@RIVAL="$(RIVAL)" bash tests/bench/mcp.sh
 
-bench-rivals: ## Compare the gateway with LiteLLM, Portkey and agentgateway (AGENTGATEWAY=path; ARGS=--help lists the options)
+bench-rivals: ## Compare the gateway with nginx, LiteLLM, Portkey and agentgateway (needs root; AGENTGATEWAY=path; ARGS=--help lists the options)
 	@bash tests/bench/rivals.sh $(ARGS)
 
 bench-company: ## Measure reports over a million requests, and 100,000 end users on one key (ONLY=year or people)

@@ -1,26 +1,27 @@
 """Writes a request as a coding agent sends it in the middle of a run: agent.py openai|anthropic MODEL BYTES
 
-A long system prompt, 20 tools, and turns in which files of this repository are read until the request has so many bytes. So its texts have
+A long system prompt, 20 tools, and turns in which generated files are read until the request has so many bytes. So its texts have
 the line breaks, quotes and signs of code, and they are many.
 """
 
+import itertools
 import json
-import pathlib
 import sys
 from collections.abc import Iterator
 from typing import Any
 
+from texts import Texts
+
 Json = dict[str, Any]
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-SYSTEM = (ROOT / "docs/internals/ledger.md").read_text()[:14_000]
+SYSTEM = Texts(1).prose(14_000)
 # The lines that a tool reads of a file, in turn.
 LINES = (12, 150, 40, 4, 80)
 
 
 def tools() -> list[Json]:
     """Name, description and schema of each."""
-    manual = "".join(page.read_text() for page in sorted(ROOT.glob("docs/limits/*.md")))
+    manual = Texts(2).prose(14_000)
     members = {
         "file_path": {"type": "string", "description": "The absolute path of the file"},
         "offset": {"type": "integer", "minimum": 0, "description": "The line to begin at"},
@@ -32,10 +33,11 @@ def tools() -> list[Json]:
 
 def steps() -> Iterator[tuple[str, Json, str]]:
     """The id of a call, its arguments, and what it read."""
-    for n, path in enumerate(sorted([*ROOT.glob("*/src/*.rs"), *ROOT.glob("crates/*/*/src/*.rs")])):
-        lines = path.read_text().splitlines()[: LINES[n % len(LINES)]]
+    texts = Texts(5)
+    for n in itertools.count():
+        lines = [texts.code_line() for _ in range(LINES[n % len(LINES)])]
         read = "".join(f"{number:6}\t{line}\n" for number, line in enumerate(lines, 1))
-        yield f"call_{n:024}", {"file_path": f"/{path.relative_to(ROOT)}"}, read
+        yield f"call_{n:024}", {"file_path": f"/src/{texts.name()}.rs"}, read
 
 
 def openai(size: int) -> Json:

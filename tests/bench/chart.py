@@ -7,7 +7,7 @@ import math
 import sys
 from pathlib import Path
 
-from contestants import AGENTGATEWAY, BARE, COUNTING, LITELLM, OURS, PORTKEY
+from contestants import AGENTGATEWAY, BARE, COUNTING, LITELLM, NGINX, OURS, PORTKEY
 from figures import LABELS, format_number
 from programs import Json
 
@@ -15,20 +15,21 @@ NAMES = {
     OURS: "Tokligence",
     AGENTGATEWAY: "agentgateway",
     COUNTING: "+ token counting",
+    NGINX: "nginx",
     PORTKEY: "Portkey",
     LITELLM: "LiteLLM",
 }
 PANELS = [
+    "mix-http1:cpu_ms",
+    "mix-http2:cpu_ms",
     "small:cpu_us",
     "new-agent:cpu_us",
     "stream:cpu_us",
     "agent:cpu_us",
     "keys:cpu_us",
     "translated:cpu_us",
-    "tls:cpu_us",
     "fixed-rate:p99_ms",
     "one-connection:p99_ms",
-    "open-streams:delay_p99_ms",
     "idle:memory_mb",
     "small:memory_mb",
 ]

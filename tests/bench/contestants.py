@@ -17,12 +17,14 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+import nginx
 import programs
 from harness import client, nodes, processes
 from harness.ports import free_port, is_listening
-from programs import ANTHROPIC_MODEL, OPENAI_MODEL, Json, MeasurementError, Provider
+from programs import ANTHROPIC_MODEL, OPENAI_MODEL, Json, MeasurementError, Protocol, Provider
 
 BARE = "bare-proxy"
+NGINX = "nginx"
 OURS = "tokligence"
 AGENTGATEWAY = "agentgateway"
 COUNTING = "agentgateway-counting"
@@ -55,6 +57,8 @@ class Contestant:
     address: str
     keys: list[str]
     folder: Path
+    # The address of the load balancer that terminates TLS for this gateway, if it has one.
+    tls_address: str = ""
 
     def pids(self) -> list[int]:
         children = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children")
@@ -115,10 +119,17 @@ class Tokligence(Contestant):
 def start_bare_proxy(setup: Setup) -> Iterator[Contestant]:
     address, log = setup.folder / "address", setup.folder / "bare-proxy.log"
     tls = ["--ca-file", setup.provider.ca_file] if setup.provider.ca_file else []
+    tls += ["--http1"] if setup.provider.protocol == Protocol.HTTP1 else []
     command = [setup.binaries / "bare-proxy", setup.provider.address, "--address-file", address, *tls]
     with processes.run(command, log) as program:
         program.wait_for(address.read_text)
         yield Contestant(program.process, address.read_text(), setup.invent_keys(), setup.folder)
+
+
+@contextlib.contextmanager
+def start_nginx(setup: Setup) -> Iterator[Contestant]:
+    with nginx.run(setup.folder, setup.provider.base_url.removesuffix("/v1")) as (program, address):
+        yield Contestant(program.process, address, setup.invent_keys(), setup.folder)
 
 
 @contextlib.contextmanager
@@ -145,7 +156,8 @@ def agentgateway_config(setup: Setup, port: int, counts_tokens: bool) -> Json:
         ],
     }
     if setup.provider.ca_file:
-        policies["backendTLS"] = {"root": str(setup.provider.ca_file), "alpn": ["h2"]}
+        protocol = "h2" if setup.provider.protocol == Protocol.HTTP2 else "http/1.1"
+        policies["backendTLS"] = {"root": str(setup.provider.ca_file), "alpn": [protocol]}
     backend: Json = {"name": "bench", "hostOverride": setup.provider.address, "tokenize": counts_tokens}
     if setup.model == ANTHROPIC_MODEL:
         # Without a prefix, it would send the translated request to the client's path.
@@ -204,6 +216,7 @@ def start_portkey(setup: Setup) -> Iterator[Contestant]:
 
 STARTERS: dict[str, Callable[[Setup], contextlib.AbstractContextManager[Contestant]]] = {
     BARE: start_bare_proxy,
+    NGINX: start_nginx,
     OURS: start_tokligence,
     AGENTGATEWAY: start_agentgateway,
     COUNTING: lambda setup: start_agentgateway(setup, counts_tokens=True),

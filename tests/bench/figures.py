@@ -12,11 +12,8 @@ LABELS = {
     "memory_mb": "Memory (MB)",
     "p50_ms": "p50 latency (ms)",
     "p99_ms": "p99 latency (ms)",
-    "chunks_percent": "Chunk rate achieved (%)",
-    "delay_p50_ms": "p50 chunk delay (ms)",
-    "delay_p99_ms": "p99 chunk delay (ms)",
-    "chunk_cpu_us": "CPU time per chunk (µs)",
-    "open_streams": "Streams open at the end",
+    "cpu_ms": "CPU time per response (ms)",
+    "streams_per_core": "Streams per core",
 }
 BASELINES = [BARE, AGENTGATEWAY]
 

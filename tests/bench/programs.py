@@ -1,6 +1,7 @@
 """Starts the mock provider and the gateway of a measurement."""
 
 import contextlib
+import enum
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -21,12 +22,21 @@ class MeasurementError(Exception):
     """A measurement could not be completed, or its result would be wrong."""
 
 
+class Protocol(enum.Enum):
+    """The protocol between a gateway and the provider."""
+
+    PLAIN = "HTTP/1.1"
+    HTTP1 = "TLS and HTTP/1.1"
+    HTTP2 = "TLS and HTTP/2"
+
+
 @dataclass(frozen=True)
 class Provider:
-    """A running mock provider. If `ca_file` is set, `address` serves only TLS and HTTP/2."""
+    """A running mock provider. `address` serves only `protocol`."""
 
     address: str
     control_address: str
+    protocol: Protocol
     ca_file: Path | None
 
     @property
@@ -38,22 +48,31 @@ class Provider:
 
 
 @contextlib.contextmanager
-def provider(programs: Path, folder: Path, reply: Json, tls: bool = False) -> Iterator[Provider]:
+def provider(programs: Path, folder: Path, reply: Json, protocol: Protocol = Protocol.PLAIN) -> Iterator[Provider]:
     """Runs the scripted upstream, which sends `reply` to every request."""
+    tls = protocol != Protocol.PLAIN
     options = ["--lean", *(["--tls-dir", folder / "tls"] if tls else [])]
+    options += ["--http1"] if protocol == Protocol.HTTP1 else []
     with providers.scripted_upstream(programs, *options, script={"otherwise": reply}) as address:
         served = (folder / "tls/address").read_text() if tls else address
-        yield Provider(served, address, folder / "tls/ca.pem" if tls else None)
+        yield Provider(served, address, protocol, folder / "tls/ca.pem" if tls else None)
 
 
-def write_gateway_config(folder: Path, upstream: Provider) -> Path:
-    """Configures one node with a model in each API format. Both models have limits and prices."""
-    text = f'database_url = "sqlite:{folder}/gateway.db"'
-    for model, dialect in [(OPENAI_MODEL, "openai"), (ANTHROPIC_MODEL, "anthropic")]:
+def write_gateway_config(folder: Path, upstream: Provider, more_models: str = "") -> Path:
+    """Configures one node with a model in each API format, and the tables in `more_models`."""
+    database = f'database_url = "sqlite:{folder}/gateway.db"'
+    return nodes.write_config(folder, database + model_tables(upstream.base_url) + more_models)
+
+
+def model_tables(base_url: str, suffix: str = "") -> str:
+    """Returns a model with limits and prices in each API format. Their names end with `suffix`."""
+    text = ""
+    for name, dialect in [(OPENAI_MODEL, "openai"), (ANTHROPIC_MODEL, "anthropic")]:
+        model = name + suffix
         text += f"""
 [provider.local."{model}"]
 dialect = "{dialect}"
-base_url = "{upstream.base_url}"
+base_url = "{base_url}"
 api_key = "upstream"
 tokenizer = "o200k_base"
 max_tokens_per_sec = 1000000000
@@ -63,4 +82,4 @@ max_concurrent = 1000000
 input_nano_usd_per_1k = 100
 output_nano_usd_per_1k = 400
 """
-    return nodes.write_config(folder, text)
+    return text

@@ -6,11 +6,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 import agent
-from programs import ANTHROPIC_MODEL, OPENAI_MODEL, Json
+from programs import ANTHROPIC_MODEL, OPENAI_MODEL, Json, Protocol
 
 # The load generator replaces this text with the number of each request.
 MARKER = "@" * 12
-TOKENS_PER_SECOND = 30
+PACED_CHUNKS = 400
+CHUNK_INTERVAL_MS = 30
 
 
 class Load(enum.Enum):
@@ -23,7 +24,10 @@ class Load(enum.Enum):
     # Requests are due at a fixed rate, and their latency counts from that time.
     FIXED_RATE = enum.auto()
     ONE_CONNECTION = enum.auto()
-    OPEN_STREAMS = enum.auto()
+    # A fixed number of paced streams, which keep the gateway's core far from full.
+    PACED = enum.auto()
+    # More and more paced streams, until the gateway falls behind.
+    RAMP = enum.auto()
 
 
 def small_request() -> Json:
@@ -40,6 +44,13 @@ def agent_request() -> Json:
 
 def translated_request() -> Json:
     return {**agent_request(), "model": ANTHROPIC_MODEL}
+
+
+def mix_request(model: str = OPENAI_MODEL) -> Json:
+    """Returns a turn of a coding agent. Only its last two tool results are new, and the response is a long stream."""
+    request = {**agent_request(), "model": model, "stream": True, "max_tokens": PACED_CHUNKS}
+    make_new({"messages": request["messages"][-3:]})
+    return request
 
 
 def make_new(request: Json) -> Json:
@@ -65,16 +76,34 @@ class Scenario:
     request: Callable[[], Json] = small_request
     load: Load = Load.SATURATED
     many_keys: bool = False
-    # Whether the provider is reached over TLS and HTTP/2.
-    tls: bool = False
+    protocol: Protocol = Protocol.PLAIN
     # Whether agentgateway also runs with token counting.
     with_counting: bool = False
     # Whether LiteLLM and Portkey take part. They cannot sustain the fixed rates, and run without HTTP/2 and many keys.
     with_slow_rivals: bool = False
 
+    @property
+    def is_mix(self) -> bool:
+        """Whether each gateway has one core, behind a load balancer that terminates the clients' TLS."""
+        return self.load in (Load.PACED, Load.RAMP)
+
 
 LATENCY = ("p50_ms", "p99_ms")
+COST = ("cpu_ms", "memory_mb")
+CAPACITY = ("streams_per_core", "memory_mb")
 SCENARIOS = [
+    Scenario("mix-http1", "Agent turn, HTTP/1.1", COST, mix_request, Load.PACED, protocol=Protocol.HTTP1),
+    Scenario("mix-http2", "Agent turn, HTTP/2", COST, mix_request, Load.PACED, protocol=Protocol.HTTP2),
+    Scenario(
+        "mix-translated",
+        "Agent turn, HTTP/2, translated",
+        COST,
+        lambda: mix_request(ANTHROPIC_MODEL),
+        Load.PACED,
+        protocol=Protocol.HTTP2,
+    ),
+    Scenario("capacity-http1", "Most agent turns, HTTP/1.1", CAPACITY, mix_request, Load.RAMP, protocol=Protocol.HTTP1),
+    Scenario("capacity-http2", "Most agent turns, HTTP/2", CAPACITY, mix_request, Load.RAMP, protocol=Protocol.HTTP2),
     Scenario("idle", "Idle, before the first request", ("memory_mb",), load=Load.NONE, with_slow_rivals=True),
     Scenario("small", "1 KB request", ("cpu_us", "memory_mb", "per_second"), with_counting=True, with_slow_rivals=True),
     Scenario("keys", "1 KB request, {keys:,} busy keys", many_keys=True),
@@ -98,13 +127,5 @@ SCENARIOS = [
         with_counting=True,
         with_slow_rivals=True,
     ),
-    Scenario("tls", "1 KB request, TLS and HTTP/2", tls=True),
-    Scenario(
-        "open-streams",
-        "{streams:,} open streams, TLS and HTTP/2",
-        ("chunks_percent", "delay_p50_ms", "delay_p99_ms", "chunk_cpu_us", "memory_mb", "open_streams"),
-        request=stream_request,
-        load=Load.OPEN_STREAMS,
-        tls=True,
-    ),
+    Scenario("tls", "1 KB request, TLS and HTTP/2", protocol=Protocol.HTTP2),
 ]

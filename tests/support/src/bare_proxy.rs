@@ -8,13 +8,14 @@ use hyper::client::conn::http2;
 use hyper::header::HOST;
 use hyper::service::service_fn;
 use hyper::{Request, Response, Uri};
+use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::{Connect, HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use support::certificates::client_config;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 
@@ -32,13 +33,16 @@ struct Command {
     /// Connect to the upstream server with TLS and HTTP/2, and trust the CA certificate in this file.
     #[arg(long)]
     ca_file: Option<PathBuf>,
+    /// Use HTTP/1.1 instead of HTTP/2 with TLS.
+    #[arg(long, requires = "ca_file")]
+    http1: bool,
 }
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let Command { upstream, address_file, ca_file } = Command::parse();
-    if let Some(ca_file) = ca_file {
-        let sender = connect_http2(&upstream, &ca_file).await?;
+    let Command { upstream, address_file, ca_file, http1 } = Command::parse();
+    if let Some(ca_file) = ca_file.as_ref().filter(|_| !http1) {
+        let sender = connect_http2(&upstream, ca_file).await?;
         let send = move |mut request: Request<Incoming>| {
             request.headers_mut().remove(HOST);
             let response = sender.clone().send_request(request);
@@ -48,22 +52,30 @@ async fn main() -> anyhow::Result<()> {
     }
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
-    let client: Client<HttpConnector, Incoming> = Client::builder(TokioExecutor::new()).build(connector);
+    let Some(ca_file) = ca_file else {
+        return serve_http1(&address_file, format!("http://{upstream}"), connector).await;
+    };
+    connector.enforce_http(false);
+    let tls = HttpsConnectorBuilder::new().with_tls_config(client_config(&ca_file)?).https_only().enable_http1();
+    serve_http1(&address_file, format!("https://{upstream}"), tls.wrap_connector(connector)).await
+}
+
+/// Forwards each request on a connection from a pool.
+async fn serve_http1<C>(address_file: &Path, origin: String, connector: C) -> anyhow::Result<()>
+where
+    C: Connect + Clone + Send + Sync + 'static,
+{
+    let client: Client<C, Incoming> = Client::builder(TokioExecutor::new()).build(connector);
     let send = move |request| {
         let response = client.request(request);
         async { Ok(response.await?) }
     };
-    serve(&address_file, format!("http://{upstream}"), send).await
+    serve(address_file, origin, send).await
 }
 
 /// Opens the one HTTP/2 connection that carries all requests.
 async fn connect_http2(upstream: &str, ca_file: &Path) -> anyhow::Result<http2::SendRequest<Incoming>> {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(ca_file)?)?;
-    let mut config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let mut config = client_config(ca_file)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     let stream = TcpStream::connect(upstream).await?;
     stream.set_nodelay(true)?;

@@ -1,7 +1,10 @@
 //! Generates node certificates from a temporary, in-memory certificate authority (CA).
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use time::OffsetDateTime;
 
@@ -37,6 +40,19 @@ impl CertificateFiles {
         }
         Ok(files)
     }
+}
+
+/// Returns the TLS settings of a client that trusts only the CA certificate in `ca_file`.
+///
+/// # Errors
+/// Returns an error if the file has no valid certificate.
+pub fn client_config(ca_file: &Path) -> anyhow::Result<rustls::ClientConfig> {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(ca_file)?)?;
+    Ok(rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth())
 }
 
 impl TestCa {

@@ -3,6 +3,7 @@
 
 use anyhow::Context;
 use clap::Parser;
+use hyper::Version;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -32,6 +33,9 @@ struct Args {
     /// Also listen with TLS and HTTP/2. The directory receives the CA certificate `ca.pem` and the file `address`.
     #[arg(long, conflicts_with = "mcp")]
     tls_dir: Option<PathBuf>,
+    /// Use HTTP/1.1 instead of HTTP/2 with TLS.
+    #[arg(long, requires = "tls_dir")]
+    http1: bool,
     /// Number of worker threads.
     #[arg(long, default_value_t = 1)]
     threads: usize,
@@ -66,7 +70,8 @@ async fn serve(args: Args) -> anyhow::Result<()> {
     let upstream = Upstream::start_with(options).await;
     let mut upstream = upstream.with_context(|| format!("cannot listen on {}", args.listen))?;
     if let Some(dir) = &args.tls_dir {
-        let address = upstream.listen_http2(&TestCa::new()?.write_for(dir, "127.0.0.1")?).await?;
+        let version = if args.http1 { Version::HTTP_11 } else { Version::HTTP_2 };
+        let address = upstream.listen_tls(&TestCa::new()?.write_for(dir, "127.0.0.1")?, version).await?;
         publish_address(Some(&dir.join("address")), address)?;
     }
     publish_address(args.address_file.as_deref(), upstream.addr())?;

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot continue stops where it is")]
 
+use hyper::Version;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -54,20 +55,38 @@ async fn rejected_and_incomplete_responses_fail_and_count_as_infinitely_slow() {
 async fn chunks_that_never_arrive_count_as_late() {
     let upstream = Upstream::start().await;
     upstream.set(Reply::hang());
-    let summary = load(upstream.addr(), true, "--connections 1 --seconds 0 --hold 0.5 --token-rate 10").await;
-    assert_eq!((&summary["ok"], &summary["failed"], &summary["chunks"]), (&json!(0), &json!(1), &json!(0)));
-    assert_eq!((&summary["p50_ms"], &summary["p99_ms"]), (&json!(200.0), &json!(400.0)));
+    let summary = load(upstream.addr(), true, "--connections 1 --seconds 9 --token-interval-ms 100").await;
+    assert_eq!((&summary["ok"], &summary["is_saturated"]), (&json!(0), &json!(true)), "{summary}");
+    assert!(summary["history"][2]["p99_ms"].as_f64().unwrap() > 150.0, "{summary}");
 }
 
 #[tokio::test]
-async fn the_bare_proxy_forwards_requests_over_tls_and_http2() {
+async fn a_gateway_that_keeps_up_after_one_failure_is_not_saturated() {
+    let upstream = Upstream::start().await;
+    // The provider is a hundred times as fast as announced, so that a busy machine does not make its chunks late.
+    upstream.set(Script::from(Reply { chunk_delay_ms: 100, ..Reply::default() }).first(1, Reply::status(503)));
+    let summary = load(upstream.addr(), true, "--connections 2 --seconds 3 --token-interval-ms 10000").await;
+    assert!(summary["ok"] != 0 && summary["failed"] == 0 && summary["is_saturated"] == false, "{summary}");
+    let failures = summary["history"].as_array().unwrap().iter().map(|second| second["failed"].as_u64().unwrap());
+    assert_eq!(failures.sum::<u64>(), 1, "{summary}");
+}
+
+#[tokio::test]
+async fn the_bare_proxy_forwards_requests_over_tls() {
+    assert_eq!(forward_over_tls(Version::HTTP_2).await, (20, 20));
+    assert_eq!(forward_over_tls(Version::HTTP_11).await, (20, 0));
+}
+
+/// Returns the number of requests that reached the provider, in total and with HTTP/2.
+async fn forward_over_tls(version: Version) -> (u64, u64) {
     let dir = tempfile::tempdir().unwrap();
     let files = TestCa::new().unwrap().write_for(dir.path(), "127.0.0.1").unwrap();
     let mut upstream = Upstream::start().await;
-    let tls = upstream.listen_http2(&files).await.unwrap();
+    let tls = upstream.listen_tls(&files, version).await.unwrap();
     let address_file = dir.path().join("address");
     let mut command = Command::new(env!("CARGO_BIN_EXE_bare-proxy"));
     command.arg(tls.to_string()).arg("--ca-file").arg(&files.ca).arg("--address-file").arg(&address_file);
+    command.args((version == Version::HTTP_11).then_some("--http1"));
     let mut proxy = command.kill_on_drop(true).spawn().unwrap();
     let address = loop {
         if let Ok(address) = std::fs::read_to_string(&address_file).unwrap_or_default().parse() {
@@ -81,5 +100,5 @@ async fn the_bare_proxy_forwards_requests_over_tls_and_http2() {
         assert_eq!((&summary["ok"], &summary["failed"]), (&json!(10), &json!(0)), "{summary}");
     }
     let stats = upstream.stats();
-    assert_eq!((stats.requests, stats.http2_requests, stats.connections), (20, 20, 1));
+    (stats.requests, stats.http2_requests)
 }

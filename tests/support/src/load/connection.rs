@@ -8,10 +8,13 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use memchr::memmem::{self, Finder};
+use rustls::ClientConfig;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 /// The text in a request body that is replaced with the request's number.
 const MARKER: &[u8; 12] = b"@@@@@@@@@@@@";
@@ -25,24 +28,32 @@ const DONE: &[u8] = b"[DONE]";
 /// The requests of a run.
 pub(crate) struct Workload {
     address: SocketAddr,
+    tls: Option<TlsConnector>,
     host: HeaderValue,
     body: Bytes,
     markers: Vec<usize>,
     credentials: Vec<HeaderValue>,
     next_number: AtomicU64,
-    output_tokens: u64,
+    pub(crate) output_tokens: u64,
     is_stream: bool,
     token_finder: Finder<'static>,
 }
 
 impl Workload {
-    pub(crate) fn new(address: SocketAddr, body: String, keys: &str, first_number: u64) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        address: SocketAddr,
+        tls: Option<ClientConfig>,
+        body: String,
+        keys: &str,
+        first_number: u64,
+    ) -> anyhow::Result<Self> {
         let parsed: serde_json::Value = serde_json::from_str(&body).context("the request body is not valid JSON")?;
         let credentials = keys.lines().map(|key| HeaderValue::try_from(format!("Bearer {key}")));
         let credentials: Vec<HeaderValue> = credentials.collect::<Result<_, _>>()?;
         ensure!(!credentials.is_empty(), "the key file is empty");
         Ok(Self {
             address,
+            tls: tls.map(|config| Arc::new(config).into()),
             host: HeaderValue::try_from(address.to_string())?,
             markers: memmem::find_iter(body.as_bytes(), MARKER).collect(),
             body: body.into(),
@@ -75,11 +86,20 @@ impl Workload {
     async fn connect(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
         let stream = TcpStream::connect(self.address).await?;
         stream.set_nodelay(true)?;
-        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
-        // The sender reports any error of the connection.
-        tokio::spawn(driver);
-        Ok(sender)
+        match &self.tls {
+            Some(tls) => start_http1(tls.connect(self.address.ip().into(), stream).await?).await,
+            None => start_http1(stream).await,
+        }
     }
+}
+
+async fn start_http1(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+) -> anyhow::Result<SendRequest<Full<Bytes>>> {
+    let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
+    // The sender reports any error of the connection.
+    tokio::spawn(driver);
+    Ok(sender)
 }
 
 /// A connection to the gateway, which is opened again if the gateway closes it.

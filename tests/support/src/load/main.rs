@@ -24,6 +24,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 struct Args {
     /// Address of the gateway, e.g. 127.0.0.1:8081.
     address: SocketAddr,
+    /// Connect with TLS, and trust the CA certificate in this file.
+    #[arg(long)]
+    ca_file: Option<PathBuf>,
     /// JSON file with the request body. Every `@@@@@@@@@@@@` in it is replaced with the request's number.
     #[arg(long)]
     body: PathBuf,
@@ -46,12 +49,10 @@ struct Args {
     /// Time in seconds after --seconds at which unfinished requests fail.
     #[arg(long, default_value_t = 30.0)]
     timeout: f64,
-    /// Start one stream on each connection, and keep all streams open for this many seconds after the last has started.
-    #[arg(long, conflicts_with = "rate", requires = "token_rate")]
-    hold: Option<f64>,
-    /// Tokens per second that the upstream sends on each stream of --hold.
-    #[arg(long, requires = "hold", value_parser = clap::value_parser!(u32).range(1..))]
-    token_rate: Option<u32>,
+    /// Find the number of streams that the gateway can carry, by using more of the connections until chunks are late.
+    /// The value is the time in milliseconds that the upstream takes for each token.
+    #[arg(long, conflicts_with = "rate", value_parser = clap::value_parser!(u64).range(1..))]
+    token_interval_ms: Option<u64>,
 }
 
 fn micros(seconds: f64) -> u64 {
@@ -63,15 +64,17 @@ async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     let read =
         |path: &PathBuf| std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()));
-    let workload = Arc::new(Workload::new(args.address, read(&args.body)?, &read(&args.keys)?, args.first_number)?);
+    let tls = args.ca_file.as_deref().map(support::certificates::client_config).transpose()?;
+    let workload =
+        Arc::new(Workload::new(args.address, tls, read(&args.body)?, &read(&args.keys)?, args.first_number)?);
     let mut connections = Vec::new();
     for _ in 0..args.connections {
         let connection = Connection::open(Arc::clone(&workload)).await;
         connections.push(connection.with_context(|| format!("cannot connect to {}", args.address))?);
     }
     let duration_us = micros(args.seconds);
-    let summary = match args.hold.zip(args.token_rate) {
-        Some((hold, token_rate)) => streams::run(connections, duration_us, micros(hold), token_rate).await,
+    let summary = match args.token_interval_ms {
+        Some(interval_ms) => streams::run(connections, duration_us, workload.output_tokens, interval_ms * 1_000).await,
         None => requests::run(connections, duration_us, micros(args.timeout), args.rate).await,
     };
     Ok(writeln!(std::io::stdout(), "{summary}")?)

@@ -1,71 +1,108 @@
-//! Keeps many slow streams open, and measures how late their chunks arrive.
+//! Finds the number of paced streams that a gateway can carry, by adding clients until their chunks are late.
 //!
-//! A chunk is due when a provider would have generated it, counted from the stream's scheduled start. Only chunks that
-//! are due while all streams should be open have their delay measured. A chunk that has not arrived when the run ends
-//! counts as late until then, so that a stalled or rejected stream raises the delay instead of lowering the load.
+//! Each client sends one request after another. The provider's pace is known, so the earliest chunk of a stream shows
+//! when the others are due. The first is due within a second of the request. A chunk that is overdue at the end of a second counts as
+//! late until then, so that a stalled stream raises the delay instead of lowering the load.
 
 use crate::connection::Connection;
 use crate::summary::Samples;
-use anyhow::anyhow;
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::cell::RefCell;
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::Duration;
 use support::clock::boot_us;
-use tokio::task::JoinSet;
+use tokio::task::LocalSet;
 
-/// The measurements of one stream.
+const SECOND_US: u64 = 1_000_000;
+/// The p99 chunk delay up to which the gateway keeps up.
+const DELAY_MAX_MS: f64 = 150.0;
+/// The number of consecutive seconds without keeping up that end the run. A single one can be a pause of the machine.
+const MISSES_MAX: u32 = 3;
+
+/// The state that all clients share.
 #[derive(Default)]
-struct StreamSamples {
-    delays: Samples,
-    chunks: u64,
-    /// The number of chunks that arrived while all streams should be open.
-    chunks_in_window: u64,
+struct Clients {
+    /// The delays and failures of the current second.
+    samples: Samples,
+    /// For each client, the time from its next chunk to the end of its stream. It is `0..0` without a stream.
+    expected_us: Vec<Range<u64>>,
 }
 
-/// Starts the streams evenly over `ramp_us`, and disconnects all of them `hold_us` later.
-pub(crate) async fn run(connections: Vec<Connection>, ramp_us: u64, hold_us: u64, token_rate: u32) -> Value {
+/// Starts the clients evenly over `ramp_us`. Returns the summary of the last second in which the gateway kept up, with
+/// the number of open streams as `ok`. `is_saturated` is false if the gateway could have carried more.
+pub(crate) async fn run(connections: Vec<Connection>, ramp_us: u64, tokens: u64, interval_us: u64) -> Value {
     let start_us = boot_us();
-    let window = start_us + ramp_us..start_us + ramp_us + hold_us;
-    let count = connections.len() as u64;
-    let streams = (0..).zip(connections).map(|(index, connection): (u64, Connection)| {
-        read_stream(connection, start_us + ramp_us * index / count, window.clone(), token_rate.into())
-    });
-    let mut all = StreamSamples::default();
-    let mut open = 0;
-    for stream in streams.collect::<JoinSet<_>>().join_all().await {
-        open += u64::from(stream.delays.failed == 0);
-        all.chunks += stream.chunks;
-        all.chunks_in_window += stream.chunks_in_window;
-        all.delays.merge(stream.delays);
+    let count = connections.len();
+    let clients = Rc::new(RefCell::new(Clients { expected_us: vec![0..0; count], ..Clients::default() }));
+    let tasks = LocalSet::new();
+    for (index, connection) in connections.into_iter().enumerate() {
+        let clients = Rc::clone(&clients);
+        tasks.spawn_local(async move {
+            sleep_until(start_us + ramp_us * index as u64 / count as u64).await;
+            send_requests(connection, &clients, index, tokens, interval_us).await;
+        });
     }
-    let mut summary = all.delays.summarize(open, 0, hold_us);
-    summary["chunks"] = all.chunks.into();
-    summary["chunks_per_second"] = (all.chunks_in_window as f64 * 1e6 / hold_us as f64).into();
-    summary
+    let mut best = Samples::default().summarize(0, 0, SECOND_US);
+    let mut history = Vec::new();
+    let mut misses = 0;
+    while misses < MISSES_MAX && (history.len() as u64) < ramp_us.div_ceil(SECOND_US) {
+        tasks.run_until(sleep_until(start_us + (history.len() as u64 + 1) * SECOND_US)).await;
+        let second = clients.borrow_mut().end_second(interval_us);
+        misses += 1;
+        if second["failed"] == 0 && second["p99_ms"].as_f64().is_some_and(|delay| delay < DELAY_MAX_MS) {
+            best = second.clone();
+            misses = 0;
+        }
+        history.push(second);
+    }
+    best["is_saturated"] = json!(misses == MISSES_MAX);
+    best["history"] = history.into();
+    best
 }
 
-async fn read_stream(mut connection: Connection, start_us: u64, window: Range<u64>, token_rate: u64) -> StreamSamples {
-    let until = |at_us: u64| Duration::from_micros(at_us.saturating_sub(boot_us()));
-    let due_us = |chunk: u64| start_us + (chunk + 1) * 1_000_000 / token_rate;
-    let mut stream = StreamSamples::default();
-    tokio::time::sleep(until(start_us)).await;
-    let call = connection.call(|tokens| {
+impl Clients {
+    fn end_second(&mut self, interval_us: u64) -> Value {
         let now_us = boot_us();
-        if now_us >= window.end {
-            return;
+        let mut samples = std::mem::take(&mut self.samples);
+        for expected in &self.expected_us {
+            let overdue = (expected.start..expected.end.min(now_us)).step_by(interval_us as usize);
+            samples.times_us.extend(overdue.map(|due_us| now_us - due_us));
         }
-        let due = (stream.chunks..stream.chunks + tokens).map(due_us).filter(|due| window.contains(due));
-        stream.delays.times_us.extend(due.map(|due| now_us.saturating_sub(due)));
-        stream.chunks += tokens;
-        stream.chunks_in_window += if now_us >= window.start { tokens } else { 0 };
-    });
-    match tokio::time::timeout(until(window.end), call).await {
-        Ok(Ok(())) => stream.delays.record_failure(&anyhow!("the stream ended before the end of the run")),
-        Ok(Err(error)) => stream.delays.record_failure(&error),
-        Err(_) if stream.chunks == 0 => stream.delays.record_failure(&anyhow!("the stream delivered no chunk")),
-        Err(_) => {}
+        let open = self.expected_us.iter().filter(|expected| expected.end > 0).count();
+        samples.summarize(open as u64, 0, SECOND_US)
     }
-    let missing = (stream.chunks..).map(due_us).take_while(|&due| due < window.end).filter(|due| window.contains(due));
-    stream.delays.times_us.extend(missing.map(|due| window.end - due));
-    stream
+}
+
+async fn send_requests(
+    mut connection: Connection,
+    clients: &RefCell<Clients>,
+    index: usize,
+    tokens: u64,
+    interval_us: u64,
+) {
+    loop {
+        let first_us = boot_us() + SECOND_US + interval_us;
+        clients.borrow_mut().expected_us[index] = first_us..first_us + tokens * interval_us;
+        let call = connection.call(|arrived| {
+            let now_us = boot_us();
+            let Clients { samples, expected_us } = &mut *clients.borrow_mut();
+            let expected = &mut expected_us[index];
+            for _ in 0..arrived {
+                let early_us = expected.start.saturating_sub(now_us);
+                samples.times_us.push(now_us.saturating_sub(expected.start));
+                *expected = expected.start - early_us + interval_us..expected.end - early_us;
+            }
+        });
+        if let Err(error) = call.await {
+            clients.borrow_mut().samples.record_failure(&error);
+            clients.borrow_mut().expected_us[index] = 0..0;
+            // SDKs also wait before they retry.
+            sleep_until(boot_us() + SECOND_US / 2).await;
+        }
+    }
+}
+
+async fn sleep_until(at_us: u64) {
+    tokio::time::sleep(Duration::from_micros(at_us.saturating_sub(boot_us()))).await;
 }

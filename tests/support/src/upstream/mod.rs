@@ -57,7 +57,7 @@ pub struct Upstream {
     addr: SocketAddr,
     shared: Arc<UpstreamState>,
     server: JoinHandle<()>,
-    http2_servers: JoinSet<()>,
+    tls_servers: JoinSet<()>,
 }
 
 impl Upstream {
@@ -87,18 +87,22 @@ impl Upstream {
             gates: Gates::default(),
         });
         let server = tokio::spawn(accept(listener, Arc::clone(&shared)));
-        Ok(Self { addr, shared, server, http2_servers: JoinSet::new() })
+        Ok(Self { addr, shared, server, tls_servers: JoinSet::new() })
     }
 
-    /// Also serves normal responses over TLS and HTTP/2 on a free loopback port, and returns that address.
+    /// Also serves normal responses over TLS and the HTTP `version` on a free loopback port, and returns that address.
     ///
     /// # Errors
     /// Returns an error if the certificate files are invalid or no port can be bound.
-    pub async fn listen_http2(&mut self, files: &CertificateFiles) -> anyhow::Result<SocketAddr> {
-        let tls = tls::acceptor(files)?;
+    pub async fn listen_tls(
+        &mut self,
+        files: &CertificateFiles,
+        version: hyper::Version,
+    ) -> anyhow::Result<SocketAddr> {
+        let acceptor = tls::acceptor(files, version)?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let addr = listener.local_addr()?;
-        self.http2_servers.spawn(tls::accept(listener, tls, Arc::clone(&self.shared)));
+        self.tls_servers.spawn(tls::accept(listener, acceptor, version, Arc::clone(&self.shared)));
         Ok(addr)
     }
 

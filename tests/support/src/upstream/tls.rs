@@ -1,7 +1,7 @@
-//! Serves the scripted upstream over TLS and HTTP/2, as hosted providers do.
+//! Serves the scripted upstream over TLS, as hosted providers do.
 //!
-//! Clients that do not negotiate HTTP/2 are disconnected. This listener plays only normal responses and their timing,
-//! because the scripted faults need control over the connection.
+//! A listener supports one HTTP version, and disconnects clients that use another. It plays only normal responses and
+//! their timing, because the scripted faults need control over the connection.
 
 use super::chat::{self, ChatParams, MockCompletion};
 use super::record::{Call, CallGuard};
@@ -16,7 +16,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode};
+use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -31,24 +31,24 @@ use tokio_rustls::TlsAcceptor;
 /// The number of concurrent streams per connection. It is high so that the bare proxy needs no connection pool.
 const STREAMS_MAX: u32 = 1 << 20;
 
-pub(super) fn acceptor(files: &CertificateFiles) -> anyhow::Result<TlsAcceptor> {
+pub(super) fn acceptor(files: &CertificateFiles, version: Version) -> anyhow::Result<TlsAcceptor> {
     let chain = vec![CertificateDer::from_pem_file(&files.cert)?];
     let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(chain, PrivateKeyDer::from_pem_file(&files.key)?)?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
+    config.alpn_protocols = vec![if version == Version::HTTP_2 { "h2" } else { "http/1.1" }.into()];
     Ok(Arc::new(config).into())
 }
 
-pub(super) async fn accept(listener: TcpListener, tls: TlsAcceptor, shared: Arc<UpstreamState>) {
+pub(super) async fn accept(listener: TcpListener, tls: TlsAcceptor, version: Version, shared: Arc<UpstreamState>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
                     shared.recorder.count_connection();
-                    connections.spawn(serve_connection(stream, tls.clone(), Arc::clone(&shared)));
+                    connections.spawn(serve_connection(stream, tls.clone(), version, Arc::clone(&shared)));
                 }
                 // The process may be out of file descriptors, so retry after a short delay.
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
@@ -58,10 +58,18 @@ pub(super) async fn accept(listener: TcpListener, tls: TlsAcceptor, shared: Arc<
     }
 }
 
-async fn serve_connection(stream: TcpStream, tls: TlsAcceptor, shared: Arc<UpstreamState>) -> anyhow::Result<()> {
+async fn serve_connection(
+    stream: TcpStream,
+    tls: TlsAcceptor,
+    version: Version,
+    shared: Arc<UpstreamState>,
+) -> anyhow::Result<()> {
     stream.set_nodelay(true)?;
     let stream = TokioIo::new(tls.accept(stream).await?);
     let service = service_fn(move |request| respond(request, Arc::clone(&shared)));
+    if version != Version::HTTP_2 {
+        return Ok(hyper::server::conn::http1::Builder::new().serve_connection(stream, service).await?);
+    }
     let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     // The load generator disconnects thousands of streams together, which must not look like an attack.
     builder.max_concurrent_streams(STREAMS_MAX).max_pending_accept_reset_streams(STREAMS_MAX as usize);
@@ -86,12 +94,14 @@ async fn respond(request: Request<Incoming>, shared: Arc<UpstreamState>) -> hype
     let script = shared.active_script();
     let reply = script.choose(&request, &params.model);
     if reply.act != ReplyAction::Answer || reply.hold.is_some() {
-        return Ok(error_response(StatusCode::NOT_IMPLEMENTED, "scripted faults and gates need the HTTP/1.1 port"));
+        return Ok(error_response(StatusCode::NOT_IMPLEMENTED, "scripted faults and gates need the port without TLS"));
     }
     let stream = params.stream.unwrap_or(false);
     let call = Call { model: params.model.to_string(), stream, arrived_us: request.arrived_us, ..Call::default() };
     let mut open = shared.recorder.record_arrival(call);
-    shared.recorder.count_http2_request();
+    if head.version == Version::HTTP_2 {
+        shared.recorder.count_http2_request();
+    }
     open.sent.status = 200;
     let completion = MockCompletion::new(open.seq, &request, &params, reply);
     if stream {
