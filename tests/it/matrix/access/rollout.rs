@@ -58,8 +58,8 @@ async fn invitations_and_budget_requests_follow_renames_and_deletions() {
     root.send_ok(&approve, Value::Null).await;
     wait_for_value(root, "~/quotas/key:renamed", "/quotas/0/limit", json!(2 * COST)).await;
     wait_for_value(root, "~/quotas/key:app", "/quotas/0/limit", json!(COST)).await;
-    let status = root.status(&approve_revoked).await;
-    assert!((400..500).contains(&status), "{status}");
+    assert_eq!(root.status(&approve_revoked).await, 409);
+    assert_eq!(root.status(&approve_revoked.replace("/approve", "/decline")).await, 200);
 }
 
 #[tokio::test]

@@ -224,6 +224,13 @@ async fn decide(
     let request = find(admin, id).await?;
     principal.authorize(Action::DecideBudgetRequest(&request))?;
     find_tenant(admin, &format::scope(request.scope), Some(principal)).await?;
+    if status == BudgetRequestStatus::Approved
+        && request.scope.kind == ScopeKind::Key
+        && admin.identity.key(&KeyRef::Id(KeyId(request.scope.id))).await?.revoked_at.is_some()
+    {
+        let problem = "This request is for an API key that has been revoked. Decline the request.".to_owned();
+        return Err(AdminError::Conflict { field: "request".to_owned(), problem });
+    }
     if !admin.identity.decide_budget_request(&request, status, &principal.actor).await? {
         let current = find(admin, id).await?.status;
         if current != status {
