@@ -132,7 +132,7 @@ lint-scripts: ## Lint the Python, shell and JavaScript files
 deny: ## Check dependency bans, licenses and sources (ADVISORIES=1 also downloads and checks security advisories)
 	@sh tests/lint/dependencies.sh bans licenses sources $(if $(ADVISORIES),advisories)
 
-cost-check: test-programs ## Fail if a request takes over 5% more instructions or allocations than its baseline (needs valgrind)
+cost-check: test-programs ## Fail if a request or chunk takes over 5% more instructions or allocations than its baseline (needs valgrind)
 	@python3 -B tests/bench/cost.py --bin "$(PROGRAMS)" $(ARGS)
 
 agent-matrix: test-programs ## Replay each coding agent's recorded requests against nine strict mock providers

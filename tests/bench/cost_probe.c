@@ -3,7 +3,8 @@
  *
  * - The gateway's clocks show a time that cost.py controls, so no timer fires and no lease expires on a slow machine.
  * - The gateway finds one CPU, so one thread serves requests on every machine.
- * - A sample starts and ends while that thread is idle, and contains the counts of that thread only.
+ * - A sample starts and ends while that thread is idle. It contains the counts of that thread only, unless cost.py asks
+ *   for all threads.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -27,6 +28,7 @@ static volatile struct {
     uint64_t boot_us;
     uint64_t sample;
     uint64_t is_idle;
+    uint64_t dumps_all_threads;
 } *control;
 
 /* The wall clock starts at noon on 2027-01-15, far from the end of any budget period. */
@@ -105,6 +107,8 @@ int epoll_wait(int epoll, struct epoll_event *events, int events_max, int timeou
     if (ready >= 0 && control->sample != current_sample) {
         if (current_sample == 0)
             CALLGRIND_START_INSTRUMENTATION;
+        else if (control->dumps_all_threads)
+            VALGRIND_MONITOR_COMMAND("dump");
         else
             CALLGRIND_DUMP_STATS;
         current_sample = control->sample;
