@@ -48,7 +48,7 @@ pub(crate) async fn run(connections: Vec<Connection>, ramp_us: u64, tokens: u64,
     let mut misses = 0;
     while misses < MISSES_MAX && (history.len() as u64) < ramp_us.div_ceil(SECOND_US) {
         tasks.run_until(sleep_until(start_us + (history.len() as u64 + 1) * SECOND_US)).await;
-        let second = clients.borrow_mut().end_second(interval_us);
+        let second = clients.borrow_mut().end_second(tokens, interval_us);
         misses += 1;
         if second["failed"] == 0 && second["p99_ms"].as_f64().is_some_and(|delay| delay < DELAY_MAX_MS) {
             best = second.clone();
@@ -62,14 +62,17 @@ pub(crate) async fn run(connections: Vec<Connection>, ramp_us: u64, tokens: u64,
 }
 
 impl Clients {
-    fn end_second(&mut self, interval_us: u64) -> Value {
+    fn end_second(&mut self, tokens: u64, interval_us: u64) -> Value {
         let now_us = boot_us();
         let mut samples = std::mem::take(&mut self.samples);
         for expected in &self.expected_us {
             let overdue = (expected.start..expected.end.min(now_us)).step_by(interval_us as usize);
             samples.times_us.extend(overdue.map(|due_us| now_us - due_us));
         }
-        let open = self.expected_us.iter().filter(|expected| expected.end > 0).count();
+        // A request that still waits for its first token is not being carried.
+        let has_started =
+            |expected: &&Range<u64>| (1..tokens * interval_us).contains(&expected.end.saturating_sub(expected.start));
+        let open = self.expected_us.iter().filter(has_started).count();
         samples.summarize(open as u64, 0, SECOND_US)
     }
 }
