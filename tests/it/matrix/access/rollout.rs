@@ -60,6 +60,8 @@ async fn invitations_and_budget_requests_follow_renames_and_deletions() {
     wait_for_value(root, "~/quotas/key:app", "/quotas/0/limit", json!(COST)).await;
     assert_eq!(root.status(&approve_revoked).await, 409);
     assert_eq!(root.status(&approve_revoked.replace("/approve", "/decline")).await, 200);
+    root.send_ok("DELETE ~/keys/renamed", Value::Null).await;
+    assert_eq!(root.status(&approve).await, 200, "an approval can be repeated after its key is revoked");
 }
 
 #[tokio::test]

@@ -225,6 +225,7 @@ async fn decide(
     principal.authorize(Action::DecideBudgetRequest(&request))?;
     find_tenant(admin, &format::scope(request.scope), Some(principal)).await?;
     if status == BudgetRequestStatus::Approved
+        && request.status == BudgetRequestStatus::Pending
         && request.scope.kind == ScopeKind::Key
         && admin.identity.key(&KeyRef::Id(KeyId(request.scope.id))).await?.revoked_at.is_some()
     {
