@@ -40,8 +40,9 @@ from scenarios import CHUNK_INTERVAL_MS, SCENARIOS, Load, Scenario
 
 ROOT = Path(__file__).resolve().parents[2]
 IDLE_SECONDS = 3
-# The mix scenarios start their streams over this time, and the capacity scenarios over the second one at most.
+# The time over which a mix scenario starts its streams.
 PACED_START_SECONDS = 3
+# The longest time for which a capacity scenario adds streams.
 RAMP_SECONDS = 40
 # The number of streams on a whole core at which a ramp ends.
 RAMP_STREAMS_MAX = 6_000
@@ -58,14 +59,14 @@ class Measurement:
         self.reply = {"chunk_delay_ms": CHUNK_INTERVAL_MS} if scenario.is_mix else {}
         self.runs = 0
         self.names = [BARE, OURS]
-        # nginx does not support HTTP/2 to an upstream.
+        # Debian's nginx does not support HTTP/2 to an upstream.
         if scenario.protocol == Protocol.HTTP1:
             self.names.append(NGINX)
         if AGENTGATEWAY in rivals:
             self.names += [AGENTGATEWAY, COUNTING] if scenario.with_counting else [AGENTGATEWAY]
         self.names += [name for name in [PORTKEY, LITELLM] if name in rivals and scenario.with_slow_rivals]
 
-    def on(self, cores: list[int]) -> contextlib.AbstractContextManager[None]:
+    def pinned(self, cores: list[int]) -> contextlib.AbstractContextManager[None]:
         return cpu_limits.pinned(cores) if self.scenario.is_mix else contextlib.nullcontext()
 
     @contextlib.contextmanager
@@ -74,19 +75,19 @@ class Measurement:
         folder = Path(tempfile.mkdtemp(dir=self.folder))
         key_count = self.args.keys if self.scenario.many_keys else 1
         with contextlib.ExitStack() as stack:
-            stack.enter_context(self.on(LOAD_CORES))
+            stack.enter_context(self.pinned(LOAD_CORES))
             provider = stack.enter_context(programs.provider(self.args.bin, folder, self.reply, self.scenario.protocol))
             gateways = {}
             for name in names:
                 (folder / name).mkdir()
                 setup = Setup(self.args.bin, self.rivals, folder / name, provider, self.request["model"], key_count)
-                with self.on(GATEWAY_CORES):
+                with self.pinned(GATEWAY_CORES):
                     gateways[name] = gateway = stack.enter_context(contestants.STARTERS[name](setup))
                 if self.scenario.is_mix:
                     files = Path(tempfile.mkdtemp(dir=folder))
                     balancer = nginx.run(files, f"http://{gateway.address}", folder / "tls")
                     # In a ramp, the load balancer gets the rest of the gateway's core, but never interrupts it.
-                    with self.on(GATEWAY_CORES if self.scenario.load == Load.RAMP else LOAD_CORES):
+                    with self.pinned(GATEWAY_CORES if self.scenario.load == Load.RAMP else LOAD_CORES):
                         program, gateway.tls_address = stack.enter_context(balancer)
                     os.sched_setscheduler(program.process.pid, os.SCHED_BATCH, os.sched_param(0))
             yield provider, gateways
@@ -198,7 +199,7 @@ class Measurement:
         return rounds
 
     def measure_paced(self, provider: Provider, gateway: Contestant) -> Json:
-        # Short streams that overlap open the connections to the provider.
+        # The warm-up uses concurrent streams, so that the connections to the provider are already open.
         streams = self.args.streams
         warm_up = self.send(provider, gateway, {"connections": streams, "rate": streams, "seconds": 1}, max_tokens=40)
         started = gateway.cpu_seconds()

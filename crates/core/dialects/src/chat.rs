@@ -139,7 +139,7 @@ pub struct ResponseSummary {
     pub(crate) repeated: RepeatedEvent,
 }
 
-/// An event whose successors are read by comparison.
+/// A parsed event with which later events are compared, so that similar ones need no parsing.
 #[derive(Debug, Default)]
 pub(crate) struct RepeatedEvent {
     pub(crate) template: DeltaTemplate,

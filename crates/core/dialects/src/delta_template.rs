@@ -44,7 +44,7 @@ impl DeltaTemplate {
     /// have produced `text`, and parsing it again must have no other effect.
     pub(crate) fn learn(&mut self, event: &str, text: &str) -> Option<usize> {
         self.parts = None;
-        // With escapes, `text` could come from another string than the one that looks the same.
+        // With escapes, `text` could have been decoded from a different string than the one that matches it.
         if self.unused == UNUSED_MAX || event.len() > EVENT_BYTES_MAX || event.contains('\\') {
             return None;
         }

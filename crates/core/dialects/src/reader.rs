@@ -145,7 +145,7 @@ impl Reader {
             return Ok(());
         }
         let known = out.len();
-        // Whether the event leaves the parser in the state in which it would find the next such event.
+        // Similar events can skip the parser only if they would not change its state.
         let is_repeatable = match &mut self.format_reader {
             FormatReader::Chat(reader) => reader.read(data, out).map(|()| reader.has_read_only_text),
             FormatReader::Anthropic(reader) => reader.parse_event(data, out).map(|()| reader.has_read_delta),

@@ -34,7 +34,7 @@ pub(crate) struct Reader {
     extras: BillingExtras,
     /// Whether the upstream sends reasoning as plain text. Its reasoning details then only repeat that text.
     has_plain_reasoning: bool,
-    /// Whether the latest event added to nothing that is collected over several events, such as a tool call.
+    /// Whether the latest event had no tool calls or reasoning details, and no output was being delayed.
     pub(crate) has_read_only_text: bool,
     pub(crate) details: PendingDetails,
     pub(crate) skipped: SkippedParts,
