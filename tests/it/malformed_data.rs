@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use support::{ChatReply, Reply, ReplyAction, Script, TestApp};
 
-const DIALECTS: [&str; 4] = ["openai", "anthropic", "gemini", "responses"];
+pub(crate) const DIALECTS: [&str; 4] = ["openai", "anthropic", "gemini", "responses"];
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-async fn start() -> TestApp {
+pub(crate) async fn start() -> TestApp {
     let mut builder = app().script(Script::default()).set("upstream.max_event_bytes", 65_536);
     for upstream in DIALECTS {
         let (dialect, api) = if upstream == "responses" { ("openai", "responses") } else { (upstream, "chat") };
@@ -22,7 +22,7 @@ async fn start() -> TestApp {
     builder.start().await.unwrap()
 }
 
-fn path(client: &str, model: &str, stream: bool) -> String {
+pub(crate) fn path(client: &str, model: &str, stream: bool) -> String {
     match client {
         "openai" => "/v1/chat/completions".to_owned(),
         "responses" => "/v1/responses".to_owned(),
@@ -32,7 +32,7 @@ fn path(client: &str, model: &str, stream: bool) -> String {
     }
 }
 
-fn body(client: &str, model: &str, stream: bool) -> Value {
+pub(crate) fn body(client: &str, model: &str, stream: bool) -> Value {
     let user = json!([{"role": "user", "content": "hello"}]);
     match client {
         "openai" => json!({"model": model, "stream": stream, "max_tokens": 50, "messages": user}),
@@ -43,7 +43,7 @@ fn body(client: &str, model: &str, stream: bool) -> Value {
     }
 }
 
-async fn send(app: &TestApp, path: &str, body: Vec<u8>) -> ChatReply {
+pub(crate) async fn send(app: &TestApp, path: &str, body: Vec<u8>) -> ChatReply {
     let request = app.client.request(Method::POST, path).header("content-type", "application/json").body(body);
     tokio::time::timeout(RESPONSE_TIMEOUT, app.client.send(request))
         .await
@@ -52,7 +52,7 @@ async fn send(app: &TestApp, path: &str, body: Vec<u8>) -> ChatReply {
 }
 
 /// Returns whether `reply` contains an error in the API format `client`.
-fn is_error(client: &str, reply: &ChatReply) -> bool {
+pub(crate) fn is_error(client: &str, reply: &ChatReply) -> bool {
     let text = String::from_utf8_lossy(&reply.body).into_owned();
     let mut values: Vec<Value> =
         text.lines().filter_map(|line| line.strip_prefix("data: ")).filter_map(parsed).collect();
@@ -106,7 +106,7 @@ data: {"candidates":[{"content":{"parts":[{"functionCall":{}}]}}]}
     ]
 }
 
-fn raw(content_type: &str, body: &[u8]) -> Reply {
+pub(crate) fn raw(content_type: &str, body: &[u8]) -> Reply {
     let head = format!("HTTP/1.1 200 OK\r\ncontent-type: {content_type}\r\nconnection: close\r\n\r\n");
     Reply { act: ReplyAction::Raw { bytes: [head.as_bytes(), body].concat() }, ..Reply::default() }
 }
@@ -140,6 +140,19 @@ async fn malformed_upstream_data_causes_an_error_and_is_charged_once() {
     assert_eq!(charged, Vec::from_iter(&ids));
     wait_until_idle(&app.client).await;
     assert!(!app.gateway.log().contains("panicked"));
+}
+
+#[tokio::test]
+async fn half_of_an_emoji_is_replaced_in_translation() {
+    let app = start().await;
+    for client in DIALECTS {
+        for upstream in DIALECTS.into_iter().filter(|upstream| *upstream != client) {
+            let sent = body(client, upstream, false).to_string().replace("hello", "cut \\ud83d");
+            let reply = send(&app, &path(client, upstream, false), sent.into_bytes()).await;
+            assert_eq!(reply.status, 200, "{client} {upstream}: {}", String::from_utf8_lossy(&reply.body));
+        }
+    }
+    assert_eq!(app.upstream.calls().iter().filter(|call| call.json().to_string().contains("cut \u{fffd}")).count(), 12);
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use crate::request_outline::RequestOutline;
 use crate::{Error, Rewrites, SegmentedBytes, Wire};
 use crate::{
     adapt, anthropic, billing_header, cache_breakpoints, converse, embed, field_fit, fields, gemini, history_repair,
-    image_output, openai, responses, signatures, splice,
+    image_output, openai, responses, signatures, splice, surrogates,
 };
 use bytes::Bytes;
 use simdutf8::basic::from_utf8;
@@ -67,7 +67,7 @@ fn build(outline: &RequestOutline, body: &Bytes, to: Wire, changes: RequestChang
     }
     let text = from_utf8(body).expect("the body was read as UTF-8");
     if to.is_embedding() {
-        let body = embed::translate(outline.wire, to, text, changes.model)?;
+        let body = embed::translate(outline.wire, to, &surrogates::replace_unpaired(text), changes.model)?;
         return Ok(UpstreamBody { body: Bytes::from(body).into(), ..UpstreamBody::default() });
     }
     if outline.params.choices > 1 {
@@ -180,6 +180,7 @@ pub fn share_long_strings(body: &Bytes, written: Bytes) -> SegmentedBytes {
 /// # Errors
 /// Returns an error that names the first field that cannot be translated.
 pub(crate) fn read_request(from: Wire, text: &str) -> Result<chat::Request, Error> {
+    let text = &*surrogates::replace_unpaired(text);
     match from {
         Wire::Anthropic => anthropic::read::parse_request(text),
         Wire::Gemini => gemini::read::parse_request(text),

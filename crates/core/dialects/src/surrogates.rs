@@ -1,9 +1,11 @@
-//! Rejoins UTF-16 surrogate pairs that are split across stream events.
+//! Repairs unpaired UTF-16 surrogates in JSON, which a UTF-8 parser cannot decode.
 //!
-//! JavaScript programs can split a string between the two halves of an emoji and send each half as an escape in a
-//! separate event. A UTF-8 parser cannot decode such a lone surrogate.
+//! JavaScript programs can split a string between the two halves of an emoji. A server then sends each half in a
+//! separate event, and an agent that has shortened a tool result sends one half with every later turn.
 
+use memchr::memmem::Finder;
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
 /// The length in bytes of a JSON Unicode escape such as `\ud83c`.
 const ESCAPE_LEN: usize = 6;
@@ -37,6 +39,29 @@ impl SurrogateJoiner {
     }
 }
 
+/// Replaces each unpaired surrogate escape in the valid JSON text `json` with the replacement character.
+pub(crate) fn replace_unpaired(json: &str) -> Cow<'_, str> {
+    static ESCAPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\\u"));
+    let half = |at: usize| json.get(at..)?.strip_prefix("\\u")?.strip_prefix(['d', 'D']);
+    let mut repaired = Cow::Borrowed(json);
+    let mut pair_end = 0;
+    for at in ESCAPE.find_iter(json.as_bytes()) {
+        let Some(digits) = half(at).filter(|_| at >= pair_end && starts_escape(json, at)) else { continue };
+        if is_high_surrogate(digits) && half(at + ESCAPE_LEN).is_some_and(is_low_surrogate) {
+            pair_end = at + 2 * ESCAPE_LEN;
+        } else if is_high_surrogate(digits) || is_low_surrogate(digits) {
+            // The replacement has the same length, so the offsets stay valid.
+            repaired.to_mut().replace_range(at..at + ESCAPE_LEN, "\\ufffd");
+        }
+    }
+    repaired
+}
+
+/// Returns whether the backslash at `at` starts an escape, and is not escaped itself.
+fn starts_escape(text: &str, at: usize) -> bool {
+    text[..at].bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0
+}
+
 fn is_high_surrogate(half: &str) -> bool {
     matches!(half.as_bytes(), [b'8' | b'9' | b'a' | b'b' | b'A' | b'B', ..])
 }
@@ -53,10 +78,7 @@ fn find_surrogate(
     matches_value: fn(&str) -> bool,
     matches_position: impl Fn(&str, usize) -> bool,
 ) -> Option<usize> {
-    let mut escapes = text.match_indices("\\u").filter(|(at, _)| {
-        // An escaped backslash does not start an escape sequence.
-        text[..*at].bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0
-    });
+    let mut escapes = text.match_indices("\\u").filter(|(at, _)| starts_escape(text, *at));
     escapes.find_map(|(at, _)| {
         let escape = text.get(at..at + ESCAPE_LEN)?;
         let is_half = matches!(escape.as_bytes()[2], b'd' | b'D') && matches_value(&escape[3..]);
@@ -67,6 +89,18 @@ fn find_surrogate(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_unpaired_surrogates_are_replaced() {
+        for (json, expected) in [
+            (r#""a\ud83d b\uDE00""#, r#""a\ufffd b\ufffd""#),
+            (r#""\ud83d\ud83d\ude00\ude00""#, r#""\ufffd\ud83d\ude00\ufffd""#),
+            (r#""\\ud83d\ude00 \ud7a3 \\\ud800""#, r#""\\ud83d\ufffd \ud7a3 \\\ufffd""#),
+        ] {
+            assert_eq!(replace_unpaired(json), expected);
+            assert!(serde_json::from_str::<String>(expected).is_ok());
+        }
+    }
 
     #[test]
     fn a_surrogate_pair_split_across_events_is_rejoined() {
