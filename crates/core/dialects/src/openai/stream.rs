@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher};
 
 const UNNAMED_CALL: &str = "contains a tool call without a name";
 
@@ -56,6 +57,19 @@ struct ToolCallState {
     index: u64,
     id: String,
     arguments: BraceCounter,
+    /// The hash of the name and the arguments so far, by which a repetition of the call is recognized.
+    content: DefaultHasher,
+}
+
+impl ToolCallState {
+    /// Returns whether this call is complete and has the given ID, name and arguments.
+    fn is_repeated_by(&self, id: &str, name: &str, arguments: &str) -> bool {
+        self.id == id && self.arguments.is_complete() && {
+            let mut content = DefaultHasher::new();
+            [name, arguments].into_iter().for_each(|text| content.write(text.as_bytes()));
+            content.finish() == self.content.finish()
+        }
+    }
 }
 
 /// The parts of a tool call that arrived before its name.
@@ -446,6 +460,12 @@ impl Reader {
         let raw = function.arguments.map(RawValue::get).filter(|raw| *raw != "null");
         let mut arguments =
             raw.map_or_else(String::new, |raw| serde_json::from_str(raw).unwrap_or_else(|_| raw.to_owned()));
+        // Some servers send a streamed call again as a whole (mudler/LocalAI#9722), and the client would run it twice.
+        if let (Some(id), Some(name)) = (&id, &name)
+            && self.calls.iter().any(|call| call.is_repeated_by(id, name, &arguments))
+        {
+            return Ok(());
+        }
         let known = self.calls.iter().rposition(|call| call.index == index);
         let is_same = |call: &ToolCallState| id.as_ref().map_or(!call.arguments.is_complete(), |id| *id == call.id);
         let continued_call = known.filter(|at| name.is_none() || is_same(&self.calls[*at]));
@@ -477,6 +497,7 @@ impl Reader {
         }
         if !arguments.is_empty() {
             self.calls[at].arguments.push(&arguments);
+            self.calls[at].content.write(arguments.as_bytes());
             self.sequencer.push(at as u64, Event::Delta(arguments), out);
         }
         self.end_complete_calls(out);
@@ -494,7 +515,9 @@ impl Reader {
         if let Some(before) = self.calls.iter().rposition(|call| call.index == index) {
             self.sequencer.end(before as u64, out);
         }
-        self.calls.push(ToolCallState { index, id: id.clone(), arguments: BraceCounter::default() });
+        let mut content = DefaultHasher::new();
+        content.write(name.as_bytes());
+        self.calls.push(ToolCallState { index, id: id.clone(), arguments: BraceCounter::default(), content });
         self.sequencer.start(at as u64, Event::Open(Block::Tool { id, name }), out);
         at
     }

@@ -58,6 +58,24 @@ fn a_tool_name_can_follow_its_arguments() {
 }
 
 #[test]
+fn a_tool_call_that_is_sent_again_arrives_once() {
+    // Sources: mudler/LocalAI#9722 and lidge-jun/opencodex#361.
+    let first = [call_chunk("a", "f", "["), call_chunk("", "", "1]")];
+    for (index, id, name, arguments, is_repetition) in [
+        (0, "a", "f", "[1]", true),
+        (1, "a", "f", "[1]", true),
+        (1, "b", "f", "[1]", false),
+        (1, "a", "g", "[1]", false),
+        (1, "a", "f", "[2]", false),
+    ] {
+        let call = json!({"index": index, "id": id, "function": {"name": name, "arguments": arguments}});
+        let stream = [&first[..], &[chunk(&json!({"tool_calls": [call]})), tool_stop()]].concat();
+        let calls = [(tool("a", "f"), "[1]"), (tool(id, name), arguments)];
+        assert_blocks(Wire::Chat, &stream, &calls[..if is_repetition { 1 } else { 2 }]);
+    }
+}
+
+#[test]
 fn arguments_that_cannot_be_delivered_are_an_error() {
     let stream = [call_chunk("a", "f", "{"), tool_stop(), call_chunk("", "", "}")];
     assert_eq!(read(Wire::Chat, &stream), Err("arguments after the end of their tool call"));
