@@ -7,6 +7,7 @@ mod deadline;
 mod endpoints;
 mod event_reader;
 mod first_event;
+mod framing;
 mod runtime_load;
 mod socket_call;
 mod stream;
@@ -33,6 +34,7 @@ use engine::resources::memory::ResponseMemory;
 use engine::screening::{DeferredCompletion, ExternalFilterStream, Findings, ResponseRules, ScreeningError};
 use engine::upstream::{Client, CloudResponseMarker, UpstreamResponse, headers_for_client};
 pub(crate) use first_event::read_until_content;
+pub(crate) use framing::{correct_framing, has_other_framing, stream_buffered};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Response, StatusCode};
 use http_body_util::BodyExt;
@@ -74,6 +76,8 @@ pub(crate) struct RelayOptions {
     pub(crate) first_chunks: Vec<Bytes>,
     /// The body of a non-streaming response, if it has already been read and counted.
     pub(crate) buffered: Option<Bytes>,
+    /// Whether the upstream sent a stream instead of a complete response, or the reverse.
+    pub(crate) is_reframed: bool,
     /// The response's reservation in the memory budget.
     pub(crate) memory: ResponseMemory,
     /// The request body, which must not appear in the stored form of a provider's error.
@@ -93,7 +97,8 @@ impl RelayOptions {
     /// Returns whether the client receives the upstream's own bytes. No Chat Completions upstream writes the calls of
     /// custom tools in the form that the client expects.
     fn is_passed_through(&self) -> bool {
-        self.client == self.upstream && (self.client != Wire::Chat || self.meta.custom_tools.is_empty())
+        let has_custom_tools = self.client == Wire::Chat && !self.meta.custom_tools.is_empty();
+        self.client == self.upstream && !has_custom_tools && !self.is_reframed
     }
 }
 

@@ -149,6 +149,7 @@ mod stats;
 mod stop;
 mod storage_compat;
 mod stores;
+mod stream_framing;
 mod stream_keepalive;
 mod streaming;
 mod suppliers;

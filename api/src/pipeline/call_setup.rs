@@ -301,6 +301,7 @@ pub(super) fn relay_options(
         limit_status: request.estimate.resolved.pool.allows_long_streams.then(|| app.limit_status.clone()),
         first_chunks: Vec::new(),
         buffered: None,
+        is_reframed: false,
         memory: app.body_limits.memory.for_response(request.caller.key_id()),
         request: request.body.clone(),
         screening: request.screening.clone(),

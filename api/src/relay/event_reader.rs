@@ -25,6 +25,8 @@ pub(super) struct Reader {
     chat_model: Option<String>,
     /// The event parser, or `None` when OpenAI chat completions pass through unchanged.
     reader: Option<dialects::Reader>,
+    /// Whether the stream's only event is a complete response.
+    is_one_response: bool,
     /// The endpoint type, if its stream events do not use a chat format, as with images and audio.
     pub(super) kind: Option<&'static EndpointKind>,
     pub(super) mode: ForwardMode,
@@ -39,6 +41,8 @@ pub(super) struct Reader {
     pub(super) failed: bool,
     /// The first error event that the upstream sent.
     provider_error: Option<Box<Failure>>,
+    /// Whether `provider_error` has been taken.
+    has_reported_error: bool,
     /// The part of the response that was lost in translation, if any.
     pub(super) untranslatable_part: Option<&'static str>,
 }
@@ -76,6 +80,7 @@ impl Reader {
             rules: terms.rules,
             chat_model,
             reader: (terms.upstream != Wire::Chat || !is_passed).then_some(reader),
+            is_one_response: terms.is_reframed,
             kind: terms.kind.filter(|kind| !kind.has_chat_responses()),
             mode: form,
             buffered_bytes_max,
@@ -84,6 +89,7 @@ impl Reader {
             invalid_reason: None,
             failed: false,
             provider_error: None,
+            has_reported_error: false,
             untranslatable_part: None,
         }
     }
@@ -141,7 +147,14 @@ impl Reader {
     /// Takes the provider's error, or the failure that its finish reason reports.
     pub(super) fn take_failure(&mut self) -> Option<Box<Failure>> {
         let early_end = self.summary.other_finish_reason.take().and_then(|reason| self.rules.finish_failure(&reason));
+        self.has_reported_error |= self.provider_error.is_some();
         self.provider_error.take().or(early_end.map(Box::new))
+    }
+
+    /// Returns whether a chat has reached its end marker without output, a finish reason or an error.
+    pub(super) fn has_ended_empty(&self) -> bool {
+        let ResponseSummary { done, finished, output_meter, .. } = &self.summary;
+        *done && !finished && output_meter.size() == 0 && self.kind.is_none() && !self.has_reported_error
     }
 
     /// Stops producing output, because no client receives it any more.
@@ -240,7 +253,10 @@ impl EventInspector for Reader {
             return summary::read_event(data, self.usage_injected, &mut self.summary);
         };
         let mut events = std::mem::take(&mut self.events);
-        let outcome = reader.parse_event(data, &mut events);
+        let outcome = match self.is_one_response {
+            true => reader.parse_response(data, &mut events).map(|()| events.push(Event::Done)),
+            false => reader.parse_event(data, &mut events),
+        };
         for event in events.drain(..) {
             self.summary.record(&event);
             self.write(event);

@@ -133,6 +133,9 @@ impl Relay {
                 if let Some(final_bytes) = self.abort_on_error() {
                     return Some(final_bytes);
                 }
+                if self.reader.has_ended_empty() {
+                    return Some(self.fail(&Error::UpstreamInterrupted));
+                }
                 if !self.has_started && !self.reader.failed {
                     self.has_started = true;
                     self.call.iter_mut().for_each(Call::mark_first_token);
@@ -252,7 +255,7 @@ impl Relay {
         if let Some(final_bytes) = self.abort_on_error() {
             return Some(final_bytes);
         }
-        if !self.reader.summary.done && !self.reader.summary.finished {
+        if !self.reader.summary.done && !self.reader.summary.finished || self.reader.has_ended_empty() {
             return Some(self.fail(&Error::UpstreamInterrupted));
         }
         if !self.reader.summary.done {

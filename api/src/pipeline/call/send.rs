@@ -259,11 +259,19 @@ async fn detect_early_failure(
     call: &mut Call,
     first_token_deadline: Instant,
 ) -> Option<FailedCall> {
+    let wants_stream = request.outline.params.stream;
+    if relay::has_other_framing(response, terms, wants_stream) && !request.is_on_socket() {
+        box_in_place(|| relay::correct_framing(response, terms, first_token_deadline)).await;
+    }
     let is_stream = relay::is_stream(response);
     let is_buffered = !is_stream && !relay::is_audio(terms, response.headers()) && !request.is_on_socket();
     let can_retry = request.attempts.can_retry(&request.estimate.resolved.pool, &app.routing_policy);
     if is_buffered && response.status().is_success() {
-        box_in_place(|| buffer_response(app, response, terms, call, can_retry)).await
+        let failure = box_in_place(|| buffer_response(app, response, terms, call, can_retry)).await;
+        if terms.is_reframed && wants_stream {
+            relay::stream_buffered(response, terms);
+        }
+        failure
     } else if is_stream && can_retry {
         // Delaying a stream is worthwhile only if another target could serve it.
         box_in_place(|| await_first_token(app, response, terms, first_token_deadline)).await

@@ -5,7 +5,7 @@ use crate::delta_template::DeltaTemplate;
 use crate::stop_sequences::StopFilter;
 use crate::surrogates::SurrogateJoiner;
 use crate::untranslatable::SkippedParts;
-use crate::{FailureRules, Rewrites, Wire, anthropic, converse, gemini, openai, responses};
+use crate::{FailureRules, Rewrites, Wire, anthropic, converse, gemini, openai, responses, sse};
 use simdutf8::basic::from_utf8;
 
 /// A parser that converts a streaming or non-streaming upstream response into format-independent events.
@@ -165,6 +165,9 @@ impl Reader {
     /// Returns a description of the problem if the body is malformed.
     pub fn parse_response(&mut self, body: &[u8], out: &mut Vec<Event>) -> Result<(), &'static str> {
         let text = from_utf8(body).map_err(|_| "is not valid UTF-8")?;
+        if sse::starts_stream(body) {
+            return self.parse_stream(text, out);
+        }
         if !text.trim_start().starts_with('{') {
             return Err("is not a JSON object");
         }
@@ -179,6 +182,18 @@ impl Reader {
         let read = read.and_then(|()| self.read_logprobs(text, out, known));
         self.revert_rewrites(out, known);
         read
+    }
+
+    /// Parses a stream that an upstream sent in place of a non-streaming response.
+    fn parse_stream(&mut self, text: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
+        let known = out.len();
+        for data in text.lines().filter_map(|line| line.strip_prefix("data:")) {
+            if !matches!(out[known..].last(), Some(Event::Done | Event::Failed(_))) {
+                self.parse_event(data.as_bytes(), out)?;
+            }
+        }
+        let has_ended = out[known..].iter().any(|event| matches!(event, Event::Stop(_) | Event::Failed(_)));
+        if has_ended { Ok(()) } else { Err("is an incomplete stream") }
     }
 
     /// Removes and returns the JSON of the complete response object that the upstream sent at the end of a Responses

@@ -39,6 +39,11 @@ fn write_with(out: &mut Vec<u8>, name: Option<&str>, data: impl FnOnce(&mut Vec<
     out.extend_from_slice(b"\n\n");
 }
 
+/// Returns whether `body` starts with a field or a comment of a server-sent event.
+pub fn starts_stream(body: &[u8]) -> bool {
+    ["data:", "event:", "id:", "retry:", ":"].iter().any(|field| body.trim_ascii_start().starts_with(field.as_bytes()))
+}
+
 /// The error returned when an event exceeds the size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventTooLarge;

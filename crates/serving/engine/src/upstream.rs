@@ -28,6 +28,7 @@ mod socket;
 pub use batch_service::BatchServiceError;
 pub use cloud_request::CloudResponseMarker;
 pub use error_normalization::{ErrorClass, RequestErrorBody};
+pub use event_stream::as_one_event;
 pub use exchange::{Checkout, Destination};
 pub use headers::{WithheldHeaders, for_target, forwardable_headers, headers_for_client, provider_request_id};
 pub use key_check::KeyCheckResult;

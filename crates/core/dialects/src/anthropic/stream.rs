@@ -164,6 +164,8 @@ impl Reader {
                 out.push(Event::Done);
             }
             "error" => out.push(Event::Failed(parse_error(0, data))),
+            // A proxy in front of the provider reports its errors without an event type.
+            "" if data.contains("\"error\"") => out.push(Event::Failed(parse_error(0, data))),
             // Ignore pings and future event types. Anthropic's documentation tells clients to skip unknown events.
             _ => {}
         }

@@ -198,9 +198,8 @@ impl Reader {
     /// # Errors
     /// Returns a description of the problem if the data is malformed.
     pub(crate) fn parse_event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
+        // Some servers send this marker after a failure too, so only the final response completes a stream.
         if data == "[DONE]" {
-            self.sequencer.end_all(out);
-            out.push(Event::Done);
             return Ok(());
         }
         if self.blocks.len() > 1 || self.sequencer.has_buffered_blocks() {
@@ -228,6 +227,10 @@ impl Reader {
             "response.output_item.done" => self.read_done_item(index, step.item, out)?,
             "response.completed" | "response.incomplete" | "response.failed" => self.finish(step.response, out)?,
             "error" => out.push(Event::Failed(super::super::openai::stream::parse_error(0, &wrap_error(data)))),
+            // A proxy in front of the provider reports its errors in the form of Chat Completions.
+            "" if data.contains("\"error\"") => {
+                out.push(Event::Failed(super::super::openai::stream::parse_error(0, data)))
+            }
             // Ignore the steps of provider-run tools and future event types.
             _ => {}
         }

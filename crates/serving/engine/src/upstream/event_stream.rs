@@ -77,8 +77,8 @@ pub(super) fn as_sse(mut response: UpstreamResponse, is_converse: bool) -> Upstr
     })
 }
 
-/// Converts a complete Converse response to a stream that has the response as its only event.
-pub(super) fn as_one_event(mut response: http::Response<Bytes>) -> UpstreamResponse {
+/// Converts a complete JSON response to a stream that has the response as its only event.
+pub fn as_one_event(mut response: http::Response<Bytes>) -> UpstreamResponse {
     set_sse_headers(response.headers_mut());
     response.map(|body| data_event(&[&body]).into())
 }
