@@ -165,9 +165,11 @@ async fn a_call_that_may_have_run_is_never_repeated_and_a_failing_server_affects
 
     for (status, advice) in [(500, "may have run"), (429, "The request did not run. Try again in 7 s.")] {
         new.script(|script| script.call_status = Some(status));
-        let sent = new.requests().len();
+        // A failure also starts a health check, whose request can arrive at any time.
+        let calls = || new.requests().iter().filter(|request| request.body["method"] == "tools/call").count();
+        let sent = calls();
         client.call("new__echo", json!({})).await.assert_error(advice);
-        assert_eq!(new.requests().len(), sent + 1);
+        assert_eq!(calls(), sent + 1);
     }
     new.script(|script| script.call_status = None);
 
