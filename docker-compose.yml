@@ -8,7 +8,7 @@ name: tokligence
 services:
   certificates:
     build: .
-    image: tokligence-gateway:0.2.0
+    image: tokligence-gateway:0.3.0
     entrypoint: ["sh", "config/cluster/certificates.sh", "/certificates", "3"]
     command: []
     volumes:
@@ -50,7 +50,7 @@ services:
     build:
       context: .
       target: marketplace
-    image: tokligence-marketplace:0.2.0
+    image: tokligence-marketplace:0.3.0
     restart: unless-stopped
     depends_on:
       marketplace-postgres:
@@ -82,7 +82,7 @@ services:
 
   n1:
     build: .
-    image: tokligence-gateway:0.2.0
+    image: tokligence-gateway:0.3.0
     command: ["serve", "--config", "config/cluster/n1.toml"]
     restart: unless-stopped
     stop_grace_period: 630s
@@ -119,7 +119,7 @@ services:
 
   n2:
     build: .
-    image: tokligence-gateway:0.2.0
+    image: tokligence-gateway:0.3.0
     command: ["serve", "--config", "config/cluster/n2.toml"]
     restart: unless-stopped
     stop_grace_period: 630s
@@ -155,7 +155,7 @@ services:
 
   n3:
     build: .
-    image: tokligence-gateway:0.2.0
+    image: tokligence-gateway:0.3.0
     command: ["serve", "--config", "config/cluster/n3.toml"]
     restart: unless-stopped
     stop_grace_period: 630s

@@ -1,4 +1,4 @@
-# Pushing a tag such as v0.2.0 tests, builds and publishes a release. See docs/internals/releasing.md.
+# Pushing a tag such as v0.3.0 tests, builds and publishes a release. See docs/internals/releasing.md.
 # The jobs that compile code have read-only tokens. The jobs that sign and publish do not run the compiled code.
 name: release
 

@@ -81,7 +81,7 @@ spec:
               app.kubernetes.io/instance: "gateway"
       containers:
         - name: gateway
-          image: "tokligence-gateway:0.2.0"
+          image: "tokligence-gateway:0.3.0"
           command: [sh, /etc/gateway/start]
           envFrom:
             - secretRef: { name: gateway }

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Prints the release notes for a tag, which are its section of docs/upgrades.md. Usage: notes.sh v0.2.0
+# Prints the release notes for a tag, which are its section of docs/upgrades.md. Usage: notes.sh v0.3.0
 set -eu
 cd "$(dirname "$0")/../.."
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from harness.waiting import wait_for
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-IMAGE = "tokligence-gateway:0.2.0"
+IMAGE = "tokligence-gateway:0.3.0"
 # What the packages of the distribution stand in for.
 BASES = {"debian:bookworm-slim": ["ca-certificates", "openssl"], "postgres:17": ["postgresql"], "redis:8": ["redis-server"]}
 POSTGRES = """#!/bin/sh

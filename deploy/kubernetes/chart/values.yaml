@@ -1,5 +1,5 @@
 # Container image, built from the project's Dockerfile.
-image: tokligence-gateway:0.2.0
+image: tokligence-gateway:0.3.0
 imagePullPolicy: ""
 imagePullSecrets: []
 
