@@ -44,7 +44,10 @@ def records_under(evidence: Evidence, parent: str) -> list[Json]:
 def monthly_reports(evidence: Evidence) -> Results:
     expected: Counter[str] = Counter()
     for record in evidence.reports.usage:
-        expected[f"{datetime.fromtimestamp(record['started_at'] // 10**6, UTC):%Y-%m}"] += record["cost_nano_usd"]
+        expected[record["date"][:7]] += record["cost_nano_usd"]
+        slack = MIDNIGHT_SECONDS + record["queue_wait_us"] / 1e6
+        dates = [f"{datetime.fromtimestamp(record['started_at'] / 1e6 + shift, UTC):%F}" for shift in (-slack, slack)]
+        yield OK if record["date"] in dates else f"the date is not that of the start time in {record}"
     yield equal("months with spend", len(+expected), 2)
     for source in ("summary", "CSV", "FOCUS", "trend"):
         yield equal(f"monthly spend in the {source}", evidence.reports.monthly.get(source), dict(expected))

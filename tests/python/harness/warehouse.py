@@ -3,7 +3,6 @@
 import json
 import os
 import re
-from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -51,8 +50,7 @@ class Warehouse:
 def add_up(records: list[Any]) -> Totals:
     totals: Totals = {}
     for record in records:
-        day = datetime.fromtimestamp(record["started_at"] // 10**6, UTC).date().isoformat()
-        group = (day, record["team_id"], record["model"])
+        group = (record["date"], record["team_id"], record["model"])
         attempts, tokens, cost = totals.get(group, (0, 0, 0))
         tokens += record["prompt_tokens"] + record["completion_tokens"]
         totals[group] = (attempts + 1, tokens, cost + record["cost_nano_usd"])

@@ -90,7 +90,7 @@ impl Admin {
         dependents::start(&admin);
         plans::start(&admin);
         monthly_report::start(&admin, config.monthly_report.clone(), &config.quotas);
-        usage_feed::start(config, &admin.app);
+        usage_feed::start(config, &admin.app, &admin.quotas.calendar);
         admin
     }
 

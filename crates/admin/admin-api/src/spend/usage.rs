@@ -87,6 +87,9 @@ pub struct UsageRecord {
     pub status: String,
     /// The time at which the attempt started, in microseconds since the Unix epoch.
     pub started_at: u64,
+    /// The day in `quotas.time_zone` whose budgets and reports contain the attempt, e.g. `2027-01-31`. Around midnight,
+    /// it can differ from the day of `started_at`.
+    pub date: String,
     /// The ID of the API key.
     pub key_id: String,
     /// The name of the API key, or `null` if it is unknown. When you list usage records, this field is included only

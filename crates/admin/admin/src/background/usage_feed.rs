@@ -7,6 +7,7 @@ use crate::destination::Destination;
 use base::clock::{self, cluster_wall_us};
 use engine::App;
 use gateway_config::Config;
+use gateway_config::calendar::Calendar;
 use jobs::{Job, Outcome, Schedule, blocking};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,14 +26,15 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
 const FILE_MODE: u32 = 0o640;
 
 /// Starts the feed's jobs, or the job that cleans up after a feed that was disabled.
-pub(crate) fn start(config: &Config, app: &Arc<App>) {
+pub(crate) fn start(config: &Config, app: &Arc<App>, calendar: &Calendar) {
     let settings = &config.usage_feed;
     let Some(location) = settings.location() else { return start_cleanup(app) };
     let interval = Duration::from_millis(settings.interval_ms);
     delay::start(app, interval, config.usage.retention_days);
     let destination =
         Destination::new(&settings.folder, FILE_MODE, settings.bucket(), &config.cloud_variables, &app.client);
-    let delivery = Delivery { app: app.clone(), destination, location, interval, due: Duration::ZERO };
+    let delivery =
+        Delivery { app: app.clone(), calendar: calendar.clone(), destination, location, interval, due: Duration::ZERO };
     let pause = interval.min(CHECK_INTERVAL);
     let schedule = Schedule::every(pause).retry(pause, interval.min(RETRY_PAUSE_MAX));
     let job = Job::new("usage-feed").leader_only().needs_database();
@@ -52,6 +54,7 @@ fn start_cleanup(app: &App) {
 /// The state of the job that writes the files.
 struct Delivery {
     app: Arc<App>,
+    calendar: Calendar,
     destination: Destination,
     location: String,
     interval: Duration,
@@ -73,7 +76,8 @@ impl Delivery {
                 let describe = |cause| format!("Could not write to {}: {cause}", self.location);
                 let permit = self.destination.reserve().map_err(describe)?;
                 let name = file::name(cluster_wall_us(), revision, &records);
-                let bytes = blocking::run(move || file::encode(revision, &records)).await?;
+                let calendar = self.calendar.clone();
+                let bytes = blocking::run(move || file::encode(revision, &records, &calendar)).await?;
                 self.destination.write(&name, bytes, permit).await.map_err(describe)?;
             }
             if deleted > 0 {

@@ -4,6 +4,7 @@
 //! if it started just on the other side of midnight.
 
 use crate::db::sql::Query;
+use gateway_config::calendar::Calendar;
 
 /// A quarter hour in microseconds. Days in every time zone start on a quarter hour.
 pub(super) const QUARTER_US: u64 = 900_000_000;
@@ -72,6 +73,15 @@ pub(super) fn period_condition(at: &str) -> String {
         "({at} >= $1 + $2 OR CASE WHEN day > 0 THEN day >= $3 ELSE {at} >= $1 END) \
          AND ({at} < $4 - $5 OR CASE WHEN day > 0 THEN day < $6 ELSE {at} < $4 END)"
     )
+}
+
+/// Returns the day whose period contains a record, by the rule of [`period_condition`].
+pub(super) fn report_day(started_at: u64, counted_day: u64, calendar: &Calendar) -> u64 {
+    let day = |wall_us| calendar.windows(wall_us).day;
+    if counted_day == 0 {
+        return day(started_at);
+    }
+    counted_day.max(day(started_at.saturating_sub(SLACK_US))).min(day(started_at.saturating_add(SLACK_US)))
 }
 
 impl Period {

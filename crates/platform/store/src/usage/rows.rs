@@ -2,11 +2,13 @@
 
 use super::batch_totals::BatchTotals;
 use super::decisions::LogEntry;
-use super::period::{Period, period_condition};
+use super::month::date_from_day;
+use super::period::{Period, period_condition, report_day};
 use super::record::{CallId, IncompleteReason, Intent, SettledAttempt};
 use super::tags;
 use crate::db::sql::{Query, Row, Value, dynamic_sql, positional_sql, sql, sql_with_list};
 use crate::db::{Database, DbTransaction};
+use gateway_config::calendar::Calendar;
 use ledger::model::{ANCESTORS_MAX, KeyId, TeamQuotas};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
@@ -248,6 +250,17 @@ pub struct UsageRow {
     pub upstream_model: Option<String>,
     /// The cost that the provider reported, in nano-USD.
     pub reported_cost_nano_usd: Option<i64>,
+    /// The day whose quotas the attempt counted against, in days since 1970-01-01, or 0 if it counted against none.
+    #[serde(skip)]
+    pub counted_day: u64,
+}
+
+impl UsageRow {
+    /// Returns the date whose reports contain this record, e.g. `2027-01-31`.
+    pub fn date(&self, calendar: &Calendar) -> String {
+        let date = date_from_day(report_day(self.started_at, self.counted_day, calendar));
+        date.map(|date| date.to_string()).unwrap_or_default()
+    }
 }
 
 /// A query for one page of usage records, oldest first.
@@ -426,6 +439,7 @@ pub(super) fn read(row: &Row) -> Result<UsageRow, sqlx::Error> {
         request_id: row.text("request_id")?,
         status,
         started_at: row.unsigned("started_at")?,
+        counted_day: row.unsigned("day")?,
         key_id: id("key_id")?.unwrap_or_default(),
         user_id: id("user_id")?,
         team_id: id("team_id")?,

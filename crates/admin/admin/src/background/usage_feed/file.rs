@@ -2,6 +2,7 @@
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use gateway_config::calendar::Calendar;
 use serde::Serialize;
 use std::io::{self, BufWriter, Write};
 use store::format::rfc3339;
@@ -14,6 +15,7 @@ const SCHEMA_VERSION: u32 = 1;
 struct Line<'a> {
     schema_version: u32,
     revision: u64,
+    date: String,
     #[serde(flatten)]
     record: &'a UsageRow,
 }
@@ -27,10 +29,11 @@ pub(super) fn name(now_us: u64, revision: u64, records: &[UsageRow]) -> String {
 }
 
 /// Returns the records as compressed JSON Lines.
-pub(super) fn encode(revision: u64, records: &[UsageRow]) -> io::Result<Vec<u8>> {
+pub(super) fn encode(revision: u64, records: &[UsageRow], calendar: &Calendar) -> io::Result<Vec<u8>> {
     let mut writer = BufWriter::new(GzEncoder::new(Vec::new(), Compression::default()));
     for record in records {
-        serde_json::to_writer(&mut writer, &Line { schema_version: SCHEMA_VERSION, revision, record })?;
+        let line = Line { schema_version: SCHEMA_VERSION, revision, date: record.date(calendar), record };
+        serde_json::to_writer(&mut writer, &line)?;
         writer.write_all(b"\n")?;
     }
     writer.into_inner()?.finish()

@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
+use gateway_config::calendar::Calendar;
 use http::header::CONTENT_TYPE;
 use ledger::model::{Scope, ScopeKind};
 use store::db::Database;
@@ -69,7 +70,7 @@ pub(crate) async fn list(State(admin): State<Admin>, input: Input<ListUsageQuery
             ));
         }
         query.limit = PAGE_MAX;
-        return export(admin.identity.clone(), query, format).await.map(Reply::raw);
+        return export(&admin, query, format).await.map(Reply::raw);
     }
     query.limit = match limit {
         Some(0) => return Err(page_size_error()),
@@ -85,7 +86,8 @@ pub(crate) async fn list(State(admin): State<Admin>, input: Input<ListUsageQuery
     });
     let rows = page.await?;
     let next = if rows.len() == limit { rows.last().map(|row| row.request_id.clone()) } else { None };
-    Ok(Reply::ok(&UsageRecordList { usage: rows.into_iter().map(|row| record_view(row, Patch::Keep)).collect(), next }))
+    let usage = rows.into_iter().map(|row| record_view(row, Patch::Keep, &admin.quotas.calendar)).collect();
+    Ok(Reply::ok(&UsageRecordList { usage, next }))
 }
 
 fn page_size_error() -> AdminError {
@@ -141,13 +143,14 @@ async fn with_key_names(admin: &Admin, rows: Vec<UsageRow>) -> Vec<UsageRecord> 
     let names = admin.identity.names(&rows.iter().filter_map(key_scope).collect::<Vec<_>>()).await;
     let records = rows.into_iter().map(|row| {
         let name = key_scope(&row).and_then(|scope| names.get(&scope).cloned());
-        record_view(row, name.map_or(Patch::Clear, Patch::Set))
+        record_view(row, name.map_or(Patch::Clear, Patch::Set), &admin.quotas.calendar)
     });
     records.collect()
 }
 
 /// Returns the API form of a stored record. `key` is the name of its API key.
-fn record_view(row: UsageRow, key: Patch<String>) -> UsageRecord {
+fn record_view(row: UsageRow, key: Patch<String>, calendar: &Calendar) -> UsageRecord {
+    let date = row.date(calendar);
     let UsageRow {
         request_id,
         status,
@@ -178,11 +181,13 @@ fn record_view(row: UsageRow, key: Patch<String>) -> UsageRecord {
         billing_details,
         upstream_model,
         reported_cost_nano_usd,
+        counted_day: _,
     } = row;
     UsageRecord {
         request_id,
         status,
         started_at,
+        date,
         key_id,
         key,
         user_id,
@@ -226,22 +231,24 @@ pub(crate) fn parse_format(name: Option<&str>) -> Result<Option<Format>, AdminEr
 ///
 /// The first page is read before the response starts, so that a rejection is returned as an error response. If the
 /// database fails later, the response is interrupted, so an incomplete export never looks complete.
-async fn export(identity: Identity, mut query: UsageQuery, format: Format) -> Result<Response, AdminError> {
+async fn export(admin: &Admin, mut query: UsageQuery, format: Format) -> Result<Response, AdminError> {
+    let (identity, calendar) = (admin.identity.clone(), admin.quotas.calendar.clone());
     let content_type = match format {
         Format::Csv => CSV,
         Format::Json => "application/json",
     };
     let first = fetch_page(&identity, ReportSize::Page, &query).await?;
     let is_last = advance_cursor(&mut query, &first);
-    let text = encode_page(first, format, true, is_last);
+    let text = encode_page(first, format, true, is_last, &calendar);
     let rest = (!is_last).then_some(query);
     let rest = futures_util::stream::try_unfold(rest, move |rest| {
-        let identity = identity.clone();
+        let (identity, calendar) = (identity.clone(), calendar.clone());
         async move {
             let Some(mut query) = rest else { return Ok(None) };
             let rows = fetch_page(&identity, ReportSize::NextPage, &query).await?;
             let is_last = advance_cursor(&mut query, &rows);
-            Ok::<_, StoreError>(Some((encode_page(rows, format, false, is_last), (!is_last).then_some(query))))
+            let text = encode_page(rows, format, false, is_last, &calendar);
+            Ok::<_, StoreError>(Some((text, (!is_last).then_some(query))))
         }
     });
     let all = futures_util::stream::once(async { Ok::<_, StoreError>(text) }).chain(rest);
@@ -259,18 +266,18 @@ fn advance_cursor(query: &mut UsageQuery, rows: &[UsageRow]) -> bool {
     rows.len() < query.limit as usize
 }
 
-fn encode_page(rows: Vec<UsageRow>, format: Format, is_first: bool, is_last: bool) -> String {
+fn encode_page(rows: Vec<UsageRow>, format: Format, is_first: bool, is_last: bool, calendar: &Calendar) -> String {
     match format {
         Format::Csv => csv_page(&rows, is_first),
-        Format::Json => json_page(rows, is_first, is_last),
+        Format::Json => json_page(rows, is_first, is_last, calendar),
     }
 }
 
-fn json_page(rows: Vec<UsageRow>, is_first: bool, is_last: bool) -> String {
+fn json_page(rows: Vec<UsageRow>, is_first: bool, is_last: bool, calendar: &Calendar) -> String {
     let mut text = String::from(if is_first { "[" } else { "" });
     for (index, row) in rows.into_iter().enumerate() {
         text.push_str(if is_first && index == 0 { "\n" } else { ",\n" });
-        text.push_str(&serde_json::to_string(&record_view(row, Patch::Keep)).unwrap_or_default());
+        text.push_str(&serde_json::to_string(&record_view(row, Patch::Keep, calendar)).unwrap_or_default());
     }
     text.push_str(if is_last { "\n]\n" } else { "" });
     text

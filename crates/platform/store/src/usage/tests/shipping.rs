@@ -36,6 +36,7 @@ async fn an_attempt_becomes_one_row_with_all_its_details() {
         request_id: of.call.to_string(),
         status: "ok".into(),
         started_at: of.started_wall_us,
+        counted_day: 0,
         key_id: "09".repeat(16),
         user_id: Some("02".repeat(16)),
         team_id: None,
@@ -367,6 +368,9 @@ async fn report_days_match_budget_days() {
         let days = usage_sums(&database, GroupBy::Day, Period::default(), &calendar).await.unwrap();
         let days: Vec<_> = days.iter().map(|sum| (sum.of.as_str(), sum.charged_tokens)).collect();
         assert_eq!(days, [("2026-11-22", 1 + 2 + 16 + 64), ("2026-11-23", 4 + 8 + 32)], "{name}");
+        let records = rows(&database).await;
+        let dated = |date| records.iter().filter(|row| row.date(&calendar) == date).map(|row| row.charged_tokens).sum();
+        assert_eq!((dated("2026-11-22"), dated("2026-11-23")), (1_u64 + 2 + 16, 4_u64 + 8 + 32 + 64), "{name}");
         let begins = Bound { wall_us: midnight, day: Some(day) };
         let before = Period { to: begins, ..Period::default() };
         let from = Period { from: begins, ..Period::default() };
