@@ -12,7 +12,7 @@ if [ -z "${PYTHON:-}" ]; then
     PYTHON=$dir/venv/bin/python
 fi
 if [ -z "${CLAUDE:-}" ]; then
-    npm install --prefix "$dir" --no-audit --no-fund --silent @anthropic-ai/claude-code@2.1.353
+    npm install --prefix "$dir" --no-audit --no-fund --silent @anthropic-ai/claude-code@2.1.358
     CLAUDE=$dir/node_modules/.bin/claude
 fi
 if [ -z "${BIN:-}" ]; then

@@ -14,7 +14,7 @@ done
 tools=${QUALIFY_TOOLS:-$PWD/target/qualify}
 mkdir -p "$tools"
 npm install --prefix "$tools" --no-audit --no-fund --loglevel error \
-    @anthropic-ai/claude-code@2.1.353 @openai/codex@0.177.3 oidc-provider@9 >/dev/null
+    @anthropic-ai/claude-code@2.1.358 @openai/codex@0.177.4 oidc-provider@9 >/dev/null
 [ -x "$tools/python/bin/pip" ] || python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check chdb==4.6.0
 
