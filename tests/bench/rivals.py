@@ -45,7 +45,7 @@ PACED_START_SECONDS = 3
 # The longest time for which a capacity scenario adds streams.
 RAMP_SECONDS = 40
 # The number of streams on a whole core at which a ramp ends.
-RAMP_STREAMS_MAX = 6_000
+RAMP_STREAMS_MAX = 9_000
 # The clients, the load balancer and the provider can be the bottleneck if their cores have less idle time than this.
 IDLE_SHARE_MIN = 0.05
 
