@@ -16,6 +16,7 @@ use std::time::Duration;
 use store::identity::Identity;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 /// The maximum number of spans in one batch.
 const BATCH_SPANS_MAX: usize = 512;
@@ -23,6 +24,8 @@ const BATCH_SPANS_MAX: usize = 512;
 /// crosses this threshold is still included, so a batch can be larger.
 const CONTENT_MAX: usize = 2 << 20;
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the exporter checks for a full batch. Waking it for each span would cost every request a task switch.
+const QUEUE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of attempts to export one batch of spans. Retries also stop once the total backoff would exceed
@@ -83,12 +86,12 @@ impl Collector {
             let scopes = spans.iter().flat_map(|span| span.shared.iter()).filter_map(scope).collect();
             names.refresh(&self.identity, scopes).await;
             for batch in split_batches(&spans) {
-                reporter.report(&self.send(self.encode(batch, &names)).await);
+                let sent = self.send(self.encode(batch, &names)).await;
+                reporter.report(&sent.and_then(|()| check_room(waiting)));
             }
             spans.clear();
             if flushed.is_empty() && count < BATCH_SPANS_MAX {
-                // Let more spans accumulate for the next batch.
-                tokio::time::sleep(EXPORT_INTERVAL).await;
+                wait_for_batch(waiting, EXPORT_INTERVAL).await;
             }
             flushed.into_iter().for_each(|done| _ = done.send(()));
         }
@@ -143,6 +146,23 @@ impl Collector {
         };
         Err((format!("the collector returned HTTP status {status}{advice}"), wait))
     }
+}
+
+/// Lets spans accumulate for `interval`, or until they fill a batch. A busy node would overflow the queue within a
+/// whole interval.
+async fn wait_for_batch(waiting: &Receiver<Message>, interval: Duration) {
+    let deadline = Instant::now() + interval;
+    while waiting.len() < BATCH_SPANS_MAX && Instant::now() < deadline {
+        tokio::time::sleep(QUEUE_CHECK_INTERVAL).await;
+    }
+}
+
+/// Fails if the queue is full, because new spans are then dropped although every export succeeds.
+fn check_room(waiting: &Receiver<Message>) -> Result<(), String> {
+    if waiting.capacity() == 0 {
+        return Err("the trace collector is too slow, so spans were dropped; lower `traces.sample_percent`".into());
+    }
+    Ok(())
 }
 
 /// A failed span export, as `(error message, retry delay)`. The delay is `None` if the batch must not be retried,
@@ -274,6 +294,35 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
     use store::usage::RequestId;
+    use tokio::sync::mpsc;
+
+    /// Returns a queue with room for `capacity` messages that holds `count` of them.
+    fn queue(capacity: usize, count: usize) -> (mpsc::Sender<Message>, Receiver<Message>) {
+        let (sender, waiting) = mpsc::channel(capacity);
+        (0..count).for_each(|_| assert!(sender.try_send(Message::Flush(oneshot::channel().0)).is_ok()));
+        (sender, waiting)
+    }
+
+    #[tokio::test]
+    async fn the_exporter_waits_for_one_interval_unless_a_batch_fills() {
+        let (sender, waiting) = queue(BATCH_SPANS_MAX, BATCH_SPANS_MAX - 1);
+        let (started, interval) = (Instant::now(), QUEUE_CHECK_INTERVAL * 2);
+        wait_for_batch(&waiting, interval).await;
+        assert!(started.elapsed() >= interval);
+
+        let wait = tokio::time::timeout(Duration::from_secs(30), wait_for_batch(&waiting, Duration::from_hours(1)));
+        let fill = async {
+            tokio::time::sleep(interval).await;
+            assert!(sender.try_send(Message::Flush(oneshot::channel().0)).is_ok());
+        };
+        assert!(tokio::join!(wait, fill).0.is_ok(), "a full batch ends the wait");
+    }
+
+    #[test]
+    fn only_a_full_queue_is_reported() {
+        assert_eq!(check_room(&queue(2, 1).1), Ok(()));
+        assert!(check_room(&queue(2, 2).1).unwrap_err().contains("spans were dropped"));
+    }
 
     #[test]
     fn a_batch_is_encoded_as_otlp_json() {
