@@ -232,7 +232,8 @@ pub(crate) fn parse_format(name: Option<&str>) -> Result<Option<Format>, AdminEr
 /// The first page is read before the response starts, so that a rejection is returned as an error response. If the
 /// database fails later, the response is interrupted, so an incomplete export never looks complete.
 async fn export(admin: &Admin, mut query: UsageQuery, format: Format) -> Result<Response, AdminError> {
-    let (identity, calendar) = (admin.identity.clone(), admin.quotas.calendar.clone());
+    let identity = admin.identity.clone();
+    let calendar = admin.quotas.calendar.clone();
     let content_type = match format {
         Format::Csv => CSV,
         Format::Json => "application/json",
@@ -242,7 +243,8 @@ async fn export(admin: &Admin, mut query: UsageQuery, format: Format) -> Result<
     let text = encode_page(first, format, true, is_last, &calendar);
     let rest = (!is_last).then_some(query);
     let rest = futures_util::stream::try_unfold(rest, move |rest| {
-        let (identity, calendar) = (identity.clone(), calendar.clone());
+        let identity = identity.clone();
+        let calendar = calendar.clone();
         async move {
             let Some(mut query) = rest else { return Ok(None) };
             let rows = fetch_page(&identity, ReportSize::NextPage, &query).await?;

@@ -306,7 +306,8 @@ mod tests {
     #[tokio::test]
     async fn the_exporter_waits_for_one_interval_unless_a_batch_fills() {
         let (sender, waiting) = queue(BATCH_SPANS_MAX, BATCH_SPANS_MAX - 1);
-        let (started, interval) = (Instant::now(), QUEUE_CHECK_INTERVAL * 2);
+        let interval = QUEUE_CHECK_INTERVAL * 2;
+        let started = Instant::now();
         wait_for_batch(&waiting, interval).await;
         assert!(started.elapsed() >= interval);
 
