@@ -24,7 +24,7 @@ const BATCH_SPANS_MAX: usize = 512;
 /// crosses this threshold is still included, so a batch can be larger.
 const CONTENT_MAX: usize = 2 << 20;
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the exporter checks for a full batch. Waking it for each span would cost every request a task switch.
+/// The time between checks for a full batch. Waking the exporter for each span would cost every request a task switch.
 const QUEUE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
