@@ -103,6 +103,7 @@ class Handler(providers.Handler):
             max_tokens=body.get("max_tokens") or body.get("max_completion_tokens") or body.get("max_output_tokens", 0),
             placeholders=len(plan.PLACEHOLDER.findall(prompt)),
             is_health_check=self.headers["user-agent"] == "tokligence-health-check",
+            is_embedding=self.path.endswith("/embeddings"),
             protected=plan.PROTECTED.findall(prompt),
         )
         factor = int(Path(plan.LIST_FACTOR_FILE).read_text()) if receipt.model == "listed" else 1

@@ -98,7 +98,9 @@ def health_checks(evidence: Evidence) -> Results:
     unchecked: Counter[str] = Counter()
     for receipt in evidence.receipts:
         if receipt.is_health_check:
-            yield equal(f"prompt and limit of {receipt}", (receipt.number, receipt.max_tokens), (-1, HEALTH_CHECK_TOKENS))
+            # A target that has never succeeded is also checked with an embedding, which generates no output tokens.
+            limit = 0 if receipt.is_embedding else HEALTH_CHECK_TOKENS
+            yield equal(f"prompt and limit of {receipt}", (receipt.number, receipt.max_tokens), (-1, limit))
             yield OK if unchecked[receipt.target] > 0 else f"no failure preceded {receipt}"
             unchecked[receipt.target] -= 1
         unchecked[receipt.target] += receipt.status != 200

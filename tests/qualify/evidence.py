@@ -78,6 +78,7 @@ class Receipt:
     cost: int = 0
     placeholders: int = 0
     is_health_check: bool = False
+    is_embedding: bool = False
     # The argument of the MCP tool call that the response requests.
     tool_call: str = ""
     protected: list[str] = field(default_factory=list)
