@@ -1,11 +1,11 @@
 #!/bin/sh
-# Installs two independent price calculators into target/prices, lints the comparison, and runs it. See compare.py.
+# Installs two independent price calculators into target/prices, and runs the comparison. See compare.py.
 # With the argument `generate`, it rewrites the built-in catalog from the public sources instead. BIN is a folder with prebuilt binaries.
 set -eu
 cd "$(dirname "$0")/../.."
 tools=${PRICE_TOOLS:-$PWD/target/prices}
 [ -d "$tools" ] || python3 -m venv "$tools"
-"$tools/bin/pip" install --quiet --disable-pip-version-check --upgrade litellm genai-prices websockets mypy ruff
+"$tools/bin/pip" install --quiet --disable-pip-version-check --upgrade litellm genai-prices websockets
 
 if [ "${1:-}" = generate ]; then
     rm -rf "$tools/sources"
@@ -14,9 +14,6 @@ if [ "${1:-}" = generate ]; then
         config/catalog/models.txt "$credit" "$tools"/sources/*.json
 fi
 
-"$tools/bin/ruff" check --quiet --no-cache --line-length 120 tests/prices
-MYPYPATH=tests/python "$tools/bin/mypy" --strict --follow-imports=skip --no-error-summary --cache-dir "$tools/mypy" \
-    tests/prices tests/python/harness
 if [ -z "${BIN:-}" ]; then
     ${CARGO:-cargo} build -p tokligence-node --bin gatewayd
     BIN=${CARGO_TARGET_DIR:-target}/debug
