@@ -2,6 +2,7 @@
 
 import http.server
 import json
+import sys
 import tempfile
 import threading
 from collections.abc import Iterator, Mapping
@@ -61,3 +62,8 @@ class Server(http.server.ThreadingHTTPServer):
         self.address = f"127.0.0.1:{self.server_port}"
         self.url = f"http://{self.address}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        """Prints a handler's exception, unless the client disconnected, which a gateway may do at any time."""
+        if not isinstance(sys.exc_info()[1], ConnectionError):
+            super().handle_error(request, client_address)
