@@ -2,6 +2,7 @@
 // a cell, violates the content security policy, throws an error or requests another site. Then runs the interactions.
 // gateway.mjs describes how to write a check.
 import { mkdir, readdir, readFile } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import axe from 'axe-core';
 import { chromium } from 'playwright-core';
 import { startGateway } from './gateway.mjs';
@@ -49,7 +50,8 @@ async function runInPage(browser, gateway, { title, variant = 'light', as = 'adm
       await page.screenshot({ path, caret: 'initial' });
     });
   } finally {
-    await context.close();
+    // Chromium sometimes never confirms the close, and Playwright has no timeout for it.
+    await Promise.race([context.close(), sleep(30_000, undefined, { ref: false })]);
   }
 }
 
