@@ -156,7 +156,9 @@ impl CallerSlices {
         let Some(caller) = self.callers.get_mut(tenants) else { return left };
         let cost_nano_usd = budget_left.unwrap_or(u64::MAX);
         caller.quota_left = Spend { cost_nano_usd, ..Spend::tokens(quota_left.unwrap_or(u64::MAX)) };
-        let Some(slice) = caller.current.and_then(|seq| self.held.get_mut(&seq)) else {
+        // A slice keeps counting toward the day on which it was granted, so a grant of another day must not update it.
+        let current = caller.current.and_then(|seq| self.held.get_mut(&seq));
+        let Some(slice) = current.filter(|slice| slice.quota_outside_slice.counted == counted) else {
             let requested = &mut SliceRequests { slices: &mut self.requested, next_seq };
             caller.request_next_slice(tenants, node, requested);
             return left;

@@ -1,6 +1,7 @@
 //! Tests of callers that have only quotas. Their requests are admitted in memory while plenty of quota remains, and the
 //! quota is enforced exactly.
 
+use crate::entry::Op;
 use crate::holder::{Decision, Request, WaitOutcome};
 use crate::model::{
     BucketLimit, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend, TenantLimits, Windows,
@@ -102,13 +103,32 @@ fn a_slice_from_the_previous_day_admits_nothing() {
 }
 
 #[test]
+fn every_request_of_a_new_day_counts_toward_that_day() {
+    let limits = limits(100_000_000);
+    let request = tenant_request(5, COST, None, &[limits]);
+    // The number of earlier requests decides whether a new slice arrives with the day's first grant, or later.
+    for earlier in 0..30 {
+        let mut rig = nodes(3);
+        (0..earlier).for_each(|_| assert!(ask(&mut rig, 0, &request).0));
+        rig.run(300_000);
+        rig.propose(vec![Op::RollDay { day: 1 }]);
+        let today = rig.state.windows();
+        rig.holder(0).set_windows(today, today);
+        let local = (0..20).filter(|_| ask(&mut rig, 0, &request).1).count();
+        assert!(local >= 12, "{local} of 20 in memory after {earlier} earlier requests");
+        rig.run(10_000_000);
+        assert_eq!(used(&rig, &limits), (20 * COST, 0), "after {earlier} earlier requests");
+    }
+}
+
+#[test]
 fn newer_limits_apply_immediately() {
     let mut rig = nodes(3);
     let old = limits(100_000_000);
     let request = tenant_request(5, COST, None, &[old]);
     (0..1_000).for_each(|_| assert!(ask(&mut rig, 0, &request).0));
     let new = TenantLimits { version: 2, ..limits(1_000 * COST) };
-    rig.propose(vec![crate::entry::Op::SetTenant { limits: new }]);
+    rig.propose(vec![Op::SetTenant { limits: new }]);
     assert_eq!(ask(&mut rig, 0, &tenant_request(5, COST, None, &[new])), (false, false));
 }
 
