@@ -61,12 +61,20 @@ def statistics(evidence: Evidence) -> Results:
         yield equal(f"statistics for the lead of {name}", [total[n] for n in ("usage_records", *STATS_AMOUNTS)], own)
 
 
+def killed_between_attempts(evidence: Evidence, records: dict[str, list[Json]]) -> set[str]:
+    """Returns the requests whose node was killed after a failed attempt, and before it recorded the next one."""
+    killed = {r.number for r in evidence.requests if r.status == 0 and check_service.was_on_killed_node(evidence, r)}
+    ids = {receipt.request_id for receipt in evidence.receipts if receipt.number in killed}
+    return {request_id for request_id in ids if all(record["status"] == "failed" for record in records[request_id])}
+
+
 def request_log(evidence: Evidence) -> Results:
     entries = grouped(evidence.reports.log, "id")
     records = defaultdict(list)
     for record in evidence.reports.usage:
         records[request_of(record)].append(record)
-    for request_id in entries.keys() | records.keys():
+    # A node can recover a request's entry only from an attempt that was running.
+    for request_id in entries.keys() | (records.keys() - killed_between_attempts(evidence, records)):
         logged = [[entry[name] for name in STATS_AMOUNTS[:3]] for entry in entries[request_id]]
         yield equal(f"log entries of {request_id}", logged, [totals(records[request_id])[1:4]])
     for request in evidence.requests:
