@@ -57,6 +57,9 @@ fn check(history: &RunHistory) -> Vec<Finding> {
                         row.charged_tokens
                     ));
                 }
+                if upstream_call.emitted_tokens > 0 && row.completion_tokens == 0 {
+                    problems.push(format!("{id} was charged nothing for its output"));
+                }
             }
             (rows, Some(_)) => {
                 problems.push(format!("operation {} ({id}) has {} usage records with status ok", op.id, rows.len()));
@@ -165,6 +168,17 @@ mod tests {
     fn exactly_one_ok_record_with_the_upstream_token_counts_is_valid() {
         assert_eq!(verdict(vec![row("r1", "ok", 30)]), Verdict::Valid);
         assert_eq!(verdict(vec![row("r1", "cut", 5), row("r1.1", "ok", 30)]), Verdict::Valid);
+    }
+
+    #[test]
+    fn output_that_the_upstream_reports_as_zero_must_be_charged() {
+        let verdict = |completion_tokens| {
+            let mut history = history(vec![Row { completion_tokens, ..row("r1", "ok", 24 + completion_tokens) }]);
+            history.arrivals[0].1.completion_tokens = Some(0);
+            history.arrivals[0].1.emitted_tokens = 2;
+            check(&history)[0].verdict
+        };
+        assert_eq!([verdict(0), verdict(2), verdict(5)], [Verdict::Invalid, Verdict::Valid, Verdict::Valid]);
     }
 
     #[test]

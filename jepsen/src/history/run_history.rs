@@ -383,9 +383,10 @@ impl Op {
 }
 
 impl Arrival {
-    /// Returns whether the upstream reported token usage.
+    /// Returns whether the upstream reported token usage. A report of no output for a response with output is not one.
     pub(crate) fn has_usage(&self) -> bool {
-        self.prompt_tokens.is_some() && self.completion_tokens.is_some()
+        self.prompt_tokens.is_some()
+            && self.completion_tokens.is_some_and(|count| count > 0 || self.emitted_tokens == 0)
     }
 
     /// Returns the total tokens that the upstream used for the request, or 0 if the request failed. If the upstream
@@ -395,7 +396,7 @@ impl Arrival {
             return 0;
         }
         match (self.prompt_tokens, self.completion_tokens) {
-            (Some(prompt), Some(completion)) => prompt + completion,
+            (Some(prompt), Some(completion)) if self.has_usage() => prompt + completion,
             _ => prompt_tokens + self.emitted_tokens,
         }
     }
