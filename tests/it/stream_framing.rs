@@ -47,6 +47,23 @@ async fn a_client_receives_the_form_that_it_asked_for_and_pays_the_reported_usag
 }
 
 #[tokio::test]
+async fn an_unreadable_response_to_a_streaming_request_gets_an_error_status() {
+    let app = start().await;
+    for upstream in DIALECTS {
+        for client in DIALECTS {
+            for (media_type, sent) in [("text/html", "<html>welcome</html>"), (JSON, "{\"id\":"), (JSON, "")] {
+                app.upstream.set(raw(media_type, sent.as_bytes()));
+                let (reply, text) = ask(&app, client, upstream, true).await;
+                assert_eq!(reply.status, 502, "{client} from {upstream} for {sent:?}: {text}");
+                // A success in between keeps the circuit breaker closed.
+                app.upstream.set(Reply::tokens(1));
+                assert!(!is_error(client, &ask(&app, client, upstream, true).await.0));
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_end_marker_does_not_turn_a_failed_or_empty_stream_into_a_success() {
     let app = start().await;
     let half = json!({"type": "response.output_text.delta", "output_index": 0, "delta": "Half a"});

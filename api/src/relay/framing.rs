@@ -2,6 +2,7 @@
 //! in the other form, and an SDK that expects a stream reports a JSON response as a success without output.
 
 use super::{RelayOptions, is_event_stream};
+use dialects::Reader;
 use engine::upstream::{UpstreamResponse, as_one_event};
 use futures_util::StreamExt;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -32,9 +33,12 @@ pub(crate) async fn correct_framing(reply: &mut UpstreamResponse, terms: &mut Re
     terms.is_reframed = !is_stream;
 }
 
-/// Turns a buffered response into a stream that has the response as its only event.
+/// Turns a buffered response into a stream that has the response as its only event. An unreadable response, such
+/// as a proxy's web page, stays buffered, so that the client gets an error status instead of a stream that fails.
 pub(crate) fn stream_buffered(reply: &mut UpstreamResponse, terms: &mut RelayOptions) {
-    if let Some(whole) = terms.buffered.take() {
+    let reader = Reader::new(terms.upstream, &terms.meta.id).with_rewrites(terms.rewrites.clone());
+    let mut reader = reader.with_rules(terms.rules.clone());
+    if let Some(whole) = terms.buffered.take_if(|whole| reader.parse_response(whole, &mut Vec::new()).is_ok()) {
         *reply = as_one_event(std::mem::take(reply).map(|_| whole));
     }
 }
