@@ -48,19 +48,7 @@ fn check(history: &RunHistory) -> Vec<Finding> {
         acknowledged += 1;
         let id = &response.request_id;
         match (ok.as_slice(), upstream_call) {
-            ([row], Some(upstream_call)) => {
-                let tokens = upstream_call.tokens(PROMPT_TOKENS);
-                // If the upstream reports no usage, the gateway uses its own count, which differs.
-                if upstream_call.has_usage() && row.charged_tokens != tokens || row.charged_tokens < PROMPT_TOKENS {
-                    problems.push(format!(
-                        "{id} was charged {} tokens, but the upstream used {tokens}",
-                        row.charged_tokens
-                    ));
-                }
-                if upstream_call.emitted_tokens > 0 && row.completion_tokens == 0 {
-                    problems.push(format!("{id} was charged nothing for its output"));
-                }
-            }
+            ([row], Some(upstream_call)) => problems.extend(find_wrong_charge(row, upstream_call)),
             (rows, Some(_)) => {
                 problems.push(format!("operation {} ({id}) has {} usage records with status ok", op.id, rows.len()));
             }
@@ -92,6 +80,17 @@ fn check(history: &RunHistory) -> Vec<Finding> {
         count("lost"),
     );
     vec![Finding::from_problems("usage", &problems, summary)]
+}
+
+/// Compares the usage record of a complete response with its upstream request.
+fn find_wrong_charge(row: &Row, upstream_call: &Arrival) -> Option<String> {
+    let Row { request_id, charged_tokens, completion_tokens, .. } = row;
+    let tokens = upstream_call.tokens(PROMPT_TOKENS);
+    // If the upstream reports no usage, the gateway uses its own count, which differs.
+    let is_wrong = upstream_call.has_usage() && *charged_tokens != tokens || *charged_tokens < PROMPT_TOKENS;
+    let is_output_free = upstream_call.emitted_tokens > 0 && *completion_tokens == 0;
+    (is_wrong || is_output_free)
+        .then(|| format!("{request_id} was charged {charged_tokens} tokens, but the upstream used {tokens}"))
 }
 
 fn rows_by_request(history: &RunHistory) -> BTreeMap<&str, Vec<&Row>> {
