@@ -96,6 +96,12 @@ pub type OnReply = Box<dyn Fn(Reply) + Send + Sync>;
 /// network latency.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The time that [`Leader::propose_with_retry`] waits for a leader. A leadership transfer takes a few round trips.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The delay between the attempts of [`Leader::propose_with_retry`].
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
 impl Leader {
     /// Starts the leader loop, which processes the nodes' messages and proposals whenever this node is the leader, and
     /// connects to the leader otherwise. `on_reply` receives the leader's replies to this node's messages.
@@ -177,6 +183,25 @@ impl Leader {
                 tracing::warn!(index = last, "this node has not yet applied the changes that it sent to the leader");
             }
             Ok(outcomes)
+        })
+    }
+
+    /// Works like [`Self::propose`], but waits briefly if no leader accepts the operations. Use it for an operator's
+    /// changes, which must not fail because a drain or a restart is transferring leadership.
+    ///
+    /// # Errors
+    /// Returns a [`ProposeError`] if the operations were not applied or their outcome is unknown.
+    pub fn propose_with_retry(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+        Box::pin(async move {
+            let deadline = tokio::time::Instant::now() + TRANSFER_TIMEOUT;
+            loop {
+                match self.propose(ops.clone()).await {
+                    Err(ProposeError::NotLeader { .. }) if tokio::time::Instant::now() < deadline => {
+                        tokio::time::sleep(RETRY_DELAY).await;
+                    }
+                    result => return result,
+                }
+            }
         })
     }
 

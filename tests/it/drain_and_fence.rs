@@ -3,6 +3,7 @@
 use crate::command::{cli_json, gateway, output_text};
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, join_replies, sized_body, spawn_chat, wait_until};
 use serde_json::Value;
+use std::cell::Cell;
 use support::{ClusterBuilder, GatewayClient, Reply};
 
 fn participation(status: &Value, id: u64) -> Option<&str> {
@@ -55,6 +56,25 @@ async fn a_drained_node_finishes_requests_transfers_leadership_and_leaves_withou
     cluster.upstream.release(7);
     assert!(join_replies(all).await.iter().all(|reply| reply.status == 200));
     assert_eq!(cluster.upstream.stats().peak_in_flight, 6);
+}
+
+#[tokio::test]
+async fn changes_succeed_on_every_node_while_leadership_moves() {
+    let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(100)).start().await.unwrap();
+    let is_moving = Cell::new(true);
+    let transfers = async {
+        for _ in 0..5 {
+            cli_json(&cluster.nodes[0], &["cluster", "transfer-leader"]).await;
+        }
+        is_moving.set(false);
+    };
+    let changes = cluster.clients.iter().map(async |client| {
+        while is_moving.get() {
+            let (status, body) = client.admin(reqwest::Method::DELETE, "/cluster/members/1/drain", None).await.unwrap();
+            assert_eq!(status, 200, "{body}");
+        }
+    });
+    tokio::join!(transfers, futures_util::future::join_all(changes));
 }
 
 #[tokio::test]

@@ -232,7 +232,7 @@ impl Capacity {
     /// Proposes several changes to the replicated cluster state as one Raft log entry, and returns the outcome of
     /// applying the first change.
     async fn propose_all(&self, ops: Vec<Op>) -> Result<Option<Outcome>, AdminError> {
-        match self.leader.propose(ops).await {
+        match self.leader.propose_with_retry(ops).await {
             Ok(outcomes) => {
                 self.shared.reload_pools();
                 Ok(outcomes.into_iter().next())

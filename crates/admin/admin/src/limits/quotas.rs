@@ -88,7 +88,7 @@ impl QuotaLedger {
             return Err(AdminError::Unavailable("the ledger".to_owned()));
         }
         let ops = all.iter().map(|&(limits, kind, delta)| Op::AdjustQuota { limits, kind, delta, by: by.into() });
-        match self.leader.propose(ops.collect()).await {
+        match self.leader.propose_with_retry(ops.collect()).await {
             Ok(outcomes) if outcomes.contains(&Outcome::Done) => Ok(()),
             Ok(_) => Err(AdminError::NotFound("quota".to_owned())),
             Err(ProposeError::Indeterminate) => Err(AdminError::Indeterminate(

@@ -156,7 +156,7 @@ impl KeyLedger {
     }
 
     async fn propose(&self, ops: Vec<Op>) -> Result<(), ProposeError> {
-        self.leader.propose(ops).await.map(drop)
+        self.leader.propose_with_retry(ops).await.map(drop)
     }
 }
 

@@ -17,7 +17,7 @@ impl SessionLedger {
     }
 
     async fn propose_change(&self, ops: Vec<Op>) -> Result<(), AdminError> {
-        match self.0.propose(ops).await {
+        match self.0.propose_with_retry(ops).await {
             Ok(outcomes) if outcomes.iter().all(|outcome| *outcome == Outcome::Done) => Ok(()),
             Ok(_) => Err(AdminError::NotFound("session".to_owned())),
             Err(ProposeError::Indeterminate) => Err(AdminError::Indeterminate(

@@ -313,7 +313,7 @@ impl TimeRules {
 
     /// Proposes a change to the schedules through Raft. Returns `false` if the change had no effect.
     async fn propose(&self, change: TimeRuleChange, by: &str) -> Result<bool, AdminError> {
-        match self.0.leader.propose(vec![Op::TimeRules { change, by: by.into() }]).await {
+        match self.0.leader.propose_with_retry(vec![Op::TimeRules { change, by: by.into() }]).await {
             Ok(outcomes) => Ok(outcomes == [Outcome::Done]),
             Err(ProposeError::Indeterminate) => {
                 Err(AdminError::Indeterminate("Run `gateway schedule list` before you try again.".to_owned()))

@@ -432,7 +432,7 @@ impl<K: Kind> Documents<K> {
             }
             return Err(AdminError::Unavailable("a majority of the nodes".to_owned()));
         }
-        match self.0.leader.propose(vec![K::op(reference, by)]).await {
+        match self.0.leader.propose_with_retry(vec![K::op(reference, by)]).await {
             Ok(outcomes) if outcomes == [Outcome::Done] => Ok(()),
             // Another node may have made the same change.
             Ok(_) if self.0.current_ref().hash == reference.hash => Ok(()),

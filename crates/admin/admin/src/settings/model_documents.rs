@@ -385,7 +385,7 @@ impl ModelDocuments {
         }
         // If this fails, requests for the missing pool wait until the next change or the next startup creates it.
         if !missing.is_empty()
-            && let Err(error) = leader.propose(missing).await
+            && let Err(error) = leader.propose_with_retry(missing).await
         {
             tracing::warn!(?error, "failed to register the limits of new models with the cluster");
         }

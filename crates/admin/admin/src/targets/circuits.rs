@@ -45,7 +45,7 @@ pub(crate) async fn set(circuits: &Circuits, target: &str, open: bool, by: &str)
     let unavailable = || AdminError::Unavailable("the ledger".to_owned());
     let leader = circuits.leader().ok_or_else(unavailable)?;
     let op = Op::SetCircuit { target: target.into(), open, by: by.into() };
-    match leader.propose(vec![op]).await {
+    match leader.propose_with_retry(vec![op]).await {
         Ok(_) => Ok(()),
         Err(ProposeError::NotLeader { .. } | ProposeError::Stopped(_)) => Err(unavailable()),
         Err(ProposeError::Indeterminate) => Err(AdminError::Indeterminate(

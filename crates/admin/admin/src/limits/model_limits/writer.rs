@@ -68,7 +68,7 @@ impl LimitWriter {
             if ops.is_empty() {
                 return Ok(());
             }
-            let outcomes = self.leader.propose(ops).await.map_err(|_| unconfirmed())?;
+            let outcomes = self.leader.propose_with_retry(ops).await.map_err(|_| unconfirmed())?;
             proposed.retain(|(at, _)| !matches!(outcomes.get(*at), Some(Outcome::Pool(_))));
             pending = proposed.into_iter().map(|(_, pool)| pool).collect();
             if pending.is_empty() {
