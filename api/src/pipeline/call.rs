@@ -14,7 +14,7 @@ use super::{CallOutcome, ParsedRequest, ReadyRequest, RoutedRequest, RunningCall
 use crate::realtime_route::RealtimeRoute;
 use crate::relay::{self, CacheStep, SocketCallInfo};
 use crate::request_encoding::EncodedRequest;
-use crate::settlement::{Call, CallEnding};
+use crate::settlement::{Call, CallEnding, InterruptSource};
 use dialects::chat::Usage;
 use dialects::conversation::StateRejection;
 use dialects::endpoints;
@@ -213,7 +213,8 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
     CallOutcome::Reroute(request)
 }
 
-/// Ends a call that its target did not process, so that the request can be sent again.
+/// Ends a call that got no response, so that the request can be sent again. The call is charged if its target might have
+/// processed it.
 fn prepare_resend(
     mut routed: RoutedRequest,
     mut call: Call,
@@ -233,7 +234,9 @@ fn prepare_resend(
         context.admission.decision = call.take_decision();
         context.admission.decision.iter_mut().for_each(|decision| decision.attempt = attempts.calls);
     }
-    call.end(CallEnding::Unread);
+    let may_be_billed = call.gate_status() == GateStatus::Passed && !call.gate().lock().is_unread;
+    context.attempt.was_charged |= may_be_billed;
+    call.end(if may_be_billed { CallEnding::Unknown { by: InterruptSource::Upstream } } else { CallEnding::Unread });
     match expired {
         Some(expired) => CallOutcome::Renew(Box::new(RequestToRenew { routed, expired, checkout: None, backoff })),
         None => CallOutcome::Reroute(routed.request),

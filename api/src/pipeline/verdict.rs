@@ -14,7 +14,7 @@ pub(super) enum UpstreamResult {
     /// The response had a success status but failed: a stream failed before its first token, or the body contained an
     /// error.
     Failed,
-    /// The target had just closed the connection, so it did not read the request.
+    /// The target closed the connection as the request was sent.
     Closed,
     /// No response arrived. `may_be_repeated` is whether the request may be retried. It can be false if the provider
     /// may already have processed the request.

@@ -118,7 +118,7 @@ impl Client {
     ///
     /// - Returns [`Error::UpstreamUnreachable`] if no connection can be opened.
     /// - Returns [`Error::UpstreamInterrupted`] if the connection breaks.
-    /// - Returns [`Error::UpstreamClosed`] if the upstream closed the connection without processing the request.
+    /// - Returns [`Error::UpstreamClosed`] if the upstream closed the connection as the request was sent.
     /// - Returns [`Error::UpstreamTimeout`] if no response arrives in time.
     pub async fn send(
         &self,

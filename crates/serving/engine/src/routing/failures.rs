@@ -69,6 +69,9 @@ pub(crate) enum FailureKind {
     /// The upstream closed an idle connection within one round trip after the request was sent. It most likely closed
     /// the connection before the request arrived, and so did not process it.
     IdleClose,
+    /// The upstream closed an idle connection a little later than that. The cause can be an idle timeout, but the
+    /// upstream may also have processed the request.
+    EarlyClose,
     /// The connection or the stream broke. The upstream may have processed the request.
     Broken,
 }

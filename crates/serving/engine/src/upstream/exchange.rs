@@ -189,7 +189,10 @@ fn record_failure(target: &Target, gate: &SendGate, failure: &CallFailure) -> Er
             gate.mark_unprocessed(reason);
             return Error::UpstreamClosed;
         }
-        FailureKind::IdleClose => return Error::UpstreamClosed,
+        FailureKind::IdleClose | FailureKind::EarlyClose => {
+            gate.lock().is_unread = failure.kind == FailureKind::IdleClose;
+            return Error::UpstreamClosed;
+        }
         // This node is at fault, not the target.
         _ if failure.causes().filter_map(os_error).any(|code| FD_EXHAUSTED_ERRNOS.contains(&code)) => {
             return Error::NoFileDescriptors;

@@ -205,16 +205,6 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// Returns the time after sending a request within which a closed connection is attributed to the server's idle timeout
-/// rather than to a failure. This is `connect_time`, the time that the connection took to open, but at least one
-/// second.
-///
-/// If the server closed the connection before the request arrived, the gateway notices within one round trip. Opening
-/// the connection took at least that long.
-fn idle_close_window(connect_time: Duration) -> Duration {
-    Duration::from_secs(1).max(connect_time)
-}
-
 /// Calls `poll` once, and returns its value or `None` if it is pending. Tokio's cooperative scheduling budget is
 /// bypassed, so that it cannot make a ready value appear pending.
 fn poll_now<T>(poll: impl FnMut(&mut std::task::Context<'_>) -> std::task::Poll<T>) -> Option<T> {

@@ -26,6 +26,8 @@ pub struct GateState {
     pub target: Arc<Target>,
     /// Whether the request's failure must not count toward the circuit breaker.
     pub is_failure_excluded: bool,
+    /// Whether the upstream closed the connection too soon to have read the request.
+    pub is_unread: bool,
     /// Whether the request continues an attempt that has already passed its own gate.
     is_follow_up: bool,
 }
@@ -65,6 +67,7 @@ impl SendGate {
             circuits,
             target,
             is_failure_excluded: false,
+            is_unread: false,
             is_follow_up: false,
         };
         Self(Arc::new(Mutex::new(state)))
@@ -81,6 +84,7 @@ impl SendGate {
             circuits: first.circuits.clone(),
             target: first.target.clone(),
             is_failure_excluded: false,
+            is_unread: false,
             is_follow_up: first.status == GateStatus::Passed,
         })))
     }

@@ -38,7 +38,7 @@ impl Client {
 fn may_resend(failure: &CallFailure, request: &reqwest::Request) -> bool {
     match failure.kind {
         FailureKind::Unprocessed(_) => true,
-        FailureKind::IdleClose => request.method().is_idempotent(),
+        FailureKind::IdleClose | FailureKind::EarlyClose => request.method().is_idempotent(),
         FailureKind::Connect | FailureKind::Broken => false,
     }
 }

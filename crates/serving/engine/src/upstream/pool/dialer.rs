@@ -93,8 +93,9 @@ impl Dialer {
         Self { tls: offering(&[b"h2", b"http/1.1"]), proxy_tls, proxies, supplier_networks, timeout }
     }
 
-    /// Opens a connection that is ready for a request.
-    pub(super) async fn open(&self, endpoint: &Endpoint) -> io::Result<Transport> {
+    /// Opens a connection that is ready for a request. Also returns the duration of a handshake, which is at least one
+    /// round trip to the server.
+    pub(super) async fn open(&self, endpoint: &Endpoint) -> io::Result<(Transport, Duration)> {
         tokio::time::timeout(self.timeout, self.handshake(endpoint)).await.unwrap_or_else(|_| {
             let message =
                 format!("connection timed out after {} ms (upstream.connect_timeout_ms)", self.timeout.as_millis());
@@ -102,17 +103,21 @@ impl Dialer {
         })
     }
 
-    async fn handshake(&self, endpoint: &Endpoint) -> io::Result<Transport> {
+    async fn handshake(&self, endpoint: &Endpoint) -> io::Result<(Transport, Duration)> {
         let started = Instant::now();
         let socket = self.connect_socket(endpoint).await?;
+        let tcp_time = started.elapsed();
         if !endpoint.is_tls {
-            return Ok(Transport::Http1(Http1::handshake(socket, started).await?));
+            return Ok((Transport::Http1(Http1::handshake(socket).await?), tcp_time));
         }
         let socket = self.tls.connect(server_name(&endpoint.host)?, socket).await?;
-        Ok(match socket.get_ref().1.alpn_protocol() {
-            Some(b"h2") => Transport::Http2(Http2::handshake(Box::new(socket), started).await?),
-            _ => Transport::Http1(Http1::handshake(Box::new(socket), started).await?),
-        })
+        // Unlike the TCP handshake, the TLS handshake reaches the server through any proxy.
+        let tls_time = started.elapsed() - tcp_time;
+        let transport = match socket.get_ref().1.alpn_protocol() {
+            Some(b"h2") => Transport::Http2(Http2::handshake(Box::new(socket)).await?),
+            _ => Transport::Http1(Http1::handshake(Box::new(socket)).await?),
+        };
+        Ok((transport, tls_time))
     }
 
     /// Connects to the endpoint directly or through its proxy.

@@ -4,7 +4,7 @@
 
 use super::dialer::Socket;
 use super::origin::Transport;
-use super::{Connection, idle_close_window, poll_now};
+use super::{Connection, poll_now};
 use crate::resources::core_runtimes;
 use crate::routing::{CallFailure, FailureKind, UnprocessedReason};
 use crate::upstream::UpstreamResponse;
@@ -37,13 +37,12 @@ pub(super) struct Http1 {
     /// with.
     core: usize,
     opened: Instant,
-    connect_time: Duration,
     idle_since: Instant,
     was_used: bool,
 }
 
 impl Http1 {
-    pub(super) async fn handshake(socket: Box<dyn Socket>, started: Instant) -> io::Result<Box<Self>> {
+    pub(super) async fn handshake(socket: Box<dyn Socket>) -> io::Result<Box<Self>> {
         let (sender, driver) = http1::handshake(TokioIo::new(socket)).await.map_err(io::Error::other)?;
         let now = Instant::now();
         Ok(Box::new(Self {
@@ -51,7 +50,6 @@ impl Http1 {
             driver: Some(driver),
             core: core_runtimes::current_core(),
             opened: now,
-            connect_time: now - started,
             idle_since: now,
             was_used: false,
         }))
@@ -107,7 +105,7 @@ pub(super) async fn send(
 ) -> Result<UpstreamResponse, CallFailure> {
     request.headers_mut().entry(HOST).or_insert_with(|| connection.origin.endpoint().host_header.clone());
     let http1 = transport(&mut connection);
-    let idle_close_until = (!http1.is_new()).then(|| Instant::now() + idle_close_window(http1.connect_time));
+    let reused_at = (!http1.is_new()).then(Instant::now);
     http1.was_used = true;
     let outcome = {
         let mut response = pin!(http1.sender.try_send_request(request));
@@ -125,9 +123,9 @@ pub(super) async fn send(
         Err(mut error) => {
             let was_written = error.take_message().is_none();
             let error = error.into_error();
-            let kind = match idle_close_until {
+            let kind = match reused_at {
                 _ if !was_written => FailureKind::Unprocessed(UnprocessedReason::ConnectionClosing),
-                Some(until) if is_close(&error) && Instant::now() < until => FailureKind::IdleClose,
+                Some(sent) if is_close(&error) => connection.origin.classify_close(sent.elapsed()),
                 _ => FailureKind::Broken,
             };
             Err(CallFailure::new(kind, error))

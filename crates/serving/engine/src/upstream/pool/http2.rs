@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Poll, ready};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// The maximum number of streams on one connection, even if the server allows more. It limits how many requests one
 /// broken connection can fail.
@@ -42,7 +41,6 @@ pub(super) struct Http2 {
     liveness: Arc<Liveness>,
     /// The index of the per-core runtime whose task drives the connection.
     pub(super) core: usize,
-    connect_time: Duration,
     /// The boot clock time, in microseconds, at which a stream was last released. It is initially the time at which the
     /// connection was opened.
     released_us: AtomicU64,
@@ -55,7 +53,7 @@ pub(super) struct Http2 {
 impl Http2 {
     /// Starts HTTP/2 on a socket, and waits for the server's settings so that its stream limit is known before the
     /// first request.
-    pub(super) async fn handshake(socket: Box<dyn Socket>, started: Instant) -> io::Result<Arc<Self>> {
+    pub(super) async fn handshake(socket: Box<dyn Socket>) -> io::Result<Arc<Self>> {
         let liveness = Arc::new(Liveness::default());
         let (sender, mut driver) = h2::client::Builder::new()
             .enable_push(false)
@@ -81,7 +79,6 @@ impl Http2 {
             sender,
             liveness,
             core: core_runtimes::current_core(),
-            connect_time: started.elapsed(),
             released_us: AtomicU64::new(base::clock::boot_us()),
             was_used: AtomicBool::new(false),
             is_failure_counted: AtomicBool::new(false),

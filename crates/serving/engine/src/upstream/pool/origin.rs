@@ -5,13 +5,21 @@ use super::dialer::{Dialer, Endpoint};
 use super::http1::Http1;
 use super::http2::Http2;
 use crate::resources::core_runtimes;
-use crate::routing::CallFailure;
+use crate::routing::{CallFailure, FailureKind};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
+
+/// The time beyond one round trip in which a close means that the request was not read. It allows for network jitter,
+/// and is too short for a provider to generate a response.
+const IDLE_CLOSE_MARGIN: Duration = Duration::from_millis(20);
+
+/// The time beyond one round trip in which a close can still be an idle timeout, if the server or this node is busy.
+const EARLY_CLOSE_MARGIN: Duration = Duration::from_secs(1);
 
 /// An open HTTP/1.1 or HTTP/2 connection.
 pub(super) enum Transport {
@@ -40,6 +48,9 @@ pub(super) struct Origin {
     state: Mutex<State>,
     /// Notified whenever an attempt to open a connection ends.
     attempt_ended: Notify,
+    /// The duration of the fastest handshake, in microseconds. Slower handshakes include delays other than the round
+    /// trip, such as a lost packet or a busy node.
+    round_trip_us: AtomicU32,
 }
 
 struct State {
@@ -66,7 +77,28 @@ impl Origin {
             connecting: 0,
             requests_per_connection: if endpoint.is_tls { usize::MAX } else { 1 },
         };
-        Self { endpoint, dialer, idle_max, idle_timeout, state: Mutex::new(state), attempt_ended: Notify::new() }
+        Self {
+            endpoint,
+            dialer,
+            idle_max,
+            idle_timeout,
+            state: Mutex::new(state),
+            attempt_ended: Notify::new(),
+            round_trip_us: AtomicU32::new(u32::MAX),
+        }
+    }
+
+    /// Classifies the close of a reused connection that came `elapsed` after a request, without a response.
+    ///
+    /// If the server closed the connection before the request arrived, the gateway notices within one round trip. After
+    /// a later close, the provider might bill the request, so it must not be free.
+    pub(super) fn classify_close(&self, elapsed: Duration) -> FailureKind {
+        let round_trip = Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed).into());
+        match elapsed.saturating_sub(round_trip) {
+            delay if delay < IDLE_CLOSE_MARGIN => FailureKind::IdleClose,
+            delay if delay < EARLY_CLOSE_MARGIN => FailureKind::EarlyClose,
+            _ => FailureKind::Broken,
+        }
     }
 
     pub(super) fn endpoint(&self) -> &Endpoint {
@@ -172,9 +204,12 @@ impl Origin {
 
     /// Opens one connection. It joins the pool even if no request waits for it any more.
     async fn connect(self: Arc<Self>) {
-        let opened = self.dialer.open(&self.endpoint).await.and_then(|mut transport| match transport.is_usable() {
-            true => Ok(transport),
-            false => Err(io::Error::other("the server closed the new connection")),
+        let opened = self.dialer.open(&self.endpoint).await.and_then(|(mut transport, handshake)| {
+            self.round_trip_us.fetch_min(handshake.as_micros().try_into().unwrap_or(u32::MAX), Ordering::Relaxed);
+            match transport.is_usable() {
+                true => Ok(transport),
+                false => Err(io::Error::other("the server closed the new connection")),
+            }
         });
         let mut state = self.state.lock();
         state.connecting -= 1;

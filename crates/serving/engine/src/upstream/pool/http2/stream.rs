@@ -3,8 +3,8 @@
 use super::Http2;
 use crate::routing::{CallFailure, FailureKind, UnprocessedReason};
 use crate::upstream::UpstreamResponse;
+use crate::upstream::pool::Connection;
 use crate::upstream::pool::dialer::Endpoint;
-use crate::upstream::pool::{Connection, idle_close_window};
 use crate::upstream::send_gate::SendGate;
 use bytes::Bytes;
 use h2::{Reason, RecvStream, SendStream};
@@ -44,7 +44,7 @@ pub(in crate::upstream::pool) async fn send(
 ) -> Result<UpstreamResponse, CallFailure> {
     let was_idle =
         shared.was_used.swap(true, Ordering::Relaxed) && shared.liveness.streams.load(Ordering::Relaxed) == 1;
-    let idle_close_until = was_idle.then(|| Instant::now() + idle_close_window(shared.connect_time));
+    let reused_at = was_idle.then(Instant::now);
     let (head, body) = request.into_parts();
     let head = http2_head(head, &body, reservation.origin.endpoint()).map_err(CallFailure::connect)?;
     let is_empty = body.is_end_stream();
@@ -69,7 +69,8 @@ pub(in crate::upstream::pool) async fn send(
             }))
         }
         Err(error) => {
-            let kind = classify(&error, idle_close_until);
+            let if_closed = reused_at.map(|sent| reservation.origin.classify_close(sent.elapsed()));
+            let kind = classify(&error, if_closed.unwrap_or(FailureKind::Broken));
             let is_duplicate = kind == FailureKind::Broken && shared.is_failure_excluded(&error);
             let mut failure = CallFailure::new(kind, error);
             failure.is_duplicate = is_duplicate;
@@ -99,9 +100,8 @@ fn http2_head(
 }
 
 /// Classifies an HTTP/2 error that occurred before the response headers, to determine whether the server may have
-/// processed the request (RFC 9113, section 8.7). A connection that closes before `idle_close_until` is attributed to
-/// the server's idle timeout.
-fn classify(error: &h2::Error, idle_close_until: Option<Instant>) -> FailureKind {
+/// processed the request (RFC 9113, section 8.7). Returns `if_closed` if the server closed the connection without a reason.
+fn classify(error: &h2::Error, if_closed: FailureKind) -> FailureKind {
     let is_close = error.get_io().is_some_and(|error| {
         matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof)
     });
@@ -110,8 +110,8 @@ fn classify(error: &h2::Error, idle_close_until: Option<Instant>) -> FailureKind
         FailureKind::Unprocessed(UnprocessedReason::ConnectionClosing)
     } else if error.is_remote() && error.reason() == Some(Reason::REFUSED_STREAM) {
         FailureKind::Unprocessed(UnprocessedReason::StreamRefused)
-    } else if is_close && idle_close_until.is_some_and(|until| Instant::now() < until) {
-        FailureKind::IdleClose
+    } else if is_close {
+        if_closed
     } else {
         FailureKind::Broken
     }
