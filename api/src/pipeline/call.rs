@@ -213,8 +213,8 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
     CallOutcome::Reroute(request)
 }
 
-/// Ends a call that got no response, so that the request can be sent again. The call is charged if its target might have
-/// processed it.
+/// Ends a call that got no response, so that the request can be sent again. The call is charged if its target might
+/// have processed it.
 fn prepare_resend(
     mut routed: RoutedRequest,
     mut call: Call,

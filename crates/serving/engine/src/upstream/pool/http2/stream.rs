@@ -100,7 +100,7 @@ fn http2_head(
 }
 
 /// Classifies an HTTP/2 error that occurred before the response headers, to determine whether the server may have
-/// processed the request (RFC 9113, section 8.7). Returns `if_closed` if the server closed the connection without a reason.
+/// processed the request (RFC 9113, section 8.7). Returns `if_closed` if the connection closed without a GOAWAY.
 fn classify(error: &h2::Error, if_closed: FailureKind) -> FailureKind {
     let is_close = error.get_io().is_some_and(|error| {
         matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof)
