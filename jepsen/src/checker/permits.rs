@@ -23,7 +23,7 @@ fn check_limits(history: &RunHistory, limits: &Limits<'_>) -> Finding {
     let mut edges: Vec<(u64, i64)> = Vec::new();
     for (at_us, arrival) in history.arrivals.iter().filter(|(at_us, arrival)| counts(*at_us, arrival)) {
         edges.push((*at_us, 1));
-        edges.extend(arrival.ended_us.map(|ended_us| (ended_us, -1)));
+        edges.extend(history.slot_held_until(limits, arrival).map(|until_us| (until_us.max(*at_us), -1)));
     }
     edges.sort_unstable();
     let mut now = 0;
@@ -46,7 +46,7 @@ fn check_limits(history: &RunHistory, limits: &Limits<'_>) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Header, Pool};
+    use crate::history::{Call, Chat, Header, Op, Outcome, Pool, Tenant};
 
     #[test]
     fn exceeding_the_concurrency_limit_by_one_is_invalid() {
@@ -61,5 +61,27 @@ mod tests {
         let beside = vec![arrival(1, Some(5)), arrival(2, Some(6)), arrival(4, Some(9))];
         assert_eq!(verdict(beside), Verdict::Invalid);
         assert_eq!(verdict(vec![arrival(1, None), arrival(2, None), arrival(9, None)]), Verdict::Invalid);
+    }
+
+    #[test]
+    fn a_disconnect_releases_the_slot_of_a_key_but_not_of_a_pool() {
+        // The first client leaves after 5 ms, if it leaves. The second request arrives at `second_us`.
+        let verdicts = |outcome: &str, second_us| {
+            let pool = Pool { name: "m".into(), concurrent: 1, ..Pool::default() };
+            let tenant = Tenant { keys: vec!["k".into()], concurrent: 1, ..Tenant::default() };
+            let header = Header { pools: vec![pool], tenants: vec![tenant], ..Header::default() };
+            let op = |id, leaves_ms, outcome: &str| {
+                let call = Call::Chat(Chat { key: "k".into(), leaves_ms, ..Chat::default() });
+                Op { id, node: 1, call, invoked_us: 0, ended_us: None, outcome: Outcome::Unknown(outcome.into()) }
+            };
+            let arrival = |op| Arrival { op: Some(op), model: "m".into(), ended_us: Some(9_000), ..Arrival::default() };
+            let ops = vec![op(1, Some(5), outcome), op(2, None, "timeout")];
+            let arrivals = vec![(1_000, arrival(1)), (second_us, arrival(2))];
+            let findings = check(&RunHistory { header, ops, arrivals, ..RunHistory::default() });
+            [findings[0].verdict, findings[1].verdict]
+        };
+        assert_eq!(verdicts("left", 6_000), [Verdict::Invalid, Verdict::Valid]);
+        assert_eq!(verdicts("left", 4_000), [Verdict::Invalid, Verdict::Invalid]);
+        assert_eq!(verdicts("timeout", 6_000), [Verdict::Invalid, Verdict::Invalid]);
     }
 }

@@ -1,7 +1,7 @@
 //! A common view of pool and tenant limits and the requests that count toward them, so that checkers can treat both
 //! alike.
 
-use super::{Arrival, Call, Chat, FAIL_OPEN, Header, Pool, RunHistory};
+use super::{Arrival, Call, Chat, FAIL_OPEN, Header, Outcome, Pool, RunHistory};
 use serde::{Deserialize, Serialize};
 
 /// The limits of a key, or of a user or team across all its keys. A value of 0 means no limit.
@@ -119,6 +119,17 @@ impl RunHistory {
     pub(crate) fn limits(&self) -> Vec<Limits<'_>> {
         let Header { pools, tenants, .. } = &self.header;
         pools.iter().map(Limits::from_pool).chain(tenants.iter().map(Limits::from_tenant)).collect()
+    }
+
+    /// Returns the time until which the upstream request `arrival` holds a concurrency slot of `limits`, or `None` if
+    /// it never ends. A disconnect releases the slot of a key, user or team at once, but not that of a pool.
+    pub(crate) fn slot_held_until(&self, limits: &Limits<'_>, arrival: &Arrival) -> Option<u64> {
+        let op = arrival.op.and_then(|op| self.op(op)).filter(|_| matches!(limits.selector, RequestSelector::Keys(_)));
+        let left_us = op.and_then(|op| match (&op.call, &op.outcome) {
+            (Call::Chat(chat), Outcome::Unknown(why)) if why == "left" => Some(op.invoked_us + chat.leaves_ms? * 1_000),
+            _ => None,
+        });
+        arrival.ended_us.into_iter().chain(left_us).min()
     }
 
     /// Returns whether the upstream request `arrival`, which was active between `from_us` and `to_us`, counts toward
