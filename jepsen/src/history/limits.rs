@@ -122,7 +122,7 @@ impl RunHistory {
     }
 
     /// Returns the time until which the upstream request `arrival` holds a concurrency slot of `limits`, or `None` if
-    /// it never ends. A disconnect releases the slot of a key, user or team at once, but not that of a pool.
+    /// it never ends. A disconnect releases the slot of a key, user or team at once, but not a pool's slot.
     pub(crate) fn slot_held_until(&self, limits: &Limits<'_>, arrival: &Arrival) -> Option<u64> {
         let op = arrival.op.and_then(|op| self.op(op)).filter(|_| matches!(limits.selector, RequestSelector::Keys(_)));
         let left_us = op.and_then(|op| match (&op.call, &op.outcome) {

@@ -383,7 +383,7 @@ impl Op {
 }
 
 impl Arrival {
-    /// Returns whether the upstream reported token usage. A report of no output for a response with output is not one.
+    /// Returns whether the upstream reported token usage. Zero tokens for a response with output do not count.
     pub(crate) fn has_usage(&self) -> bool {
         self.prompt_tokens.is_some()
             && self.completion_tokens.is_some_and(|count| count > 0 || self.emitted_tokens == 0)
