@@ -178,7 +178,9 @@ fn build_script(pools: &[Pool], first: &[(u64, Value)]) -> Value {
             .map(|header| json!({"model": pool.name, "header": header, "reply": reply}))
     });
     let honest = pools.iter().filter(|pool| pool.honest).map(rule);
-    let rules: Vec<Value> = honest.chain(first).chain(breaks).chain(pools.iter().map(rule)).collect();
+    // The first matching rule applies. An injected success must not answer a health check during an outage: that closes
+    // the circuit breaker, and the history has no health checks from which the `probes` checker could tell.
+    let rules: Vec<Value> = breaks.chain(honest).chain(first).chain(pools.iter().map(rule)).collect();
     json!({"rules": rules, "otherwise": {"prompt_tokens": PROMPT_TOKENS}})
 }
 
