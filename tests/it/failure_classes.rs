@@ -232,6 +232,24 @@ async fn a_403_is_passed_through_until_a_health_check_gets_it_too() {
 }
 
 #[tokio::test]
+async fn a_health_check_may_take_much_longer_than_the_clients_first_tokens() {
+    let slow = Reply::tokens(1).head_delay(Duration::from_secs(4));
+    let script = Script::from(Reply::tokens(1)).on_body("Say OK.", slow).on_body("crash", Reply::status(500));
+    let app = app().pool("streamed", |pool| pool).pool("whole", |pool| pool).script(script);
+    let app = app.set("circuit.failures", 1).start().await.unwrap();
+    let models = [("streamed", true), ("whole", false)];
+    for (model, is_stream) in models {
+        assert_eq!(ask(&app.client, CHAT, model, "hello", is_stream).await.0, 200);
+        assert_eq!(ask(&app.client, CHAT, model, "crash", is_stream).await.0, 500);
+    }
+    wait_until(async || app.gateway.log().matches("checked a target's health").count() == 2).await;
+    assert_eq!(app.gateway.log().matches("Healthy").count(), 2, "{}", app.gateway.log());
+    for (model, is_stream) in models {
+        assert_eq!(ask(&app.client, CHAT, model, "hello", is_stream).await.0, 200);
+    }
+}
+
+#[tokio::test]
 async fn an_error_that_a_retry_cannot_fix_says_so() {
     let app = app().pool("m", |pool| pool).pool("backup", |pool| pool);
     let app = app.pool("flaky", |pool| pool.set("fallback", vec!["m"])).start().await.unwrap();

@@ -234,7 +234,6 @@ pub(super) fn call_terms(
                 wire,
                 kind: request.outline.kind,
             },
-            is_streamed: params.stream,
         }),
         link: Some(context.link.clone()),
         tools: estimate.tools.clone(),

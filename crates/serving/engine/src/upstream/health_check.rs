@@ -31,9 +31,9 @@ const OUTPUT_TOKENS: u64 = 16;
 const INPUT_TOKENS: u64 = 16;
 /// The time for which a check waits for capacity.
 const QUEUE_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The bounds on the time for which a check waits for its response. In between, it follows the target's usual time.
-const TIMEOUT_MIN: Duration = Duration::from_secs(3);
-const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+/// The time for which a check waits for its whole response. It does not follow the target's usual time to first token,
+/// which depends on the clients' requests and can be far shorter than a healthy target needs for the check.
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of times that a check is sent if it expires or its connection turns out to be closed.
 const SENDS_MAX: usize = 3;
 
@@ -51,7 +51,6 @@ pub struct CheckedCall {
     pub pool: Arc<Pool>,
     pub target: Arc<Target>,
     pub workload: Workload,
-    pub is_streamed: bool,
 }
 
 /// The response to one request of a health check.
@@ -146,7 +145,6 @@ impl CheckedCall {
         let mut headers = for_target(&HeaderMap::new(), target, true);
         headers.extend([(CONTENT_TYPE, media_type), (USER_AGENT, AGENT)]);
         let destination = Destination { target, replica: None };
-        let timeout = target.responsiveness.trial_timeout(self.is_streamed).clamp(TIMEOUT_MIN, TIMEOUT_MAX);
         for _ in 0..SENDS_MAX {
             // A permit is valid only briefly, so the connection comes first.
             checker.client.warm_up(destination).await;
@@ -154,7 +152,7 @@ impl CheckedCall {
             let gate = SendGate::new(permit, (target.clone(), None), Circuits::disabled());
             // The 404 of an endpoint that the model lacks must not look like a recovery.
             gate.exclude_failure();
-            let deadline = Instant::now() + timeout.min(pool.request_max).min(checker.client.first_byte_max);
+            let deadline = Instant::now() + TIMEOUT.min(pool.request_max).min(checker.client.first_byte_max);
             let payload = SegmentedBytes::from(body.clone()).into();
             let exchange = async {
                 let sending =
