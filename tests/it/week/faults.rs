@@ -200,7 +200,9 @@ pub(super) const FAULTS: &[Fault] = &[
     Fault {
         name: "a provider refuses the gateway's key",
         inject: |site| Box::pin(async { break_provider(site, Reply::status(401)) }),
-        expected_finding: ("provider_down", "gateway model target key set sick"),
+        expected_finding: ("provider_key_rejected", "gateway model target key set sick"),
+        // The rejections also open the target's circuit breaker.
+        allowed_findings: &["provider_down"],
         fix: Remedy::Action(restore_provider),
         ..DEFAULT_FAULT
     },
