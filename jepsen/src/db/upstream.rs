@@ -178,8 +178,8 @@ fn build_script(pools: &[Pool], first: &[(u64, Value)]) -> Value {
             .map(|header| json!({"model": pool.name, "header": header, "reply": reply}))
     });
     let honest = pools.iter().filter(|pool| pool.honest).map(rule);
-    // The first matching rule applies. An injected success must not answer a health check during an outage: that closes
-    // the circuit breaker, and the history has no health checks from which the `probes` checker could tell.
+    // The first matching rule applies, so the outage rules come first. Otherwise, a health check could get an injected
+    // success and close the circuit breaker, which the `probes` checker would report as a violation.
     let rules: Vec<Value> = breaks.chain(honest).chain(first).chain(pools.iter().map(rule)).collect();
     json!({"rules": rules, "otherwise": {"prompt_tokens": PROMPT_TOKENS}})
 }
