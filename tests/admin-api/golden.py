@@ -12,7 +12,8 @@ A line that starts with `$ ` is a step, and the lines after it are its recorded 
 These prefixes modify a call or a command:
 
     as $KEY       Use this key instead of the admin key.
-    until REGEX   Repeat the step until its output matches, for data that is stored in the background.
+    until         Repeat the step until it gives its recorded output, for data that is stored in the background. To
+                  record a new or changed output, the step is repeated for a minute. A successful write is not repeated.
     quiet         Record only the status or exit code.
     shape         Record only the names and types of the JSON fields.
     unordered     Sort JSON arrays, or the lines of other output.
@@ -29,6 +30,7 @@ import shlex
 import sys
 import time
 from dataclasses import dataclass, field
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -67,7 +69,7 @@ class Replay:
     placeholders: list[tuple[str, str]] = field(default_factory=lambda: list(PLACEHOLDERS))
     last_json: Any = None
 
-    def run_step(self, step: str) -> list[str]:
+    def run_step(self, step: str, recorded: list[str]) -> list[str]:
         step = re.sub(r"\$([A-Z][A-Z_]+)", lambda match: self.variables[match[1]], step)
         word, _, rest = step.partition(" ")
         if word == "set":
@@ -84,22 +86,27 @@ class Replay:
             name, _, text = rest.partition(" ")
             (self.node.folder / name).write_text(text.replace("\\n", "\n") + "\n")
         else:
-            return self.run_action(step)
+            return self.run_action(step, recorded)
         return []
 
-    def run_action(self, step: str) -> list[str]:
-        options = {"as": ADMIN_KEY, "until": ""}
+    def run_action(self, step: str, recorded: list[str]) -> list[str]:
+        options = {"as": ADMIN_KEY}
         while (word := step.split(" ")[0]) in ("as", "until", "quiet", "shape", "unordered"):
             step = step.partition(" ")[2]
             options[word] = ""
-            if word in ("as", "until"):
+            if word == "as":
                 options[word], _, step = step.partition(" ")
-        deadline = time.monotonic() + WAIT_SECONDS
+        deadline = time.monotonic() + (WAIT_SECONDS if "until" in options else 0)
         while True:
             status, text = self.execute(step, options["as"])
-            if re.search(options["until"], f"{status}\n{text}") or time.monotonic() > deadline:
-                break
+            output = self.render(status, text, options)
+            has_written = status.startswith("2") and not step.startswith("GET ")
+            if output == recorded or has_written or time.monotonic() >= deadline:
+                return output
             time.sleep(0.1)
+
+    def render(self, status: str, text: str, options: dict[str, str]) -> list[str]:
+        """Returns a step's output as a transcript records it."""
         lines = []
         if text.startswith(("{", "[")):
             with contextlib.suppress(ValueError):
@@ -141,16 +148,21 @@ class Replay:
         return text
 
 
+def is_output(line: str) -> bool:
+    return bool(line) and not line.startswith(("$ ", "#"))
+
+
 def replay_transcript(path: Path, binaries: Path) -> list[str]:
     """Returns the transcript with the output that the binaries produce."""
     config = path.with_suffix(".toml")
     lines = []
     with running(binaries, config.read_text() if config.exists() else "") as node:
         replay = Replay(node, {"PROVIDER": node.provider_url})
-        for line in path.read_text().splitlines():
+        transcript = path.read_text().splitlines()
+        for number, line in enumerate(transcript, start=1):
             if line.startswith("$ "):
-                lines += [line, *replay.run_step(line[2:])]
-            elif not line or line.startswith("#"):
+                lines += [line, *replay.run_step(line[2:], list(takewhile(is_output, transcript[number:])))]
+            elif not is_output(line):
                 lines.append(line)
     return lines
 
