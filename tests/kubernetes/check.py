@@ -83,6 +83,7 @@ def check_mistakes() -> None:
         ("replicaDiscovery.namespaces={models}", "needs its own service account"),
         ("serviceAccount.annotations.a=b", "requires serviceAccount.create=true"),
         ("ingress.enabled=true", "Set ingress.host"),
+        ("ingress.enabled=true,ingress.host=llm.example.com", "Set ingress.tlsSecret"),
         ("httpRoute.enabled=true", "Set httpRoute.parentRefs"),
         (r"podLabels.app\.kubernetes\.io/name=other", "The chart sets the label"),
         ("ingress.hosts=a", "hosts"),
@@ -103,8 +104,9 @@ def check_upgrade(work: pathlib.Path) -> None:
     run(*upgrade)
     assert get("upgrade", "statefulset", "gateway")["spec"] == before
     assert get("upgrade", "networkpolicy", "gateway")
-    run(*upgrade, "--set", "ingress.enabled=true,ingress.host=llm.example.com,serviceAccount.create=true")
-    assert get("upgrade", "ingress", "gateway")
+    ingress = "ingress.enabled=true,ingress.host=llm.example.com,ingress.tlsOffloaded=true"
+    run(*upgrade, "--set", f"{ingress},serviceAccount.create=true")
+    assert "tls" not in get("upgrade", "ingress", "gateway")["spec"]
 
 
 def call(path: str, key: str = ADMIN_KEY, body: Any = None) -> Any:

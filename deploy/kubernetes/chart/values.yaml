@@ -92,8 +92,10 @@ ingress:
   enabled: false
   className: ""
   host: ""
-  # Name of a Secret with the host's TLS certificate.
+  # Name of a Secret with the host's TLS certificate. Required, unless `tlsOffloaded` is true.
   tlsSecret: ""
+  # Set to true if a load balancer terminates TLS before the Ingress.
+  tlsOffloaded: false
   # These are added to the chart's timeout and buffering annotations for ingress-nginx.
   annotations: {}
 

@@ -10,6 +10,9 @@
   "nginx.ingress.kubernetes.io/proxy-body-size" "0" }}
 {{- $_ := set $ingress "annotations" (merge ($ingress.annotations | default dict) $nginx) }}
 {{- $host := required "Set ingress.host to the gateway's host name, e.g. llm.example.com." $ingress.host }}
+{{- if not (or $ingress.tlsSecret $ingress.tlsOffloaded) }}
+{{- fail "The Ingress would receive API keys in plaintext. Set ingress.tlsSecret, or set ingress.tlsOffloaded=true if a load balancer terminates TLS before the Ingress." }}
+{{- end }}
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata: {{- include "metadata" (list . $ingress) | nindent 2 }}
