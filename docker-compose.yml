@@ -1,8 +1,7 @@
 # Runs a three-node cluster with PostgreSQL, Redis and Prometheus. The nodes use the same configuration files as
 # `make cluster`. Environment variables override the addresses, certificates and database.
 #
-#   export TOKLIGENCE_CLUSTER_ADMIN_KEY=adm_$(openssl rand -hex 24)
-#   docker compose up --build --detach
+# Create the file `.env` with the keys and passwords first. See docs/operations/docker.md.
 name: tokligence
 
 services:
@@ -14,15 +13,13 @@ services:
     volumes:
       - certificates:/certificates
 
+  # PostgreSQL and Redis publish no ports, because write access to either is enough to create an admin's API key.
   postgres:
     image: postgres:17
     environment:
       POSTGRES_DB: tokligence
       POSTGRES_USER: tokligence
-      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:-tokligence}
-    # To use the databases from a gateway on the host, run `docker compose up --detach postgres redis`.
-    ports:
-      - "127.0.0.1:${POSTGRES_PORT:-15432}:5432"
+      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?add it to .env, see docs/operations/docker.md}
     volumes:
       - postgres:/var/lib/postgresql/data
     healthcheck:
@@ -32,10 +29,8 @@ services:
 
   redis:
     image: redis:8
-    # Redis is only a cache, so persistence is off.
-    command: ["redis-server", "--save", "", "--appendonly", "no"]
-    ports:
-      - "127.0.0.1:${REDIS_PORT:-16379}:6379"
+    # Redis is only a cache, so persistence is off. It needs a password, because a Linux host can reach every container.
+    command: ["redis-server", "--save", "", "--appendonly", "no", "--requirepass", "${REDIS_PASSWORD:?add it to .env, see docs/operations/docker.md}"]
 
   prometheus:
     image: prom/prometheus:v3.5.0
@@ -44,7 +39,8 @@ services:
     ports:
       - "127.0.0.1:9090:9090"
 
-  # Starts only with `docker compose --profile marketplace up`. Generate its two keys with `tokligence-marketplace keys`.
+  # Starts only with `docker compose --profile marketplace up`. `make d-start` generates its keys and its database
+  # password. They are not required here, because Compose would then require them without the profile too.
   marketplace:
     profiles: [marketplace]
     build:
@@ -59,7 +55,7 @@ services:
       MARKETPLACE_LISTEN: "0.0.0.0:8090"
       MARKETPLACE_PRIVATE: "true"
       MARKETPLACE_DATABASE_URL: "postgres://tokligence@marketplace-postgres/marketplace"
-      PGPASSWORD: "${POSTGRES_PASSWORD:-tokligence}"
+      PGPASSWORD: "${MARKETPLACE_POSTGRES_PASSWORD:-}"
       MARKETPLACE_ADMIN_KEY: "${MARKETPLACE_ADMIN_KEY:-}"
       MARKETPLACE_SIGNING_KEY: "${MARKETPLACE_SIGNING_KEY:-}"
     read_only: true
@@ -72,7 +68,8 @@ services:
     environment:
       POSTGRES_DB: marketplace
       POSTGRES_USER: tokligence
-      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:-tokligence}
+      # The image does not create a database with an empty password.
+      POSTGRES_PASSWORD: "${MARKETPLACE_POSTGRES_PASSWORD:-}"
     volumes:
       - marketplace:/var/lib/postgresql/data
     healthcheck:
@@ -94,7 +91,8 @@ services:
       redis:
         condition: service_started
     environment:
-      TOKLIGENCE_CLUSTER_ADMIN_KEY: ${TOKLIGENCE_CLUSTER_ADMIN_KEY:?set it, any long random text}
+      TOKLIGENCE_CLUSTER_ADMIN_KEY: ${TOKLIGENCE_CLUSTER_ADMIN_KEY:?add it to .env, see docs/operations/docker.md}
+      TOKLIGENCE_SEAL_KEY: ${TOKLIGENCE_SEAL_KEY:?add it to .env, see docs/operations/docker.md}
       TOKLIGENCE_HTTP__LISTEN: "0.0.0.0:8081"
       TOKLIGENCE_PEER__LISTEN: "0.0.0.0:7081"
       TOKLIGENCE_PEER__TLS: mutual
@@ -104,8 +102,8 @@ services:
       TOKLIGENCE_CLUSTER__INITIAL_MEMBERS: "1=n1:7081,2=n2:7082,3=n3:7083"
       # The password is passed separately from the URL, so it can contain any character.
       TOKLIGENCE_IDENTITY__DATABASE_URL: "postgres://tokligence@postgres/tokligence"
-      PGPASSWORD: "${POSTGRES_PASSWORD:-tokligence}"
-      TOKLIGENCE_IDENTITY__REDIS_URL: "redis://redis:6379"
+      PGPASSWORD: ${POSTGRES_PASSWORD:?add it to .env, see docs/operations/docker.md}
+      TOKLIGENCE_IDENTITY__REDIS_URL: "redis://:${REDIS_PASSWORD:?add it to .env, see docs/operations/docker.md}@redis:6379"
     volumes:
       - certificates:/certificates:ro
       - n1:/gateway/data/cluster
@@ -131,7 +129,8 @@ services:
       redis:
         condition: service_started
     environment:
-      TOKLIGENCE_CLUSTER_ADMIN_KEY: ${TOKLIGENCE_CLUSTER_ADMIN_KEY:?set it, any long random text}
+      TOKLIGENCE_CLUSTER_ADMIN_KEY: ${TOKLIGENCE_CLUSTER_ADMIN_KEY:?add it to .env, see docs/operations/docker.md}
+      TOKLIGENCE_SEAL_KEY: ${TOKLIGENCE_SEAL_KEY:?add it to .env, see docs/operations/docker.md}
       TOKLIGENCE_HTTP__LISTEN: "0.0.0.0:8082"
       TOKLIGENCE_PEER__LISTEN: "0.0.0.0:7082"
       TOKLIGENCE_PEER__TLS: mutual
@@ -140,8 +139,8 @@ services:
       TOKLIGENCE_PEER__CA: /certificates/ca.pem
       TOKLIGENCE_CLUSTER__INITIAL_MEMBERS: "1=n1:7081,2=n2:7082,3=n3:7083"
       TOKLIGENCE_IDENTITY__DATABASE_URL: "postgres://tokligence@postgres/tokligence"
-      PGPASSWORD: "${POSTGRES_PASSWORD:-tokligence}"
-      TOKLIGENCE_IDENTITY__REDIS_URL: "redis://redis:6379"
+      PGPASSWORD: ${POSTGRES_PASSWORD:?add it to .env, see docs/operations/docker.md}
+      TOKLIGENCE_IDENTITY__REDIS_URL: "redis://:${REDIS_PASSWORD:?add it to .env, see docs/operations/docker.md}@redis:6379"
     volumes:
       - certificates:/certificates:ro
       - n2:/gateway/data/cluster
@@ -167,7 +166,8 @@ services:
       redis:
         condition: service_started
     environment:
-      TOKLIGENCE_CLUSTER_ADMIN_KEY: ${TOKLIGENCE_CLUSTER_ADMIN_KEY:?set it, any long random text}
+      TOKLIGENCE_CLUSTER_ADMIN_KEY: ${TOKLIGENCE_CLUSTER_ADMIN_KEY:?add it to .env, see docs/operations/docker.md}
+      TOKLIGENCE_SEAL_KEY: ${TOKLIGENCE_SEAL_KEY:?add it to .env, see docs/operations/docker.md}
       TOKLIGENCE_HTTP__LISTEN: "0.0.0.0:8083"
       TOKLIGENCE_PEER__LISTEN: "0.0.0.0:7083"
       TOKLIGENCE_PEER__TLS: mutual
@@ -176,8 +176,8 @@ services:
       TOKLIGENCE_PEER__CA: /certificates/ca.pem
       TOKLIGENCE_CLUSTER__INITIAL_MEMBERS: "1=n1:7081,2=n2:7082,3=n3:7083"
       TOKLIGENCE_IDENTITY__DATABASE_URL: "postgres://tokligence@postgres/tokligence"
-      PGPASSWORD: "${POSTGRES_PASSWORD:-tokligence}"
-      TOKLIGENCE_IDENTITY__REDIS_URL: "redis://redis:6379"
+      PGPASSWORD: ${POSTGRES_PASSWORD:?add it to .env, see docs/operations/docker.md}
+      TOKLIGENCE_IDENTITY__REDIS_URL: "redis://:${REDIS_PASSWORD:?add it to .env, see docs/operations/docker.md}@redis:6379"
     volumes:
       - certificates:/certificates:ro
       - n3:/gateway/data/cluster

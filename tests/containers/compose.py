@@ -17,6 +17,8 @@ def main() -> None:
     engine = Engine(work)
     os.environ.setdefault("TOKLIGENCE_CLUSTER_ADMIN_KEY", f"adm_{secrets.token_hex(16)}")
     admin = engine.environment["TOKLIGENCE_CLUSTER_ADMIN_KEY"] = os.environ["TOKLIGENCE_CLUSTER_ADMIN_KEY"]
+    for name in ["TOKLIGENCE_SEAL_KEY", "POSTGRES_PASSWORD", "REDIS_PASSWORD"]:
+        engine.environment[name] = secrets.token_hex(32)
     services = ["certificates", "postgres", "redis", "n1", "n2", "n3"]
     try:
         say(f"with {engine.name}")
