@@ -76,6 +76,13 @@ class Cluster(Deployment):
         self.wait_until_ready(node)
         wait_for("a healthy cluster", lambda: self.try_cli("cluster status", node).returncode == 0)
 
+    def finalize(self, node: int) -> None:
+        """Finalizes the upgrade, which has to raise the cluster's feature level."""
+        level = self.read(node, "/cluster")["level"]
+        self.cli("cluster upgrade status", node)
+        self.cli("cluster upgrade finalize", node)
+        wait_for(f"a level above {level}", lambda: self.read(node, "/cluster")["level"] > level, 20)
+
     def url(self, node: int) -> str:
         return f"http://127.0.0.1:{self.port(f'node{node}')}"
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 AUDIENCE = "llm-gateway"
 CLIENT_ID = "tokligence"
+SCIM_TOKEN = "a-token-for-the-directory-0123456789abcdef"
 USER = {"sub": "sam-1", "email": "sam@example.com", "email_verified": True, "name": "sam", "groups": ["apps"]}
 
 

@@ -25,7 +25,7 @@ alias set {name}-alias {name}; pool set {name} --rpm 900;
 price set {name} --input-usd-per-million 1 --output-usd-per-million 2; profile set {name} --rpm 600;
 team update {name} --profile {name}; quota set user:{name} --tokens-per-day 90000; cache on team:{name};
 firewall set phone monitor --team {name}; target key set {name} --key-file provider.key --untested --only;
-time-rule set {name} --from 03:00 --to 03:15 --days {day} --set {name}.max_rpm=1200; cluster backup {name}.backup
+time-rule set {name} --from 03:00 --to 03:15 --days {day} --set {name}.max_rpm=1200
 """
 NUMBERS = itertools.count(1)
 
@@ -49,6 +49,8 @@ def check_writes(cluster: Cluster, node: int) -> Iterator[str]:
     build = other_build(cluster, node)
     name = f"mixed{next(NUMBERS)}"
     yield from check_commands(cluster, node, WRITES.format(name=name, day=DISTANT_WEEKDAY, url=cluster.services.url))
+    # The CLI of 0.3.0 accepts only a backup in plaintext, which an upgraded node does not return.
+    cluster.cli(f"cluster backup {name}.backup", node, "current")
     cluster.create_key(name, f"--user {name} --rpm 600", node, build)
     for other in NODES:
         wait_for(f"the new key and model on node {other}", partial(has_status, cluster, other, name, 200), 20)

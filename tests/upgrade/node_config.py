@@ -4,7 +4,7 @@ import json
 from datetime import UTC, datetime, timedelta
 
 from deployment import NODES, Deployment
-from issuer import AUDIENCE, CLIENT_ID
+from issuer import AUDIENCE, CLIENT_ID, SCIM_TOKEN
 from records import NANO_USD_PER_TOKEN
 
 # Schedules use this weekday, so that they cannot change a limit between two readings of the state.
@@ -66,6 +66,7 @@ def node_config(deployment: Deployment, node: int, database_url: str, services: 
         domains = ["example.com"]
         team = "groups"
         away_days = 30
+        scim_token = "{SCIM_TOKEN}"
         [time_rules.weekly]
         days = ["{DISTANT_WEEKDAY}"]
         from = "03:00"

@@ -1,4 +1,4 @@
-"""Sets up the features that release 0.2.0 added with that release's CLI, and checks that a node serves them."""
+"""Sets up the features for MCP, routing rules, providers, alerts and logs, and checks that a node serves them."""
 
 from cluster import Cluster
 from harness.waiting import wait_for
@@ -17,6 +17,9 @@ COMMANDS = [
     "capture on key:newcomer",
     "alert destination set ops --type webhook --url-file alerts.url",
     "model price builtin enable",
+    "model price fallback enable",
+    "model create hosted --base-url {url}/v1 --set on_disconnect=continues --untested",
+    "model create hourly --base-url {url}/v1 --api-format anthropic --set cache=1h --untested",
     "mcp grant wiki key:newcomer",
     "quota adjust key:newcomer --quota budget-usd-total --by 60",
 ]
@@ -28,6 +31,7 @@ def configure(cluster: Cluster) -> str:
     (cluster.folder / "alerts.url").write_text(cluster.services.url + ALERTS_PATH)
     cluster.create_key("office")
     cluster.create_key("newcomer", "--budget-usd-total 100")
+    cluster.create_key("frugal", "--budget-usd-total 0.001")
     for command in COMMANDS:
         cluster.cli(command.format(url=cluster.services.url))
     files = f"{cluster.url(1)}/v1/files"
@@ -45,7 +49,9 @@ def check_node(cluster: Cluster, node: int, file_id: str) -> None:
     cluster.chat(node, "office", "chat", X_Forwarded_For="192.0.2.7").expect(200)
     assert target("listed") in ("east", "west"), "the budget threshold did not select the other model"
     assert {target("media") for _ in range(4)} == {"second"}, "the preferred target was not used"
-    cluster.chat(node, "probe", "preset").expect(200)
+    for model in ("preset", "hosted", "hourly"):
+        cluster.chat(node, "probe", model).expect(200)
+    wait_for("the fallback price", lambda: "budget" in cluster.chat(node, "frugal", "hosted").text, 20)
     body = chat_body("chat", messages=[{"role": "user", "content": [{"type": "file", "file": {"file_id": file_id}}]}])
     request_id = cluster.request(node, "newcomer", "/v1/chat/completions", body).expect(200).headers["x-request-id"]
     wait_for("the request log", lambda: request_id in cluster.cli("logs --key newcomer --output json", node), 30)

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from subprocess import PIPE, STDOUT
 
 import released_additions
+import released_onboarding
 from cluster import Cluster
 from harness.waiting import wait_for
 from http_client import chat_body, upload
@@ -95,6 +96,7 @@ class ReleasedFeatures:
         self.cluster = cluster
         self.configure()
         self.document_id = released_additions.configure(cluster)
+        self.onboarding = released_onboarding.Onboarding(cluster)
         self.sign_in()
         wait_for("the end user's record", self.create_end_user)
         for model in ("claude", "chat"):
@@ -175,6 +177,7 @@ class ReleasedFeatures:
             self.check_guardrails,
             self.check_stored_results,
             self.check_additions,
+            self.onboarding.check_node,
         ]
         for group in groups:
             try:

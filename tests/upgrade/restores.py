@@ -6,39 +6,19 @@ import shutil
 import tarfile
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
-import new_features
 import shifted_clock
 import stored_state
 from cluster import Cluster
 from deployment import NODES
 from harness import postgres
 from harness.waiting import wait_for
+from recorded_node import FIXTURES, MODELS
 
-FIXTURES = Path(__file__).resolve().parents[1] / "golden/stored"
 LEDGER_ONLY_RELEASES = ("93975bf", "c22e63d")
-RELEASES = (*LEDGER_ONLY_RELEASES, "8aec84b", "af0c3911")
+RELEASES = (*LEDGER_ONLY_RELEASES, "8aec84b", "af0c3911", "d7e5216b")
 # The restored node. Its port is not one of the old cluster's.
 NODE = 4
-FIXTURE_MODELS = """
-[provider.local]
-enabled = true
-[provider.local.quick]
-dialect = "loopback"
-max_rps = 10000
-max_tokens_per_sec = 1000000
-max_concurrent = 500
-[provider.local.shared]
-dialect = "loopback"
-max_rps = 10000
-max_tokens_per_sec = 1000000
-degraded_mode = "fair_share"
-[provider.local.slow]
-base_url = "{url}"
-max_rps = 100
-max_concurrent = 7
-"""
 
 
 @dataclass
@@ -75,14 +55,6 @@ def start(cluster: Cluster, *environment: str) -> None:
     cluster.cli("cluster status", NODE)
 
 
-def finalize(cluster: Cluster) -> Iterator[str]:
-    """A restored cluster has its backup's feature level, so the new features need this step."""
-    new_features.prepare(cluster, NODE)
-    yield from new_features.check_rejected(cluster, NODE)
-    cluster.cli("cluster upgrade finalize", NODE)
-    new_features.enable(cluster, NODE)
-
-
 def check_live_backup(cluster: Cluster, backup: Backup, with_dump: bool) -> Iterator[str]:
     """Restores a backup of the cluster that was upgraded. All nodes of that cluster must have stopped."""
     name = f"{backup.name}_{'with' if with_dump else 'without'}_dump"
@@ -106,7 +78,7 @@ def check_live_backup(cluster: Cluster, backup: Backup, with_dump: bool) -> Iter
             if (response := cluster.chat(NODE, key, model, text)).status != status:
                 yield f"key {key} got {response.status} for model {model}: {response.text}"
         if backup.name == "previous":
-            yield from finalize(cluster)
+            cluster.finalize(NODE)
         if "wiki" not in cluster.cli("mcp list", NODE):
             yield "the MCP server is missing"
     finally:
@@ -129,7 +101,7 @@ def check_fixture(cluster: Cluster, release: str) -> Iterator[str]:
         [identity]
         database_url = "{database}"
         admin_key = "{cluster.admin_key}"
-    """ + FIXTURE_MODELS.format(url=cluster.services.url)
+    """ + MODELS.format(url=cluster.services.url)
     restore(cluster, name, re.sub(r"(?m)^ +", "", old_config), str(FIXTURES / release / "ledger.backup"))
     for settings in ("firewall.json", "target-keys.json"):
         if release in LEDGER_ONLY_RELEASES and (old / settings).exists():
@@ -147,7 +119,7 @@ def check_fixture(cluster: Cluster, release: str) -> Iterator[str]:
         stored = cluster.request(NODE, f"{release}-app", f"/v1/responses/{response['id']}").json()
         if stored["output"] != response["output"]:
             yield "the stored response changed"
-        yield from finalize(cluster)
+        cluster.finalize(NODE)
         wait_for("a request after finalizing", lambda: cluster.chat(NODE, f"{release}-app", "quick").status == 200)
     finally:
         cluster.shut_down(NODE)

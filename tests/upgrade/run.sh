@@ -3,7 +3,7 @@
 # PREVIOUS_BIN and BIN specify folders with prebuilt `gatewayd` and `gateway` programs.
 set -eu
 cd "$(dirname "$0")/../.."
-release=af0c3911
+release=d7e5216b
 target=${CARGO_TARGET_DIR:-$PWD/target}
 
 for program in cc openssl psql python3 redis-server; do

@@ -23,11 +23,8 @@ VOLATILE = {"usage", "last_used_on", "resets_at", "in_force", "next", "next_at",
 # The paths of values that are expected to change.
 EXPECTED_CHANGES = re.compile(
     r"""
-    \.title$                                    # The upgrade notes state that text was reworded,
-    | pools\[(bulk|media.*)\]\.in_file$         # that added models no longer have this field,
-    | caches\[\w+\]\.(answers|bytes)$           # and that the response cache starts empty, as it does after a restore.
+    caches\[\w+\]\.(answers|bytes)$             # The response cache starts empty after a restore.
     | keys\[budgeted\]\.(version|updated_at|budget_total_nano_usd)$   # The test raises this budget.
-    | keys\[company:\ sam\]\.(version|updated_at)$   # The current build stores which token it applied last.
     | /(models|firewall)\.version$              # The test adds models and guardrail overrides.
     | replicas\[1\]\.ended$                     # This is a count of requests.
     """,

@@ -20,7 +20,6 @@ from pathlib import Path
 import checks
 import load_checks
 import mixed_commands
-import new_features
 import restores
 import stored_state
 from cluster import Build, Cluster
@@ -68,8 +67,6 @@ class Upgrade:
         self.report.check("node 1 serves the previous release's features", partial(self.features.check, 1))
         time.sleep(SETTLE_SECONDS)
         self.backup = restores.create_backup(cluster, "previous")
-        # This follows the backup, because each restored cluster is prepared separately.
-        new_features.prepare(cluster, 1)
 
     def check_state(self, node: int) -> Iterator[str]:
         state = stored_state.read(self.cluster, node, list(self.backup.state))
@@ -107,17 +104,14 @@ class Upgrade:
         self.check_mixed_cluster()
         self.switch(2, "current")
         self.switch(3, "current")
-        self.report.check("new features are rejected with the fix", lambda: new_features.check_rejected(cluster, 1))
         self.switch(1, "previous")
         self.check_mixed_cluster()
         self.switch(1, "current")
         self.report.step("finalize the upgrade")
-        cluster.cli("cluster upgrade status")
-        cluster.cli("cluster upgrade finalize")
+        cluster.finalize(1)
         self.load.raise_budget(1)
         for node in NODES:
             self.check_node(node)
-        self.report.check("new features work", lambda: new_features.check_enabled(cluster))
 
     def judge_load(self) -> None:
         load = self.load

@@ -51,15 +51,6 @@ impl Config {
         self
     }
 
-    /// Removes the key `name` from a top-level section.
-    #[must_use]
-    pub fn without(mut self, section: &str, name: &str) -> Self {
-        if let Some(table) = self.table.get_mut(section).and_then(Value::as_table_mut) {
-            table.remove(name);
-        }
-        self
-    }
-
     /// Enables mutual TLS between this node and its peers.
     #[must_use]
     pub fn certificates(self, files: &CertificateFiles) -> Self {

@@ -29,7 +29,7 @@ pub mod redis_cluster;
 pub mod reply;
 mod sqlite_template;
 pub mod sse;
-pub mod stored;
+mod stored;
 pub mod testapp;
 pub mod upstream;
 mod wall_clock;

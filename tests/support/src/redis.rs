@@ -72,21 +72,6 @@ impl RedisServer {
         Ok(String::from_utf8_lossy(&output.stdout).trim().parse()?)
     }
 
-    /// Returns all stored keys with their values.
-    ///
-    /// # Errors
-    /// Returns an error if the server does not respond.
-    pub fn values(&self) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
-        let query = |words: &[&str]| {
-            let mut output = self.cli().arg("--raw").args(words).output()?.stdout;
-            // `redis-cli` appends a newline to every response.
-            output.pop();
-            anyhow::Ok(output)
-        };
-        let names = String::from_utf8(query(&["keys", "*"])?)?;
-        names.lines().map(|name| Ok((name.to_owned(), query(&["get", name])?))).collect()
-    }
-
     /// Kills the server.
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The releases that have a fixture, oldest first.
-const RELEASES: [&str; 4] = ["93975bf", "c22e63d", "8aec84b", "af0c3911"];
+const RELEASES: [&str; 5] = ["93975bf", "c22e63d", "8aec84b", "af0c3911", "d7e5216b"];
 
 /// The data that one earlier build stored.
 #[derive(Debug)]
@@ -47,20 +47,22 @@ impl StorageFixture {
     /// # Errors
     /// Returns an error if `tar` fails.
     pub fn unpack(&self, to: &Path) -> anyhow::Result<()> {
-        std::fs::create_dir_all(to)?;
-        tar(&["-xzf".as_ref(), self.path("data.tgz").as_ref(), "-C".as_ref(), to.as_ref()])
+        self.extract("data.tgz", to)
     }
-}
 
-/// Packs a data directory into an archive.
-///
-/// # Errors
-/// Returns an error if `tar` fails.
-pub fn pack(data: &Path, to: &Path) -> anyhow::Result<()> {
-    tar(&["-czf".as_ref(), to.as_ref(), "-C".as_ref(), data.as_ref(), ".".as_ref()])
-}
+    /// Extracts a copy of the data directory of a node that was killed with open reservations and unshipped usage.
+    ///
+    /// # Errors
+    /// Returns an error if `tar` fails.
+    pub fn unpack_killed(&self, to: &Path) -> anyhow::Result<()> {
+        self.extract("killed.tgz", to)
+    }
 
-fn tar(args: &[&std::ffi::OsStr]) -> anyhow::Result<()> {
-    ensure!(Command::new("tar").args(args).status()?.success(), "tar {args:?} failed");
-    Ok(())
+    fn extract(&self, archive: &str, to: &Path) -> anyhow::Result<()> {
+        std::fs::create_dir_all(to)?;
+        let archive = self.path(archive);
+        let status = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(to).status()?;
+        ensure!(status.success(), "cannot extract {}", archive.display());
+        Ok(())
+    }
 }
