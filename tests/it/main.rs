@@ -6,6 +6,7 @@ mod access;
 mod accounts;
 mod alert_rules;
 mod alerts;
+mod aws_signature;
 mod azure_clients;
 mod background_jobs;
 mod backups;

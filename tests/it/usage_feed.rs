@@ -2,7 +2,7 @@
 
 mod queue;
 
-use crate::capture::bucket::{Bucket, Health};
+use crate::capture::bucket::{Bucket, Health, SECRET};
 use crate::command::{cli_json, gateway};
 use crate::rig::{app, client_with, sized_body, usage_rows, wait_until};
 use crate::stores::{Stores, send_chat};
@@ -194,7 +194,7 @@ async fn a_stalled_bucket_blocks_no_request_is_reported_and_loses_nothing_to_ret
         .set("usage.retention_days", 2)
         .set("usage_feed.s3_url", bucket.url())
         .set("usage_feed.s3_access_key_id", "id")
-        .set("usage_feed.s3_secret_access_key", "secret")
+        .set("usage_feed.s3_secret_access_key", SECRET)
         .set("usage_feed.interval_ms", 100);
     let mut app = builder.start().await.unwrap();
     let database = open_sqlite(app.gateway.data_dir()).await;

@@ -1,13 +1,20 @@
-//! An in-memory S3 bucket that can disappear or stall.
+//! An in-memory S3 bucket that checks signatures and checksums as Amazon S3 does, and can disappear or stall.
 
+use crate::aws_signature::{SignedRequest, sha256};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use md5::{Digest, Md5};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use support::TestAppBuilder;
 use tokio::sync::watch;
+
+/// The secret access key of the access key `id`.
+pub(crate) const SECRET: &str = "a secret for the bucket";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Health {
@@ -45,7 +52,7 @@ impl Bucket {
 
     /// Returns the settings with which a node uses this bucket.
     pub(super) fn settings(&self) -> [(&'static str, &str); 3] {
-        [("capture.s3_url", &self.url), ("capture.s3_access_key_id", "id"), ("capture.s3_secret_access_key", "secret")]
+        [("capture.s3_url", &self.url), ("capture.s3_access_key_id", "id"), ("capture.s3_secret_access_key", SECRET)]
     }
 
     pub(super) fn configure(&self, app: TestAppBuilder) -> TestAppBuilder {
@@ -58,7 +65,34 @@ impl Bucket {
     }
 }
 
-async fn respond(State(bucket): State<Bucket>, method: Method, uri: Uri, body: Bytes) -> (StatusCode, Bytes) {
+/// Returns the reason why a bucket with Object Lock would reject the request.
+fn check(request: &SignedRequest<'_>) -> Result<(), String> {
+    request.verify("s3", SECRET)?;
+    let has_checksum = request.header("content-md5") == STANDARD.encode(Md5::digest(request.body));
+    if request.key_id() != "id" {
+        Err("the access key does not exist".to_owned())
+    } else if request.header("x-amz-content-sha256") != sha256(request.body) {
+        Err("x-amz-content-sha256 does not match the body".to_owned())
+    } else if request.method == "PUT" && !(has_checksum && request.headers.contains_key("content-length")) {
+        Err("an upload needs a matching Content-MD5 and a Content-Length".to_owned())
+    } else {
+        Ok(())
+    }
+}
+
+async fn respond(
+    State(bucket): State<Bucket>,
+    method: Method,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Bytes,
+) -> (StatusCode, Bytes) {
+    let headers = headers.iter().map(|(name, value)| (name.to_string(), value.to_str().unwrap().to_owned())).collect();
+    if let Err(reason) =
+        check(&SignedRequest { method: method.as_str(), path: uri.path(), headers: &headers, body: &body })
+    {
+        return (StatusCode::FORBIDDEN, format!("<Code>AccessDenied</Code><Message>{reason}</Message>").into());
+    }
     let health = *bucket.health.subscribe().wait_for(|health| *health != Health::Stalled).await.unwrap();
     let mut objects = bucket.objects.lock().unwrap();
     let found = match method {

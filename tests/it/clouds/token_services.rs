@@ -4,11 +4,11 @@
 //! Every secret here starts with `secret-`.
 
 use super::mock_server::{IssuedToken, MockResponse, ReceivedRequest, State};
+use crate::aws_signature::SignedRequest;
 use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{RSA_PKCS1_2048_8192_SHA256, RSA_PSS_2048_8192_SHA256, UnparsedPublicKey};
-use ring::{digest, hmac};
 use serde_json::{Value, json};
 
 pub(super) const GOOGLE_AUDIENCE: &str = "https://www.googleapis.com/auth/cloud-platform";
@@ -175,30 +175,12 @@ pub(super) fn check_bearer(state: &State, request: &ReceivedRequest, audience: &
 /// Returns the method by which the request's signing keys were obtained. For stored keys, the key's name is the method,
 /// e.g. `environment` with the secret `secret-environment`.
 pub(super) fn check_signature(state: &State, got: &ReceivedRequest, service: &str) -> Result<String, String> {
-    let part = |name: &str| got.header("authorization").split([' ', ',']).find_map(|part| part.strip_prefix(name));
-    let (Some((id, scope)), Some(names)) =
-        (part("Credential=").and_then(|credential| credential.split_once('/')), part("SignedHeaders="))
-    else {
-        return Err("not signed".to_owned());
-    };
+    let request =
+        SignedRequest { method: &got.method, path: &got.path, headers: &got.headers, body: got.body.as_bytes() };
+    let id = request.key_id();
     let (auth_method, secret) = match got.header("x-amz-security-token") {
         "" => (id.to_owned(), format!("secret-{id}")),
         session => (check_issued_token(state, session, "aws")?, format!("{session}-key")),
     };
-    let hash = |text: &str| hex::encode(digest::digest(&digest::SHA256, text.as_bytes()));
-    let lines: String = names.split(';').map(|name| format!("{name}:{}\n", got.header(name))).collect();
-    let request = format!("POST\n{}\n\n{lines}\n{names}\n{}", got.path.replace('%', "%25"), hash(&got.body));
-    let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{}", got.header("x-amz-date"), hash(&request));
-    let mac = |key: Vec<u8>, text: &str| {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
-    };
-    let signature = hex::encode(scope.split('/').chain([&*text]).fold(format!("AWS4{secret}").into_bytes(), mac));
-    let is_right = part("Signature=") == Some(&signature)
-        && names.contains("host")
-        && scope.ends_with(&format!("/{service}/aws4_request"));
-    if is_right {
-        Ok(auth_method)
-    } else {
-        Err(format!("the signature does not match; the canonical request is {request}"))
-    }
+    request.verify(service, &secret).map(|()| auth_method)
 }

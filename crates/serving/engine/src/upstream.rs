@@ -36,7 +36,7 @@ pub use loopback::{SimulatedRequest, Simulation, Simulator};
 pub use model_check::{CheckOutcome, CheckStatus, FullCheck, ModelCheckResult, SpendingCap};
 pub use model_discovery::DiscoveryError;
 pub use payload::{Files, Payload};
-pub use s3_bucket::{Bucket, BucketConfigError, BucketError};
+pub use s3_bucket::{Bucket, BucketConfigError, BucketError, ObjectBody};
 pub use socket::{ProviderSocket, take_socket};
 
 use crate::admission::Admission;
@@ -152,7 +152,7 @@ impl Client {
                 credential.add_header(&mut headers);
             }
             add_required_headers(target.dialect, &mut headers);
-            Exchange { target, base, path, headers, body, checkout }
+            Exchange { target, base, path, headers, body, signer: None, checkout }
         };
         let (sent, second) = credentials.primary_and_fallback();
         let spare = second.map(|second| Box::new((second, headers.clone(), body.clone(), gate.clone())));

@@ -14,7 +14,7 @@ mod token_client;
 
 pub(crate) use azure::national_scope;
 pub use identity::{CloudIdentity, RenewalFailure};
-pub(crate) use signature::{SignableRequest, body_hash};
+pub(crate) use signature::{Signer, body_hash};
 pub(crate) use token::{AuthSecret, Token};
 pub(crate) use token_client::TokenClient;
 

@@ -3,10 +3,10 @@
 
 use super::exchange::{Checkout, Exchange};
 use super::payload::Payload;
-use super::{Client, UpstreamResponse, add_required_headers, event_stream, join_url, secret_masking};
+use super::{Client, UpstreamResponse, add_required_headers, event_stream, secret_masking};
 use crate::error::Error;
 use crate::resources::blocking_work::off_reactor;
-use crate::routing::cloud::{SignableRequest, Token, body_hash};
+use crate::routing::cloud::{AuthSecret, Signer, Token, body_hash};
 use crate::routing::credential::Credential;
 use crate::routing::{BETA_HEADER, CloudSettings, Target, TargetLocation, VERSION_HEADER};
 use crate::upstream::send_gate::{GateStatus, SendGate};
@@ -163,21 +163,19 @@ impl Client {
         gate: SendGate,
         deadline: Instant,
     ) -> Result<UpstreamResponse, Error> {
-        let (base, path, headers) = request.url_and_headers(credential).await?;
+        let (base, path, headers) = request.url_and_headers(credential)?;
+        let signer = request.signer(credential).await?;
+        let signer = signer.as_ref();
         let body = request.body.clone();
-        let exchange = Exchange { target: request.target, base, path: &path, headers, body, checkout };
+        let exchange = Exchange { target: request.target, base, path: &path, headers, body, signer, checkout };
         let response = self.execute(exchange, gate, deadline).await?;
         Ok(secret_masking::mask_key(response, credential.secret(), request.base))
     }
 }
 
 impl CloudRequest<'_> {
-    /// Returns the request's base URL, full path and authenticated headers. It is called for each attempt, because an
-    /// AWS signature is valid for only a few minutes.
-    pub(super) async fn url_and_headers(
-        &self,
-        credential: &CloudCredential,
-    ) -> Result<(&Url, String, HeaderMap), Error> {
+    /// Returns the request's base URL, full path and headers. An API key is among the headers.
+    pub(super) fn url_and_headers(&self, credential: &CloudCredential) -> Result<(&Url, String, HeaderMap), Error> {
         let token = if let CloudCredential::Token(token) = credential { Some(token) } else { None };
         let project = token.and_then(|token| token.project.as_deref());
         let (base, path) = self.cloud.base_and_path(self.base, self.path, project).ok_or(Error::UpstreamProject)?;
@@ -192,15 +190,17 @@ impl CloudRequest<'_> {
         headers.extend(
             token.quota_project.clone().map(|project| (http::HeaderName::from_static("x-goog-user-project"), project)),
         );
-        let body_hash = match token.secret {
-            crate::routing::cloud::AuthSecret::Keys(_) => off_reactor(&self.body.to_bytes(), body_hash).await?,
-            crate::routing::cloud::AuthSecret::Bearer(_) => String::new(),
-        };
-        let service = if self.cloud.api == Cloud::BedrockMantle { "bedrock-mantle" } else { "bedrock" };
-        let signed =
-            SignableRequest { url: &join_url(base, &path), region: &self.cloud.region, service, body_hash: &body_hash };
-        token.secret.authorize_post(&signed, &mut headers).ok_or(Error::UpstreamToken)?;
         Ok((base, path, headers))
+    }
+
+    /// Returns the signer for a `credential` that is not an API key.
+    pub(super) async fn signer<'a>(&'a self, credential: &'a CloudCredential) -> Result<Option<Signer<'a>>, Error> {
+        let CloudCredential::Token(token) = credential else { return Ok(None) };
+        let body_hash = match token.secret {
+            AuthSecret::Keys(_) => off_reactor(&self.body.to_bytes(), body_hash).await?,
+            AuthSecret::Bearer(_) => String::new(),
+        };
+        Ok(Some(signer(self.cloud, token, body_hash)))
     }
 
     /// Returns the request headers to send to the cloud provider. Adds the headers that the API format requires, and
@@ -226,6 +226,12 @@ impl CloudRequest<'_> {
         }
         headers
     }
+}
+
+/// Returns the signer for a request to `cloud` whose body has the hash `body_hash`.
+pub(super) fn signer<'a>(cloud: &'a CloudSettings, token: &'a Token, body_hash: String) -> Signer<'a> {
+    let service = if cloud.api == Cloud::BedrockMantle { "bedrock-mantle" } else { "bedrock" };
+    Signer { secret: &token.secret, region: &cloud.region, service, body_hash }
 }
 
 /// Adds a `CloudResponseMarker` to a cloud provider's response. For Bedrock, also converts the status code and stream

@@ -5,6 +5,7 @@ use super::payload::{Payload, PayloadBody};
 use super::pool::{Connection, Trust};
 use super::{Client, UpstreamResponse, address, cloud_request, error_normalization, record_rate_limits};
 use crate::error::Error;
+use crate::routing::cloud::Signer;
 use crate::routing::replicas::Replica;
 use crate::routing::{CallFailure, Cause, FailureKind, Target, TargetLocation};
 use crate::upstream::send_gate::SendGate;
@@ -59,6 +60,8 @@ pub(super) struct Exchange<'a> {
     pub(super) path: &'a str,
     pub(super) headers: HeaderMap,
     pub(super) body: Payload,
+    /// The cloud identity that authenticates the request, unless `headers` contains an API key.
+    pub(super) signer: Option<&'a Signer<'a>>,
     /// The connection that was checked out for the request, if any.
     pub(super) checkout: Option<Checkout>,
 }
@@ -104,7 +107,12 @@ impl Client {
         gate: SendGate,
         deadline: Instant,
     ) -> Result<UpstreamResponse, Error> {
-        let Exchange { target, base, path, headers, body, checkout } = exchange;
+        let Exchange { target, base, path, mut headers, body, signer, checkout } = exchange;
+        if let Some(signer) = signer {
+            signer
+                .sign(&Method::POST, &address::join_url(base, path), &mut headers)
+                .map_err(|_| Error::UpstreamToken)?;
+        }
         let started = Instant::now();
         let until = deadline.min(started + self.first_byte_max);
         let mut request = Request::new(reqwest::Body::wrap(PayloadBody::new(body)));

@@ -19,6 +19,7 @@ pub use verdicts::CheckStatus;
 use super::cloud_request::{CloudRequest, normalize_response};
 use super::{Client, UpstreamResponse, add_required_headers, join_url, loopback, secret_masking};
 use crate::resources::memory::read_document;
+use crate::routing::cloud::Signer;
 use crate::routing::credential::Credential;
 use crate::routing::{Target, TargetLocation};
 use bytes::Bytes;
@@ -230,7 +231,7 @@ impl Client {
         add_required_headers(target.dialect, request.headers_mut());
         *request.body_mut() = Some(body.into());
         let secrets = SentSecrets::new(credential.as_ref().map_or(&[], Credential::key), base);
-        Ok((secret_masking::mask_secrets(self.send_check_request(request).await?, &secrets), secrets))
+        Ok((secret_masking::mask_secrets(self.send_check_request(request, None).await?, &secrets), secrets))
     }
 
     async fn post_to_cloud(
@@ -245,17 +246,23 @@ impl Client {
                 failure_reason().as_deref().unwrap_or("the request timed out")
             ))
         })?;
-        let (base, path, headers) =
-            cloud_request.url_and_headers(&credential).await.map_err(|error| SendFailure::unsent(error.to_string()))?;
+        let unsent = |error: crate::error::Error| SendFailure::unsent(error.to_string());
+        let (base, path, headers) = cloud_request.url_and_headers(&credential).map_err(unsent)?;
+        let signer = cloud_request.signer(&credential).await.map_err(unsent)?;
         let mut request = reqwest::Request::new(Method::POST, join_url(base, &path));
         (*request.headers_mut(), *request.body_mut()) = (headers, Some(cloud_request.body.to_bytes().into()));
-        let response = normalize_response(cloud_request.cloud, self.send_check_request(request).await?).await;
+        let response = self.send_check_request(request, signer.as_ref()).await?;
+        let response = normalize_response(cloud_request.cloud, response).await;
         let secrets = SentSecrets::new(credential.secret(), cloud_request.base);
         Ok((secret_masking::mask_secrets(response, &secrets), secrets))
     }
 
-    async fn send_check_request(&self, request: reqwest::Request) -> Result<UpstreamResponse, SendFailure> {
-        self.send_side_request(request).await.map_err(|cause| match cause.is_connect() {
+    async fn send_check_request(
+        &self,
+        request: reqwest::Request,
+        signer: Option<&Signer<'_>>,
+    ) -> Result<UpstreamResponse, SendFailure> {
+        self.send_signed_request(request, signer).await.map_err(|cause| match cause.is_connect() {
             true => SendFailure::unsent("cannot connect to the provider; check the base URL"),
             false => SendFailure::sent("the provider closed the connection"),
         })

@@ -4,7 +4,7 @@
 //! Authorization Header: Transferring Payload in a Single Chunk".
 
 use super::Client;
-use crate::routing::cloud::{AuthSecret, CloudIdentity, SignableRequest, body_hash};
+use crate::routing::cloud::{AuthSecret, CloudIdentity, Signer};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -14,6 +14,9 @@ use http::{HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use md5::{Digest as _, Md5};
 use reqwest::Url;
+use sha2::{Digest as _, Sha256};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Seek};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +32,54 @@ const DETAILS_CHARS_MAX: usize = 200;
 
 /// The size above which a body is hashed on the blocking thread pool.
 const INLINE_HASH_BYTES_MAX: usize = 1 << 20;
+
+/// The content of an object that is uploaded.
+#[derive(Clone, Debug)]
+pub enum ObjectBody {
+    /// Content in memory.
+    Bytes(Bytes),
+    /// A file that is positioned at its start. It is never read into memory as a whole.
+    File(Arc<File>),
+}
+
+/// A request body, with the values that the request's headers need.
+struct HashedBody {
+    body: reqwest::Body,
+    length: u64,
+    sha256: String,
+    md5: String,
+}
+
+impl ObjectBody {
+    /// Reads the content to hash it. This blocks for a file.
+    fn hash(self) -> io::Result<HashedBody> {
+        let mut sha256 = Sha256::new();
+        let mut md5 = Md5::new();
+        let mut length = 0;
+        let mut add = |part: &[u8]| {
+            sha256.update(part);
+            md5.update(part);
+            length += part.len() as u64;
+            part.len()
+        };
+        let body = match self {
+            Self::Bytes(bytes) => {
+                add(&bytes);
+                bytes.into()
+            }
+            Self::File(file) => {
+                let mut reader = BufReader::new(file.try_clone()?);
+                reader.rewind()?;
+                while let count @ 1.. = add(reader.fill_buf()?) {
+                    reader.consume(count);
+                }
+                reader.rewind()?;
+                tokio::fs::File::from_std(reader.into_inner()).into()
+            }
+        };
+        Ok(HashedBody { body, length, sha256: hex::encode(sha256.finalize()), md5: STANDARD.encode(md5.finalize()) })
+    }
+}
 
 /// A client that reads, writes and deletes objects under one key prefix of an S3-compatible bucket.
 #[derive(Debug)]
@@ -111,7 +162,16 @@ impl Bucket {
     ///
     /// Returns an error if the request fails.
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
-        self.send(Method::PUT, name, bytes).await?.map(drop).ok_or(BucketError::NotFound)
+        self.upload(name, ObjectBody::Bytes(bytes)).await
+    }
+
+    /// Writes an object like [`Self::put`], from memory or from a file.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the request fails.
+    pub async fn upload(&self, name: &str, payload: ObjectBody) -> Result<(), BucketError> {
+        self.send(Method::PUT, name, payload).await?.map(drop).ok_or(BucketError::NotFound)
     }
 
     /// Reads an object. Returns `None` if it does not exist.
@@ -120,7 +180,7 @@ impl Bucket {
     ///
     /// Returns an error if the request fails.
     pub async fn get(&self, name: &str) -> Result<Option<Bytes>, BucketError> {
-        self.send(Method::GET, name, Bytes::new()).await
+        self.send(Method::GET, name, ObjectBody::Bytes(Bytes::new())).await
     }
 
     /// Deletes an object if it exists.
@@ -129,10 +189,10 @@ impl Bucket {
     ///
     /// Returns an error if the request fails.
     pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
-        self.send(Method::DELETE, name, Bytes::new()).await.map(drop)
+        self.send(Method::DELETE, name, ObjectBody::Bytes(Bytes::new())).await.map(drop)
     }
 
-    async fn send(&self, method: Method, name: &str, body: Bytes) -> Result<Option<Bytes>, BucketError> {
+    async fn send(&self, method: Method, name: &str, body: ObjectBody) -> Result<Option<Bytes>, BucketError> {
         let mut failure = String::new();
         for tried in 0..ATTEMPTS_MAX {
             tokio::time::sleep(Duration::from_millis(200) * tried).await;
@@ -156,31 +216,30 @@ impl Bucket {
         Err(BucketError::Request(failure))
     }
 
-    async fn send_once(&self, method: Method, name: &str, body: Bytes) -> Result<(StatusCode, Bytes), String> {
+    async fn send_once(&self, method: Method, name: &str, payload: ObjectBody) -> Result<(StatusCode, Bytes), String> {
         let url = super::join_url(&self.url, &format!("/{name}"));
-        let hashed = body.clone();
-        let hash_body = move || (body_hash(&hashed), STANDARD.encode(Md5::digest(&hashed)));
-        let (hash, checksum) =
-            if body.len() > INLINE_HASH_BYTES_MAX { jobs::blocking::run(hash_body).await } else { hash_body() };
-        let mut request = reqwest::Request::new(method.clone(), url.clone());
-        let headers = request.headers_mut();
-        headers.insert("x-amz-content-sha256", HeaderValue::from_str(&hash).map_err(|cause| cause.to_string())?);
-        let signed = SignableRequest { url: &url, region: &self.region, service: "s3", body_hash: &hash };
-        let is_signed = match &self.keys {
-            Keys::Configured(proof) => proof.authorize(method.as_str(), &signed, headers),
+        let is_small = matches!(&payload, ObjectBody::Bytes(bytes) if bytes.len() <= INLINE_HASH_BYTES_MAX);
+        let hashed = if is_small { payload.hash() } else { jobs::blocking::run(move || payload.hash()).await };
+        let HashedBody { body, length, sha256, md5 } = hashed.map_err(|cause| cause.to_string())?;
+        let token;
+        let secret = match &self.keys {
+            Keys::Configured(secret) => secret,
             Keys::MachineIdentity(identity) => {
-                let token = identity.token().await.ok_or("no AWS credentials are available on this machine")?;
-                token.secret.authorize(method.as_str(), &signed, headers)
+                token = identity.token().await.ok_or("no AWS credentials are available on this machine")?;
+                &token.secret
             }
         };
-        is_signed.ok_or("the bucket's access key contains characters that are not allowed in an HTTP header")?;
+        let signer = Signer { secret, region: &self.region, service: "s3", body_hash: sha256 };
+        let mut request = reqwest::Request::new(method.clone(), url);
+        let headers = request.headers_mut();
         if method == Method::PUT {
-            headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
+            headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
             // A bucket with Object Lock requires a checksum, and some compatible services know only this one.
-            headers.insert("content-md5", HeaderValue::from_str(&checksum).map_err(|cause| cause.to_string())?);
-            *request.body_mut() = Some(body.into());
+            headers.insert("content-md5", HeaderValue::from_str(&md5).map_err(|cause| cause.to_string())?);
+            *request.body_mut() = Some(body);
         }
-        let response = self.client.send_side_request(request).await.map_err(|cause| cause.to_string())?;
+        let response =
+            self.client.send_signed_request(request, Some(&signer)).await.map_err(|cause| cause.to_string())?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, BYTES_MAX).collect().await.map_err(|cause| cause.to_string())?;
         Ok((head.status, body.to_bytes()))

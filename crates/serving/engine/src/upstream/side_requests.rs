@@ -3,6 +3,7 @@
 
 use super::pool::Trust;
 use super::{Client, UpstreamResponse, address};
+use crate::routing::cloud::Signer;
 use crate::routing::{CallFailure, FailureKind};
 
 /// The maximum number of times that a request is resent if the server provably did not process it.
@@ -24,6 +25,18 @@ impl Client {
             }
         }
         self.try_side_request(request).await
+    }
+
+    /// Signs a request, if there is a `signer`, and sends it with [`Self::send_side_request`].
+    pub(crate) async fn send_signed_request(
+        &self,
+        mut request: reqwest::Request,
+        signer: Option<&Signer<'_>>,
+    ) -> Result<UpstreamResponse, CallFailure> {
+        if let Some(signer) = signer {
+            signer.sign_request(&mut request).map_err(CallFailure::connect)?;
+        }
+        self.send_side_request(request).await
     }
 
     async fn try_side_request(&self, mut request: reqwest::Request) -> Result<UpstreamResponse, CallFailure> {

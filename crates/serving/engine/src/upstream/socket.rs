@@ -1,14 +1,15 @@
 //! Opens a WebSocket to a target, with the same routing and credentials as any other upstream request. Source: RFC
 //! 6455, 4.1.
 
-use super::cloud_request::CloudRequest;
+use super::cloud_request::{CloudCredential, CloudRequest};
 use super::{Client, UpstreamResponse, error_normalization, join_url, record_rate_limits, secret_masking};
 use crate::error::Error;
 use crate::resources::memory::{BufferReservation, MeteredConnection};
+use crate::routing::cloud::body_hash;
 use crate::routing::{CallFailure, Cause, Target, TargetLocation};
 use crate::upstream::send_gate::SendGate;
 use http::header::{CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
-use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use parking_lot::Mutex;
 use reqwest::Url;
 use std::sync::Arc;
@@ -49,7 +50,7 @@ impl Client {
         deadline: Instant,
         memory: BufferReservation,
     ) -> Result<UpstreamResponse, Error> {
-        let (url, mut headers, secret) =
+        let (url, mut headers, credential) =
             gate.hold_during(Box::pin(self.prepare_handshake(target, path, headers))).await?;
         if !gate.try_start() {
             return Err(Error::UpstreamUnreachable);
@@ -60,6 +61,10 @@ impl Client {
         headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
         headers.insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
         headers.insert(SEC_WEBSOCKET_KEY, HeaderValue::try_from(&key).map_err(|_| Error::Internal)?);
+        if let (Some(cloud), Some(CloudCredential::Token(token))) = (&target.cloud, &credential) {
+            let signer = super::cloud_request::signer(cloud, token, body_hash(&[]));
+            signer.sign(&Method::GET, &url, &mut headers).map_err(|_| Error::UpstreamToken)?;
+        }
         let sending = self.http_clients.for_sockets().get(url.clone()).headers(headers).send();
         let until = deadline.min(Instant::now() + self.first_byte_max);
         let handshake_response =
@@ -79,7 +84,8 @@ impl Client {
             status if status.is_client_error() || status.is_server_error() => {
                 let response = error_normalization::normalize(handshake_response.into(), target).await;
                 record_rate_limits(target, &response);
-                secret_masking::mask_key(response, &secret, target.base().unwrap_or(&url))
+                let secret = credential.as_ref().map_or(&[][..], CloudCredential::secret);
+                secret_masking::mask_key(response, secret, target.base().unwrap_or(&url))
             }
             _ => return Err(Error::UpstreamBroken("is not a WebSocket handshake")),
         };
@@ -87,26 +93,26 @@ impl Client {
         Ok(response)
     }
 
-    /// Prepares the WebSocket handshake request to a target. Returns its URL, its headers including authentication, and
-    /// the API key or token that must be masked in error responses.
+    /// Prepares the WebSocket handshake request to a target. Returns its URL, its headers and its credential. An API
+    /// key is among the headers.
     async fn prepare_handshake(
         &self,
         target: &Target,
         path: &str,
         mut headers: HeaderMap,
-    ) -> Result<(Url, HeaderMap, Vec<u8>), Error> {
+    ) -> Result<(Url, HeaderMap, Option<CloudCredential>), Error> {
         let TargetLocation::Http { base, credentials } = &target.address else {
             return Err(Error::UpstreamUnreachable);
         };
         if let Some(cloud) = &target.cloud {
             let cloud_credential = self.cloud_credential(target).await?;
             let request = CloudRequest { target, cloud, base, path, headers, body: super::Payload::default() };
-            let (base, path, headers) = request.url_and_headers(&cloud_credential).await?;
-            return Ok((join_url(base, &path), headers, cloud_credential.secret().to_vec()));
+            let (base, path, headers) = request.url_and_headers(&cloud_credential)?;
+            return Ok((join_url(base, &path), headers, Some(cloud_credential)));
         }
         let credential = credentials.active().credential;
         credential.iter().for_each(|credential| credential.add_header(&mut headers));
-        Ok((join_url(base, path), headers, credential.map(|credential| credential.key().to_vec()).unwrap_or_default()))
+        Ok((join_url(base, path), headers, credential.map(CloudCredential::Key)))
     }
 
     async fn finish_upgrade(

@@ -3,12 +3,14 @@
 //!
 //! Source: botocore 1.45, `create_credential_resolver` in `credentials.py`, and the fetchers in `utils.py`.
 
-use super::signature::{SignableRequest, body_hash};
+use super::signature::{Signer, body_hash};
 use super::token::{self, AuthSecret, AwsKeys, Token, time_until};
-use super::token_client::{FORM, TokenClient, error_message, fetch_json, fetch_text, url_encode, xml_element};
+use super::token_client::{
+    FORM, TokenClient, error_message, fetch_json, fetch_signed, fetch_text, url_encode, xml_element,
+};
 use gateway_config::{AwsProfile, CloudVariables, TokenService};
+use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue, Method};
 use reqwest::Url;
 use serde_json::Value;
 use std::net::IpAddr;
@@ -151,16 +153,10 @@ impl CredentialChain<'_> {
 
     async fn assume_role(&self, source: &Token, role: &str, external_id: Option<&str>) -> Result<Token, String> {
         let form = self.sts_form("AssumeRole", role, external_id.map(|id| ("ExternalId", id)));
-        let url = Url::parse(&self.sts_url()).map_err(|cause| format!("the {STS} URL is invalid: {cause}"))?;
-        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(FORM))]);
-        let signed =
-            SignableRequest { url: &url, region: self.region, service: "sts", body_hash: &body_hash(form.as_bytes()) };
-        source
-            .secret
-            .authorize_post(&signed, &mut headers)
-            .ok_or("the credentials contain characters that are not allowed in an HTTP header")?;
-        let request = self.client.request(Method::POST, url.as_str()).headers(headers).body(form);
-        parse_sts_response(&fetch_text(STS, request, &[source.secret.sent_secret()]).await?)
+        let body_hash = body_hash(form.as_bytes());
+        let signer = Signer { secret: &source.secret, region: self.region, service: "sts", body_hash };
+        let request = self.client.request(Method::POST, &self.sts_url()).header(CONTENT_TYPE, FORM).body(form);
+        parse_sts_response(&fetch_signed(STS, request, &signer).await?)
     }
 
     fn sts_url(&self) -> String {

@@ -1,88 +1,110 @@
-//! Authenticates a request with a bearer token or an AWS signature. Source: AWS IAM User Guide, "Create a signed AWS
-//! API request".
+//! Authenticates a request with a bearer token or an AWS signature.
+//!
+//! AWS rejects a request with a header that was added after signing. Code that builds a request therefore never signs
+//! it, but passes a [`Signer`] to the function that sends it.
 
 use super::token::{AuthSecret, AwsKeys, now_s};
-use super::token_client::RESERVED;
+use aws_credential_types::Credentials;
+use aws_sigv4::http_request::{
+    PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings, UriPathNormalizationMode,
+};
+use aws_sigv4::sign::v4::SigningParams;
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, HeaderValue};
-use percent_encoding::utf8_percent_encode;
+use http::{HeaderMap, HeaderValue, Method};
 use reqwest::Url;
-use ring::{digest, hmac};
+use ring::digest;
+use std::time::{Duration, UNIX_EPOCH};
 
-/// The signed headers, in signing order. The list excludes headers that a proxy might change.
-const SIGNED_HEADERS: [&str; 5] =
-    ["content-type", "host", "x-amz-content-sha256", "x-amz-date", "x-amz-security-token"];
+/// The headers that a proxy might change, in addition to those that the library leaves unsigned.
+const UNSIGNED_HEADERS: [&str; 2] = ["accept-encoding", "traceparent"];
 
-/// The parts of a request that a signature covers. The request must have no query string.
-pub(crate) struct SignableRequest<'a> {
-    pub(crate) url: &'a Url,
+/// The credentials for one request, with the values that an AWS signature covers besides the request's head.
+pub(crate) struct Signer<'a> {
+    pub(crate) secret: &'a AuthSecret,
     pub(crate) region: &'a str,
     pub(crate) service: &'a str,
     /// The hex-encoded SHA-256 hash of the request body, as returned by [`body_hash`].
-    pub(crate) body_hash: &'a str,
+    pub(crate) body_hash: String,
 }
+
+/// The error for credentials that cannot be sent.
+#[derive(Debug, thiserror::Error)]
+#[error("the credentials contain characters that are not allowed in an HTTP header")]
+pub(crate) struct InvalidCredentials;
 
 /// Returns the hex-encoded SHA-256 hash of `body`.
 pub(crate) fn body_hash(body: &[u8]) -> String {
     hex::encode(digest::digest(&digest::SHA256, body))
 }
 
-impl AuthSecret {
-    /// Adds the authentication headers for a POST request. Returns `None` if the credentials are not valid in a header.
-    pub(crate) fn authorize_post(&self, request: &SignableRequest<'_>, headers: &mut HeaderMap) -> Option<()> {
-        self.authorize("POST", request, headers)
+impl Signer<'_> {
+    /// Adds the authentication headers. Only a function that sends the request calls this, as its last step.
+    pub(crate) fn sign(&self, method: &Method, url: &Url, headers: &mut HeaderMap) -> Result<(), InvalidCredentials> {
+        match self.secret {
+            AuthSecret::Bearer(token) => {
+                headers.insert(AUTHORIZATION, sensitive_header(&format!("Bearer {token}"))?);
+                Ok(())
+            }
+            AuthSecret::Keys(keys) => self.sign_with_keys(keys, method, url, headers, now_s()),
+        }
     }
 
-    /// Adds the authentication headers (a bearer token or an AWS signature) for a request with the given HTTP method.
-    /// Returns `None` if the credentials are not valid in a header.
-    pub(crate) fn authorize(&self, method: &str, request: &SignableRequest<'_>, headers: &mut HeaderMap) -> Option<()> {
-        let authorization = match self {
-            Self::Bearer(token) => format!("Bearer {token}"),
-            Self::Keys(keys) => sign(keys, method, request, headers, now_s())?,
-        };
-        headers.insert(AUTHORIZATION, sensitive_header(&authorization)?);
-        Some(())
+    /// Calls [`Self::sign`] on a whole request.
+    pub(crate) fn sign_request(&self, request: &mut reqwest::Request) -> Result<(), InvalidCredentials> {
+        let mut headers = std::mem::take(request.headers_mut());
+        self.sign(request.method(), request.url(), &mut headers)?;
+        *request.headers_mut() = headers;
+        Ok(())
+    }
+
+    fn sign_with_keys(
+        &self,
+        keys: &AwsKeys,
+        method: &Method,
+        url: &Url,
+        headers: &mut HeaderMap,
+        now_s: u64,
+    ) -> Result<(), InvalidCredentials> {
+        let identity = Credentials::new(&keys.id, &keys.secret, keys.session.clone(), None, "gateway").into();
+        let params = SigningParams::builder()
+            .identity(&identity)
+            .region(self.region)
+            .name(self.service)
+            .time(UNIX_EPOCH + Duration::from_secs(now_s))
+            .settings(self.settings())
+            .build()
+            .expect("every signing parameter is set");
+        // The library would take a user name in the URL as part of the host.
+        let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let uri = format!("{}{}{query}", url.origin().ascii_serialization(), url.path());
+        let present = headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
+        let signature =
+            SignableRequest::new(method.as_str(), uri, present, SignableBody::Precomputed(self.body_hash.clone()))
+                .and_then(|request| aws_sigv4::http_request::sign(request, &params.into()))
+                .map_err(|_| InvalidCredentials)?;
+        for header in signature.into_parts().0.into_parts().0 {
+            headers.insert(header.name(), sensitive_header(header.value())?);
+        }
+        Ok(())
+    }
+
+    fn settings(&self) -> SigningSettings {
+        let mut settings = SigningSettings::default();
+        settings.excluded_headers.get_or_insert_default().extend(UNSIGNED_HEADERS.map(Into::into));
+        // These are the settings of AWS's own S3 client.
+        if self.service == "s3" {
+            settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
+            settings.percent_encoding_mode = PercentEncodingMode::Single;
+            settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+        }
+        settings
     }
 }
 
-fn sensitive_header(text: &str) -> Option<HeaderValue> {
-    let mut value = HeaderValue::from_str(text).ok()?;
+fn sensitive_header(text: &str) -> Result<HeaderValue, InvalidCredentials> {
+    let mut value = HeaderValue::from_str(text).map_err(|_| InvalidCredentials)?;
     value.set_sensitive(true);
-    Some(value)
-}
-
-fn sign(
-    keys: &AwsKeys,
-    method: &str,
-    request: &SignableRequest<'_>,
-    headers: &mut HeaderMap,
-    now_s: u64,
-) -> Option<String> {
-    let SignableRequest { url, region, service, body_hash: payload } = request;
-    let time = jiff::Timestamp::from_second(i64::try_from(now_s).ok()?).ok()?.strftime("%Y%m%dT%H%M%SZ").to_string();
-    headers.insert("x-amz-date", HeaderValue::from_str(&time).ok()?);
-    if let Some(session) = &keys.session {
-        headers.insert("x-amz-security-token", sensitive_header(session)?);
-    }
-    let host = url.host_str()?;
-    let host = url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
-    let value = |name| if name == "host" { Some(&*host) } else { headers.get(name)?.to_str().ok() };
-    let present: Vec<_> = SIGNED_HEADERS.into_iter().filter_map(|name| Some((name, value(name)?))).collect();
-    let lines: String = present.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-    let names = present.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
-    // The canonical path is percent-encoded once more than the path that is sent.
-    let path: Vec<_> = url.path().split('/').map(|part| utf8_percent_encode(part, RESERVED).to_string()).collect();
-    let canonical = format!("{method}\n{}\n\n{lines}\n{names}\n{payload}", path.join("/"));
-
-    let scope = [&time[..8], region, service, "aws4_request"];
-    let mac = |key: Vec<u8>, text: &str| {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
-    };
-    let key = scope.into_iter().fold(format!("AWS4{}", keys.secret).into_bytes(), mac);
-    let scope = scope.join("/");
-    let signature =
-        hex::encode(mac(key, &format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", body_hash(canonical.as_bytes()))));
-    Some(format!("AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}", keys.id))
+    Ok(value)
 }
 
 #[cfg(test)]
@@ -92,26 +114,10 @@ mod tests {
     fn signature(keys: &AwsKeys, [url, service, body]: [&str; 3], headers: &mut HeaderMap, time: &str) -> String {
         let url = Url::parse(url).unwrap();
         let now = time.parse::<jiff::Timestamp>().unwrap().as_second();
-        let request =
-            SignableRequest { url: &url, region: "us-east-1", service, body_hash: &body_hash(body.as_bytes()) };
-        sign(keys, "POST", &request, headers, now.try_into().unwrap()).unwrap()
-    }
-
-    /// Checks the `post-vanilla` case of the AWS signing test suite (Apache-2.0), as included in the aws-sigv4 crate.
-    #[test]
-    fn the_signature_matches_the_official_test_suite() {
-        let secret = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_owned();
-        let keys = AwsKeys { id: "AKIDEXAMPLE".into(), secret, session: None };
-        assert_eq!(
-            signature(
-                &keys,
-                ["https://example.amazonaws.com/", "service", ""],
-                &mut HeaderMap::new(),
-                "2015-08-30T12:36:00Z"
-            ),
-            "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, SignedHeaders=host;x-amz-date, \
-             Signature=5da7c1a2acd57cee7505fc6676e4e544621c30862966e37dddb68e92efbe5d6b"
-        );
+        let secret = AuthSecret::Bearer(String::new());
+        let signer = Signer { secret: &secret, region: "us-east-1", service, body_hash: body_hash(body.as_bytes()) };
+        signer.sign_with_keys(keys, &Method::POST, &url, headers, now.try_into().unwrap()).unwrap();
+        headers[AUTHORIZATION].to_str().unwrap().to_owned()
     }
 
     /// The expected signatures were generated by botocore 1.45.6 with fake credentials.

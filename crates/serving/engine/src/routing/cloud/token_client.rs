@@ -1,5 +1,6 @@
 //! The HTTP client for token services. Secrets that were sent to a service are redacted from its error messages.
 
+use super::signature::Signer;
 use crate::resources::memory::read_document;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -78,6 +79,19 @@ pub(super) async fn fetch_text(
     secrets: &[&str],
 ) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&fetch(service_name, request, secrets).await?).trim().to_owned())
+}
+
+/// Signs a request and sends it with [`fetch_text`].
+pub(super) async fn fetch_signed(
+    service_name: &str,
+    request: RequestBuilder,
+    signer: &Signer<'_>,
+) -> Result<String, String> {
+    let (client, request) = request.build_split();
+    let mut request =
+        request.map_err(|cause| format!("the {service_name} URL is invalid: {}", net::root_cause(&cause)))?;
+    signer.sign_request(&mut request).map_err(|cause| cause.to_string())?;
+    fetch_text(service_name, RequestBuilder::from_parts(client, request), &[signer.secret.sent_secret()]).await
 }
 
 /// Sends a request with [`fetch`] and parses the response as JSON. If the response is not valid JSON, the error

@@ -2,7 +2,7 @@
 
 use super::{Failure, Filter, prompt_shields};
 use crate::resources::memory::read_document;
-use crate::routing::cloud::{CloudIdentity, SignableRequest, body_hash};
+use crate::routing::cloud::{CloudIdentity, Signer, Token, body_hash};
 use crate::upstream::Client;
 use bytes::Bytes;
 use firewall::rules::Service;
@@ -11,6 +11,7 @@ use reqwest::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use reqwest::{Method, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::sync::Arc;
 
 /// The maximum size of a service's response, in bytes.
 pub(super) const RESPONSE_BYTES_MAX: usize = 8 << 20;
@@ -57,15 +58,23 @@ impl<'a> ServiceClient<'a> {
         if url.query().is_none() {
             url.set_query(query);
         }
-        let headers = self.headers(&url, &body).await?;
+        let token = self.token().await?;
+        let region = self.service.region();
+        let signer = token.as_ref().map(|token| Signer {
+            secret: &token.secret,
+            region,
+            service: "bedrock",
+            body_hash: body_hash(&body),
+        });
+        let headers = self.headers().await?;
         let request = || {
             let mut request = reqwest::Request::new(method.clone(), url.clone());
             (*request.headers_mut(), *request.body_mut()) = (headers.clone(), Some(body.clone().into()));
             request
         };
-        let response = match self.client.send_side_request(request()).await {
+        let response = match self.client.send_signed_request(request(), signer.as_ref()).await {
             // A pooled connection may have just been closed. The request has no side effects, so a retry is safe.
-            Err(cause) if !cause.is_connect() => self.client.send_side_request(request()).await,
+            Err(cause) if !cause.is_connect() => self.client.send_signed_request(request(), signer.as_ref()).await,
             response => response,
         };
         let response = response.map_err(|cause| failed(cause.to_string()))?;
@@ -78,24 +87,25 @@ impl<'a> ServiceClient<'a> {
         serde_json::from_slice(&body).map_err(|_| failed("the service's response has an unexpected format".to_owned()))
     }
 
-    async fn headers(self, url: &Url, body: &[u8]) -> Result<HeaderMap, Failure> {
+    /// Returns the access token of this machine's identity, if the service uses one.
+    async fn token(self) -> Result<Option<Arc<Token>>, Failure> {
+        let Some(identity) = self.identity else { return Ok(None) };
+        identity.token().await.map(Some).ok_or_else(|| {
+            Failure::Service(format!(
+                "the guardrail has no API key, and the cloud identity ({}) provided no access token",
+                identity.name()
+            ))
+        })
+    }
+
+    async fn headers(self) -> Result<HeaderMap, Failure> {
         let invalid_key = || {
             Failure::Service(
                 "the service's API key contains characters that are not allowed in an HTTP header".to_owned(),
             )
         };
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        if let Some(identity) = self.identity {
-            let none = || {
-                Failure::Service(format!(
-                    "the guardrail has no API key, and the cloud identity ({}) provided no access token",
-                    identity.name()
-                ))
-            };
-            let token = identity.token().await.ok_or_else(none)?;
-            let signed =
-                SignableRequest { url, region: self.service.region(), service: "bedrock", body_hash: &body_hash(body) };
-            token.secret.authorize_post(&signed, &mut headers).ok_or_else(invalid_key)?;
+        if self.identity.is_some() {
             return Ok(headers);
         }
         if let Some(name) = gateway_config::foreign_variable(&self.service.key) {
