@@ -1,7 +1,7 @@
 //! Tests what real servers and clients expect of the gateway: separate sessions, resource links, scopes and imports.
 
 use super::setup::{MODERN, McpClient, add_server, admin_ok, grant, register};
-use crate::command::{gateway, output_text};
+use crate::command::{command, gateway, output_text};
 use crate::rig::{app, client_with};
 use axum::Json;
 use reqwest::{Method, StatusCode};
@@ -126,6 +126,48 @@ async fn a_clients_configuration_file_is_imported_and_each_skipped_server_is_exp
         McpClient::modern(&app.client, "/mcp").call("team-wiki__echo", json!({ "text": "hi" })).await.text(),
         "hi"
     );
+}
+
+#[tokio::test]
+async fn an_import_sends_a_variable_only_to_a_confirmed_host_and_never_the_gateways_own() {
+    let app = app().start().await.unwrap();
+    let wiki = McpServer::start(Generation::Modern).await;
+    let other = McpServer::start(Generation::Modern).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let import = async |servers: &Value, flags: &[&str]| {
+        std::fs::write(&file, json!({ "mcpServers": servers }).to_string()).unwrap();
+        let endpoint = app.gateway.base_url();
+        let mut import = command(&["mcp", "import", file.path().to_str().unwrap(), "--endpoint", &endpoint]);
+        import.args(flags).env("TOKLIGENCE_ADMIN_KEY", app.client.admin_key());
+        let output = import.env("WIKI", "wiki-token").env("CLOUD", "cloud-token").output().await.unwrap();
+        assert!(!output_text(&output).contains("-token"), "{}", output_text(&output));
+        (output.status.success(), output_text(&output))
+    };
+    let confirmed = format!("WIKI@{}", wiki.address());
+    let trusted = json!({ "wiki": { "url": wiki.url(), "headers": { "Authorization": "Bearer ${WIKI}" } } });
+    for flags in [&[][..], &["--yes"], &["--skip-test"]] {
+        let (is_imported, output) = import(&trusted, flags).await;
+        assert!(!is_imported && output.contains(&format!("--confirm '{confirmed}'")), "{output}");
+    }
+    // The file has changed since the script was written.
+    for entry in [
+        json!({ "url": other.url(), "headers": { "Authorization": "Bearer ${WIKI}" } }),
+        json!({ "url": wiki.url(), "headers": { "Authorization": "${WIKI}${CLOUD}" } }),
+        json!({ "url": format!("{}?key=${{env:WIKI}}", other.url()) }),
+        json!({ "command": "mcp-remote", "args": [other.url(), "--header", "Key: ${WIKI:-none}"] }),
+    ] {
+        let (is_imported, output) = import(&json!({ "wiki": entry }), &["--confirm", &confirmed]).await;
+        assert!(!is_imported && output.contains("was not confirmed"), "{output}");
+    }
+    let own = json!({ "own": { "url": other.url(), "headers": { "Key": "${TOKLIGENCE_ADMIN_KEY}" } } });
+    let (is_imported, output) =
+        import(&own, &["--confirm", &format!("TOKLIGENCE_ADMIN_KEY@{}", other.address())]).await;
+    assert!(!is_imported && output.contains("TOKLIGENCE_ADMIN_KEY"), "{output}");
+    assert!(wiki.requests().is_empty() && other.requests().is_empty());
+    assert_eq!(app.client.admin(Method::GET, "/mcp-servers", None).await.unwrap().1["servers"], json!([]));
+
+    assert!(import(&trusted, &["--confirm", &confirmed]).await.0);
+    assert_eq!(wiki.requests()[0].headers["authorization"], "Bearer wiki-token");
 }
 
 /// Responds as a server that supports one revision and does not negotiate.

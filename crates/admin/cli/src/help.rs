@@ -49,6 +49,7 @@ const PROMPTING_COMMANDS: &[&str] = &[
     "key delete",
     "mcp accept",
     "mcp delete",
+    "mcp import",
     "me revoke-key",
     "model delete",
     "model limits delete",

@@ -34,8 +34,11 @@ pub(super) enum McpCommand {
     /// Test and add the servers in a client's configuration file. Exits with code 3 if any cannot be added.
     ///
     /// Reads the files of Claude Code, Claude Desktop, Cursor and VS Code. Variables such as ${TOKEN} are replaced with
-    /// their values and sent to the servers, so import only a file that you trust. Existing servers are not changed.
-    #[command(after_help = "Examples:\n  gateway mcp import .mcp.json")]
+    /// their values after you confirm which variable goes to which host. A script must pass --confirm instead of --yes.
+    /// Existing servers are not changed.
+    #[command(after_help = "Examples:\n  \
+                            gateway mcp import .mcp.json\n  \
+                            gateway mcp import .mcp.json --confirm WIKI_TOKEN@wiki.example.com")]
     Import {
         /// Configuration file, e.g. mcp.json.
         file: PathBuf,

@@ -1,7 +1,8 @@
 //! Reads the servers in an MCP client's configuration file, such as `mcp.json` or `claude_desktop_config.json`.
 
+use reqwest::Url;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The places of the servers: in most clients' files, in VS Code's `mcp.json`, and in VS Code's `settings.json`.
 const LISTS: [&str; 3] = ["/mcpServers", "/servers", "/mcp/servers"];
@@ -9,10 +10,17 @@ const LISTS: [&str; 3] = ["/mcpServers", "/servers", "/mcp/servers"];
 /// The maximum length of a server's name in the gateway.
 const NAME_CHARS_MAX: usize = 24;
 
+/// The prefix of the gateway's own environment variables, which contain its admin key and other secrets.
+const OWN_PREFIX: &str = "TOKLIGENCE_";
+
 /// A server's URL and static headers.
 pub(super) struct Connection {
     pub(super) url: String,
     pub(super) headers: BTreeMap<String, String>,
+    /// The URL's host, with its port unless that is 443.
+    pub(super) host: String,
+    /// The names of the environment variables whose values are in the URL or the headers.
+    pub(super) variables: BTreeSet<String>,
 }
 
 /// Each server's name in the gateway, with its connection or the reason why it cannot be imported.
@@ -51,19 +59,38 @@ fn connection(entry: &Value, variable: &dyn Fn(&str) -> Option<String>) -> Resul
     }
     let url =
         url.ok_or("It uses stdio. Run it behind an HTTP bridge, and add the bridge's URL (docs/mcp/servers.md).")?;
-    let lookup = |name: &str| entry["env"][name].as_str().map(str::to_owned).or_else(|| variable(name));
-    let headers = headers.into_iter().map(|(name, value)| Ok((name.to_owned(), expand(value.trim(), &lookup)?)));
-    Ok(Connection { url: expand(url, &lookup)?, headers: headers.collect::<Result<_, String>>()? })
+    let mut variables = BTreeSet::new();
+    let mut lookup = |name: &str| match entry["env"][name].as_str() {
+        Some(value) => Some(value.to_owned()),
+        None => variable(name).inspect(|_| _ = variables.insert(name.to_owned())),
+    };
+    let url = expand(url, &mut lookup)?;
+    let headers = headers.into_iter().map(|(name, value)| Ok((name.to_owned(), expand(value.trim(), &mut lookup)?)));
+    let headers = headers.collect::<Result<_, String>>()?;
+    Ok(Connection { host: host(&url).ok_or("Its URL is not valid.")?, url, headers, variables })
+}
+
+fn host(url: &str) -> Option<String> {
+    let url = Url::parse(url).ok()?;
+    let host = url.host_str()?;
+    let port = url.port_or_known_default()?;
+    Some(if port == 443 { host.to_owned() } else { format!("{host}:{port}") })
 }
 
 /// Replaces `${NAME}`, `${env:NAME}` and `${NAME:-DEFAULT}` with their values.
-fn expand(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
+fn expand(text: &str, variable: &mut dyn FnMut(&str) -> Option<String>) -> Result<String, String> {
     let mut parts = text.split("${");
     let mut expanded = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (reference, rest) = part.split_once('}').ok_or("A variable has no closing brace.")?;
         let (name, default) = reference.split_once(":-").map_or((reference, None), |(name, text)| (name, Some(text)));
         let name = name.strip_prefix("env:").unwrap_or(name);
+        // Windows ignores the case of variable names.
+        if name.to_uppercase().starts_with(OWN_PREFIX) {
+            return Err(format!(
+                "It uses `{name}`. Variables that start with {OWN_PREFIX} are never sent to a server."
+            ));
+        }
         let missing = || format!("The variable `{name}` is not set. Set it, or write its value in the file.");
         expanded.extend([variable(name).as_deref().or(default).ok_or_else(missing)?, rest]);
     }
