@@ -7,6 +7,7 @@ mod parents;
 mod previews;
 mod rollbacks;
 mod round_trip;
+mod suspensions;
 
 use crate::command::{cli_json, gateway, output_text};
 use crate::rig::{app, client_with, wait_until};

@@ -2,10 +2,12 @@
 
 use super::generator::{SECRET_WORD, populate};
 use super::observed_state::{assert_equal, read};
-use super::{apply, export, run_on_file};
+use super::{apply, export, run_on_file, send};
 use crate::command::{cli_json, output_text, run};
 use crate::market::start_market;
 use crate::rig::{GATEWAYD, app};
+use reqwest::Method;
+use serde_json::{Value, json};
 use support::{GatewayBuilder, GatewayClient, MarketplaceProcess, TestApp};
 
 /// The environment variable from which external guardrails read their API key.
@@ -29,6 +31,27 @@ async fn export_with_words(app: &TestApp) -> String {
     file.replace("\"***\"", &format!("\"{SECRET_WORD}\""))
 }
 
+/// Adds `suspended = false` to the entries of a file, because an omission lifts no suspension.
+fn with_resumptions(file: &str) -> String {
+    let mut document: toml::Table = file.parse().unwrap();
+    for section in ["teams", "users", "keys"] {
+        for (_, entry) in document[section].as_table_mut().unwrap() {
+            entry.as_table_mut().unwrap().entry("suspended").or_insert(false.into());
+        }
+    }
+    document.to_string()
+}
+
+/// Lifts the suspensions that a rollback has kept, and that the `expected` state lacks.
+async fn resume_others(client: &GatewayClient, expected: &Value) {
+    for (label, tenant) in read(client).await.as_object().unwrap() {
+        if tenant["suspended_at"] == true && expected[label]["suspended_at"] == false {
+            send(client, Method::PATCH, &format!("/{}", label.replacen(' ', "s/", 1)), json!({ "suspended": false }))
+                .await;
+        }
+    }
+}
+
 async fn check_seed(seed: u64) {
     let market = start_market().await;
     let (mut first, second, copy) =
@@ -45,9 +68,10 @@ async fn check_seed(seed: u64) {
     assert!(output.contains("need a secret: key0, key1, key2."), "seed {seed}: {output}");
     assert_equal(&copy.client, &expected, &format!("seed {seed}, apply to an empty cluster")).await;
 
-    apply(&copy.gateway, &[], &export_with_words(&second).await).await;
+    apply(&copy.gateway, &[], &with_resumptions(&export_with_words(&second).await)).await;
     assert_equal(&copy.client, &read(&second.client).await, &format!("seed {seed}, apply over other settings")).await;
     cli_json(&copy.gateway, &["config", "rollback"]).await;
+    resume_others(&copy.client, &expected).await;
     assert_equal(&copy.client, &expected, &format!("seed {seed}, rollback")).await;
     let (code, differences) = run_on_file(&copy.gateway, &["diff", "--prune"], &file).await;
     assert_eq!(code, 0, "seed {seed}: {differences}");

@@ -23,6 +23,7 @@ mod runner;
 pub(crate) mod settings;
 mod snapshot;
 mod stored_steps;
+mod suspensions;
 mod team_tree;
 mod tenants;
 mod warnings;
@@ -54,9 +55,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::format::rfc3339;
-
-/// The maximum size of a request body that applies a configuration, in bytes. It is enough for ten thousand models.
-const BODY_MAX: usize = 8 << 20;
 
 /// The name of the flag in a model's settings that makes them override the same model in the configuration files.
 const OVERRIDE_KEY: &str = "over_file";
@@ -115,7 +113,7 @@ pub(crate) async fn apply(
     principal: AdminPrincipal,
     mut input: BodyInput<ApplyConfigRequest>,
 ) -> Outcome<ConfigOutcome> {
-    let ApplyConfigRequest { models, aliases, dry_run, version } = input.large_body(BODY_MAX).await?;
+    let ApplyConfigRequest { models, aliases, dry_run, version } = input.body().await?;
     let version = expected_version(version, &input.head.headers)?;
     let edit = replacement(&admin, models, aliases).await?;
     // Released versions of `config apply` call this route before they remove the settings that refer to a model, so

@@ -123,6 +123,8 @@ pub(super) struct Settings {
     pub(super) ambiguous_models: BTreeSet<String>,
     /// The names of the users who are linked to SSO or have accepted an invitation.
     pub(super) signed_in_users: BTreeSet<String>,
+    /// The names of the users whom the SCIM directory has suspended.
+    pub(super) deactivated_users: BTreeSet<String>,
 }
 
 impl Settings {

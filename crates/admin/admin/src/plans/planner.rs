@@ -2,6 +2,7 @@
 
 use super::entries::{Section, Settings, entry_error, items, to_object};
 use super::references::{Directory, REFERRING_SECTIONS, TENANT_SECTIONS, dependencies, referrers};
+use super::suspensions::{self, Resumed};
 use super::{capacity, guardrails, prices, tenants, warnings};
 use crate::error::AdminError;
 use crate::format::join_list;
@@ -33,6 +34,7 @@ struct Planner<'a> {
     is_complete: bool,
     declarations: FileDeclarations,
     directory: Directory,
+    resumed: Resumed,
     target: Target,
 }
 
@@ -70,13 +72,14 @@ pub(super) fn plan(
     }
     // A model that overrides the file has its limits in its own settings.
     let declarations = FileDeclarations::new(&admin.app.pools.served_config().file, &Default::default());
-    let mut planner = Planner { admin, is_complete, declarations, directory, target };
+    let mut planner = Planner { admin, is_complete, declarations, directory, resumed: Resumed::new(), target };
     for (section, entries) in sections {
         for (name, fields) in entries {
             planner.add(section, &name, fields).map_err(|error| entry_error(section, &name, error))?;
         }
     }
-    let Planner { mut target, .. } = planner;
+    let Planner { mut target, resumed, .. } = planner;
+    suspensions::keep(current, &mut target, &resumed);
     tenants::drop_profile_limits(current, &mut target.settings);
     check_dependencies(&target.settings)?;
     check_references(&target.settings)?;
@@ -134,6 +137,9 @@ impl Planner<'_> {
         }
         if let Some((target, reference)) = self.directory.use_names(section, &mut fields).pop() {
             return Err(missing_error(target, &reference));
+        }
+        if fields.get(suspensions::FIELD).is_some_and(|value| value == false) {
+            self.resumed.insert((section, name.to_owned()));
         }
         let option = match section {
             Section::Teams | Section::Users | Section::Keys => fields.remove("keep"),

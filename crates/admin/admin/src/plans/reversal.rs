@@ -8,6 +8,7 @@ use super::guardrails::{KnownSecrets, check_policy};
 use super::planner::Target;
 use super::references::{Directory, TENANT_SECTIONS, dependencies, referrers};
 use super::snapshot::has_effect;
+use super::suspensions::{self, is_suspended};
 use super::tenants;
 use crate::format::join_list;
 use admin_api::JsonObject;
@@ -67,6 +68,15 @@ impl Reversal<'_> {
         if let Some(name) = self.directory.name(section, &hex::encode(id)) {
             let entries = self.target.settings.entries_mut(section);
             match (&step.before, &step.after, entries.get_mut(name)) {
+                // The next apply would create the team or user again, without the later suspension.
+                (None, Some(created), Some(entry))
+                    if section != Section::Keys && is_suspended(&entry.fields) && !is_suspended(created) =>
+                {
+                    let kind = section.tenant_kind().unwrap_or_default();
+                    self.target
+                        .notes
+                        .push(format!("The {kind} \"{name}\" is not deleted, because it is now suspended."));
+                }
                 (None, ..) => _ = entries.remove(name),
                 (Some(_), Some(_), Some(entry)) => restore_fields(step, &mut entry.fields),
                 _ => {}
@@ -77,7 +87,11 @@ impl Reversal<'_> {
         match (&step.before, &step.after, self.deleted.get_mut(&(section, id))) {
             (None, ..) => _ = self.deleted.remove(&(section, id)),
             (Some(before), None, _) => _ = self.deleted.insert((section, id), (step.name.clone(), before.clone())),
-            (Some(_), Some(_), Some((_, fields))) => restore_fields(step, fields),
+            (Some(_), Some(_), Some((_, fields))) => {
+                let suspension = fields.remove_entry(suspensions::FIELD);
+                restore_fields(step, fields);
+                fields.extend(suspension);
+            }
             // Something other than a plan has deleted the object since.
             (Some(_), Some(_), None) => {}
         }

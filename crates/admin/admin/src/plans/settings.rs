@@ -7,7 +7,7 @@ use super::model_request::ModelRequest;
 use super::planner::{self, Target};
 use super::runner::{self, Plan};
 use super::stored_steps::{self, query};
-use super::{checks, coverage, later_edits, reversal, snapshot, team_tree, warnings};
+use super::{checks, coverage, later_edits, reversal, snapshot, suspensions, team_tree, warnings};
 use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
@@ -26,9 +26,6 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use store::db::config_plans::{PlanStatus, StoredPlan};
 use store::format::rfc3339;
-
-/// The maximum size of a settings document, in bytes.
-const BODY_MAX: usize = 64 << 20;
 
 pub(crate) async fn export(State(admin): State<Admin>, principal: AdminPrincipal, _: Input) -> Outcome<SettingsExport> {
     let api = LocalApi::new(admin, principal);
@@ -64,8 +61,7 @@ pub(crate) async fn apply(
     principal: AdminPrincipal,
     mut input: BodyInput<ApplySettingsRequest>,
 ) -> Outcome<PlanOutcome> {
-    let ApplySettingsRequest { settings, prune, delete_all_models, dry_run, digest } =
-        input.large_body(BODY_MAX).await?;
+    let ApplySettingsRequest { settings, prune, delete_all_models, dry_run, digest } = input.body().await?;
     let api = LocalApi::new(admin, principal);
     snapshot::catch_up(&api.admin).await?;
     let request = ModelRequest::replace(&api.admin, &settings).await?;
@@ -115,6 +111,7 @@ pub(crate) async fn roll_back(
     }
     let mut target = reversal::reverse(&current, &steps, &KnownSecrets::read(&api.admin).await);
     target.notes.extend(notes);
+    suspensions::keep(&current, &mut target, &suspensions::Resumed::new());
     let draft = Draft { kind: "rollback", request, models, configured, current, target };
     draft.submit(api, dry_run, digest).await
 }

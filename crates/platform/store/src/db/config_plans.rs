@@ -7,6 +7,7 @@
 use super::database::Database;
 use super::sql::{Query, Row, Value, decode_error, dynamic_sql, sql};
 use super::transaction::DbTransaction;
+use crate::encrypted_columns::{read_text, stored_text};
 use ledger::model::{KeyId, UserId};
 
 /// The number of plans that are kept, which equals the length of the model history.
@@ -167,7 +168,8 @@ impl Database {
         }
         for step in steps {
             let update = sql("UPDATE config_plan_steps SET subject = $3, body = $4 WHERE plan_id = $1 AND step = $2");
-            tx.run(update.bind(plan.id).bind(step.position).bind(step.subject).bind(step.body.as_str())).await?;
+            let body = stored_text(&encryption_context(plan.id, step.position), &step.body);
+            tx.run(update.bind(plan.id).bind(step.position).bind(step.subject).bind(body.as_str())).await?;
         }
         if status == PlanStatus::Undone {
             tx.run(sql("DELETE FROM config_plan_steps WHERE plan_id = $1").bind(plan.id)).await?;
@@ -205,12 +207,16 @@ fn insert_steps(plan: u64, steps: &[StoredStep]) -> Query {
             section.as_str().into(),
             name.as_str().into(),
             (*subject).into(),
-            body.as_str().into(),
+            stored_text(&encryption_context(plan, *position), body).as_str().into(),
         ];
         values
     });
     dynamic_sql(format!("INSERT INTO config_plan_steps (plan_id, step, section, name, subject, body) VALUES {rows}"))
         .bind_all(values)
+}
+
+fn encryption_context(plan: u64, step: u64) -> String {
+    format!("{plan}/{step}")
 }
 
 fn read_plan(row: &Row) -> sqlx::Result<StoredPlan> {
@@ -233,6 +239,6 @@ fn read_step(row: &Row) -> sqlx::Result<StoredStep> {
         section: row.text("section")?,
         name: row.text("name")?,
         subject: row.optional_bytes("subject")?,
-        body: row.text("body")?,
+        body: read_text(row, "body", &encryption_context(row.unsigned("plan_id")?, row.unsigned("step")?))?,
     })
 }

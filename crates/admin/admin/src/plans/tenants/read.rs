@@ -68,6 +68,8 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
             after = owners.last().map(|owner| owner.scope.id).filter(|_| owners.len() == PAGE_SIZE as usize);
             let linked = owners.iter().filter(|owner| owner.is_linked);
             settings.signed_in_users.extend(linked.map(|owner| owner.name.clone()));
+            let deactivated = owners.iter().filter(|owner| owner.admin_settings.has_directory_suspension());
+            settings.deactivated_users.extend(deactivated.map(|owner| owner.name.clone()));
             settings.entries_mut(section).extend(owners.into_iter().map(|owner| attachments.owner_entry(owner)));
             if after.is_none() {
                 break;

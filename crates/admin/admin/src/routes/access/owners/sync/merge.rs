@@ -42,6 +42,10 @@ pub(super) fn merge_row(
         let values = [current(field), normalize(field, &requested)];
         let follows_profile = replaces_profile && requested.is_number();
         if is_same(&values[0], &values[1]) && !follows_profile {
+            // A suspension that was made in this gateway must outlast the source's.
+            if field == "suspended" {
+                merge.baseline.remove(field);
+            }
             continue;
         }
         let group = LIMIT_GROUPS.into_iter().find(|group| group.contains(&field.as_str()));
@@ -78,6 +82,15 @@ fn unset_value(example: &Value) -> Value {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_local_suspension_outlasts_a_block_in_the_source() {
+        let merge = |baseline: &JsonObject, row: Value| {
+            merge_row(baseline, row.as_object().unwrap(), |_| true.into(), |_, value| value.clone())
+        };
+        let blocked = merge(&JsonObject::new(), json!({ "suspended": true }));
+        assert_eq!(merge(&blocked.baseline, json!({})).fields, JsonObject::new());
+    }
 
     #[test]
     fn only_changes_that_conflict_with_no_local_change_are_applied() {
