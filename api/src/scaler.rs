@@ -5,9 +5,9 @@ use axum::body::Body;
 use bytes::Bytes;
 use engine::app::App;
 use futures_util::stream::{self, Stream, StreamExt};
-use http::Response;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use http_body::Frame;
+use http::{Response, StatusCode};
+use http_body::{Body as _, Frame};
 use http_body_util::StreamBody;
 use proto::scaler;
 use std::convert::Infallible;
@@ -18,21 +18,26 @@ use std::time::Duration;
 pub(crate) const PATH: &str = "/externalscaler.ExternalScaler/{call}";
 
 const METRIC: &str = "replicas-wanted";
-const REQUEST_BYTES_MAX: usize = 64 << 10;
+/// The route's body limit in the route table, which this crate does not depend on.
+const REQUEST_BYTES_MAX: usize = 16 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// gRPC status codes.
 const INVALID_ARGUMENT: u16 = 3;
 const NOT_FOUND: u16 = 5;
+const RESOURCE_EXHAUSTED: u16 = 8;
 const UNIMPLEMENTED: u16 = 12;
 const UNAVAILABLE: u16 = 14;
 
 /// Handles one gRPC call.
 pub(crate) async fn handle(app: Arc<App>, call: &str, body: Body) -> Response<Body> {
+    if body.size_hint().lower() > REQUEST_BYTES_MAX as u64 {
+        return too_large();
+    }
     let frame = tokio::time::timeout(REQUEST_TIMEOUT, axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await;
-    let metadata =
-        frame.ok().and_then(Result::ok).and_then(|frame| scaler::decode_metadata(&frame, call == "GetMetrics"));
+    let Ok(frame) = frame.ok().transpose() else { return too_large() };
+    let metadata = frame.and_then(|frame| scaler::decode_metadata(&frame, call == "GetMetrics"));
     let Some(model) = metadata.and_then(|mut metadata| metadata.remove("model")) else {
         return grpc_error(INVALID_ARGUMENT, "Set `model` in the KEDA trigger's metadata to the name of a model.");
     };
@@ -77,6 +82,12 @@ fn grpc_success(messages: impl Stream<Item = Vec<u8>> + Send + 'static) -> Respo
     let frames =
         messages.map(|message| Frame::data(Bytes::from(message))).chain(stream::iter([Frame::trailers(trailers)]));
     grpc_response(Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>))))
+}
+
+fn too_large() -> Response<Body> {
+    let mut response = grpc_error(RESOURCE_EXHAUSTED, "The request is larger than the limit of 16 KiB.");
+    *response.status_mut() = StatusCode::PAYLOAD_TOO_LARGE;
+    response
 }
 
 fn grpc_error(code: u16, message: &'static str) -> Response<Body> {

@@ -1,6 +1,7 @@
 //! Access control where features meet: identities, delegated keys, sign-outs, IP allow-lists and the route table.
 
 mod allow_lists;
+mod body_limits;
 mod budget_requests;
 mod captured_content;
 pub(crate) mod company;

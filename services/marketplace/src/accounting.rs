@@ -1,7 +1,7 @@
 //! Double-entry accounting in integer nanodollars. An account's balance is the sum of its entries.
 
 use crate::api_error::{ApiError, invalid, json_response, not_found, parse_json, validate_text};
-use crate::app::Market;
+use crate::app::{AdminKey, Market};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
@@ -48,26 +48,17 @@ struct Payment {
 
 /// Handles `POST /admin/credit`, which records a payment that a user made to the marketplace and adds it to the user's
 /// balance.
-pub(crate) async fn credit(
-    State(market): State<Market>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<Response, ApiError> {
-    record_payment(&market, &headers, &body, 1).await
+pub(crate) async fn credit(State(market): State<Market>, _: AdminKey, body: Bytes) -> Result<Response, ApiError> {
+    record_payment(&market, &body, 1).await
 }
 
 /// Handles `POST /admin/payout`, which records a payment from the marketplace to a user and subtracts it from the
 /// user's balance.
-pub(crate) async fn payout(
-    State(market): State<Market>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<Response, ApiError> {
-    record_payment(&market, &headers, &body, -1).await
+pub(crate) async fn payout(State(market): State<Market>, _: AdminKey, body: Bytes) -> Result<Response, ApiError> {
+    record_payment(&market, &body, -1).await
 }
 
-async fn record_payment(market: &Market, headers: &HeaderMap, body: &Bytes, sign: i64) -> Result<Response, ApiError> {
-    market.require_admin(headers).await?;
+async fn record_payment(market: &Market, body: &Bytes, sign: i64) -> Result<Response, ApiError> {
     let Payment { user_id, usd, reference } = parse_json(body)?;
     let reference = validate_text("reference", &reference, 200)?;
     if !(usd > 0.0 && usd <= 1e9) {

@@ -167,10 +167,9 @@ struct GatewayKey {
 /// the previous key remain valid.
 pub(crate) async fn set_gateway_key(
     State(market): State<Market>,
-    headers: HeaderMap,
+    account: Account,
     body: Bytes,
 ) -> Result<Response, ApiError> {
-    let account = market.require_account(&headers).await?;
     let GatewayKey { public_key } = parse_json(&body)?;
     let text = "UPDATE users SET public_key = $1 WHERE id = $2";
     market.database.run(sql(text).bind(&*public_key.to_string()).bind(&*account.id)).await?;

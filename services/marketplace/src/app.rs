@@ -6,7 +6,9 @@ use crate::config::Config;
 use crate::schema::SCHEMA;
 use crate::signup_limiter::SignupLimiter;
 use anyhow::Context;
+use axum::extract::FromRequestParts;
 use http::header::AUTHORIZATION;
+use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use market_protocol::{PublicKey, SigningKey};
 use net::SupplierClient;
@@ -118,6 +120,26 @@ impl Market {
                 Err(reject(StatusCode::FORBIDDEN, "forbidden", "This endpoint requires the marketplace admin key."))
             }
         }
+    }
+}
+
+/// Authenticates an account before the request body is read.
+impl FromRequestParts<Market> for Account {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(head: &mut Parts, market: &Market) -> Result<Self, ApiError> {
+        market.require_account(&head.headers).await
+    }
+}
+
+/// An extractor that requires the admin key before the request body is read.
+pub(crate) struct AdminKey;
+
+impl FromRequestParts<Market> for AdminKey {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(head: &mut Parts, market: &Market) -> Result<Self, ApiError> {
+        market.require_admin(&head.headers).await.map(|()| Self)
     }
 }
 

@@ -10,7 +10,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
 use base::clock::wall_us;
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use market_protocol::money::Price;
 use market_protocol::pass::{LONG_LIFETIME_S, Pass};
 use market_protocol::ranking::Offer;
@@ -39,12 +39,7 @@ struct DiscoverRequest {
     max_price: f64,
 }
 
-pub(crate) async fn discover(
-    State(market): State<Market>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<Response, ApiError> {
-    let buyer = market.require_account(&headers).await?;
+pub(crate) async fn discover(State(market): State<Market>, buyer: Account, body: Bytes) -> Result<Response, ApiError> {
     let wanted: DiscoverRequest = parse_json(&body)?;
     let model = validate_text("model", &wanted.model, 128)?;
     let max_price = to_nano_usd_per_1k("max_price", wanted.max_price)?;

@@ -1,12 +1,12 @@
 //! Tracks the latency and success rate of suppliers, based on reports from paying buyers.
 
 use crate::api_error::{ApiError, invalid, json_response, not_found, parse_json};
-use crate::app::Market;
+use crate::app::{Account, Market};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
 use base::clock::wall_us;
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 use store::db::DbTransaction;
@@ -87,12 +87,7 @@ struct Report {
 }
 
 /// Handles `POST /v1/marketplace/health`, which records a buyer's measurements of a supplier that it has used.
-pub(crate) async fn report(
-    State(market): State<Market>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<Response, ApiError> {
-    let buyer = market.require_account(&headers).await?;
+pub(crate) async fn report(State(market): State<Market>, buyer: Account, body: Bytes) -> Result<Response, ApiError> {
     let report: Report = parse_json(&body)?;
     if !(0.0..=1.0).contains(&report.success_rate) {
         return Err(invalid("`success_rate` must be between 0 and 1."));

@@ -3,7 +3,7 @@
 use crate::api_error::{
     ApiError, QueryResult, invalid, json_response, not_found, parse_json, parse_query, reject, validate_text,
 };
-use crate::app::Market;
+use crate::app::{Account, Market};
 use crate::passes::HEARTBEAT_TIMEOUT_US;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -39,12 +39,7 @@ struct NewService {
 
 /// Handles `POST /services`, which publishes an offer. The offer replaces the account's existing offer for the same
 /// model and endpoint.
-pub(crate) async fn publish(
-    State(market): State<Market>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<Response, ApiError> {
-    let account = market.require_account(&headers).await?;
+pub(crate) async fn publish(State(market): State<Market>, account: Account, body: Bytes) -> Result<Response, ApiError> {
     let new: NewService = parse_json(&body)?;
     let model = validate_text("model", &new.model, 128)?;
     let region = validate_text("region", &new.region, 64)?;
@@ -93,10 +88,9 @@ struct SupplierHeartbeat {
 /// are hidden after one minute.
 pub(crate) async fn heartbeat(
     State(market): State<Market>,
-    headers: HeaderMap,
+    account: Account,
     body: Bytes,
 ) -> Result<Response, ApiError> {
-    let account = market.require_account(&headers).await?;
     let SupplierHeartbeat { endpoint } = parse_json(&body)?;
     let text = "UPDATE services SET seen_us = $1 WHERE user_id = $2 AND endpoint = $3 AND ended_us IS NULL";
     let services = sql(text).bind(wall_us()).bind(&*account.id).bind(endpoint.trim().trim_end_matches('/'));

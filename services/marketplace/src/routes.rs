@@ -8,18 +8,22 @@ use crate::{
 };
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
+use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
 use http::StatusCode;
 use serde_json::json;
 use store::db::sql::sql;
 
-/// The maximum size of a request body, in bytes. It is enough for 1,000 usage reports.
-const BODY_MAX: usize = 1 << 20;
+/// The maximum size of a request body, in bytes. It is small, because some routes require no key.
+const BODY_MAX: usize = 16 << 10;
+/// The maximum size of a body with usage reports, in bytes. It is enough for 1,000 reports.
+const USAGE_BODY_MAX: usize = 1 << 20;
 
 /// Returns the router with all routes of the service. Serve it with `into_make_service_with_connect_info`, because some
 /// handlers need the client's address.
 pub fn router(market: Market) -> Router {
+    let report_usage = usage::report.layer(DefaultBodyLimit::max(USAGE_BODY_MAX));
     Router::new()
         .route("/health", get(health_check))
         .route("/openapi.json", get(async || json_response(StatusCode::OK, &openapi::document())))
@@ -38,8 +42,8 @@ pub fn router(market: Market) -> Router {
         .route("/providers", get(offers::providers))
         .route("/v1/marketplace/discover", post(discovery::discover))
         .route("/v1/marketplace/health", post(health::report))
-        .route("/v1/marketplace/usage", post(usage::report))
-        .route("/usage", get(usage::list).post(usage::report))
+        .route("/v1/marketplace/usage", post(report_usage.clone()))
+        .route("/usage", get(usage::list).post(report_usage))
         .route("/usage/summary", get(usage::summary))
         .route("/v1/telemetry", post(telemetry::record_heartbeat))
         .route("/v1/telemetry/stats", get(telemetry::stats))
@@ -68,7 +72,11 @@ async fn explain_size_limit(response: Response) -> Response {
     if response.status() != StatusCode::PAYLOAD_TOO_LARGE {
         return response;
     }
-    let message = format!("The request body exceeds the limit of {} MiB. Send less in each request.", BODY_MAX >> 20);
+    let message = format!(
+        "The request body exceeds the limit of {} KiB, or {} MiB for usage reports. Send less in each request.",
+        BODY_MAX >> 10,
+        USAGE_BODY_MAX >> 20
+    );
     reject(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message).into_response()
 }
 

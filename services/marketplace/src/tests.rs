@@ -580,3 +580,19 @@ async fn tables_are_created_when_the_database_starts_late() {
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
 }
+
+#[tokio::test]
+async fn only_an_account_can_send_a_large_body() {
+    let scene = Fixture::new(None, |_| ()).await;
+    let user = scene.user("ann", 0.0).await;
+    let status = async |path, key, bytes: usize| scene.call("POST", path, key, "x".repeat(bytes - 2).into()).await.0;
+    for path in ["/users", "/users/nothing/proof", "/v1/telemetry"] {
+        assert_eq!(status(path, "", (16 << 10) + 1).await, 413, "{path}");
+        assert_ne!(status(path, "", 16 << 10).await, 413, "{path}");
+    }
+    for path in ["/usage", "/v1/marketplace/usage", "/services", "/admin/credit"] {
+        assert_eq!(status(path, "unknown", 2 << 20).await, 401, "{path}");
+    }
+    assert_eq!(status("/usage", &user.key, 1 << 20).await, 400);
+    assert_eq!(status("/usage", &user.key, (1 << 20) + 1).await, 413);
+}

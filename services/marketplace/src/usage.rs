@@ -91,12 +91,7 @@ enum Body {
 
 /// Handles `POST /v1/marketplace/usage` and `POST /usage`, which record usage reports. A duplicate record is counted
 /// once.
-pub(crate) async fn report(
-    State(market): State<Market>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<Response, ApiError> {
-    let account = market.require_account(&headers).await?;
+pub(crate) async fn report(State(market): State<Market>, account: Account, body: Bytes) -> Result<Response, ApiError> {
     let rows = match parse_json::<Body>(&body) {
         Ok(Body::Many { rows }) => rows,
         Ok(Body::One(row)) => vec![row],

@@ -13,7 +13,7 @@ const END: &str = "<!-- End of the generated table. -->\n";
 const ROLES: [Role; 5] = [Role::RootAdmin, Role::GatewayAdmin, Role::TeamLead, Role::Auditor, Role::Finance];
 
 /// Returns `METHOD PATH` with every parameter set to a name that does not exist.
-fn request_line(rule: &RouteRule) -> String {
+pub(super) fn request_line(rule: &RouteRule) -> String {
     let parts = rule.path.split('/').map(|part| if part.starts_with('{') { "nothing" } else { part });
     format!("{} {}", rule.method.to_uppercase(), parts.collect::<Vec<_>>().join("/"))
 }
@@ -47,7 +47,7 @@ async fn every_route_rejects_the_callers_that_its_rule_excludes() {
 fn generated_tables() -> String {
     let mut by_roles: BTreeMap<(String, [bool; 5]), Vec<String>> = BTreeMap::new();
     let mut by_credential: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for RouteRule { method, path, requirement } in route_rules() {
+    for RouteRule { method, path, requirement, .. } in route_rules() {
         let short = path.strip_prefix("/api/v1/admin").unwrap_or(&path).replace("{*", "{");
         let route = format!("`{} {short}`", method.to_uppercase());
         match requirement {

@@ -107,7 +107,7 @@ async fn a_changed_redirect_client_verifier_or_resource_is_rejected() {
     for uri in ["http://a.test/", "javascript://a/%0Aalert(1)", "https://a.test/#x", "https://a@b.test/", &long] {
         root.expect_rejection("POST /oauth/register", json!({ "redirect_uris": [uri] }), 400, "invalid_redirect").await;
     }
-    root.expect_rejection("POST /oauth/register", json!({ "client_name": "x".repeat(20_000) }), 400, "16 KiB").await;
+    root.expect_rejection("POST /oauth/register", json!({ "client_name": "x".repeat(20_000) }), 413, "16 KiB").await;
     let valid = query(&register(&root, "Editor").await);
     for (old, new, problem) in [
         (REDIRECT, "https://other.test/done", "redirect URI"),

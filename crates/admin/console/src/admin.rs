@@ -124,6 +124,10 @@ impl Admin {
             .uri(uri)
             .header(AUTHORIZATION, format!("Bearer {}", self.bearer))
             .header(CONTENT_TYPE, "application/json");
+        // With the length, a body that is too large is rejected before it is read.
+        if let Some(length) = axum::body::HttpBody::size_hint(&body).exact() {
+            request = request.header(http::header::CONTENT_LENGTH, length);
+        }
         let origin = self.caller.0.get::<BrowserOrigin>().and_then(|origin| origin.0.to_str().ok()?.split_once("://"));
         if let Some((scheme, host)) = origin {
             request = request.header("x-forwarded-proto", scheme).header("x-forwarded-host", host);

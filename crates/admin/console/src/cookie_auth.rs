@@ -34,9 +34,6 @@ const LONG_RENEWAL_S: u64 = 365 * 86_400;
 const NAME_CHARS_MAX: usize = 64;
 /// The lifetime of a sign-in link, in seconds.
 const LINK_TTL_S: u64 = 3_600;
-/// The maximum size of a submitted sign-in form, in bytes. The limit is small because unauthenticated clients can
-/// submit the form, which only needs to contain a key or token and a URL.
-const SIGN_IN_FORM_BYTES_MAX: usize = 64 << 10;
 
 /// The encryption keys for session cookies and sign-in links. The keys differ, so that a link cannot be used as a
 /// cookie or a cookie as a link.
@@ -253,7 +250,7 @@ pub(crate) async fn sign_in(
     request: Request,
 ) -> Response {
     let is_https = is_https(request.headers());
-    let fields = match form::read(request, SIGN_IN_FORM_BYTES_MAX).await {
+    let fields = match form::read(request).await {
         Ok(fields) => fields,
         Err(error) => return error.into_response(),
     };

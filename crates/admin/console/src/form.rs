@@ -1,4 +1,4 @@
-//! Reads a submitted form within limits on its size and its number of fields.
+//! Reads a submitted form within a limit on its number of fields.
 
 use crate::admin::ConsoleError;
 use axum::RequestExt;
@@ -13,17 +13,15 @@ pub(crate) type Fields = Vec<(String, String)>;
 /// encoded size once parsed.
 const FIELDS_MAX: usize = 1_000;
 
-/// Reads a URL-encoded form of at most `bytes_max` bytes.
-pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Fields, ConsoleError> {
-    let too_large = || ConsoleError {
-        status: StatusCode::PAYLOAD_TOO_LARGE,
-        message: format!("The form is larger than {} KiB, or has more than 1,000 fields.", bytes_max >> 10),
-        field: None,
-    };
+/// Reads a URL-encoded form. The router has already limited its size.
+pub(crate) async fn read(request: Request) -> Result<Fields, ConsoleError> {
     let (head, body) = request.into_parts();
-    let bytes = to_bytes(body, bytes_max).await.map_err(|_| too_large())?;
+    let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
     if bytes.split(|byte| *byte == b'&').nth(FIELDS_MAX).is_some() {
-        return Err(too_large());
+        return Err(ConsoleError::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "The form has more than 1,000 fields.".to_owned(),
+        ));
     }
     match Request::from_parts(head, bytes.into()).extract::<Form<Fields>, _>().await {
         Ok(Form(fields)) => Ok(fields),

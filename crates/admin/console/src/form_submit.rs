@@ -18,16 +18,13 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use serde_json::Value;
 
-/// The maximum size of a submitted form, in bytes. It is large enough for the longest field, a guardrail word list.
-const FORM_BYTES_MAX: usize = 2 << 20;
-
 pub(crate) async fn submit(State(console): State<Console>, request: Request) -> Response {
     let Some((admin, _)) = console.admin(&request) else {
         return cookie_auth::page(&console, &request, Some("Your session has expired. Sign in again.")).await;
     };
     let authority = request.uri().authority().map(http::uri::Authority::as_str);
     let origin = gateway_config::request_base_url(request.headers(), authority);
-    let fields = match form::read(request, FORM_BYTES_MAX).await {
+    let fields = match form::read(request).await {
         Ok(fields) => fields,
         Err(form_error) => return form_error.into_response(),
     };

@@ -10,6 +10,7 @@ mod alerts;
 mod assets;
 mod audit_log;
 mod batches;
+mod body_limit;
 mod chart;
 mod cluster;
 mod confirmation;
@@ -58,7 +59,7 @@ use admin_api::cluster::members;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use gateway_config::calendar::Calendar;
@@ -153,6 +154,7 @@ fn build_router(
         .route("/console/suggestions", get(suggestions::serve))
         .merge(logs::routes())
         .route("/console/files/{file}", get(download_file))
+        .layer(from_fn_with_state(console.clone(), body_limit::limit_body))
         .layer(from_fn(move |request: Request, next: Next| security_middleware(find_caller, request, next)))
         .with_state(console)
 }
@@ -270,7 +272,7 @@ async fn download_file(State(console): State<Console>, request: Request) -> Resp
             Ok(uri) => uri,
             Err(error) => return error.into_response(),
         },
-        "ledger.backup" => members::BACKUP.operation.full_path(),
+        "gateway.backup" => members::BACKUP.operation.full_path(),
         _ => return ConsoleError::not_found("There is no such file.").into_response(),
     };
     let mut response = view.admin.send(Method::GET, &uri, Body::empty()).await;

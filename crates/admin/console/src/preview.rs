@@ -26,7 +26,6 @@ use serde_json::{Map, Value};
 const REQUESTS_MAX: u64 = 300_000;
 /// The maximum number of affected API keys that a preview lists.
 const KEYS_MAX: usize = 5;
-const FORM_BYTES_MAX: usize = 64 << 10;
 
 /// Places a dialog's `fields` next to the preview of their effect.
 pub(crate) fn with_panel(fields: &Markup) -> Markup {
@@ -53,7 +52,7 @@ fn placeholder(text: &str) -> Markup {
 pub(crate) async fn serve(State(console): State<Console>, request: Request) -> Result<Html<String>, ConsoleError> {
     let expired = || ConsoleError::new(StatusCode::UNAUTHORIZED, "Your session has expired. Sign in again.".to_owned());
     let (admin, _) = console.admin(&request).ok_or_else(expired)?;
-    let fields = form::read(request, FORM_BYTES_MAX).await?;
+    let fields = form::read(request).await?;
     let call = FormCall::from_fields(&fields);
     let content = match to_request_body(&fields) {
         Err(error) => placeholder(&error.message),

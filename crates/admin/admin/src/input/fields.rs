@@ -1,13 +1,11 @@
 //! Reads the path, query and body of an admin request. [`super::validation`] parses their fields.
 
-use super::validation::sanitize_name;
 use crate::error::AdminError;
 use admin_api::JsonObject;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, Query};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use dialects::json_limits::{self, Input};
-use futures_util::StreamExt;
 use http::header::IF_MATCH;
 use http::request::Parts;
 use http::{HeaderMap, Uri};
@@ -15,9 +13,6 @@ use serde_json::Value;
 use std::borrow::Cow;
 use time::Date;
 use time::macros::format_description;
-
-/// The default maximum size of an admin API request body, in bytes.
-const BODY_MAX: usize = 64 * 1024;
 
 /// An extractor for the path parameter that names the object of a request, such as an API key or a model.
 pub(crate) struct PathName(pub(crate) String);
@@ -56,56 +51,9 @@ pub(crate) fn parse_day(field: &str, text: &str) -> Result<Date, AdminError> {
     day.map_err(|_| AdminError::invalid(field, "must be a date in YYYY-MM-DD format, e.g. 2027-01-31"))
 }
 
-/// Reads a request body of up to `BODY_MAX` bytes. For a larger body, returns an error that names the JSON field in
-/// which the limit was reached.
+/// Returns the request body, which the router has already read within the route's limit.
 pub(crate) async fn read_body(body: Body) -> Result<Bytes, AdminError> {
-    read_up_to(body, BODY_MAX).await
-}
-
-/// Reads a request body of up to `bytes_max` bytes. For a larger body, returns an error that names the JSON field in
-/// which the limit was reached.
-pub(crate) async fn read_up_to(body: Body, bytes_max: usize) -> Result<Bytes, AdminError> {
-    let mut body = body.into_data_stream();
-    let mut read = BytesMut::new();
-    while let Some(chunk) = body.next().await {
-        read.extend_from_slice(&chunk.map_err(|_| {
-            AdminError::invalid("body", "The connection was interrupted before the request body was complete.")
-        })?);
-        if read.len() > bytes_max {
-            let field = last_field(&read[..bytes_max]).unwrap_or_else(|| "body".to_owned());
-            return Err(AdminError::TooLarge { field });
-        }
-    }
-    Ok(read.freeze())
-}
-
-/// Returns the name of the last top-level field in a truncated JSON object, which is the field that was cut off.
-fn last_field(bytes: &[u8]) -> Option<String> {
-    let mut depth = 0;
-    let mut is_name = false;
-    let mut field = None;
-    let mut rest = bytes.iter().enumerate();
-    while let Some((begin, byte)) = rest.next() {
-        match byte {
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' => depth -= 1,
-            b'"' => {
-                let mut is_escaped = false;
-                let end = rest.find(|(_, byte)| {
-                    let is_closing_quote = **byte == b'"' && !is_escaped;
-                    is_escaped = **byte == b'\\' && !is_escaped;
-                    is_closing_quote
-                });
-                let Some((end, _)) = end else { break };
-                if is_name {
-                    field = serde_json::from_slice::<String>(&bytes[begin..=end]).ok();
-                }
-            }
-            _ => {}
-        }
-        is_name = depth == 1 && matches!(byte, b'{' | b',') || is_name && byte.is_ascii_whitespace();
-    }
-    field.map(|field| sanitize_name(&field))
+    axum::body::to_bytes(body, usize::MAX).await.map_err(|_| AdminError::Internal)
 }
 
 /// Parses a body that must be a JSON object.
@@ -131,23 +79,4 @@ pub(crate) fn query_fields(uri: &Uri) -> Result<JsonObject, AdminError> {
         }
     }
     Ok(fields)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_field_at_which_a_body_is_truncated_is_identified() {
-        for (body, field) in [
-            (r#"{"name":"xxxx"#, Some("name")),
-            (r#"{"rps": 1, "na\"me" : {"x":"y","z":[1,"#, Some("na\"me")),
-            (r#"{"a":"b\\","models":["a","b"#, Some("models")),
-            (r#"{"a":1,"xxxx"#, Some("a")),
-            ("[\"a\"", None),
-            ("    ", None),
-        ] {
-            assert_eq!(last_field(body.as_bytes()).as_deref(), field, "{body}");
-        }
-    }
 }

@@ -70,12 +70,6 @@ impl<Q: RequestType, B: RequestType> Input<Q, B> {
         let bytes = fields::read_body(std::mem::take(&mut self.body)).await?;
         Ok(UnvalidatedBody { fields: body_fields(&bytes)?, body_type: PhantomData })
     }
-
-    /// Reads and parses a request body of up to `bytes_max` bytes, for endpoints that need more than the default size
-    /// limit.
-    pub(crate) async fn large_body(&mut self, bytes_max: usize) -> Result<B, AdminError> {
-        parse(body_fields(&fields::read_up_to(std::mem::take(&mut self.body), bytes_max).await?)?)
-    }
 }
 
 /// A JSON body whose fields have yet to be parsed as `B`.
@@ -85,6 +79,15 @@ pub(crate) struct UnvalidatedBody<B> {
 }
 
 impl<B: RequestType> UnvalidatedBody<B> {
+    /// Runs the rest of the handler, on the database connections for revocations if the body sets a suspension.
+    pub(crate) fn handle<'a, F>(self, rest: impl FnOnce(Self) -> F) -> BoxFuture<'a, F::Output>
+    where
+        F: Future + Send + 'a,
+    {
+        let suspends = self.fields.get("suspended").is_some_and(|value| *value == true);
+        if suspends { store::db::for_revocation(rest(self)) } else { Box::pin(rest(self)) }
+    }
+
     pub(crate) fn validate(self) -> Result<B, AdminError> {
         parse(self.fields)
     }

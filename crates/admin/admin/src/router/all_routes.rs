@@ -1,6 +1,7 @@
 //! The complete route table. The operator router and the manual's table of roles are both generated from it.
 
 use super::audit::audit_middleware;
+use super::body_limit::limit_body;
 use super::route::{ADMIN_PREFIX, Route, method_filter, serve, user_route};
 use super::{openapi, route_table};
 use crate::auth::access_rule::AccessRule;
@@ -16,7 +17,9 @@ use crate::routes::mcp::{clients, connect};
 use crate::state::Admin;
 use admin_api::access as api;
 use admin_api::mcp::connections;
-use admin_shared::route_rules::{Requirement, RouteRule};
+use admin_shared::route_rules::{
+    BodyLimit, CONSOLE_ROUTES, PUBLIC_BODY_BYTES_MAX, PUBLIC_CONSOLE_ROUTES, Requirement, RouteRule,
+};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -78,8 +81,10 @@ fn user_routes() -> Vec<Route> {
 /// Returns the routes whose format OAuth or an agent defines.
 fn protocol_routes() -> Vec<Route> {
     use AccessRule::{AnyKey, Public};
-    let telemetry =
-        |path| user_route(AnyKey, "post", path, "Discard Claude Code's telemetry", post(own_budget::discard_telemetry));
+    let telemetry = |path| {
+        user_route(AnyKey, "post", path, "Discard Claude Code's telemetry", post(own_budget::discard_telemetry))
+            .ignore_body()
+    };
     vec![
         user_route(
             Public,
@@ -111,7 +116,15 @@ fn protocol_routes() -> Vec<Route> {
 fn scim_routes() -> [Route; 5] {
     ["get", "post", "put", "patch", "delete"].map(|method| {
         let handler = on(method_filter(method), crate::scim::serve);
-        user_route(AccessRule::ScimToken, method, "/scim/v2/{*path}", "Provision users and groups with SCIM", handler)
+        let route = user_route(
+            AccessRule::ScimToken,
+            method,
+            "/scim/v2/{*path}",
+            "Provision users and groups with SCIM",
+            handler,
+        );
+        // The limit is enough for a group of 25,000 members.
+        if method == "get" { route } else { route.limit_body(4 << 20) }
     })
 }
 
@@ -126,7 +139,7 @@ fn admin_route_roles() -> Vec<Role> {
 }
 
 /// Builds the router for the admin API and the self-service and sign-in routes. Every handler is wrapped in middleware
-/// that enforces the route's access rule.
+/// that enforces the route's access rule, and then its body limit.
 pub fn router(admin: Admin) -> Router {
     let rule = |access: AccessRule| from_fn_with_state((admin.clone(), access), guard);
     let add = |router: Router<Admin>, route: Route| {
@@ -136,7 +149,8 @@ pub fn router(admin: Admin) -> Router {
             Some(act) => route.handler.route_layer(from_fn_with_state(act, audit_middleware)),
             None => route.handler,
         };
-        router.route(&path, handler.route_layer(rule(access)))
+        let limit = from_fn_with_state((access.clone(), route.body_limit), limit_body);
+        router.route(&path, handler.route_layer(limit).route_layer(rule(access)))
     };
     let not_found = || {
         any(async || {
@@ -204,50 +218,19 @@ const MODEL_ROUTES: [(&str, &str); 25] = [
     ("post", "/messages/batches/{id}/cancel"),
 ];
 
-/// The method and path of the routes that require no credential and are served by other crates.
-const PUBLIC_ROUTES: [(&str, &str); 17] = [
-    ("get", "/.well-known/oauth-protected-resource"),
-    ("get", "/.well-known/oauth-protected-resource/mcp"),
-    ("get", "/.well-known/oauth-protected-resource/mcp/{server}"),
-    ("get", "/health"),
-    ("get", "/health/live"),
-    ("get", "/health/ready"),
-    ("get", "/metrics"),
-    ("post", "/externalscaler.ExternalScaler/{call}"),
-    ("get", "/console/style.css"),
-    ("get", "/console/console.js"),
-    ("get", "/console/enter/{ticket}"),
-    ("get", "/console/join/{token}"),
-    ("post", "/console/join/{token}"),
-    ("post", "/console/sign-in"),
-    ("get", "/console/sign-in/{issuer}"),
-    ("get", "/console/signed-in"),
-    ("post", "/console/sign-out"),
+/// The method, path and body limit of the routes that require no credential and are served by the serving crates.
+const PUBLIC_ROUTES: &[(&str, &str, BodyLimit)] = &[
+    ("get", "/.well-known/oauth-protected-resource", BodyLimit::Unread),
+    ("get", "/.well-known/oauth-protected-resource/mcp", BodyLimit::Unread),
+    ("get", "/.well-known/oauth-protected-resource/mcp/{server}", BodyLimit::Unread),
+    ("get", "/health", BodyLimit::Unread),
+    ("get", "/health/live", BodyLimit::Unread),
+    ("get", "/health/ready", BodyLimit::Unread),
+    ("get", "/metrics", BodyLimit::Unread),
+    ("post", "/externalscaler.ExternalScaler/{call}", BodyLimit::Bytes(PUBLIC_BODY_BYTES_MAX)),
 ];
 
-/// The method and path of the web console's routes. Their handlers call the admin API with the credential from the
-/// session cookie.
-const CONSOLE_ROUTES: [(&str, &str); 17] = [
-    ("get", "/console"),
-    ("get", "/console/"),
-    ("get", "/console/{*page}"),
-    ("get", "/console/files/{file}"),
-    ("get", "/console/files/requests.csv"),
-    ("get", "/console/files/requests.jsonl"),
-    ("get", "/console/suggestions"),
-    ("get", "/console/authorize"),
-    ("post", "/console/authorize"),
-    ("get", "/console/connect/{server}"),
-    ("post", "/console/connect/{server}"),
-    ("post", "/console/call"),
-    ("post", "/console/content"),
-    ("post", "/console/preview"),
-    ("post", "/console/playground/chat"),
-    ("get", "/console/playground/chat/{request}"),
-    ("post", "/console/playground/markdown"),
-];
-
-/// Returns every route that a node serves, with the credential that it requires. Model routes are served under several
+/// Returns every route that a node serves, with its credential and its body limit. Model routes are served under several
 /// base paths, but are listed only once, under `/v1`.
 fn route_rules() -> Vec<RouteRule> {
     let operator = operator_routes().into_iter().map(|route| {
@@ -259,9 +242,20 @@ fn route_rules() -> Vec<RouteRule> {
             AccessRule::ScimToken => Requirement::Credential("A SCIM token"),
             AccessRule::Roles(roles) => Requirement::Roles(roles),
         };
-        RouteRule { method: route.method, path: route.full_path(), requirement }
+        RouteRule { method: route.method, path: route.full_path(), requirement, body_limit: route.body_limit }
     });
-    let rule = |method, path: String, requirement| RouteRule { method, path, requirement };
+    let rule = |method, path: String, requirement| {
+        let body_limit = if method == "get" { BodyLimit::Unread } else { BodyLimit::Configured };
+        RouteRule { method, path, requirement, body_limit }
+    };
+    let listed = |rows: &'static [(&str, &str, BodyLimit)], requirement: Requirement| {
+        rows.iter().map(move |&(method, path, body_limit)| RouteRule {
+            method,
+            path: path.to_owned(),
+            requirement: requirement.clone(),
+            body_limit,
+        })
+    };
     let kinds = KINDS
         .into_iter()
         .map(|kind| (if kind.encoding == RequestEncoding::Socket { "get" } else { "post" }, kind.path));
@@ -271,11 +265,9 @@ fn route_rules() -> Vec<RouteRule> {
     operator
         .chain(["/mcp", "/mcp/{server}"].map(|path| rule("post", path.to_owned(), with_grant.clone())))
         .chain(model_routes.map(|(method, path)| rule(method, format!("/v1{path}"), with_scope.clone())))
-        .chain(
-            CONSOLE_ROUTES
-                .map(|(method, path)| rule(method, path.to_owned(), Requirement::Credential("A console session"))),
-        )
-        .chain(PUBLIC_ROUTES.map(|(method, path)| rule(method, path.to_owned(), Requirement::None)))
+        .chain(listed(CONSOLE_ROUTES, Requirement::Credential("A console session")))
+        .chain(listed(PUBLIC_ROUTES, Requirement::None))
+        .chain(listed(PUBLIC_CONSOLE_ROUTES, Requirement::None))
         .collect()
 }
 

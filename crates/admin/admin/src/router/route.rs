@@ -1,12 +1,14 @@
-//! One row of the route table: the route's inputs, its access rule, and how its changes are audited.
+//! One row of the route table: the route's inputs, its access rule, its body limit, and how its changes are audited.
 
 use super::audit::AuditAction;
+use super::body_limit::DEFAULT_BYTES_MAX;
 use crate::auth::access_rule::AccessRule;
 use crate::input::handler::{BoxedHandler, Signature, boxed};
 use crate::input::validation::{RequestType, request_schema};
 use crate::state::Admin;
 pub(crate) use admin_api::ADMIN_PREFIX;
 use admin_api::{Endpoint, NoBody, Operation};
+use admin_shared::route_rules::{BodyLimit, PUBLIC_BODY_BYTES_MAX};
 use axum::extract::{FromRequestParts, Request};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -37,6 +39,7 @@ pub(crate) struct Route {
     is_admin: bool,
     pub(crate) summary: &'static str,
     pub(crate) access: AccessRule,
+    pub(super) body_limit: BodyLimit,
     /// The endpoint's description and its request and response schemas. `None` for routes that implement an external
     /// protocol, such as OAuth.
     pub(crate) contract: Option<EndpointSchemas>,
@@ -115,7 +118,23 @@ pub(crate) fn user_route(
     handler: MethodRouter<Admin>,
 ) -> Route {
     let audit = AuditRule::InHandler;
-    Route { method, path, is_admin: false, summary, access, contract: None, audit, is_secret: false, handler }
+    let body_limit = match access {
+        _ if method == "get" => BodyLimit::Unread,
+        AccessRule::Public => BodyLimit::Bytes(PUBLIC_BODY_BYTES_MAX),
+        _ => BodyLimit::Bytes(DEFAULT_BYTES_MAX),
+    };
+    Route {
+        method,
+        path,
+        is_admin: false,
+        summary,
+        access,
+        body_limit,
+        contract: None,
+        audit,
+        is_secret: false,
+        handler,
+    }
 }
 
 impl Route {
@@ -128,6 +147,17 @@ impl Route {
     pub(crate) fn body_fields(&self) -> admin_api::JsonObject {
         let schema = self.contract.map(|contract| (contract.body)());
         schema.and_then(|schema| schema["properties"].as_object().cloned()).unwrap_or_default()
+    }
+
+    /// Replaces the default body limit of a route that requires a credential.
+    pub(crate) fn limit_body(self, bytes_max: usize) -> Self {
+        assert!(self.access != AccessRule::Public, "a route without a credential keeps its small body limit");
+        Self { body_limit: BodyLimit::Bytes(bytes_max), ..self }
+    }
+
+    /// Accepts a body of any size without reading it.
+    pub(crate) fn ignore_body(self) -> Self {
+        Self { body_limit: BodyLimit::Unread, ..self }
     }
 
     /// Marks the route as writing its own audit entry.

@@ -56,7 +56,7 @@ pub(super) async fn serve(State(console): State<Console>, request: Request) -> R
     let Some((admin, account)) = console.admin(&request) else {
         return cookie_auth::page(&console, &request, Some("Your session has expired. Sign in again.")).await;
     };
-    let id = match form::read(request, 1 << 10).await {
+    let id = match form::read(request).await {
         Ok(fields) => fields.into_iter().find(|field| field.0 == "id").unwrap_or_default().1,
         Err(error) => return error.into_response(),
     };

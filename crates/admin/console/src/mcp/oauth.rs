@@ -11,8 +11,6 @@ use http::uri::Authority;
 use http::{Method, StatusCode};
 use maud::html;
 
-const FORM_BYTES_MAX: usize = 1 << 10;
-
 /// Shows the consent page, or submits its form. Consent is never remembered, so that no client can use an earlier one.
 pub(crate) async fn authorize(State(console): State<Console>, mut request: Request) -> Response {
     // The issuer must be the address that the client found in the gateway's metadata.
@@ -27,7 +25,7 @@ pub(crate) async fn authorize(State(console): State<Console>, mut request: Reque
     let own_url = format!("/console/authorize?{query}");
     let mut allow = None;
     if request.method() == Method::POST {
-        let fields = form::read(request, FORM_BYTES_MAX).await.unwrap_or_default();
+        let fields = form::read(request).await.unwrap_or_default();
         allow = Some(fields.iter().any(|(name, value)| name == "decision" && value == "allow"));
     }
     match admin.call(connections::AUTHORIZE_CLIENT.with_body(&AuthorizeMcpClientRequest { query, allow })).await {

@@ -32,12 +32,9 @@ fn signed_out() -> Response {
     (StatusCode::UNAUTHORIZED, [(CONTENT_TYPE, "application/json")], body.to_string()).into_response()
 }
 
-/// The maximum size of the form with a response to render, in bytes. A longer response stays plain text.
-const MARKDOWN_BYTES_MAX: usize = 256 << 10;
-
 /// Renders the Markdown in the form field `text`.
 pub(crate) async fn render_markdown(State(console): State<Console>, request: Request) -> Result<String, ConsoleError> {
     console.admin(&request).ok_or_else(|| ConsoleError::new(StatusCode::UNAUTHORIZED, "Sign in again.".to_owned()))?;
-    let fields = form::read(request, MARKDOWN_BYTES_MAX).await?;
+    let fields = form::read(request).await?;
     Ok(markdown::render(form::value(&fields, "text"), &|_| None).into_string())
 }

@@ -34,6 +34,7 @@ fn member_routes() -> Vec<Route> {
     vec![
         serve(api::members::STATUS, members::status),
         serve(api::members::BACKUP, members::backup),
+        serve(api::backups::GET_KEY, members::backup_key),
         serve(api::backups::STATUS, members::backup_status),
         serve(api::members::ADD, members::add).audit_as("cluster.add"),
         serve(api::members::REMOVE, members::remove).audit_as("cluster.remove"),

@@ -8,10 +8,11 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         serve(api::stats::GET, firewall_stats::stats),
         serve(api::rules::LIST, firewall::list),
-        serve(api::changes::SET, firewall::set).self_audited(),
+        // The limit is enough for the longest allowed word list.
+        serve(api::changes::SET, firewall::set).limit_body(16 << 20).self_audited(),
         serve(api::changes::DELETE, firewall::remove).self_audited(),
         serve(api::changes::UPDATE_SETTINGS, firewall::update_settings).self_audited(),
         serve(api::changes::UNDO, firewall::undo).self_audited(),
-        serve(api::dry_run::TEST, firewall::test_text).read_only(),
+        serve(api::dry_run::TEST, firewall::test_text).limit_body(1 << 20).read_only(),
     ]
 }

@@ -10,10 +10,14 @@ use admin_api::spend as api;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        serve(api::external_usage::RECORD_SPEND, external_spend::record_spend).self_audited(),
-        serve(api::external_usage::IMPORT_USAGE, external_spend::import_usage).audit_as("usage.elsewhere"),
+        serve(api::external_usage::RECORD_SPEND, external_spend::record_spend).limit_body(16 << 20).self_audited(),
+        serve(api::external_usage::IMPORT_USAGE, external_spend::import_usage)
+            .limit_body(16 << 20)
+            .audit_as("usage.elsewhere")
+            .redact_body(),
         serve(api::external_usage::GET_BASELINE, external_spend::get_baseline),
         serve(api::external_usage::SET_BASELINE, external_spend::set_baseline)
+            .limit_body(16 << 20)
             .audit_as("import.baseline")
             .redact_body(),
         serve(api::usage::LIST, usage::list),
@@ -22,10 +26,10 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::usage_verification::VERIFY, usage_verification::verify),
         serve(api::corrections::LIST, corrections::list),
         serve(api::corrections::CLOSE_MONTH, corrections::close).audit_as("usage.close"),
-        serve(api::invoices::RECONCILE, invoices::compare).read_only(),
+        serve(api::invoices::RECONCILE, invoices::compare).limit_body(32 << 20).read_only(),
         serve(api::usage::GET_REQUEST, usage::list_attempts),
         serve(api::prices::LIST, prices::list),
-        serve(api::price_imports::IMPORT, price_import::import).self_audited(),
+        serve(api::price_imports::IMPORT, price_import::import).limit_body(64 << 20).self_audited(),
         serve(api::prices::SET, prices::set).self_audited(),
         serve(api::prices::DELETE, prices::remove).self_audited(),
         serve(api::builtin_prices::GET, builtin_prices::show),

@@ -6,7 +6,7 @@
 use crate::error::{AdminError, json};
 use crate::mcp::checks::CHECK_TIMEOUT;
 use crate::state::Admin;
-use axum::body::Body;
+use axum::body::Bytes;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -18,7 +18,6 @@ use reqwest::Url;
 use serde_json::json as value;
 use std::net::IpAddr;
 
-const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// The maximum total length of a registration's redirect URIs. The client ID must fit in a URL and in a cookie.
 const REDIRECT_BYTES_MAX: usize = 600;
 const NAME_CHARS_MAX: usize = 60;
@@ -97,13 +96,12 @@ impl OAuthClient {
     }
 }
 
-pub(crate) async fn register(body: Body) -> Response {
+pub(crate) async fn register(body: Bytes) -> Response {
     let reject = |error: &str, description: &str| {
         json(StatusCode::BAD_REQUEST, &value!({ "error": error, "error_description": description }))
     };
-    let body = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await.unwrap_or_default();
     let Ok(document) = Object::parse(&String::from_utf8_lossy(&body)) else {
-        return reject("invalid_client_metadata", "The body must be a JSON object of at most 16 KiB.");
+        return reject("invalid_client_metadata", "The body must be a JSON object.");
     };
     let OAuthClient { name, redirect_uris, .. } = OAuthClient::from_metadata(&document);
     let bytes: usize = redirect_uris.iter().map(String::len).sum();

@@ -7,21 +7,16 @@ use crate::auth::principal::AdminPrincipal;
 use crate::error::json;
 use crate::format::period;
 use crate::state::Admin;
-use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use base::format::money;
 use engine::admission::BudgetStanding;
 use engine::error::budget_form_url;
-use futures_util::StreamExt;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderMap, StatusCode, Uri};
 use serde_json::json as value;
-use std::time::Duration;
 
 const CENT_NANO_USD: u64 = 10_000_000;
-/// The time for which a telemetry export is read before the response is sent.
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn standings(admin: &Admin, principal: &AdminPrincipal) -> Vec<BudgetStanding> {
     principal.caller.as_ref().map(|caller| admin.app.admission.budget_standings(&caller.tenants)).unwrap_or_default()
@@ -76,10 +71,7 @@ pub(crate) async fn usage(State(admin): State<Admin>, principal: AdminPrincipal)
 }
 
 /// Accepts and discards an OTLP export. Claude Code sends all telemetry to its gateway, and logs an error for a 404.
-pub(crate) async fn discard_telemetry(headers: HeaderMap, body: Body) -> Response {
-    let mut chunks = body.into_data_stream();
-    // Closing a connection with unread data would reset it before the client has read the response.
-    let _ = tokio::time::timeout(DISCARD_TIMEOUT, async { while let Some(Ok(_)) = chunks.next().await {} }).await;
+pub(crate) async fn discard_telemetry(headers: HeaderMap) -> Response {
     if headers.get(CONTENT_TYPE).is_some_and(|format| format.as_bytes().starts_with(b"application/json")) {
         return json(StatusCode::OK, &value!({}));
     }

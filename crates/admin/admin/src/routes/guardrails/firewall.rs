@@ -25,9 +25,6 @@ use serde_json::{Value, json};
 use store::audit::ExternalChange;
 use store::identity::{KeyRef, OwnerRef};
 
-/// The maximum size of a request body, in bytes. It is large enough for a guardrail with the longest allowed word list.
-const BODY_MAX: usize = 16 << 20;
-
 const ROOT_ONLY_MESSAGE: &str = "Only a root_admin can configure an external guardrail.";
 
 /// The reserved guardrail name that selects all guardrail rules instead of a single rule.
@@ -46,7 +43,7 @@ pub(crate) async fn set(
     PathName(name): PathName,
     mut input: BodyInput<SetGuardrailRequest>,
 ) -> Outcome<GuardrailList> {
-    let SetGuardrailRequest { version, r#for, unreadable, rule } = input.large_body(BODY_MAX).await?;
+    let SetGuardrailRequest { version, r#for, unreadable, rule } = input.body().await?;
     let version = expected_version(version, &input.head.headers)?;
     let scope = parse_rule_scope(&admin, r#for).await?;
     let unreadable = parse_unreadable_policy("unreadable", unreadable.as_deref())?;

@@ -8,7 +8,7 @@ use crate::state::Admin;
 use admin_api::models::catalog::{ApproveCatalogRequest, CatalogStatus, RollBackCatalogRequest, UpdateCatalogRequest};
 use axum::extract::State;
 use base::format::plural;
-use gateway_config::catalog::{Catalog, SOURCE_BYTES_MAX};
+use gateway_config::catalog::Catalog;
 use std::collections::BTreeSet;
 
 pub(crate) async fn show(State(admin): State<Admin>, _: Input) -> Outcome<CatalogStatus> {
@@ -21,8 +21,7 @@ pub(crate) async fn update(
     principal: AdminPrincipal,
     mut input: BodyInput<UpdateCatalogRequest>,
 ) -> Outcome<CatalogStatus> {
-    // Escapes make the files longer.
-    let UpdateCatalogRequest { files, dry_run } = input.large_body(2 * SOURCE_BYTES_MAX).await?;
+    let UpdateCatalogRequest { files, dry_run } = input.body().await?;
     Ok(Reply::ok(&catalog::update(&admin, files, dry_run, &principal.actor).await?))
 }
 

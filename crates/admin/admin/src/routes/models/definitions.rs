@@ -27,10 +27,6 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use store::audit::ExternalChange;
 
-/// The maximum size of a request body that creates or updates a model, in bytes. It is enough for a model with all its
-/// targets.
-const BODY_MAX: usize = 1 << 20;
-
 pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ModelList> {
     admin.capacity.try_catch_up().await;
     let configured = admin.app.pools.served_config();
@@ -152,7 +148,7 @@ pub(crate) async fn set(
     mut input: BodyInput<SetModelRequest>,
 ) -> Outcome<ModelDetails> {
     let SetModelRequest { new, over_file, untested, set, target, key_from, without_target, version } =
-        input.large_body(BODY_MAX).await?;
+        input.body().await?;
     let version = expected_version(version, &input.head.headers)?;
     let change = ModelChange {
         is_new: new.into_value_or_empty(),

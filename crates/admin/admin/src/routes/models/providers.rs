@@ -24,9 +24,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::audit::ExternalChange;
 
-/// The maximum size of a request body that adds models, in bytes.
-const BODY_MAX: usize = 1 << 20;
-
 /// The maximum length of a model name, in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
@@ -70,7 +67,7 @@ pub(crate) async fn add_models(
     principal: AdminPrincipal,
     mut input: BodyInput<AddModelsRequest>,
 ) -> Outcome<AddModelsResult> {
-    let AddModelsRequest { connection, prefix, models, untested } = input.large_body(BODY_MAX).await?;
+    let AddModelsRequest { connection, prefix, models, untested } = input.body().await?;
     let prefix = name_prefix(&connection, prefix)?;
     let ids: BTreeSet<String> = models.into_iter().collect();
     if !(1..=MODELS_MAX).contains(&ids.len()) {

@@ -28,14 +28,12 @@ use store::format;
 use store::identity::{IdempotentRequest, KeyHash, parse_quota};
 use store::usage::{ImportedDay, set_imported_days};
 
-const BODY_MAX: usize = 16 << 20;
-
 pub(crate) async fn record_spend(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     mut input: BodyInput<RecordExternalSpendRequest>,
 ) -> Outcome<ExternalSpendResult> {
-    let RecordExternalSpendRequest { rows } = input.large_body(BODY_MAX).await?;
+    let RecordExternalSpendRequest { rows } = input.body().await?;
     let mut counted = 0;
     let mut without_quota = Vec::new();
     for row in rows {
@@ -84,7 +82,7 @@ pub(crate) async fn import_usage(
     State(admin): State<Admin>,
     mut input: BodyInput<ImportUsageRequest>,
 ) -> Outcome<UsageImport> {
-    let ImportUsageRequest { from, rows } = input.large_body(BODY_MAX).await?;
+    let ImportUsageRequest { from, rows } = input.body().await?;
     if from.is_empty() {
         return Err(AdminError::invalid("from", "is required"));
     }
@@ -126,7 +124,7 @@ pub(crate) async fn set_baseline(
     PathName(source): PathName,
     mut input: BodyInput<SetImportBaselineRequest>,
 ) -> Outcome<ImportBaseline> {
-    let SetImportBaselineRequest { settings } = input.large_body(BODY_MAX).await?;
+    let SetImportBaselineRequest { settings } = input.body().await?;
     let text = json!(settings).to_string();
     let write = admin.identity.database().set_import_baseline(&source, &text);
     admin.identity.run_while_up(write).await.map_err(StoreError::from)?;

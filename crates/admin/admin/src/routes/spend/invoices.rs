@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use store::identity::ReportSize;
 use store::usage::load_provider_day;
 
-const BODY_MAX: usize = 32 << 20;
 const DAYS_MAX: i32 = 800;
 
 /// The providers whose invoices can be reconciled. Each entry is the provider's name, the host suffix of its API
@@ -28,7 +27,7 @@ pub(crate) async fn compare(
     State(admin): State<Admin>,
     mut input: BodyInput<ReconcileInvoiceRequest>,
 ) -> Outcome<InvoiceReconciliation> {
-    let ReconcileInvoiceRequest { vendor, providers, time_zone, lines } = input.large_body(BODY_MAX).await?;
+    let ReconcileInvoiceRequest { vendor, providers, time_zone, lines } = input.body().await?;
     let days = group_by_day(lines)?;
     let known = VENDORS.into_iter().find(|(name, ..)| vendor == *name);
     let (_, host, own_zone) =

@@ -14,9 +14,6 @@ use gateway_config::prices::Price;
 use std::collections::{BTreeMap, HashMap};
 use store::audit::Actor;
 
-/// The maximum size of a price import request, in bytes. It is many times the size of a catalog of all known models.
-const BODY_MAX: usize = 64 << 20;
-
 /// A model's current price, with the time at which it took effect and whether it was imported from a catalog.
 struct CurrentPrice {
     price: Price,
@@ -29,7 +26,7 @@ pub(crate) async fn import(
     principal: AdminPrincipal,
     mut input: BodyInput<ImportPricesRequest>,
 ) -> Outcome<PriceImport> {
-    let ImportPricesRequest { prices, replace, dry_run } = input.large_body(BODY_MAX).await?;
+    let ImportPricesRequest { prices, replace, dry_run } = input.body().await?;
     let mut catalog = BTreeMap::new();
     for CatalogPrice { model, price } in prices {
         if catalog.insert(model.clone(), parse(price)?).is_some() {

@@ -14,15 +14,12 @@ use ledger::model::ScopeKind;
 use std::collections::BTreeMap;
 use store::identity::NewOwner;
 
-/// The maximum size of a user import request, in bytes. It is enough for tens of thousands of users.
-const BODY_MAX: usize = 8 << 20;
-
 pub(crate) async fn import_users(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     mut input: BodyInput<ImportUsersRequest>,
 ) -> Outcome<UserImport> {
-    let ImportUsersRequest { users: rows, dry_run } = input.large_body(BODY_MAX).await?;
+    let ImportUsersRequest { users: rows, dry_run } = input.body().await?;
     let mut users = Vec::new();
     let mut errors = BTreeMap::new();
     for (index, row) in rows.into_iter().enumerate() {

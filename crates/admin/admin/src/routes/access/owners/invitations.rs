@@ -26,14 +26,13 @@ use store::role::Role;
 
 /// The maximum number of people in one request, which is one database transaction.
 const PEOPLE_MAX: usize = 1_000;
-const BODY_MAX: usize = 1 << 20;
 
 pub(crate) async fn create(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     mut input: BodyInput<InviteRequest>,
 ) -> Outcome<InvitationList> {
-    let InviteRequest { users, role, team, owner } = input.large_body(BODY_MAX).await?;
+    let InviteRequest { users, role, team, owner } = input.body().await?;
     admin.require_release("invitations", 5)?;
     let settings = UserSettings { email: Patch::Keep, role, team: Patch::set_if_some(team), owner };
     let change = parse_user_settings(&admin, settings).await?;

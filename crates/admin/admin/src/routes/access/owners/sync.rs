@@ -38,16 +38,12 @@ use store::identity::{
 };
 use store::role::Role;
 
-/// The maximum size of a request that synchronizes users, teams and keys, in bytes. It is enough for a hundred thousand
-/// users with their keys.
-const BODY_MAX: usize = 64 << 20;
-
 pub(crate) async fn sync(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
     mut input: BodyInput<SyncRequest>,
 ) -> Outcome<SyncResult> {
-    let SyncRequest { from, teams, users, keys, suspend_missing, merge, dry_run } = input.large_body(BODY_MAX).await?;
+    let SyncRequest { from, teams, users, keys, suspend_missing, merge, dry_run } = input.body().await?;
     if merge {
         principal.require_root("Only a root_admin can merge an import from another gateway.")?;
     }

@@ -20,9 +20,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::identity::{KeyRef, OwnerRef};
 
-/// The maximum size of the body of a guardrail test request, in bytes.
-const BODY_MAX: usize = 1 << 20;
-
 /// The key, team or model whose request the test simulates.
 #[derive(Default)]
 struct SimulatedCaller {
@@ -36,7 +33,7 @@ pub(crate) async fn test_text(
     State(admin): State<Admin>,
     mut input: BodyInput<TestGuardrailsRequest>,
 ) -> Outcome<GuardrailTest> {
-    let TestGuardrailsRequest { text, r#as, rules } = input.large_body(BODY_MAX).await?;
+    let TestGuardrailsRequest { text, r#as, rules } = input.body().await?;
     let caller = resolve_caller(&admin, r#as).await?;
     let mut trial_rules = Vec::new();
     for TrialGuardrail { name, rule } in rules {
