@@ -6,7 +6,8 @@ use crate::report::{decode_caller_amounts, encode_caller_amounts};
 use crate::{DecodeError, malformed, pb, required};
 use ledger::entry::{Entry, LeaseId, Op, ProbeId, ProviderReport, ReplicaId, SessionStart};
 use ledger::model::{
-    CircuitLimits, Credential, FirewallRules, Incarnation, KeyId, ModelList, NodeId, PoolId, Spend, Tenants,
+    AuditRef, CircuitLimits, Credential, DatabaseMark, FirewallRules, Incarnation, KeyId, ModelList, NodeId, PoolId,
+    Spend, Tenants,
 };
 use ledger::time::Stamp;
 use std::sync::Arc;
@@ -189,6 +190,17 @@ impl From<&Op> for pb::Op {
             Op::TimeRules { change, by } => {
                 Kind::TimeRules(pb::TimeRules { change: Some(change.into()), by: by.as_ref().to_owned() })
             }
+            Op::MarkDatabase { mark: DatabaseMark { newest, last_rewind } } => Kind::MarkDatabase(pb::MarkDatabase {
+                newest_id: newest.id,
+                newest_at_us: newest.at_us,
+                rewind_id: last_rewind.id,
+                rewind_at_us: last_rewind.at_us,
+            }),
+            Op::SetSuspension { scope, version, sources } => Kind::SetSuspension(pb::SetSuspension {
+                scope: Some(scope.into()),
+                version: *version,
+                sources: *sources,
+            }),
         };
         Self { kind: Some(kind) }
     }
@@ -353,6 +365,17 @@ impl TryFrom<pb::Op> for Op {
             Kind::TimeRules(op) => {
                 Op::TimeRules { change: required(op.change, "the schedule change")?.try_into()?, by: op.by.into() }
             }
+            Kind::MarkDatabase(op) => Op::MarkDatabase {
+                mark: DatabaseMark {
+                    newest: AuditRef { id: op.newest_id, at_us: op.newest_at_us },
+                    last_rewind: AuditRef { id: op.rewind_id, at_us: op.rewind_at_us },
+                },
+            },
+            Kind::SetSuspension(op) => Op::SetSuspension {
+                scope: required(op.scope, "the suspended tenant")?.try_into()?,
+                version: op.version,
+                sources: op.sources,
+            },
         })
     }
 }

@@ -149,7 +149,7 @@ mod tests {
             known.save(dir.path()).unwrap();
             assert_eq!(OwnShares::decode(&std::fs::read(dir.path().join(FILE)).unwrap()), Some(known));
         }
-        assert_eq!(versions, [1, 2, 2, 2], "the versions that releases write");
+        assert_eq!(versions, [1, 2, 2, 2, 2], "the versions that releases write");
     }
 
     fn shares() -> OwnShares {

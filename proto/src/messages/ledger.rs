@@ -19,7 +19,7 @@ pub struct Entry {
 pub struct Op {
     #[prost(
         oneof = "op::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 16, 17, 18, 19, 20, 30, 40, 60, 61, 62, 70, 80, 81, 100, 101, 110, 111, 112, 120, 130, 140, 150, 160, 170, 180, 181"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 16, 17, 18, 19, 20, 30, 40, 60, 61, 62, 70, 80, 81, 100, 101, 110, 111, 112, 120, 130, 140, 150, 160, 170, 180, 181, 190, 191"
     )]
     pub kind: ::core::option::Option<op::Kind>,
 }
@@ -101,6 +101,10 @@ pub mod op {
         Place(super::Place),
         #[prost(message, tag = "181")]
         Replicas(super::Replicas),
+        #[prost(message, tag = "190")]
+        MarkDatabase(super::MarkDatabase),
+        #[prost(message, tag = "191")]
+        SetSuspension(super::SetSuspension),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -359,6 +363,29 @@ pub struct Revoke {
     pub scope: ::core::option::Option<Scope>,
     #[prost(uint64, tag = "3")]
     pub until_day: u64,
+}
+/// Refers to two events in the database's audit log: the newest, and the one that describes the last rewind.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MarkDatabase {
+    #[prost(uint64, tag = "1")]
+    pub newest_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub newest_at_us: u64,
+    #[prost(uint64, tag = "3")]
+    pub rewind_id: u64,
+    #[prost(uint64, tag = "4")]
+    pub rewind_at_us: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSuspension {
+    /// Required.
+    #[prost(message, optional, tag = "1")]
+    pub scope: ::core::option::Option<Scope>,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Absent if the tenant is not suspended.
+    #[prost(uint32, optional, tag = "3")]
+    pub sources: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Finalize {

@@ -5,9 +5,9 @@ use ledger::entry::{
     SessionStart, SliceReduction,
 };
 use ledger::model::{
-    BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, KeyId,
-    LocalClock, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, Quotas, Rate, Scope, ScopeKind, Spend,
-    TenantLimits, TimeRule, TimeRuleChange, TimedSubject, TimedValue, VotePeriod,
+    AuditRef, BucketLimit, CallerAmounts, CircuitLimits, Credential, DatabaseMark, DegradedMode, Epoch, FirewallRules,
+    Incarnation, KeyId, LocalClock, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, Quotas, Rate, Scope,
+    ScopeKind, Spend, TenantLimits, TimeRule, TimeRuleChange, TimedSubject, TimedValue, VotePeriod,
 };
 use ledger::time::Stamp;
 use proptest::collection::vec;
@@ -102,6 +102,13 @@ fn op() -> impl Strategy<Value = Op> {
                 report: ProviderReport { limits, left, rest_us }
             }),
         (time_rule_change(), name()).prop_map(|(change, by)| Op::TimeRules { change, by }),
+        proptest::array::uniform2((number(), number()).prop_map(|(id, at_us)| AuditRef { id, at_us }))
+            .prop_map(|[newest, last_rewind]| Op::MarkDatabase { mark: DatabaseMark { newest, last_rewind } }),
+        (scope(), number(), any::<Option<u32>>()).prop_map(|(scope, version, sources)| Op::SetSuspension {
+            scope,
+            version,
+            sources
+        }),
     ]
     .boxed()
 }

@@ -5,9 +5,9 @@ use ledger::entry::{
     SessionStart, SliceReduction,
 };
 use ledger::model::{
-    BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, KeyId,
-    LocalClock, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, QuotaWindow, Quotas, Rate, Scope,
-    ScopeKind, Spend, TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue,
+    AuditRef, BucketLimit, CallerAmounts, CircuitLimits, Credential, DatabaseMark, DegradedMode, Epoch, FirewallRules,
+    Incarnation, KeyId, LocalClock, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaLimit, QuotaWindow, Quotas,
+    Rate, Scope, ScopeKind, Spend, TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue,
 };
 use ledger::time::Stamp;
 
@@ -234,6 +234,12 @@ fn later() -> Vec<Entry> {
             models: ModelList { number: 5, hash: std::array::from_fn(|i| 0x40 + i as u8) },
             by: "ann".into(),
         }]),
+        one(vec![
+            Op::MarkDatabase {
+                mark: DatabaseMark { newest: AuditRef { id: 1, at_us: 2 }, last_rewind: AuditRef { id: 3, at_us: 4 } },
+            },
+            Op::SetSuspension { scope: tenant(ScopeKind::User, 0x20).scope, version: 5, sources: Some(0) },
+        ]),
     ]
 }
 

@@ -7,4 +7,5 @@ pub(crate) mod config_drift;
 pub(crate) mod database_check;
 pub(crate) mod events;
 pub(crate) mod op_display;
+pub(crate) mod rewind_finding;
 pub(crate) mod status;

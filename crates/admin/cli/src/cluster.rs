@@ -1,6 +1,7 @@
 //! `gateway cluster`: inspects and manages the cluster.
 
 mod backup;
+mod backup_file;
 mod backup_status;
 mod drain;
 mod recover;
@@ -27,6 +28,7 @@ const BACKUP_EXAMPLES: &str = "Examples:
 
 const RESTORE_EXAMPLES: &str = "Examples:
   gateway cluster restore gateway.backup --try
+  gateway cluster restore gateway.backup --try --passphrase-file seal-key
   gateway cluster restore gateway.backup --config gateway.toml";
 
 #[derive(Debug, Subcommand)]
@@ -92,13 +94,13 @@ pub(super) enum ClusterCommand {
     },
     /// Back up a running cluster to a file.
     ///
-    /// The backup contains the cluster state, users, teams, API keys, prices and settings. It does not contain usage
-    /// records, the audit log or stored conversations, so back up the database separately.
+    /// The backup contains the cluster state, users, teams, API keys, prices and settings. With SQLite, it also contains
+    /// usage records and the audit log. It is encrypted, and the command shows which secret a restore needs.
     #[command(after_help = BACKUP_EXAMPLES)]
     Backup {
         /// Path of the backup file to create. The file must not already exist.
         file: PathBuf,
-        /// Encrypt the backup with the passphrase in this file.
+        /// File with a passphrase that encrypts the backup instead of the gateway's own secret.
         #[arg(long, value_name = "PATH")]
         passphrase_file: Option<PathBuf>,
     },

@@ -50,7 +50,8 @@ async fn status_tab(view: &View) -> Page {
         (backups::section(view, backup_status.as_ref()))
     };
     let backup = html! { @if view.is_root() {
-        a.button href="/console/files/ledger.backup" download { (icon(LuDownload)) "Back up cluster state" }
+        // Without the attribute `download`, the browser shows an error page instead of a failed download.
+        a.button href="/console/files/gateway.backup" { (icon(LuDownload)) "Download backup" }
     } };
     Page::new("Cluster", content).with_actions(backup).refresh_every(3)
 }

@@ -21,8 +21,8 @@ pub use replicas::{
 pub use session::SessionStart;
 
 use crate::model::{
-    ByRate, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, ModelList,
-    NodeId, PoolId, PoolLimits, QuotaKind, Scope, Spend, TenantLimits, Tenants, TimeRuleChange,
+    ByRate, CallerAmounts, CircuitLimits, Credential, DatabaseMark, DegradedMode, Epoch, FirewallRules, Incarnation,
+    ModelList, NodeId, PoolId, PoolLimits, QuotaKind, Scope, Spend, TenantLimits, Tenants, TimeRuleChange,
 };
 use crate::time::Stamp;
 use std::sync::Arc;
@@ -405,6 +405,22 @@ pub enum Op {
         change: TimeRuleChange,
         /// The actor who made the change, for auditing. Empty if a node made the change automatically.
         by: Arc<str>,
+    },
+    /// Records how far the database has advanced. Requires cluster feature level 9.
+    MarkDatabase {
+        /// The new mark.
+        #[serde(flatten)]
+        mark: DatabaseMark,
+    },
+    /// Records whether a key, user or team is suspended, unless the ledger has a newer version of it. Requires cluster
+    /// feature level 9.
+    SetSuspension {
+        /// The key, user or team.
+        scope: Scope,
+        /// The tenant's version in the database.
+        version: u64,
+        /// The key store's encoding of who set the suspension, or `None` if this version is not suspended.
+        sources: Option<u32>,
     },
 }
 

@@ -133,7 +133,9 @@ pub mod time;
 ///   tokens ([`entry::ReservationEnd::forfeited_tokens`]).
 /// - Release 5 adds the early release of a caller's concurrency permit ([`holder::LeaseHolder::release_caller_permit`]),
 ///   and quota alerts that follow confirmed usage.
-pub const LEVELS: [u32; 5] = [1, 5, 6, 7, 8];
+/// - Release 6 adds suspensions ([`entry::Op::SetSuspension`]), and the record that shows when the database has gone
+///   back in time ([`entry::Op::MarkDatabase`]).
+pub const LEVELS: [u32; 6] = [1, 5, 6, 7, 8, 9];
 
 /// The highest cluster feature level that this build supports.
 pub const LEVEL: u32 = LEVELS[LEVELS.len() - 1];

@@ -2,6 +2,7 @@
 
 mod caller_amounts;
 mod counted_quotas;
+mod database;
 mod derived_scopes;
 mod firewall;
 mod limits_version;
@@ -17,7 +18,9 @@ mod windows;
 
 pub use caller_amounts::CallerAmounts;
 pub use counted_quotas::{ANCESTORS_MAX, CountedQuotas, TeamQuotas};
+pub use database::{AuditRef, DatabaseMark, Suspension};
 pub use firewall::FirewallRules;
+pub(crate) use limits_version::sort_key;
 pub use model_list::ModelList;
 pub use quota_kind::{QuotaKind, QuotaUnit, QuotaWindow};
 pub use quotas::{QuotaLimit, Quotas};

@@ -2,6 +2,7 @@
 //!
 //! If a node's `database_url` is changed without moving the data, the node rejects every API key.
 
+use super::rewind_finding::{self, DATABASE_REWOUND};
 use crate::limits::quotas::QuotaLedger;
 use crate::peers::{self, DatabaseCall, PeerCall};
 use base::atomic_file::{AtomicFile, Durability};
@@ -30,11 +31,6 @@ const STARTUP_CHECKS: u32 = 100;
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The threshold that tells limits from the database apart from marketplace limits by their version number. The version
-/// of a key, user or team counts its changes and stays below this value. A marketplace limit uses a Unix timestamp as
-/// its version, which is above this value.
-const VERSION_MAX: u64 = 1_000_000_000;
 
 /// The maximum number of keys, users and teams that the check looks up in the database. A sample is enough to show
 /// whether the node uses the right database.
@@ -92,6 +88,9 @@ async fn run(app: &App, quotas: &QuotaLedger, reporter: &Reporter) {
         if !problems.is_empty() || app.notices().contains_key(TENANTS_MISSING) {
             app.set_notices(TENANTS_MISSING, problems);
         }
+        if let Ok(summary) = rewind_finding::describe(&app.identity, &quotas.leader).await {
+            app.set_notices(DATABASE_REWOUND, Vec::from_iter(summary));
+        }
         if is_known {
             let all = databases_by_node(app, &quotas.leader).await;
             app.set_notices(DATABASES_DIFFER, describe_differences(&all));
@@ -134,14 +133,9 @@ async fn check_oldest_key(app: &App) -> Result<Option<String>, StoreError> {
 /// database contains none of them.
 async fn check_tracked_tenants(app: &App, quotas: &QuotaLedger) -> Result<Vec<String>, StoreError> {
     let known = quotas.list(None, SAMPLE_MAX);
-    // Marketplace limits have no owner in the database. Their versions are seconds since 1970.
     let has_database_owner = |scope: &Scope| {
         let limits = quotas.leader.with_state(|state| state.tenant_limits(*scope));
-        scope.kind != ScopeKind::Session
-            && !scope.is_per_model()
-            && !scope.is_mcp()
-            && !scope.is_end_user()
-            && limits.is_some_and(|limits| limits.version < VERSION_MAX)
+        !scope.is_per_model() && !scope.is_end_user() && limits.is_some_and(|limits| limits.has_database_version())
     };
     let scopes: Vec<Scope> = known.into_iter().map(|(scope, _)| scope).filter(has_database_owner).collect();
     let names = app.identity.try_names(&scopes).await?;

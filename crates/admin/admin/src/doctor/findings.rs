@@ -4,7 +4,7 @@ mod overload;
 
 use crate::format::{capitalize, elapsed};
 use crate::limits::capacity::{DRAINED_REASON, LEFT_REASON, REMOVED_REASON};
-use crate::{cluster::config_drift, cluster::database_check, limits::burn_rate};
+use crate::{cluster::config_drift, cluster::database_check, cluster::rewind_finding, limits::burn_rate};
 use base::format::plural;
 use engine::App;
 use engine::admission::limit_status::{Health, PoolGauge, Queue};
@@ -279,6 +279,12 @@ fn check_notices(app: &App) -> Vec<KeyedFinding> {
                 "All requests with the missing keys are rejected with status 401",
                 "On the machine that has the previous database, run `gateway database move --to URL` to copy the data \
                  into the new one. If the data is lost, run `gateway cluster restore FILE --only-database`",
+            ),
+            rewind_finding::DATABASE_REWOUND => (
+                "Keys, users, teams, limits, prices and other settings from that time are lost. Suspensions and \
+                 revocations still apply",
+                "Repeat the lost changes, and have your SCIM directory send all users and groups again. The audit event \
+                 `database.rewind` lists the affected IDs",
             ),
             REPORT_UNSENT => (
                 "The report's recipients have not received it",

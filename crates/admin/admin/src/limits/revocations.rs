@@ -1,23 +1,20 @@
-//! Writes API key revocations and limit changes to the ledger.
+//! Writes revocations, suspensions and limit changes to the ledger, and lets key lookups read them.
 //!
-//! A revocation is proposed to the ledger before it is written to any database. A limit change is first written to an
-//! outbox table in the database, and the leader then copies it to the ledger.
+//! A revocation is proposed to the ledger before it is written to any database. Other changes are first written to the
+//! database, and `outbox_relay` then copies them to the ledger.
 
 use crate::error::AdminError;
 use engine::admission::waiting::SharedAdmission;
-use jobs::{Job, Schedule};
+use jobs::{Job, Outcome};
 use ledger::entry::Op;
-use ledger::model::{Credential, Scope, ScopeKind, TenantLimits};
+use ledger::model::{Credential, Scope, ScopeKind, Suspension, TenantLimits};
 use parking_lot::Mutex;
 use raft::{Leader, ProposeError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
-use store::identity::{Identity, KeyHash, LedgerChange, LedgerView, OutboxRow};
+use store::error::StoreError;
+use store::identity::{Identity, KeyHash, LedgerView, TenantState};
 
-/// The interval at which the leader polls the outbox, the database table of API key changes that have not been copied
-/// to the replicated cluster state yet.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const DAY_US: u64 = 86_400_000_000;
 /// The number of days for which a revocation is kept after the key has expired.
 const RETENTION_DAYS: u64 = 366;
@@ -26,7 +23,7 @@ const RETENTION_DAYS: u64 = 366;
 /// the same state.
 #[derive(Clone, Debug)]
 pub struct KeyLedger {
-    leader: Leader,
+    pub(super) leader: Leader,
     /// The node's admission state, or `None` in a handle that only revokes keys.
     admission: Option<Arc<SharedAdmission>>,
     /// The credentials whose revocation this node has sent to the Raft leader but may not have applied locally yet. The
@@ -125,39 +122,45 @@ impl KeyLedger {
         );
     }
 
-    /// Starts the leader's job that copies API key changes from the database's outbox table to the ledger.
-    pub fn start_outbox_relay(self, identity: &Identity) {
-        let job = Job::new("key-changes").leader_only().needs_database();
-        identity.jobs().schedule(job, Schedule::every(POLL_INTERVAL), (self, identity.clone()), |(keys, identity)| {
-            Box::pin(async move { Ok(keys.drain_outbox(identity).await?) })
-        });
+    /// Copies the stored limits of a key, user or team to the ledger, and its suspension if it has one.
+    ///
+    /// Only the outbox relay lifts a suspension, because it first checks that the database has not lost it.
+    pub(crate) async fn publish_limits(&self, identity: &Identity, scope: Scope) -> Outcome {
+        let Some((limits, state)) = read_tenant(identity, scope).await? else { return Ok(()) };
+        self.publish(limits, state.suspension.map(|_| state)).await
     }
 
-    async fn drain_outbox(&self, identity: &Identity) -> Result<(), String> {
-        for OutboxRow { id, change: what } in identity.outbox_rows().await.map_err(|error| error.to_string())? {
-            match what {
-                LedgerChange::SecretRevoked(hash) => {
-                    let op = Op::Revoke { credential: Credential::Hash(hash.0), until_day: u64::MAX };
-                    self.propose(vec![op]).await.map_err(|error| error.to_string())?;
-                }
-                LedgerChange::Limits(scope) => self.publish_limits(identity, scope).await?,
-            }
-            identity.remove_outbox_row(id).await.map_err(|error| error.to_string())?;
-        }
-        Ok(())
+    /// Proposes a tenant's `limits`, and the suspension or lack of one in `state`.
+    pub(super) async fn publish(&self, limits: TenantLimits, state: Option<TenantState>) -> Outcome {
+        // The suspension comes first, because a cached caller adopts the version of newer limits.
+        let suspension = state.and_then(|state| self.suspension_change(limits.scope, state));
+        let ops = suspension.into_iter().chain([Op::SetTenant { limits }]).collect();
+        Ok(self.propose(ops).await?)
     }
 
-    /// Copies the stored limits of a key, user or team to the ledger.
-    pub(crate) async fn publish_limits(&self, identity: &Identity, scope: Scope) -> Result<(), String> {
-        let limits = identity.tenant_limits(scope).await.map_err(|error| error.to_string())?;
-        // No node can have limits that are older than the first version.
-        let Some(limits) = limits.filter(|limits| limits.version > 1) else { return Ok(()) };
-        self.propose(vec![Op::SetTenant { limits }]).await.map_err(|error| error.to_string())
+    /// Returns the operation that copies the suspension in `state` to the ledger, unless the ledger agrees already.
+    pub(super) fn suspension_change(&self, scope: Scope, state: TenantState) -> Option<Op> {
+        let TenantState { version, suspension: sources, .. } = state;
+        let stored = sources.map(|sources| Suspension { version, sources });
+        let differs = self.leader.with_state(|ledger| ledger.has_release(6) && ledger.suspension(scope) != stored);
+        differs.then_some(Op::SetSuspension { scope, version, sources })
     }
 
-    async fn propose(&self, ops: Vec<Op>) -> Result<(), ProposeError> {
+    pub(super) async fn propose(&self, ops: Vec<Op>) -> Result<(), ProposeError> {
         self.leader.propose_with_retry(ops).await.map(drop)
     }
+}
+
+/// Reads the limits and then the state of a key, user or team, so that the state is at least as new as the limits.
+pub(super) async fn read_tenant(
+    identity: &Identity,
+    scope: Scope,
+) -> Result<Option<(TenantLimits, TenantState)>, StoreError> {
+    // No node can have limits that are older than the first version.
+    let Some(limits) = identity.tenant_limits(scope).await?.filter(|limits| limits.version > 1) else {
+        return Ok(None);
+    };
+    Ok(identity.tenant_states(&[scope]).await?.remove(&scope).map(|state| (limits, state)))
 }
 
 impl LedgerView for KeyLedger {
@@ -169,6 +172,10 @@ impl LedgerView for KeyLedger {
         self.leader
             .with_state(|state| state.is_revoked(hash) || scopes.iter().any(|scope| state.is_scope_revoked(*scope)))
             || self.unapplied_revocations.lock().iter().any(is_ahead)
+    }
+
+    fn is_suspended_since(&self, scope: Scope, version: u64) -> bool {
+        self.leader.with_state(|state| state.is_suspended_since(scope, version))
     }
 
     fn supports_sign_in(&self) -> Option<bool> {

@@ -4,9 +4,13 @@
 //! made. The store's version is compared first, so limits that were changed in the store are newer than any scheduled
 //! variant of the previous limits.
 
-use super::{LocalClock, TenantLimits};
+use super::{LocalClock, ScopeKind, TenantLimits};
 
 const STORE_BITS: u32 = 40;
+
+/// The bound on the versions of keys, users and teams, which count changes. The limits of the marketplace and of MCP
+/// servers use a Unix timestamp as their version, which is larger.
+const COUNTED_VERSION_MAX: u64 = 1_000_000_000;
 
 impl TenantLimits {
     /// Returns whether these limits are newer than limits that have the given `version`, and should therefore replace
@@ -37,6 +41,11 @@ impl TenantLimits {
         sort_key(self.version).0
     }
 
+    /// Returns whether these limits have the version of one key, user or team in the database.
+    pub fn has_database_version(&self) -> bool {
+        self.scope.kind != ScopeKind::Session && !self.scope.is_mcp() && self.store_version() < COUNTED_VERSION_MAX
+    }
+
     /// Returns a copy of these limits with a version that marks them as modified by a schedule. `change`, the sequence
     /// number of the scheduled change, goes in the version's upper bits, and the key store's version stays in the lower
     /// bits.
@@ -45,13 +54,13 @@ impl TenantLimits {
     }
 }
 
-fn sort_key(version: u64) -> (u64, u64) {
+pub(crate) fn sort_key(version: u64) -> (u64, u64) {
     (version & ((1 << STORE_BITS) - 1), version >> STORE_BITS)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Quotas, Scope, ScopeKind};
+    use super::super::{Quotas, Scope};
     use super::*;
 
     #[test]

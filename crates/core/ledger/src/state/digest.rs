@@ -43,6 +43,7 @@ impl State {
             self.ended_sessions.sum(),
             self.replicas.sets.sum(),
             self.replicas.placed.sum(),
+            self.database.suspensions.sum(),
         ];
         // The digest matches builds without guardrail support as long as no guardrail rules are set.
         let has_rules = self.firewall != FirewallRules::default();
@@ -51,7 +52,8 @@ impl State {
         let by_time = if has_changed { hash(11, &self.time_rules.version(), &self.time_rules) } else { 0 };
         let has_models = self.models != ModelList::default();
         let models = if has_models { hash(12, &self.models.number, &self.models) } else { 0 };
-        let others = firewall.wrapping_add(by_time).wrapping_add(models);
+        let database = if self.has_release(6) { hash(16, &self.database.version_max, &self.database.mark) } else { 0 };
+        let others = firewall.wrapping_add(by_time).wrapping_add(models).wrapping_add(database);
         Digest(tables.into_iter().fold(head.wrapping_add(others), u128::wrapping_add))
     }
 
@@ -69,6 +71,7 @@ impl State {
         self.ended_sessions.cache_hashes();
         self.replicas.sets.cache_hashes();
         self.replicas.placed.cache_hashes();
+        self.database.suspensions.cache_hashes();
         self.digest()
     }
 
@@ -86,6 +89,7 @@ impl State {
             && self.ended_sessions.is_intact()
             && self.replicas.sets.is_intact()
             && self.replicas.placed.is_intact()
+            && self.database.suspensions.is_intact()
     }
 }
 

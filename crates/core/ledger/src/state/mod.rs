@@ -6,6 +6,7 @@
 
 mod bucket;
 mod circuit;
+mod database;
 mod digest;
 mod drain_and_fence;
 mod headroom;
@@ -60,6 +61,7 @@ use crate::model::{
 use crate::rules::Rules;
 use crate::time::{LEASE_US, Stamp};
 use circuit::{CallResults, Circuits};
+use database::DatabaseRecord;
 use idempotency_claim::IdempotencyClaims;
 use node::{BurnedUnits, ChargedQuota, Reservation};
 use pools::Pools;
@@ -111,6 +113,9 @@ pub struct State {
     /// The schedules (time rules), which override settings at certain times of day.
     #[serde(serialize_with = "storage_format::write::<2, _, _>", deserialize_with = "storage_format::read::<2, _, _>")]
     pub(crate) time_rules: TimeRules,
+    /// The state of the database that must survive its restore.
+    #[serde(serialize_with = "storage_format::write::<6, _, _>", deserialize_with = "storage_format::read::<6, _, _>")]
+    pub(crate) database: DatabaseRecord,
     /// The replicas of all models. They are serialized after the rest of the state, so that a ledger without replicas
     /// keeps its original encoding.
     #[serde(skip)]
@@ -231,6 +236,8 @@ impl State {
                 self.apply_provider_report(pool, *request_us_max, report)
             }
             Op::TimeRules { change, by: _ } => self.change_time_rules(change),
+            Op::MarkDatabase { mark } => self.mark_database(*mark),
+            Op::SetSuspension { scope, version, sources } => self.set_suspension(*scope, *version, *sources),
         }
     }
 
@@ -521,6 +528,7 @@ impl State {
     /// Sets a tenant's limits, unless the ledger already has the same or a newer version. The tenant's record is then
     /// kept through the next day even if it is idle, so that a node's outdated copy of the limits cannot replace them.
     fn set_tenant(&mut self, limits: &TenantLimits) -> Outcome {
+        self.record_database_version(limits);
         if self.tenant_limits(limits.scope).is_some_and(|known| !limits.is_newer_than(known.version)) {
             return Outcome::Nothing;
         }
@@ -569,6 +577,7 @@ impl State {
         for (_, tenant) in self.tenants.iter_mut_where(|tenant| !tenant.is_current(windows)) {
             tenant.refresh(None, windows, now, self.reserved, self.rules);
         }
+        self.drop_revoked_suspensions();
         self.revoked.prune_before(self.windows.day);
         self.drop_expired_claims();
         Outcome::Done

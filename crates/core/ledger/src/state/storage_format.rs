@@ -18,7 +18,7 @@ use std::cell::Cell;
 
 /// The first byte of a serialized ledger for each storage format version, starting with version 1. The byte identifies
 /// the format when the ledger is read.
-const MARKERS: [u8; LEVELS.len()] = [10, 14, 15, 16, 17];
+const MARKERS: [u8; LEVELS.len()] = [10, 14, 15, 16, 17, 18];
 
 /// The newest storage format version that this build supports.
 const NEWEST: u8 = LEVELS.len() as u8;

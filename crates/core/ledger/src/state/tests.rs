@@ -3,6 +3,7 @@
 mod bucket;
 mod circuits;
 mod claims;
+mod database;
 mod golden;
 mod histories;
 mod levels;

@@ -239,6 +239,11 @@ impl TimeRules {
         self.tenants.get(&scope).map(|tenant| tenant.limits)
     }
 
+    /// Returns the effective limits of every tenant that a schedule refers to.
+    pub(super) fn tenant_limits(&self) -> impl Iterator<Item = &TenantLimits> {
+        self.tenants.values().map(|tenant| &tenant.limits)
+    }
+
     /// Stores `limits` from the key store as a tenant's base limits, and applies the active schedules to them to get
     /// the effective limits.
     fn set_base_limits(&mut self, limits: &TenantLimits) {

@@ -65,6 +65,25 @@ impl AdminSettings {
         self.0.contains_key(SUSPENDED) || self.0.contains_key(DIRECTORY)
     }
 
+    /// Encodes who set the current suspension, for the ledger. The lowest bit stands for an admin, and the higher bits
+    /// hold the directory's entry. A team lead's suspension is 0. This is a stored format.
+    pub(super) fn suspension_sources(&self) -> u32 {
+        let directory = self.0.get(DIRECTORY).map_or(0, |sources| u32::try_from(*sources).unwrap_or(0));
+        directory << 1 | u32::from(self.0.contains_key(SUSPENDED))
+    }
+
+    /// Restores the result of [`Self::suspension_sources`], and returns whether the directory is one of the sources.
+    pub(super) fn set_suspension_sources(&mut self, sources: u32) -> bool {
+        self.store(SUSPENDED.to_owned(), u64::from(sources & 1), true);
+        self.store(DIRECTORY.to_owned(), u64::from(sources >> 1), true);
+        self.0.contains_key(DIRECTORY)
+    }
+
+    /// Returns whether the SCIM directory suspended the user.
+    pub fn has_directory_suspension(&self) -> bool {
+        self.0.contains_key(DIRECTORY)
+    }
+
     /// Records that the directory has deactivated a user, who may have been suspended already.
     pub(super) fn add_directory_suspension(&mut self, is_suspended: bool) {
         self.0.entry(DIRECTORY.to_owned()).or_insert(if is_suspended { DIRECTORY_AND_LOCAL } else { DIRECTORY_ONLY });

@@ -1,8 +1,8 @@
 //! Looks up API keys that are not in the in-memory cache. The layers are, in query order: Redis, the database, stale
 //! cache entries and the snapshot. Concurrent lookups are batched.
 //!
-//! The ledger (the replicated cluster state) takes precedence over all layers. Keys that it has revoked are rejected,
-//! and its limits apply if their version is newer.
+//! The ledger (the replicated cluster state) takes precedence over all layers. Keys that it has revoked or suspended
+//! are rejected, and its limits apply if their version is newer.
 
 use super::breaker::{Breaker, StoreDown};
 use super::cache::{Cache, CacheEpoch};
@@ -37,6 +37,11 @@ const ATTEMPTS_MAX: usize = 2;
 pub trait LedgerView: Send + Sync {
     /// Returns whether the API key with this hash is revoked, or any key, user or team in `scopes` is.
     fn is_revoked(&self, hash: &[u8; 32], scopes: &[Scope]) -> bool;
+
+    /// Returns whether a key, user or team was suspended after it had `version`.
+    fn is_suspended_since(&self, _scope: Scope, _version: u64) -> bool {
+        false
+    }
 
     /// Returns the limits of a key, user or team if the ledger has a version newer than `version`.
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits>;
@@ -218,12 +223,16 @@ impl Layers {
         self.apply_ledger(hash, Arc::new(record.to_caller(degraded)))
     }
 
-    /// Applies the ledger's state to a caller. Rejects a revoked caller, and substitutes newer limits if the ledger has
-    /// any.
+    /// Applies the ledger's state to a caller. Rejects a revoked or suspended caller, and substitutes newer limits if
+    /// the ledger has any.
     fn apply_ledger(&self, hash: &KeyHash, caller: Arc<Caller>) -> Lookup {
         let Some(ledger) = self.ledger.get() else { return Ok(caller) };
         if ledger.is_revoked(&hash.0, &caller.owners.scopes().collect::<Vec<_>>()) {
             return Err(LookupError::Revoked);
+        }
+        // The record comes from a cache or a restored database. A record that shows a suspension counts as expired too.
+        if caller.owners.as_slice().iter().any(|owner| ledger.is_suspended_since(owner.scope, owner.version)) {
+            return Err(LookupError::Expired);
         }
         let newer = caller.owners.as_slice().iter().filter_map(|owner| ledger.newer_limits(owner.scope, owner.version));
         let newer: Vec<TenantLimits> = newer.collect();

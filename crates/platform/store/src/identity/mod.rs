@@ -74,6 +74,7 @@ pub use report_queue::ReportSize;
 pub use secret::MCP_TOKEN_PREFIX;
 pub use source::hashed_origin;
 pub use store::{AccessToken, GrantRef, Invitation, Invitee, IssuedTokens, Refresh, SESSION_US};
+pub use store::{AuditPosition, LostChanges, Repair, TenantList, TenantState};
 pub use store::{BudgetRequest, BudgetRequestFilter, BudgetRequestStatus};
 pub use store::{ConnectedClient, McpClient, McpConsent};
 pub use store::{DailyUsage, LedgerChange, ModelQuotaOwner, OutboxRow, QuotaIncrease};

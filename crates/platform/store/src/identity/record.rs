@@ -497,7 +497,7 @@ mod tests {
                 versions.insert(bytes[0]);
             }
         }
-        assert_eq!(versions, [2, 3, 4, 5].into(), "the versions that releases write");
+        assert_eq!(versions, [2, 3, 4, 5, 6, 7].into(), "the versions that releases write");
     }
 
     #[test]

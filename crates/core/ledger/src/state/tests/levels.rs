@@ -43,10 +43,10 @@ fn firewall_rules_are_in_snapshots_of_their_level_and_in_digests_when_present() 
 
 #[test]
 fn each_level_uses_the_format_of_its_release() {
-    assert_eq!([0, 1, 4, 5, 6, 7, 8, 9].map(storage_format::for_level), [1, 1, 1, 2, 3, 4, 5, 5]);
+    assert_eq!([0, 1, 4, 5, 6, 7, 8, 9, 10].map(storage_format::for_level), [1, 1, 1, 2, 3, 4, 5, 6, 6]);
     assert_eq!(
-        [9, 10, 12, 14, 15, 16, 17, 18].map(storage_format::from_marker),
-        [None, Some(1), None, Some(2), Some(3), Some(4), Some(5), None]
+        [9, 10, 12, 14, 15, 16, 17, 18, 19].map(storage_format::from_marker),
+        [None, Some(1), None, Some(2), Some(3), Some(4), Some(5), Some(6), None]
     );
 }
 

@@ -26,6 +26,7 @@ mod payers;
 mod personal_accounts;
 pub(crate) mod profiles;
 mod quota_increases;
+mod rewind;
 mod rows;
 mod scim;
 mod sign_ins;
@@ -43,6 +44,7 @@ pub use outbox::{LedgerChange, OutboxRow};
 pub(super) use personal_accounts::end_user_identity;
 pub use profiles::Profile;
 pub use quota_increases::QuotaIncrease;
+pub use rewind::{AuditPosition, LostChanges, Repair, TenantList, TenantState};
 pub(super) use rows::KeyMatch;
 
 use crate::db::sql::{Query, Row, Value, name_patterns, sql};
