@@ -1,6 +1,8 @@
 //! SCIM provisioning: the setup that its tests share, the token, and the reports of a directory's requests.
 
 mod accounts;
+mod busy_database;
+mod database_restore;
 mod deactivation;
 mod request_forms;
 
@@ -76,7 +78,7 @@ pub(super) fn person(name: &str) -> Value {
     json!({ "userName": format!("{name}@example.com"), "externalId": format!("id-{name}"), "displayName": name })
 }
 
-async fn start() -> (Company, Directory) {
+pub(super) async fn start() -> (Company, Directory) {
     let company = Company::start_with(SETTINGS, |app| app).await;
     let directory = Directory::new(&company);
     (company, directory)

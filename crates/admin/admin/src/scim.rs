@@ -6,7 +6,7 @@ mod query;
 mod schema;
 
 use crate::error::{AdminError, scim_json};
-use crate::input::fields::read_up_to;
+use crate::input::fields::read_body;
 use crate::oidc::ScimClient;
 use crate::state::Admin;
 use axum::Extension;
@@ -20,14 +20,16 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 use query::Parameters;
 use serde_json::{Value, json};
+use std::time::Duration;
+use store::db::for_revocation;
 use store::error::StoreError;
 use store::format::{parse_id, rfc3339};
 use store::identity::{ScimCondition, ScimKind, ScimQuery, ScimRejection, ScimResource};
 
 const PREFIX: &str = "/scim/v2";
 
-/// The maximum size of a request body, which is enough for a group of 25,000 members.
-const BODY_MAX: usize = 4 << 20;
+/// The maximum time that a response waits until its request is recorded.
+const RECORD_WAIT: Duration = Duration::from_secs(1);
 
 /// Serves every path under `/scim/v2`, so that an unknown path also gets an error in SCIM's format.
 pub(crate) async fn serve(
@@ -79,11 +81,18 @@ async fn record_request(
         request: kind.map_or_else(|| method.to_string(), |kind| format!("{method} /{}s", kind.as_str())),
         message: error.to_string(),
     });
-    if client.should_record(rejection.is_some())
-        && let Err(error) = admin.identity.record_scim_request(&client.directory.issuer, rejection).await
-    {
-        tracing::warn!(%error, "failed to record a SCIM request");
+    if !client.should_record(rejection.is_some()) {
+        return;
     }
+    let identity = admin.identity.clone();
+    let issuer = client.directory.issuer.clone();
+    let record = tokio::spawn(async move {
+        if let Err(error) = identity.record_scim_request(&issuer, rejection).await {
+            tracing::warn!(%error, "failed to record a SCIM request");
+        }
+    });
+    // The record waits for the directory's other changes, but the response to a deactivation must not.
+    let _ = tokio::time::timeout(RECORD_WAIT, record).await;
 }
 
 /// The users or the groups of the calling directory.
@@ -146,9 +155,9 @@ impl Collection<'_> {
     /// Sends a user's change to all nodes, so that a deactivation does not wait behind other changes in the outbox.
     async fn publish(&self, resource: &ScimResource) {
         let Some(user) = resource.user else { return };
-        if let Err(error) = self.admin.keys.publish_limits(&self.admin.identity, user.scope()).await {
+        if let Err(error) = for_revocation(self.admin.keys.publish_limits(&self.admin.identity, user.scope())).await {
             tracing::warn!(
-                error,
+                %error,
                 "a SCIM change is saved, and will reach the other nodes when the leader is available"
             );
         }
@@ -180,7 +189,7 @@ impl Collection<'_> {
 }
 
 async fn read_json(body: Body) -> Result<Value, AdminError> {
-    let json = parse_tree(&read_up_to(body, BODY_MAX).await?).filter(Value::is_object);
+    let json = parse_tree(&read_body(body).await?).filter(Value::is_object);
     json.ok_or_else(|| {
         AdminError::invalid("invalidSyntax", "The request body must be a JSON object with at most 100,000 values.")
     })

@@ -340,14 +340,16 @@ mod tests {
 
     #[tokio::test]
     async fn prices_written_by_earlier_builds_are_read() {
-        for stored in support::StorageFixture::all().unwrap() {
+        for (release, stored) in support::StorageFixture::all().unwrap().into_iter().enumerate() {
+            // The fifth release added this field.
+            let is_for_model = release >= 4;
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
             let prices = load(dir.path().join("prices.json")).await.get();
             let of_quick = Price { input_nano_usd_per_1k: 3_000_000, output_nano_usd_per_1k: 15_000_000, ..price(0) };
             assert_eq!(
                 *prices,
-                StoredPrices::from([("quick".to_owned(), CurrentPrice { price: of_quick, is_for_model: false })])
+                StoredPrices::from([("quick".to_owned(), CurrentPrice { price: of_quick, is_for_model })])
             );
         }
     }

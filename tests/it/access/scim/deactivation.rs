@@ -123,3 +123,18 @@ async fn a_deactivation_during_a_database_outage_fails_and_can_be_retried() {
     wait_until(async || directory.0.status(&delete).await == 204).await;
     assert!(is_suspended(&company).await);
 }
+
+#[tokio::test]
+async fn an_apply_succeeds_and_keeps_the_directorys_suspension() {
+    let (company, directory) = start().await;
+    let ann = directory.create("/Users", person("ann")).await;
+    let mut settings = company.root.get("~/config/settings").await["settings"].take();
+    directory.set_active(&ann, false).await;
+    for (field, value) in [("rpm", json!(60)), ("suspended", json!(false))] {
+        settings["users"]["ann"][field] = value;
+        company.root.send_ok("PUT ~/config/settings", json!({ "settings": settings })).await;
+        assert!(is_suspended(&company).await && company.root.get("~/users/ann").await["rpm"] == 60);
+    }
+    directory.set_active(&ann, true).await;
+    assert!(!is_suspended(&company).await);
+}

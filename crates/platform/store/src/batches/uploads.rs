@@ -39,7 +39,7 @@ impl BatchStore {
              VALUES ($1, $2, $3, $4, $5, NULL, $6, $7, $8, $9, $10, 0)"
         ));
         let insert = insert.bind(file.id).bind(file.owner).bind(file.key_id).bind(file.purpose.as_str());
-        let insert = insert.bind(file.filename.as_str()).bind(file.created_at).bind(file.expires_at);
+        let insert = insert.bind(file.stored_filename().as_str()).bind(file.created_at).bind(file.expires_at);
         self.execute(insert.bind(file.media_type.as_str()).bind(size).bind(hash(token)))
     }
 

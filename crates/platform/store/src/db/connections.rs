@@ -4,10 +4,11 @@
 //! stops waiting never discards a connection that is still opening.
 
 use super::hosts::ServerEpoch;
+use super::lanes::{IDLE_TIMEOUT, timeouts_sql};
 use base::clock::boot_us;
 use parking_lot::Mutex;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions};
-use sqlx::{Connection, Executor};
+use sqlx::{AssertSqlSafe, Connection, Executor};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,12 @@ pub(super) fn create_pool(options: &PgConnectOptions, size: u32, epoch: &ServerE
     PgPoolOptions::new()
         .max_connections(size)
         .acquire_timeout(ACQUIRE_TIMEOUT)
+        // A statement outside a transaction can wait for a lock too.
+        .after_connect(|connection, _| {
+            Box::pin(
+                async move { connection.execute(AssertSqlSafe(timeouts_sql("SET", IDLE_TIMEOUT))).await.map(drop) },
+            )
+        })
         // The pool's own pings have no timeout, so a dead connection would keep its slot.
         .test_before_acquire(false)
         .after_release(|connection, _| Box::pin(async move { Ok(is_alive(connection).await) }))

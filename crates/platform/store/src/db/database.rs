@@ -4,6 +4,7 @@ use super::commit_watch;
 use super::connections::{self, ACQUIRE_TIMEOUT, ProbeConnection, run_detached};
 use super::error::{DatabaseError, is_access_denied, sqlx_cause};
 use super::hosts::Hosts;
+use super::lanes::{BULK_IDLE_TIMEOUT, ByLane, IDLE_TIMEOUT, LOCK_TIMEOUT, Lane, timeouts_sql};
 use super::migrate::{self, MigrationError};
 use super::schema::Schema;
 use super::sql::{Query, Row};
@@ -11,11 +12,11 @@ use super::sqlite_file::{acquire_lock_file, scheme_only, sqlite_path};
 use super::transaction::{DbTransaction, wrap_rows};
 use base::{OpaqueArc, clock};
 use futures_util::future::BoxFuture;
-use sqlx::Connection;
 use sqlx::postgres::{PgConnectOptions, PgPool};
 use sqlx::sqlite::{
     SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteSynchronous,
 };
+use sqlx::{AssertSqlSafe, Connection};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,6 @@ use tokio::sync::{Mutex, OnceCell};
 use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 
-const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time that startup waits for the first connection to PostgreSQL. Connecting takes under 1 s at the
 /// highest supported network latency (100 ms). After the timeout, the connection attempt continues in the background.
 const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,34 +36,6 @@ const SCHEMA_CHECK_ROUND_TRIPS: u32 = 40;
 /// The approximate number of database round trips needed to migrate an empty database, at about eight per migration. It
 /// is used to calculate the startup timeout.
 const MIGRATION_ROUND_TRIPS: u32 = 400;
-
-/// The maximum number of concurrent database queries for API key lookups.
-pub(crate) const KEY_QUERIES_MAX: usize = 3;
-
-/// A class of database work that has its own connection pool, so that one class cannot use up the connections of
-/// another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lane {
-    /// API key lookups.
-    Keys,
-    /// Short operations, such as admin changes, usage record inserts, and reads and writes of stored conversations.
-    Work,
-    /// Slow queries for reports, such as large aggregations and long lists.
-    Reports,
-}
-
-impl Lane {
-    const ALL: [Self; 3] = [Self::Keys, Self::Work, Self::Reports];
-
-    /// Returns the maximum size of the connection pool for this class of database work.
-    pub(crate) const fn connections(self) -> u32 {
-        match self {
-            Self::Keys => KEY_QUERIES_MAX as u32 + 1,
-            Self::Work => 5,
-            Self::Reports => 3,
-        }
-    }
-}
 
 /// A handle to a database. Clones share the connections.
 ///
@@ -90,8 +62,8 @@ type MigrationTask = JoinHandle<Result<(), DatabaseError>>;
 /// has a connection for write transactions, and PostgreSQL a connection for health checks.
 #[derive(Debug)]
 enum Pools {
-    Sqlite([SqlitePool; 3], SqliteWriter),
-    Postgres([PgPool; 3], ProbeConnection),
+    Sqlite(ByLane<SqlitePool>, SqliteWriter),
+    Postgres(ByLane<PgPool>, ProbeConnection),
 }
 
 /// The connection that runs all write transactions and migrations of a SQLite database.
@@ -205,7 +177,7 @@ impl Database {
             // On macOS, a plain `fsync` leaves the data in the drive's cache. Other systems ignore this setting.
             .pragma("fullfsync", "ON")
             .foreign_keys(true)
-            .busy_timeout(BUSY_TIMEOUT);
+            .busy_timeout(LOCK_TIMEOUT);
         let failed = |source| DatabaseError::Open { name: path.to_owned(), source };
         // A new file can only switch to WAL mode while no other process has it open, and SQLite does not wait for that.
         let _only_one = acquire_lock_file(Path::new(path)).await.map_err(|error| failed(sqlx::Error::Io(error)))?;
@@ -216,7 +188,7 @@ impl Database {
         let pools = Lane::ALL.map(|lane| create_pool(lane.connections()));
         let writer = SqliteWriter { pool: create_pool(1), path: path.into() };
         // The first connection initializes the file. Further connections are opened on demand.
-        for pool in pools.iter().chain([&writer.pool]) {
+        for pool in [&pools[Lane::Keys as usize], &writer.pool] {
             drop(pool.acquire().await.map_err(failed)?);
         }
         Ok(Self::from_pools(Pools::Sqlite(pools, writer), schema, path.to_owned()))
@@ -257,8 +229,8 @@ impl Database {
 
     fn pool(&self) -> Pool<'_> {
         match &*self.pools {
-            Pools::Sqlite(pools, _) => Pool::Sqlite(&pools[self.lane as usize]),
-            Pools::Postgres(pools, _) => Pool::Postgres(&pools[self.lane as usize]),
+            Pools::Sqlite(pools, _) => Pool::Sqlite(&pools[self.lane.index()]),
+            Pools::Postgres(pools, _) => Pool::Postgres(&pools[self.lane.index()]),
         }
     }
 
@@ -341,7 +313,7 @@ impl Database {
                 let _only_one = acquire_lock_file(path).await.map_err(|error| failed(sqlx::Error::Io(error).into()))?;
                 self.schema.sqlite_migrator().run(pool).await.map_err(failed)
             }
-            Pools::Postgres([_, pool, _], _) => {
+            Pools::Postgres([pool, ..], _) => {
                 let migrated = migrate::migrate_postgres(&pool.connect_options(), self.schema, &self.name).await;
                 migrated.map_err(|migration_error| match migration_error {
                     MigrationError::Failed(source) => failed(source),
@@ -421,10 +393,19 @@ impl Database {
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
     pub fn begin(&self) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
+        self.begin_writing(IDLE_TIMEOUT)
+    }
+
+    /// Starts a write transaction that fills a database that no node uses yet, and can pause between its statements.
+    pub(crate) fn begin_loading(&self) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
+        self.begin_writing(BULK_IDLE_TIMEOUT)
+    }
+
+    fn begin_writing(&self, idle: Duration) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
         Box::pin(async move {
             match &*self.pools {
                 Pools::Sqlite(_, writer) => writer.pool.begin_with("BEGIN IMMEDIATE").await.map(DbTransaction::Sqlite),
-                Pools::Postgres(pools, _) => begin(&pools[self.lane as usize], "BEGIN").await,
+                Pools::Postgres(pools, _) => begin(&pools[self.lane.index()], "BEGIN", idle).await,
             }
         })
     }
@@ -437,7 +418,9 @@ impl Database {
         Box::pin(async move {
             let mut reading = match self.pool() {
                 Pool::Sqlite(pool) => pool.begin_with("BEGIN DEFERRED").await.map(DbTransaction::Sqlite)?,
-                Pool::Postgres(pool) => begin(pool, "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?,
+                Pool::Postgres(pool) => {
+                    begin(pool, "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY", BULK_IDLE_TIMEOUT).await?
+                }
             };
             // The first statement establishes the snapshot.
             reading.fetch_all(super::sql::sql("SELECT count(*) AS n FROM roles")).await?;
@@ -467,8 +450,11 @@ impl Database {
     }
 }
 
-async fn begin(pool: &PgPool, statement: &'static str) -> Result<DbTransaction, sqlx::Error> {
+/// Starts a transaction with its timeouts, in one round trip. The session's timeouts are not enough, because a pooler can
+/// run each transaction in another session.
+async fn begin(pool: &PgPool, statement: &'static str, idle: Duration) -> Result<DbTransaction, sqlx::Error> {
     let pool = pool.clone();
+    let statement = AssertSqlSafe(format!("{statement}; {}", timeouts_sql("SET LOCAL", idle)));
     run_detached(async move { pool.begin_with(statement).await }).await.map(DbTransaction::Postgres)
 }
 

@@ -49,7 +49,7 @@ impl ServerEpoch {
 #[derive(Clone, Debug)]
 pub(super) struct Hosts {
     pub(super) candidates: Vec<PgConnectOptions>,
-    pub(super) pools: [PgPool; 3],
+    pub(super) pools: super::lanes::ByLane<PgPool>,
     pub(super) epoch: ServerEpoch,
 }
 

@@ -131,8 +131,10 @@ const POOLER_PROBE_SQL: &str = "SELECT 1 AS same";
 
 /// Waits until no other node is migrating, and takes the migration lock for the lifetime of the transaction.
 async fn acquire_lock(lock: &mut Transaction<'_, Postgres>, name: &str) -> Result<(), MigrationError> {
-    // This transaction is idle while the other connection works, and some servers terminate idle transactions.
-    sqlx::raw_sql("SET LOCAL idle_in_transaction_session_timeout = 0").execute(&mut **lock).await?;
+    // This transaction is idle while the other connection works, but it is used every `PROGRESS_INTERVAL`. The wait for the
+    // lock has no limit, because another node's migration can be long, and the idle timeout ends it if that node freezes.
+    let timeouts = "SET LOCAL lock_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = '60s'";
+    sqlx::raw_sql(timeouts).execute(&mut **lock).await?;
     let database: String = sqlx::query_scalar("SELECT current_database()").fetch_one(&mut **lock).await?;
     let number = SQLX_LOCK * i64::from(crc32fast::hash(database.as_bytes()));
     let started_us = boot_us();

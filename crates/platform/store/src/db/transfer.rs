@@ -18,7 +18,8 @@ mod unseen_events;
 use self::checksum::{rows_match, verify_table};
 use self::table_list::TABLES;
 use self::unseen_events::UnseenEvents;
-use super::database::{Database, Lane};
+use super::database::Database;
+use super::lanes::Lane;
 use super::sql::{Query, Row, Value, dynamic_sql, sql};
 use super::tables::{self, Column, ColumnType, VALUES_MAX, insert_on_conflict};
 use super::transaction::DbTransaction;
@@ -148,7 +149,7 @@ impl DatabaseTransfer {
         let mut rows = BTreeMap::new();
         rows.insert(USAGE, self.copy_usage(&mut reading, &mut on_progress).await?);
         let total = rows[USAGE];
-        let mut tx = self.to.begin().await?;
+        let mut tx = self.to.begin_loading().await?;
         // These rows come first, because a trigger adds them to the totals, which are replaced below.
         tx.run(dynamic_sql(format!("DELETE FROM {REJECTIONS}"))).await?;
         let columns = self.common_columns(&mut reading, &mut tx, REJECTIONS).await?;
@@ -225,7 +226,7 @@ impl DatabaseTransfer {
         let mut done = 0;
         let total = source_counts.values().sum();
         for (hour, count) in source_counts {
-            let mut tx = self.to.begin().await?;
+            let mut tx = self.to.begin_loading().await?;
             let condition = format!("started_at >= {} AND started_at < {}", hour * HOUR_US, (hour + 1) * HOUR_US);
             let columns = self.common_columns(reading, &mut tx, USAGE).await?;
             // Equal counts are not enough, because a price correction changes records in place.

@@ -118,7 +118,8 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn key_with_hashes(&self, which: &KeyRef) -> Result<(Key, Vec<KeyHash>), StoreError> {
-        self.read(self.store().key_with_hashes(which)).await
+        // Writes that wait for a lock cannot occupy this pool, so they cannot delay the revocation in the ledger.
+        self.read(Store::new(self.database().with_lane(Lane::Keys)).key_with_hashes(which)).await
     }
 
     /// Permanently revokes a key in the database. The operation is idempotent.

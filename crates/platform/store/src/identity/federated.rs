@@ -212,6 +212,7 @@ impl Identity {
                 "token authentication is unavailable until an admin runs `gateway cluster upgrade finalize`",
             ));
         }
+        let mut is_stored = true;
         match self.write(self.store().sync_claims(&claims)).await {
             Ok(changed) => {
                 if changed {
@@ -220,8 +221,9 @@ impl Identity {
             }
             // Subjects that this or another node already knows can continue. The claims are stored when the token is
             // next verified.
-            Err(StoreError::Down(_) | StoreError::Indeterminate(_)) => {
-                until = until.min(cluster_wall_us() + OUTAGE_TTL_US)
+            Err(StoreError::Down(_) | StoreError::Indeterminate(_) | StoreError::Stale { .. }) => {
+                is_stored = false;
+                until = until.min(cluster_wall_us() + OUTAGE_TTL_US);
             }
             Err(error) => {
                 tracing::info!(issuer = claims.issuer, %error, "rejected a token");
@@ -232,12 +234,17 @@ impl Identity {
                 }));
             }
         }
-        let known = || tokens.verified.lock();
-        known().put(KeyHash::from_secret(token), (key, until));
-        match self.lookup_in_memory(&key) {
+        let result = match self.lookup_in_memory(&key) {
             Some(result) => result,
             None => self.lookup_uncached(key).await,
+        };
+        if result.is_err() && !is_stored {
+            // The claims might have created or enabled the key, so the rejection is not final and must not be cached.
+            self.evict(&key);
+            return Err(LookupError::StoresDown);
         }
+        tokens.verified.lock().put(KeyHash::from_secret(token), (key, until));
+        result
     }
 
     /// Completes a sign-in by creating or updating the user from `claims`. Returns the user and a new secret that

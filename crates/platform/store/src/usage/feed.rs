@@ -64,9 +64,7 @@ pub async fn start(database: &Database, destination: &str, now_us: u64) -> sqlx:
     let mut tx = database.begin().await?;
     if database.is_postgres() {
         // A record that was written before the start and committed after it would be in neither the queue nor the
-        // history, so wait for open writes. The timeouts limit how long new writes wait in turn.
-        tx.run(sql("SET LOCAL lock_timeout = '3s'")).await?;
-        tx.run(sql("SET LOCAL idle_in_transaction_session_timeout = '10s'")).await?;
+        // history, so wait for open writes. The lock timeout limits how long new writes wait in turn.
         tx.run(sql("LOCK TABLE usage_entries IN SHARE MODE")).await?;
     }
     let upsert = sql("INSERT INTO usage_feed AS f \

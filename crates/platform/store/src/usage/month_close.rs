@@ -70,7 +70,7 @@ pub async fn lock_totals(tx: &mut DbTransaction) -> Result<ClosedMonth, sqlx::Er
     if let DbTransaction::Postgres(_) = tx {
         // This is the lock that the aggregation trigger takes. In SQLite, every writer already holds the only write
         // lock.
-        tx.run(sql("SELECT pg_advisory_xact_lock(8102640151), set_config('idle_in_transaction_session_timeout', '10000', true)")).await?;
+        tx.run(sql("SELECT pg_advisory_xact_lock(8102640151)")).await?;
     }
     ClosedMonth::from_row(tx.fetch_optional(ClosedMonth::query()).await?)
 }

@@ -14,7 +14,7 @@ use crate::auth::principal::{Action, AdminPrincipal};
 use crate::dependents;
 use crate::error::AdminError;
 use crate::input::fields::{PathName, expected_version};
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
 use crate::routes::limits::{quotas, time_rules};
 use crate::routes::models::rule_tenants;
 use crate::routes::shared::tenants::effective_team;
@@ -27,8 +27,9 @@ use admin_api::access::keys::{
 use admin_api::access::owners::ListOwnersQuery;
 use axum::extract::State;
 use base::clock::cluster_wall_us;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use ledger::model::{Credential, KeyId, Priority, ScopeKind};
+use store::db::for_revocation;
 use store::error::StoreError;
 use store::format::{parse_id, rfc3339};
 use store::identity::{IdempotentRequest, Key, KeyChange, KeyHash, KeyRef};
@@ -98,10 +99,20 @@ pub(crate) async fn update(
 ) -> Outcome<ApiKey> {
     // Permissions are checked after the body has arrived, so that a slow client cannot act on an outdated check.
     let body = input.unvalidated_body().await?;
+    body.handle(|body| apply_update(admin, principal, reference, input.head.headers, body)).await
+}
+
+async fn apply_update(
+    admin: Admin,
+    principal: AdminPrincipal,
+    reference: String,
+    headers: HeaderMap,
+    body: UnvalidatedBody<UpdateKeyRequest>,
+) -> Outcome<ApiKey> {
     let current = find(&admin, &reference).await?;
     permissions::check_key_change(&admin, &principal, &current).await?;
     let UpdateKeyRequest { name, version, keep, settings } = body.validate()?;
-    let version = expected_version(version, &input.head.headers)?;
+    let version = expected_version(version, &headers)?;
     let mut change = KeyChange { name, version, ..parse_settings(&admin, &principal, Some(&current), settings).await? };
     if current.is_sign_in() && (change.user.is_some() || change.expires_at.is_some()) {
         return Err(AdminError::invalid(
@@ -265,9 +276,9 @@ pub(crate) async fn revoke(
             principal.authorize(Action::ChangeKey(&caller))?;
             // A lead can revoke the team's keys during a database outage, when these details are unknown.
             if principal.role == Role::TeamLead
-                && let Ok(key) = admin.identity.key(&KeyRef::Id(caller.key_id())).await
+                && let Ok((key, _)) = admin.identity.key_with_hashes(&KeyRef::Id(caller.key_id())).await
             {
-                permissions::check_key_change(&admin, &principal, &key).await?;
+                for_revocation(permissions::check_key_change(&admin, &principal, &key)).await?;
                 principal.authorize(Action::RevokeKey(&key))?;
             }
             (caller.key_id(), caller.expires_at, hashes)
@@ -299,11 +310,12 @@ pub(crate) async fn revoke_everywhere(
     // Revoke in the ledger first. It takes precedence over every store, regardless of what happens to the stores.
     admin.keys.revoke(secrets.chain([key]).collect(), expires_at).await?;
     admin.identity.invalidate_outdated();
-    match admin.identity.revoke_key(&KeyRef::Id(id), &principal.actor).await {
+    match for_revocation(admin.identity.revoke_key(&KeyRef::Id(id), &principal.actor)).await {
         Ok(key) => {
             let scope = id.scope();
-            let mut notes = rule_tenants::pin_deleted(admin, &principal, scope, &key.caller.key_name).await;
-            notes.extend(dependents::remove(admin, &principal, scope).await);
+            let mut notes =
+                for_revocation(rule_tenants::pin_deleted(admin, &principal, scope, &key.caller.key_name)).await;
+            notes.extend(for_revocation(dependents::remove(admin, &principal, scope)).await);
             Ok(Reply::ok(&KeyRevocation { details: Some(ApiKey { notes, ..view(&key) }), pending: None }))
         }
         Err(StoreError::Down(_) | StoreError::Indeterminate(_)) => {

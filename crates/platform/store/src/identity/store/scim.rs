@@ -7,8 +7,8 @@ mod user_row;
 
 use super::{Store, commit, new_id};
 use crate::audit::{self, Target};
-use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, Value, dynamic_sql, sql};
+use crate::db::{DbTransaction, Lane};
 use crate::error::StoreError;
 use crate::identity::scim::{ScimCondition, ScimDirectory, ScimEdit, ScimKind, ScimPage, ScimQuery, ScimResource};
 use base::clock::wall_us;
@@ -50,8 +50,12 @@ impl Store {
         id: Option<[u8; 16]>,
         edit: ScimEdit<'_>,
     ) -> Result<ScimResource, StoreError> {
-        let mut tx = self.begin().await?;
-        activity::lock_directory(&mut tx, &directory.issuer).await?;
+        let mut tx = match id {
+            Some(id) if kind == ScimKind::User && self.is_deactivation(id, edit).await? => {
+                self.begin_deactivation().await?
+            }
+            _ => self.begin_directory_change(directory).await?,
+        };
         let old = match id {
             Some(id) => load(&mut tx, directory, kind, id).await?,
             None => ScimResource { id: new_id()?, created_at: wall_us(), ..ScimResource::default() },
@@ -78,10 +82,18 @@ impl Store {
         kind: ScimKind,
         id: [u8; 16],
     ) -> Result<ScimResource, StoreError> {
-        let mut tx = self.begin().await?;
-        activity::lock_directory(&mut tx, &directory.issuer).await?;
+        if kind == ScimKind::User {
+            // Access ends first, because the rest can wait for the directory's other changes.
+            let mut tx = self.begin_deactivation().await?;
+            if let Some(user) = load(&mut tx, directory, kind, id).await?.user {
+                accounts::set_active(&mut tx, directory, user, false).await?;
+            }
+            commit(tx).await?;
+        }
+        let mut tx = self.begin_directory_change(directory).await?;
         let old = load(&mut tx, directory, kind, id).await?;
         if let Some(user) = old.user {
+            // Another request can have reactivated the user in between.
             accounts::set_active(&mut tx, directory, user, false).await?;
         }
         tx.run(sql("DELETE FROM scim_members WHERE group_id = $1 OR member_id = $1").bind(id)).await?;
@@ -93,6 +105,40 @@ impl Store {
         commit(tx).await?;
         Ok(old)
     }
+
+    /// Returns whether `edit` leaves the user `id` inactive, and keeps the attributes that identify the user. Such a
+    /// change cannot conflict with the directory's changes to other resources.
+    async fn is_deactivation(&self, id: [u8; 16], edit: ScimEdit<'_>) -> Result<bool, StoreError> {
+        let query = sql("SELECT * FROM scim_resources WHERE id = $1").bind(id);
+        let Some(row) = self.database.with_lane(Lane::Keys).fetch_optional(query).await? else { return Ok(false) };
+        let old = read_resource(&row)?;
+        let mut new = old.clone();
+        Ok(edit(&mut new).is_ok()
+            && new.attributes.get("active") == Some(&json!(false))
+            && ["userName", "externalId"].into_iter().all(|name| new.text(name) == old.text(name)))
+    }
+
+    /// Starts a transaction that waits only for other changes to the same user.
+    async fn begin_deactivation(&self) -> Result<DbTransaction, StoreError> {
+        Ok(self.database.with_lane(Lane::Deactivation).begin().await?)
+    }
+
+    async fn begin_directory_change(&self, directory: &ScimDirectory) -> Result<DbTransaction, StoreError> {
+        let mut tx = self.database.with_lane(Lane::Directory).begin().await?;
+        activity::lock_directory(&mut tx, &directory.issuer).await?;
+        Ok(tx)
+    }
+}
+
+/// Sets `active` to false in a user's SCIM resource. The directory's next change would otherwise reactivate the user.
+pub(super) async fn mark_inactive(tx: &mut DbTransaction, user: [u8; 16]) -> Result<(), StoreError> {
+    for row in tx.fetch_all(sql("SELECT * FROM scim_resources WHERE user_id = $1").bind(user)).await? {
+        let mut resource = read_resource(&row)?;
+        resource.attributes.insert("active".to_owned(), false.into());
+        let update = sql("UPDATE scim_resources SET attributes = $2 WHERE id = $1").bind(resource.id);
+        tx.run(update.bind(json!(resource.attributes).to_string().as_str())).await?;
+    }
+    Ok(())
 }
 
 /// Returns the SQL for a condition, in which `?` stands for the returned value.
@@ -134,6 +180,9 @@ async fn load(
     kind: ScimKind,
     id: [u8; 16],
 ) -> Result<ScimResource, StoreError> {
+    // A deactivation does not lock the directory, so the user's row orders it with other changes to the resource.
+    let lock = "UPDATE users SET name = name WHERE id = (SELECT user_id FROM scim_resources WHERE id = $1)";
+    tx.run(sql(lock).bind(id)).await?;
     let query = sql("SELECT * FROM scim_resources WHERE id = $1 AND issuer = $2 AND kind = $3");
     let row = tx.fetch_optional(query.bind(id).bind(directory.issuer.as_str()).bind(kind.as_str())).await?;
     let resource = read_resource(&row.ok_or(StoreError::NotFound("resource"))?)?;

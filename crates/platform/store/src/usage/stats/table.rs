@@ -58,10 +58,8 @@ fn shard_condition(shards: impl Iterator<Item = u64>, first: usize) -> (String, 
 /// Blocks other transactions from changing pages and horizons until this transaction ends, and returns the horizons.
 pub(super) async fn lock(tx: &mut DbTransaction) -> Result<Horizons, sqlx::Error> {
     if let DbTransaction::Postgres(_) = tx {
-        // A node that stalls is disconnected. In SQLite, every writer already holds the only write lock.
-        let lock = "SELECT pg_advisory_xact_lock(8102640159), \
-                    set_config('idle_in_transaction_session_timeout', '30000', true)";
-        tx.run(sql(lock)).await?;
+        // In SQLite, every writer already holds the only write lock.
+        tx.run(sql("SELECT pg_advisory_xact_lock(8102640159)")).await?;
     }
     horizons(tx).await
 }

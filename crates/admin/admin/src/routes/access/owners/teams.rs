@@ -7,14 +7,15 @@ use crate::auth::permissions;
 use crate::auth::principal::AdminPrincipal;
 use crate::format::join_list;
 use crate::input::fields::{PathName, expected_version};
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
 use crate::routes::access::listing::Listing;
 use crate::state::Admin;
 use admin_api::access::owners::ListOwnersQuery;
 use admin_api::access::teams::{CreateTeamRequest, Team, TeamList, UpdateTeamRequest};
 use axum::extract::State;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use ledger::model::{ScopeKind, TeamId};
+use store::db::for_revocation;
 use store::identity::{ListPage, Owner, OwnerChange};
 
 /// The maximum number of users that are listed when their team is deleted.
@@ -67,10 +68,20 @@ pub(crate) async fn update(
 ) -> Outcome<Team> {
     // Permissions are checked after the body has arrived, so that a slow client cannot act on an outdated check.
     let body = input.unvalidated_body().await?;
+    body.handle(|body| apply_update(admin, principal, reference, input.head.headers, body)).await
+}
+
+async fn apply_update(
+    admin: Admin,
+    principal: AdminPrincipal,
+    reference: String,
+    headers: HeaderMap,
+    body: UnvalidatedBody<UpdateTeamRequest>,
+) -> Outcome<Team> {
     let current = find(&admin, ScopeKind::Team, &reference).await?;
     permissions::check_owner_change(&admin, &principal, &current).await?;
     let UpdateTeamRequest { name, version, keep, settings } = body.validate()?;
-    let version = expected_version(version, &input.head.headers)?;
+    let version = expected_version(version, &headers)?;
     let change = OwnerChange { name, version, ..parse_team_settings(&admin, settings).await? };
     let (team, notes) = apply_change(&admin, &principal, &current, &change, keep).await?;
     Ok(Reply::ok(&Team { notes, ..team_view(&team) }))
@@ -83,7 +94,7 @@ pub(crate) async fn remove(
     _: Input,
 ) -> Outcome<Team> {
     principal.require_root("Only a root_admin can delete a team, because this also revokes all of its API keys.")?;
-    let (team, mut notes) = remove_owner(&admin, &principal, ScopeKind::Team, &reference).await?;
+    let (team, mut notes) = for_revocation(remove_owner(&admin, &principal, ScopeKind::Team, &reference)).await?;
     notes.extend(remaining_members_note(&admin, &team).await);
     Ok(Reply::ok(&Team { notes, ..team_view(&team) }))
 }

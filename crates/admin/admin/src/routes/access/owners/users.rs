@@ -6,15 +6,16 @@ use super::{apply_change, authorize_role_grant, find, find_created, find_visible
 use crate::auth::permissions;
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::input::fields::{PathName, expected_version};
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
 use crate::routes::access::listing::Listing;
 use crate::routes::access::mcp_delegation;
 use crate::state::Admin;
 use admin_api::access::owners::ListOwnersQuery;
 use admin_api::access::users::{CreateUserRequest, UpdateUserRequest, User, UserList};
 use axum::extract::State;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use ledger::model::ScopeKind;
+use store::db::for_revocation;
 use store::identity::OwnerChange;
 
 pub(crate) async fn create(
@@ -65,10 +66,20 @@ pub(crate) async fn update(
 ) -> Outcome<User> {
     // Permissions are checked after the body has arrived, so that a slow client cannot act on an outdated check.
     let body = input.unvalidated_body().await?;
+    body.handle(|body| apply_update(admin, principal, reference, input.head.headers, body)).await
+}
+
+async fn apply_update(
+    admin: Admin,
+    principal: AdminPrincipal,
+    reference: String,
+    headers: HeaderMap,
+    body: UnvalidatedBody<UpdateUserRequest>,
+) -> Outcome<User> {
     let current = find(&admin, ScopeKind::User, &reference).await?;
     let ties = permissions::check_owner_change(&admin, &principal, &current).await?;
     let UpdateUserRequest { name, version, keep, settings } = body.validate()?;
-    let version = expected_version(version, &input.head.headers)?;
+    let version = expected_version(version, &headers)?;
     let change = OwnerChange { name, version, ..parse_user_settings(&admin, settings).await? };
     if let Some(team) = change.team {
         principal.require_view(team)?;
@@ -92,6 +103,6 @@ pub(crate) async fn remove(
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<User> {
-    let (user, notes) = remove_owner(&admin, &principal, ScopeKind::User, &reference).await?;
+    let (user, notes) = for_revocation(remove_owner(&admin, &principal, ScopeKind::User, &reference)).await?;
     Ok(Reply::ok(&User { notes, ..user_view(&user) }))
 }

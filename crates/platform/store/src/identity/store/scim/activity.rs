@@ -1,7 +1,7 @@
 //! Stores when each directory last sent a request, and its latest rejections.
 
-use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
+use crate::db::{DbTransaction, Lane};
 use crate::error::StoreError;
 use crate::identity::scim::{ScimActivity, ScimRejection};
 use crate::identity::store::{Store, commit};
@@ -17,7 +17,7 @@ impl Store {
         issuer: &str,
         rejection: Option<ScimRejection>,
     ) -> Result<(), StoreError> {
-        let mut tx = self.begin().await?;
+        let mut tx = self.database.with_lane(Lane::Directory).begin().await?;
         let mut rejections = lock_directory(&mut tx, issuer).await?.rejections;
         if let Some(rejection) = rejection {
             // Directories retry, and the retries must not displace other rejections.
