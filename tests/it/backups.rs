@@ -1,9 +1,11 @@
 //! Tests that a backup contains everything needed to restore a cluster, and that a backup can be verified without
 //! touching a cluster.
 
+mod contents;
+mod keys;
 mod scheduled;
 
-use crate::command::{GATEWAY, cli_json, output_text};
+use crate::command::{GATEWAY, cli_json, gateway, output_text, run};
 use crate::console::ConsoleClient;
 use crate::console_pages::assert_all_complete;
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, sized_body, wait_until};
@@ -12,7 +14,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Output;
 use support::client::chat_body;
-use support::{ChatReply, GatewayBuilder, GatewayClient, TestApp};
+use support::{ChatReply, Config, GatewayBuilder, GatewayClient, GatewayProcess, TestApp};
 
 const CARD: &str = "my card is 4111 1111 1111 1111";
 
@@ -24,6 +26,31 @@ async fn restore(args: &[&str]) -> Output {
     // No cluster endpoint is passed to the command.
     let mut command = tokio::process::Command::new(GATEWAY);
     command.args(["--output", "json", "cluster", "restore"]).args(args).output().await.unwrap()
+}
+
+/// Returns the configuration of `app` with an empty data directory and database in `dir`.
+fn fresh_config(app: &TestApp, dir: &Path) -> Config {
+    let config = app.gateway.config().unwrap().clone().set("node.data_dir", dir.join("data").to_str().unwrap());
+    config.set("identity.database_url", format!("sqlite:{}", dir.join("identity.db").display()))
+}
+
+/// Restores `backup` with `config`, which is written next to it.
+async fn restore_with(backup: &Path, config: &Config, options: &[&str]) -> Output {
+    let file = backup.with_file_name("restored.toml");
+    std::fs::write(&file, config.to_toml()).unwrap();
+    run(&[&["cluster", "restore", backup.to_str().unwrap(), "--config", file.to_str().unwrap()], options].concat())
+        .await
+}
+
+/// Restores `backup` and starts the node. Returns it with a client for the API key `key`.
+async fn start_restored(backup: &Path, config: Config, key: &str) -> (GatewayProcess, GatewayClient) {
+    let output = restore_with(backup, &config, &["--beside"]).await;
+    assert!(output_text(&output).starts_with("Restored to the database"), "{}", output_text(&output));
+    let data = config.get("node.data_dir").unwrap().as_str().unwrap().to_owned();
+    let node = GatewayBuilder::serve(GATEWAYD, data, config).start().await.unwrap();
+    let client = GatewayClient::new(&node.base_url(), key, &node.admin_key().unwrap());
+    wait_until(async || client.admin(Method::GET, "/quotas", None).await.unwrap().0 == 200).await;
+    (node, client)
 }
 
 /// Starts a node with a key, a price and a guardrail rule, and backs the node up.
@@ -85,19 +112,19 @@ async fn one_command_verifies_a_backup_without_side_effects() {
     let dir = tempfile::tempdir().unwrap();
     let (app, client, file) = start_and_back_up(dir.path()).await;
     let before = app.client.admin(Method::GET, "/cluster", None).await.unwrap().1["cluster_id"].clone();
-    let output = restore(&[&file, "--try"]).await;
-    assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
-    let trial: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let trial = cli_json(&app.gateway, &["cluster", "restore", &file, "--try"]).await;
+    assert!(trial["untested_key"].as_str().unwrap().contains("admin key"), "{trial}");
     assert_eq!((&trial["rows"]["api_keys"], &trial["firewall_rules"]), (&json!(2), &json!(1)), "{trial}");
     assert_eq!((&trial["firewall_in_force"], &trial["models"]), (&json!(true), &json!(1)), "{trial}");
     assert_eq!(app.client.admin(Method::GET, "/cluster", None).await.unwrap().1["cluster_id"], before);
     tokio::time::timeout(TEST_TIMEOUT, client.chat(&sized_body("m", "x", 30))).await.unwrap().unwrap();
-    let unscheduled = crate::command::gateway(&app.gateway, &["cluster", "backup-status"]).await;
+    let unscheduled = gateway(&app.gateway, &["cluster", "backup-status"]).await;
     assert_eq!(unscheduled.status.code(), Some(3));
     assert!(output_text(&unscheduled).contains("Backups are not scheduled."));
     // A truncated backup is rejected with an explanation.
     let bytes = std::fs::read(&file).unwrap();
     std::fs::write(&file, &bytes[..bytes.len() - 9]).unwrap();
-    let rejected = restore(&[&file, "--try"]).await;
+    let rejected = gateway(&app.gateway, &["cluster", "restore", &file, "--try"]).await;
     assert_eq!(rejected.status.code(), Some(1), "{}", output_text(&rejected));
+    assert!(output_text(&rejected).contains("truncated or corrupt"), "{}", output_text(&rejected));
 }

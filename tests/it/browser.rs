@@ -1,7 +1,6 @@
 //! Controls a real Chromium through `chromedriver`, using only the `WebDriver` commands that the scenarios need.
 //!
-//! Sources: W3C, `WebDriver`, Level 2. Network conditions use chromedriver's own `/chromium/network_conditions`
-//! endpoint.
+//! Sources: W3C, `WebDriver`, Level 2. Network conditions and downloads use chromedriver's own endpoints.
 
 use crate::rig::TEST_TIMEOUT;
 use reqwest::{Client, Method};
@@ -57,6 +56,13 @@ impl Browser {
         let is_success = response.status().is_success();
         let value = response.json::<Value>().await.map_err(|error| error.to_string())?["value"].take();
         if is_success { Ok(value) } else { Err(value["message"].to_string()) }
+    }
+
+    /// Lets the browser save downloads in `folder`. A file gets its name once it is complete.
+    pub(crate) async fn save_downloads_in(&self, folder: &std::path::Path) {
+        let params = json!({ "behavior": "allow", "downloadPath": folder });
+        let command = json!({ "cmd": "Browser.setDownloadBehavior", "params": params });
+        self.send_command(Method::POST, "/goog/cdp/execute", command).await.unwrap();
     }
 
     pub(crate) async fn open(&self, url: &str) {

@@ -16,6 +16,7 @@ from harness import client, nodes, ports, processes
 from harness.waiting import wait_for
 
 KEY_ID, SECRET, PASSPHRASE = "gateway", "a/secret+with=signs", "a passphrase for this suite"
+BUDGET_NANO_USD = 100_000_000
 CHAT = {"model": "m", "messages": [{"role": "user", "content": "Remember the word walrus."}]}
 TABLES = f"""
 [provider.local.m]
@@ -50,15 +51,40 @@ def objects(s3: Any, bucket: str) -> list[str]:
     return [one["Key"] for one in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
 
 
-def check_backup(programs: Path, folder: Path, s3: Any) -> None:
-    name = wait_for("the backup", lambda: objects(s3, "backups"))[0]
-    stored = s3.get_object(Bucket="backups", Key=name)
+def spend_budget(programs: Path, node: nodes.Node) -> tuple[str, int]:
+    """Returns a key that has spent a part of its budget, and that amount."""
+    price = ["price", "set", "m", "--input-price", "1000", "--output-price", "1000"]
+    command = [programs / "gateway", "--endpoint", node.url, "--admin-key", nodes.ADMIN_KEY, *price]
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    key = node.create_key("budgeted", budget_nano_usd=BUDGET_NANO_USD)
+    assert chat_status(node, key) == 200
+    return key, wait_for("the spend", partial(spend, node))
+
+
+def chat_status(node: nodes.Node, key: str) -> int:
+    return client.send(node.address, "POST", "/v1/chat/completions", key, {**CHAT, "max_tokens": 1}).status
+
+
+def spend(node: nodes.Node) -> int:
+    return int(node.admin("GET", "/quotas/key:budgeted")["quotas"][0]["used"])
+
+
+def check_backup(programs: Path, folder: Path, s3: Any, key: str, spent: int) -> None:
+    stored = s3.get_object(Bucket="backups", Key=objects(s3, "backups")[0])
     assert stored["ObjectLockMode"] == "GOVERNANCE"
+    folder.mkdir()
     (folder / "backup").write_bytes(stored["Body"].read())
     (folder / "passphrase").write_text(PASSPHRASE, encoding="utf-16")
-    restore = ["cluster", "restore", "backup", "--try", "--passphrase-file", "passphrase"]
-    subprocess.run([str(programs.absolute() / "gateway"), *restore], cwd=folder, check=True, stdout=subprocess.DEVNULL)
-    print("ok: a backup in a bucket with Object Lock can be restored")
+    config = nodes.write_config(folder, TABLES)
+    restore = ["cluster", "restore", folder / "backup", "--config", config, "--passphrase-file", folder / "passphrase"]
+    subprocess.run([programs / "gateway", *restore], check=True, stdout=subprocess.DEVNULL)
+    with nodes.serve(programs, folder, TABLES) as node:
+        assert spend(node) == spent
+        statuses = [chat_status(node, key) for _ in range(BUDGET_NANO_USD // spent)]
+        assert (statuses[0], statuses[-1]) == (200, 429), statuses
+        wait_for("matching usage", lambda: node.admin("GET", "/usage/verify")["agree"])
+        assert spend(node) == spent * (1 + statuses.count(200)) <= BUDGET_NANO_USD
+    print("ok: a backup in a bucket with Object Lock restores a key with the rest of its budget")
 
 
 def check_capture(programs: Path, node: nodes.Node, s3: Any) -> None:
@@ -108,10 +134,12 @@ def main(programs: Path, tools: Path) -> None:
             error = wait_for("the failure", lambda: node.admin("GET", "/cluster/backups").get("last_error"))
             assert "SignatureDoesNotMatch" in error, error
             print("ok: the server rejects a wrong secret, and the backup status has its reason")
+            key, spent = spend_budget(programs, node)
         with nodes.serve(programs, folder, tables(url, SECRET)) as node:
-            check_backup(programs, folder, s3)
+            wait_for("the backup", lambda: objects(s3, "backups"))
             check_capture(programs, node, s3)
             check_batch(node, s3)
+        check_backup(programs, folder / "restored", s3, key, spent)
 
 
 if __name__ == "__main__":

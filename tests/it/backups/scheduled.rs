@@ -220,25 +220,26 @@ async fn a_lost_database_is_not_backed_up_but_a_cluster_whose_users_were_deleted
 }
 
 #[tokio::test]
-async fn an_emptied_database_is_reported_and_left_out_of_a_backup_even_without_quotas() {
+async fn an_emptied_database_is_reported_and_not_backed_up_even_without_quotas() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).display().to_string();
     let builder = app().pool("m", |pool| pool).set("identity.database_url", format!("sqlite:{}", path("original.db")));
     let mut app = builder.start().await.unwrap();
-    let omits_rows = async |app: &TestApp, name| {
-        output_text(&gateway(&app.gateway, &["cluster", "backup", &path(name)]).await)
-            .contains("does not include users")
+    let is_rejected = async |app: &TestApp, name| {
+        let output = gateway(&app.gateway, &["cluster", "backup", &path(name)]).await;
+        assert_eq!(output.status.success(), Path::new(&path(name)).exists());
+        output_text(&output).contains("so a backup would be incomplete")
     };
     let is_reported = async |app: &TestApp| {
         output_text(&gateway(&app.gateway, &["doctor"]).await).contains("missing API keys that it had earlier")
     };
-    assert!(!omits_rows(&app, "good").await);
+    assert!(!is_rejected(&app, "good").await);
     let config = app.gateway.config().unwrap().clone();
     restart_with(&mut app, config.clone().set("identity.database_url", format!("sqlite:{}", path("empty.db")))).await;
     wait_until(async || is_reported(&app).await).await;
-    assert!(omits_rows(&app, "empty").await);
+    assert!(is_rejected(&app, "empty").await);
     restart_with(&mut app, config).await;
-    assert!(!omits_rows(&app, "again").await && !is_reported(&app).await);
+    assert!(!is_rejected(&app, "again").await && !is_reported(&app).await);
 }
 
 async fn restart_with(app: &mut TestApp, config: support::Config) -> GatewayClient {

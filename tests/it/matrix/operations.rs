@@ -126,6 +126,11 @@ impl Site {
 
     /// Waits until the statistics have these numbers of requests, and checks the cost in statistics and cost reports.
     async fn assert_totals(&self, served: u64, rejected: u64) {
+        self.assert_totals_after_restore(served, rejected, 0).await;
+    }
+
+    /// Works like [`Self::assert_totals`]. The `restored` requests are in the cost reports, but not in the statistics.
+    async fn assert_totals_after_restore(&self, served: u64, rejected: u64, restored: u64) {
         wait_until(async || self.get("/stats").await["total"]["requests"] == served + rejected).await;
         let total = self.get("/stats").await["total"].take();
         let figures = json!([total["succeeded"], total["rejected"], total["cost_nano_usd"]]);
@@ -133,7 +138,7 @@ impl Site {
         wait_until(async || {
             let report = self.get("/usage/summary?by=team").await;
             let costs = report["sums"].as_array().unwrap().iter().filter_map(|sum| sum["cost_nano_usd"].as_u64());
-            costs.sum::<u64>() == served * COST
+            costs.sum::<u64>() == (served + restored) * COST
         })
         .await;
     }

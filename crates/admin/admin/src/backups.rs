@@ -1,5 +1,6 @@
-//! Scheduled backups (decision 0069): starts their jobs, and reports their status.
+//! Backups: starts the jobs of the schedule (decision 0069), and reports its status.
 
+mod archive;
 mod catalog;
 mod schedule;
 
@@ -7,6 +8,7 @@ use crate::format::ensure_period;
 use crate::limits::capacity::Capacity;
 use crate::shared_settings::SharedSettings;
 use admin_api::cluster::backups::{self, BackupStatus, ScheduledBackup};
+use archive::Archiver;
 use catalog::Entry;
 use engine::App;
 use gateway_config::Config;
@@ -24,17 +26,21 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The time for which a status request waits for the database before it uses this node's copy of the catalog.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node's handle to the scheduled backups. Clones share the same state.
+/// A node's handle to its backups. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct Backups(Option<Arc<BackupSchedule>>);
+pub(crate) struct Backups {
+    pub(crate) archiver: Arc<Archiver>,
+    schedule: Option<Arc<BackupSchedule>>,
+}
 
 impl Backups {
     /// Starts the jobs, if backups are scheduled.
     pub(crate) fn start(config: &Config, app: &Arc<App>, capacity: Arc<Capacity>, settings: SharedSettings) -> Self {
+        let archiver = Arc::new(Archiver::new(config, app.clone(), capacity.clone(), settings.clone()));
         if !config.backups.is_enabled() {
-            return Self(None);
+            return Self { archiver, schedule: None };
         }
-        let shared = Arc::new(BackupSchedule::new(config, app.clone(), capacity, settings));
+        let shared = Arc::new(BackupSchedule::new(config, app.clone(), capacity, &settings, archiver.clone()));
         let jobs = app.jobs();
         let checks = Schedule::every(CHECK_INTERVAL).retry(CHECK_INTERVAL, RETRY_PAUSE_MAX);
         let job = Job::new("backups").leader_only().needs_database();
@@ -50,13 +56,14 @@ impl Backups {
                 Ok(refreshed?)
             })
         });
-        Self(Some(shared))
+        Self { archiver, schedule: Some(shared) }
     }
 
     /// Returns the status from the database, or from this node's copy if the database does not respond.
     pub(crate) async fn status(&self) -> BackupStatus {
-        let Some(schedule) = &self.0 else {
-            return BackupStatus { state: backups::DISABLED.to_owned(), ..BackupStatus::default() };
+        let required_key = self.archiver.key_kind().description().to_owned();
+        let Some(schedule) = &self.schedule else {
+            return BackupStatus { state: backups::DISABLED.to_owned(), required_key, ..BackupStatus::default() };
         };
         // The job `backup-status` reports the errors of this query.
         let _ = tokio::time::timeout(STATUS_TIMEOUT, schedule.refresh()).await;
@@ -65,6 +72,7 @@ impl Backups {
             destination: Some(schedule.source.location.clone()),
             every_hours: schedule.config.every_hours,
             keep: schedule.config.keep,
+            required_key,
             ..BackupStatus::default()
         };
         let Some(catalog) = schedule.catalog() else { return settings };

@@ -1,10 +1,10 @@
 //! Writes and deletes files in a folder or a bucket. A file has its name only once it is complete.
 
 use base::atomic_file::{AtomicFile, Durability};
-use engine::upstream::{Bucket, BucketError, Client};
+use engine::upstream::{Bucket, BucketError, Client, ObjectBody};
 use gateway_config::{BucketSettings, CloudVariables};
 use jobs::blocking;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,13 +84,18 @@ impl Destination {
     }
 
     /// Writes a file. A missing folder is not created, because it can be a volume that is not mounted.
-    pub(crate) async fn write(&self, name: &str, bytes: Vec<u8>, permit: WritePermit) -> Result<(), DestinationError> {
+    pub(crate) async fn write(
+        &self,
+        name: &str,
+        payload: ObjectBody,
+        permit: WritePermit,
+    ) -> Result<(), DestinationError> {
         let section = self.section;
         let (folder, mode) = match &self.storage {
             Storage::Bucket(bucket) => {
                 let failed = |cause| DestinationError::Bucket { section, action: "s3:PutObject", cause };
                 let bucket = bucket.as_ref().map_err(|cause| failed(cause.clone()))?;
-                return bucket.put(name, bytes.into()).await.map_err(failed);
+                return bucket.upload(name, payload).await.map_err(failed);
             }
             Storage::Folder { path, mode, .. } => (path, *mode),
         };
@@ -100,7 +105,11 @@ impl Destination {
             let _permit = permit;
             let file = AtomicFile::new(&path, Durability::SyncFileAndDirectory).temporary_path(partial.clone());
             // Retries must not fill the disk with partial files.
-            file.mode(mode).write(bytes).inspect_err(|_| _ = std::fs::remove_file(partial))
+            let written = file.mode(mode).write_with(|file| match &payload {
+                ObjectBody::Bytes(bytes) => file.write_all(bytes),
+                ObjectBody::File(source) => io::copy(&mut &**source, file).map(drop),
+            });
+            written.inspect_err(|_| _ = std::fs::remove_file(partial))
         });
         written.await.map_err(|cause| DestinationError::Folder { section, cause })
     }
@@ -148,12 +157,15 @@ mod tests {
         let (resume, hang) = std::sync::mpsc::channel::<()>();
         runtime.spawn_blocking(move || hang.recv());
         runtime.block_on(async {
-            let write = destination.write("first", vec![1], destination.reserve().unwrap());
+            let write = destination.write("first", ObjectBody::Bytes(vec![1].into()), destination.reserve().unwrap());
             tokio::time::timeout(Duration::from_millis(1), write).await.unwrap_err();
             assert!(matches!(destination.reserve(), Err(DestinationError::Busy { .. })));
             drop(resume);
             blocking::run(|| ()).await;
-            destination.write("second", vec![2], destination.reserve().unwrap()).await.unwrap();
+            destination
+                .write("second", ObjectBody::Bytes(vec![2].into()), destination.reserve().unwrap())
+                .await
+                .unwrap();
         });
         assert_eq!(["first", "second"].map(|name| std::fs::read(dir.path().join(name)).unwrap()), [[1], [2]]);
     }

@@ -65,10 +65,12 @@ pub(crate) enum AdminError {
     #[error("This endpoint does not support the HTTP method of the request.")]
     MethodNotAllowed,
     /// The body is larger than any valid request to this route.
-    #[error("The request is too large. Reduce the size of `{field}`.")]
+    #[error("The request is too large. The limit is {} KiB. Reduce the size of `{field}`.", base::format::count(*.bytes_max as u64 >> 10))]
     TooLarge {
         /// The field that exceeded the limit.
         field: String,
+        /// The route's body limit.
+        bytes_max: usize,
     },
     /// The request conflicts with the existing state.
     #[error("{}", field_message(.field, .problem))]
@@ -175,7 +177,7 @@ impl AdminError {
                 (StatusCode::NOT_FOUND, "not_found", None)
             }
             Self::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", None),
-            Self::TooLarge { field } => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", Some(field)),
+            Self::TooLarge { field, .. } => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", Some(field)),
             Self::Conflict { field, .. } => (StatusCode::CONFLICT, "conflict", Some(field)),
             Self::Stale(_) => (StatusCode::PRECONDITION_FAILED, "stale", Some("version")),
             Self::Busy { .. } => (StatusCode::SERVICE_UNAVAILABLE, "busy", None),

@@ -10,6 +10,7 @@ mod error;
 mod external_tables;
 mod hosts;
 mod import_baselines;
+mod lanes;
 mod migrate;
 #[cfg(test)]
 mod migrate_tests;
@@ -24,11 +25,12 @@ mod tables;
 mod transaction;
 mod transfer;
 
-pub use backup::RestoreError;
+pub use backup::{DumpError, RestoreError, RowSnapshot, starts_history};
 pub use database::Database;
-pub(crate) use database::{KEY_QUERIES_MAX, Lane};
 pub use error::DatabaseError;
 pub use external_tables::{ReadTablesError, read_tables};
+pub use lanes::for_revocation;
+pub(crate) use lanes::{KEY_QUERIES_MAX, Lane};
 pub use schema::{MigrationFile, Schema};
 pub use transaction::DbTransaction;
 pub use transfer::{CopySummary, DatabaseTransfer, Progress, SyncCursor, TransferError};

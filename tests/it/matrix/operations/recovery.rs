@@ -32,7 +32,7 @@ fn text(path: &Path) -> &str {
 }
 
 #[tokio::test]
-async fn a_scheduled_backup_restores_settings_and_budget_usage_but_no_history() {
+async fn a_scheduled_backup_restores_settings_usage_and_the_audit_log() {
     let dir = tempfile::tempdir().unwrap();
     let mut site = Site::start().await;
     site.add_model(json!({ "region": "eu-west-1" })).await;
@@ -44,6 +44,9 @@ async fn a_scheduled_backup_restores_settings_and_budget_usage_but_no_history() 
     site.assert_totals(1, 0).await;
     site.send(Method::POST, "/users", json!({ "name": "quentin", "email": "quentin@example.com" })).await;
     site.send(Method::POST, "/users/quentin/forget", Value::Null).await;
+
+    let audit = site.get("/audit?action=team.create").await["events"].take();
+    assert_ne!(audit, json!([]));
 
     // The first backup starts as soon as backups are enabled.
     let config = site.app.gateway.config().unwrap().clone();
@@ -60,10 +63,10 @@ async fn a_scheduled_backup_restores_settings_and_budget_usage_but_no_history() 
     assert!(output.status.success(), "{}", output_text(&output));
     site.restart_with(config).await;
 
-    site.assert_totals(0, 0).await;
+    site.assert_totals_after_restore(0, 0, 1).await;
     assert_eq!(site.get("/logs").await["requests"], json!([]));
     assert_eq!(site.captured().await, [""; 0]);
-    assert_eq!(site.get("/audit?action=team.create").await["events"], json!([]));
+    assert_eq!(site.get("/audit?action=team.create").await["events"], audit);
     assert_eq!(site.app.client.admin(Method::GET, "/users/quentin", None).await.unwrap().0, 404);
     let remaining = async || site.metrics().await.get("tokligence_team_budget_remaining_usd", &[("team", "legal")]);
     wait_until(async || remaining().await == Some(0.25)).await;
@@ -73,7 +76,7 @@ async fn a_scheduled_backup_restores_settings_and_budget_usage_but_no_history() 
     let after = site.chat("own", "x", 200).await;
     assert_eq!(site.app.upstream.calls().last().unwrap().header("authorization"), Some("Bearer sk-rotated"));
     site.chat("own", "x", 429).await;
-    site.assert_totals(1, 3).await;
+    site.assert_totals_after_restore(1, 3, 1).await;
     site.log_entry(&after).await;
     assert_eq!(content(&site.reader, &after).await["team"], "legal");
     received(&site.collector, &after).await;

@@ -1,7 +1,7 @@
-//! The endpoint that shows the status of scheduled backups.
+//! The endpoints for the status of scheduled backups, and for the key of a backup file.
 
 use super::members::TAG;
-use crate::{Endpoint, NoBody, NoQuery};
+use crate::{Access, Endpoint, NoBody, NoQuery};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +9,37 @@ use serde::{Deserialize, Serialize};
 pub const STATUS: Endpoint<NoQuery, NoBody, BackupStatus> =
     Endpoint::new("get", "/cluster/backups", TAG, "get_backup_status", "Get the status of scheduled backups")
         .description("While the database is unavailable, the node returns the status that it last read.");
+
+/// `GET /cluster/backup/key`
+pub const GET_KEY: Endpoint<BackupKeyQuery, NoBody, BackupKey> =
+    Endpoint::new("get", "/cluster/backup/key", TAG, "get_backup_key", "Get the key of a backup file")
+        .access(Access::RootAdmin)
+        .description(
+            "The CLI uses this key to verify a backup. The key is derived from the node's current secret, so it does \
+             not decrypt a backup from before a rotation.",
+        );
+
+/// The backup file whose key is requested.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupKeyQuery {
+    /// The salt in the file's header, as 32 hexadecimal digits (required).
+    #[serde(default)]
+    pub salt: String,
+}
+
+/// The key of one backup file.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BackupKey {
+    /// The key, in hexadecimal.
+    pub key: String,
+}
+
+impl std::fmt::Debug for BackupKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BackupKey").finish_non_exhaustive()
+    }
+}
 
 /// Backups are not scheduled.
 pub const DISABLED: &str = "disabled";
@@ -36,6 +67,8 @@ pub struct BackupStatus {
     pub every_hours: u64,
     /// The number of backups that are kept. 0 means all.
     pub keep: u64,
+    /// A description of the secret that is required to restore a new backup, whether scheduled or downloaded.
+    pub required_key: String,
     /// The time of the last successful backup, or `null` if there is none.
     pub last_success_at: Option<String>,
     /// The scheduled time of the next backup. It is in the past while a backup is running or overdue.

@@ -18,10 +18,13 @@ pub const BACKUP: Endpoint<ClusterBackupQuery, NoBody, NoBody> = Endpoint::new(
     "/cluster/backup",
     TAG,
     "download_cluster_backup",
-    "Download a backup of the cluster state from this node",
+    "Download a backup",
 )
 .access(Access::RootAdmin)
-.description("Any node can create a backup, with or without a leader. The file is not encrypted.")
+.description(
+    "Any node can create a backup, with or without a leader. The request fails if the database is unavailable. The file \
+     is encrypted with the secret that `required_key` in the backup status describes.",
+)
 .media_types(&["application/octet-stream"]);
 
 /// `POST /cluster/members`
@@ -108,8 +111,7 @@ pub struct ClusterStatusQuery {
 /// The options for a backup.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterBackupQuery {
-    /// Whether to back up users, teams, API keys, prices, provider API keys and settings in addition to the cluster
-    /// state.
+    /// Ignored, because every backup is complete. Releases up to 0.3.0 return a partial backup without this option.
     #[serde(default, skip_serializing_if = "is_false")]
     pub whole: bool,
 }

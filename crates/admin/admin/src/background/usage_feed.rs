@@ -6,6 +6,7 @@ mod file;
 use crate::destination::Destination;
 use base::clock::{self, cluster_wall_us};
 use engine::App;
+use engine::upstream::ObjectBody;
 use gateway_config::Config;
 use gateway_config::calendar::Calendar;
 use jobs::{Job, Outcome, Schedule, blocking};
@@ -78,7 +79,7 @@ impl Delivery {
                 let name = file::name(cluster_wall_us(), revision, &records);
                 let calendar = self.calendar.clone();
                 let bytes = blocking::run(move || file::encode(revision, &records, &calendar)).await?;
-                self.destination.write(&name, bytes, permit).await.map_err(describe)?;
+                self.destination.write(&name, ObjectBody::Bytes(bytes.into()), permit).await.map_err(describe)?;
             }
             if deleted > 0 {
                 tracing::error!(deleted, "usage records were deleted before the usage feed could deliver them");

@@ -1,43 +1,28 @@
 //! Creates the backups that are due, deletes expired backups, and keeps this node's copy of the catalog current.
 
+use super::archive::{Archive, ArchiveError, Archiver};
 use super::catalog::{ATTEMPT_TIMEOUT, Catalog, Entry, Timetable};
-use crate::cluster::database_check;
 use crate::destination::{Destination, DestinationError};
 use crate::doctor::findings::BACKUP_MISSED;
 use crate::doctor::production::backup_source::BackupSource;
-use crate::error::AdminError;
 use crate::limits::capacity::Capacity;
 use crate::shared_settings::SharedSettings;
 use base::clock::cluster_wall_us;
 use base::format::time;
 use engine::App;
 use engine::observability::metrics::backups::BackupMetrics;
-use gateway_config::{Config, SecretError, encryption};
-use jobs::{Outcome, blocking};
+use engine::upstream::ObjectBody;
+use gateway_config::Config;
+use jobs::Outcome;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use store::backup_files::BACKUP_ROWS_FILE;
 use store::db::sql::sql;
-use store::error::StoreError;
 
 /// The reason that a backup was not created.
 #[derive(Debug, thiserror::Error)]
 enum AttemptError {
-    #[error("{0}. Check `backups.passphrase`")]
-    Passphrase(#[from] SecretError),
-    #[error("cannot read the settings files: {0}. Check the node's data directory")]
-    Settings(#[from] std::io::Error),
-    #[error("cannot read the users and API keys: {0}. Check the database")]
-    Database(#[from] sqlx::Error),
-    #[error("cannot look up the users and API keys: {0}. Check the database")]
-    Lookup(#[from] StoreError),
-    #[error(
-        "{0}, so a backup would be incomplete. Check `identity.database_url`. If the database was lost, restore a \
-         database dump, or run `gateway cluster restore FILE --only-database` with the last backup"
-    )]
-    TenantsMissing(String),
-    #[error("cannot read the cluster state: {0}")]
-    ClusterState(#[from] AdminError),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
     #[error(transparent)]
     Destination(#[from] DestinationError),
     #[error("the backup took more than {} s. Check the database and the destination", ATTEMPT_TIMEOUT.as_secs())]
@@ -53,7 +38,7 @@ pub(super) struct BackupSchedule {
     destination: Destination,
     app: Arc<App>,
     capacity: Arc<Capacity>,
-    settings: SharedSettings,
+    archiver: Arc<Archiver>,
     metrics: BackupMetrics,
     /// The catalog that this node last read or wrote.
     copy: Mutex<Option<Arc<Catalog>>>,
@@ -62,7 +47,13 @@ pub(super) struct BackupSchedule {
 }
 
 impl BackupSchedule {
-    pub(super) fn new(config: &Config, app: Arc<App>, capacity: Arc<Capacity>, settings: SharedSettings) -> Self {
+    pub(super) fn new(
+        config: &Config,
+        app: Arc<App>,
+        capacity: Arc<Capacity>,
+        settings: &SharedSettings,
+        archiver: Arc<Archiver>,
+    ) -> Self {
         let backups = &config.backups;
         let source = settings.backups.get_or_init(|| BackupSource::from_config(backups)).clone();
         Self {
@@ -79,7 +70,7 @@ impl BackupSchedule {
             metrics: BackupMetrics::register(&app.metrics),
             app,
             capacity,
-            settings,
+            archiver,
             copy: Mutex::default(),
             update_lock: tokio::sync::Mutex::default(),
         }
@@ -116,7 +107,9 @@ impl BackupSchedule {
         match written.unwrap_or(Err(AttemptError::Timeout)) {
             Ok((bytes, fingerprint)) => {
                 let complete = self.update(|catalog| {
-                    catalog.complete(&name, bytes, self.config.keep).then(|| catalog.replace_passphrase(&fingerprint))
+                    catalog.complete(&name, bytes, self.config.keep).then(|| {
+                        fingerprint.as_ref().is_some_and(|fingerprint| catalog.replace_passphrase(fingerprint))
+                    })
                 });
                 let is_changed =
                     complete.await?.ok_or_else(|| format!("the backup {file} took too long, and was started again"))?;
@@ -144,30 +137,12 @@ impl BackupSchedule {
         }
     }
 
-    /// Writes an encrypted backup, and returns its size and the fingerprint of its passphrase. A backup without the
-    /// database rows counts as a failure.
-    async fn write(&self, name: &str, cluster: &str) -> Result<(u64, String), AttemptError> {
+    /// Writes a backup, and returns its size and the fingerprint of its passphrase.
+    async fn write(&self, name: &str, cluster: &str) -> Result<(u64, Option<String>), AttemptError> {
         let permit = self.destination.reserve()?;
-        let passphrase = self.config.passphrase.fetch().await?;
-        let fingerprint = self.source.fingerprint(passphrase.clone(), cluster).await;
-        let mut files = self.settings.read_backup_files().await?;
-        // Read the database before the ledger. Changes made in between are then delivered to the ledger again.
-        let identity = &self.app.identity;
-        // The database can be restored or lost at any time, so it is checked both before and after it is read.
-        self.require_tenants().await?;
-        files.insert(BACKUP_ROWS_FILE.to_owned(), identity.run_while_up(identity.database().dump_rows()).await?);
-        self.require_tenants().await?;
-        let backup = self.capacity.backup(files).await?;
-        let encrypted = blocking::run(move || encryption::encrypt_with_passphrase(&passphrase, &backup)).await;
-        let bytes = encrypted.len() as u64;
-        self.destination.write(name, encrypted, permit).await?;
-        Ok((bytes, fingerprint))
-    }
-
-    /// Fails if the database lacks the keys, users and teams that the cluster tracks. Deleted ones count as present.
-    async fn require_tenants(&self) -> Result<(), AttemptError> {
-        let mut problems = database_check::check_missing_tenants(&self.app, &self.capacity.quotas()).await?;
-        problems.pop().map_or(Ok(()), |problem| Err(AttemptError::TenantsMissing(problem)))
+        let Archive { file, bytes } = self.archiver.create().await?;
+        self.destination.write(name, ObjectBody::File(Arc::new(file)), permit).await?;
+        Ok((bytes, self.source.current_fingerprint(cluster).await))
     }
 
     /// Deletes the expired files that this node is responsible for. The leader deletes the files that it can reach.

@@ -13,7 +13,6 @@ use raft::group::clocks::SKEW_MAX_US;
 use raft::group::{ChangeError, Member, MemberStatus, Role};
 use raft::upgrade::FinalizeError;
 use raft::{Leader, ProposeError};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use store::format::rfc3339;
 
@@ -66,17 +65,6 @@ impl Capacity {
     /// cluster state (the ledger) is empty and must not be read.
     pub(crate) fn has_ledger_state(&self) -> bool {
         self.leader.group().applied_index() > 0
-    }
-
-    /// Returns the bytes of a backup file that contains this node's copy of the replicated cluster state, together with
-    /// the additional `files`, by name.
-    pub(crate) async fn backup(&self, files: BTreeMap<String, Vec<u8>>) -> Result<Vec<u8>, AdminError> {
-        if !self.has_ledger_state() {
-            return Err(AdminError::CommitIndexUnknown);
-        }
-        let backup = self.leader.group().backup().await;
-        let backup = backup.map_err(|error| AdminError::Unavailable(error.to_string()))?;
-        Ok(jobs::blocking::run(move || backup.with_files(files).encode()).await)
     }
 
     /// Applies a change to the cluster and returns the resulting status.

@@ -1,17 +1,18 @@
-//! `gateway cluster backup`: writes the replicated cluster state, users, API keys, prices and settings to a file.
+//! `gateway cluster backup`: downloads a backup, verifies it, and reports the secret that a restore needs.
 
+use super::backup_file::{BackupFile, LockedBackup, Rows, required_key};
 use crate::Context;
 use crate::failure::Failure;
 use crate::output::pairs;
 use admin_api::cluster::members::{self, ClusterBackupQuery};
-use base::atomic_file::{AtomicFile, Durability};
-use gateway_config::encryption;
 use raft::recovery::NewCluster;
-use raft::{Backup, Machine, Replica};
+use raft::{Machine, Replica};
 use serde::Serialize;
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
-use store::backup_files::{BACKUP_ROWS_FILE, SETTING_FILES};
+use store::backup_files::{BACKUP_ROWS_FILE, Content, FileKeys, KeyKind, SETTING_FILES, Salt};
+use tempfile::NamedTempFile;
 
 /// The maximum time that a node can take to build a backup. A million keys take about half a minute.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
@@ -20,7 +21,7 @@ const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Debug, Serialize)]
 struct BackupSummary {
     file: String,
-    bytes: usize,
+    bytes: u64,
     cluster_id: String,
     term: u64,
     index: u64,
@@ -28,52 +29,65 @@ struct BackupSummary {
     /// The names of the files that the backup contains in addition to the replicated cluster state, such as settings
     /// files and database rows.
     holds: Vec<String>,
-    lacks: Vec<&'static str>,
-    /// Whether the backup is encrypted with a passphrase.
+    /// Always empty, because an incomplete backup is an error.
+    lacks: [&'static str; 0],
+    /// Whether the backup contains usage records and the audit log.
+    has_history: bool,
+    /// Whether the backup is encrypted. Only a node of release 0.3.0 or earlier returns a backup in plaintext.
     is_sealed: bool,
+    /// A description of the secret that a restore needs.
+    required_key: Option<String>,
 }
 
 impl BackupSummary {
-    fn from_backup(file: &Path, bytes: &[u8], backup: &Backup) -> Result<Self, Failure> {
+    fn new(path: &Path, bytes: u64, backup: &BackupFile, salt: Option<Salt>) -> Result<Self, Failure> {
+        let state = &backup.state;
         let mut ledger = Replica::new();
-        let read = backup.restore_into(&mut ledger);
-        read.map_err(|error| Failure::file("verify the backup", file, &error))?;
-        let (term, index) = backup.last_position();
+        state.restore_into(&mut ledger).map_err(|error| Failure::file("verify the backup", path, &error))?;
+        let (term, index) = state.last_position();
+        let has = |name: &&str| *name == BACKUP_ROWS_FILE || state.files.contains_key(*name);
+        let mut holds: Vec<_> =
+            SETTING_FILES.into_iter().chain([BACKUP_ROWS_FILE]).filter(has).map(str::to_owned).collect();
+        holds.sort();
         Ok(Self {
-            file: file.display().to_string(),
-            bytes: bytes.len(),
-            cluster_id: hex(&backup.cluster_id()),
+            file: path.display().to_string(),
+            bytes,
+            cluster_id: hex(&state.cluster_id()),
             term,
             index,
             digest: format!("{:032x}", ledger.digest().1),
-            holds: backup.files.keys().cloned().collect(),
-            is_sealed: false,
-            lacks: if backup.files.contains_key(BACKUP_ROWS_FILE) { Vec::new() } else { vec![BACKUP_ROWS_FILE] },
+            holds,
+            lacks: [],
+            has_history: backup.rows == Rows::SettingsAndHistory,
+            is_sealed: salt.is_some(),
+            required_key: salt.map(required_key),
         })
     }
 
     fn text(&self) -> String {
         let [firewall, target_keys, models] = SETTING_FILES;
         let has = |name: &str| self.holds.iter().any(|included| included == name);
-        let with = [
-            (BACKUP_ROWS_FILE, "users, API keys and prices"),
-            (firewall, "guardrails"),
-            (target_keys, "provider API keys"),
-            (models, "models created at runtime"),
+        let contents = [
+            (true, "cluster state, users, API keys and prices"),
+            (has(firewall), "guardrails"),
+            (has(target_keys), "provider API keys"),
+            (has(models), "models created at runtime"),
+            (self.has_history, "usage records, audit log"),
         ];
-        let with: Vec<&str> = with.into_iter().filter(|(name, _)| has(name)).map(|(_, label)| label).collect();
-        let secret = if self.is_sealed {
-            "\n\nThe backup is encrypted. You need only its passphrase to restore it on a new machine."
-        } else if has(target_keys) || has(models) {
-            "\n\nThe backup is not encrypted and can contain provider API keys. Store it securely."
-        } else {
-            ""
+        let contents: Vec<&str> = contents.into_iter().filter_map(|(is, label)| is.then_some(label)).collect();
+        let secret = match &self.required_key {
+            Some(key) => {
+                format!("The backup is encrypted. To restore it, you need {key}. Keep a copy outside the cluster.")
+            }
+            None => {
+                "The backup is not encrypted, because the node runs an earlier release. Store it securely.".to_owned()
+            }
         };
-        let lacks = match self.lacks.is_empty() {
+        let history = match self.has_history {
             true => "",
             false => {
-                "\n\nThe backup does not include users, API keys or prices, because the database was unavailable or \
-                 has lost them. Run `gateway doctor`, and back up again when the database works."
+                "\n\nThe backup does not include usage records or the audit log. With PostgreSQL, also run `pg_dump`. \
+                 With SQLite, run `gateway cluster upgrade finalize` to include them."
             }
         };
         let facts = pairs([
@@ -82,9 +96,9 @@ impl BackupSummary {
             ("cluster", self.cluster_id.clone()),
             ("log position", format!("term {}, index {}", self.term, self.index)),
             ("digest", self.digest.clone()),
-            ("contents", ["cluster state"].into_iter().chain(with).collect::<Vec<_>>().join(", ")),
+            ("contents", contents.join(", ")),
         ]);
-        format!("{facts}{secret}{lacks}")
+        format!("{facts}\n\n{secret}{history}")
     }
 }
 
@@ -146,23 +160,41 @@ pub(super) async fn backup(context: &Context, file: &Path, passphrase_file: Opti
     if file.exists() {
         return Err(Failure::Conflict(format!("The file \"{}\" already exists. Choose another path.", file.display())));
     }
+    let write_failure = |error: std::io::Error| Failure::file("write", file, &error);
+    let mut saved = download(context, file).await?;
+    // Read the backup before accepting it, because a file that cannot be restored is useless.
+    let backup = LockedBackup::new(saved.reopen(), file)?.open_through_gateway(context).await?;
+    if backup.coverage().is_partial {
+        let message = "No backup was created, because the database is unavailable or has lost its users and API keys. \
+                       Run `gateway doctor` for details.";
+        return Err(Failure::Unhealthy(message.to_owned()));
+    }
+    if let Some(passphrase) = passphrase {
+        saved = temporary_file(file)?;
+        let keys = FileKeys::derive(KeyKind::Passphrase, &passphrase, None);
+        backup.content()?.write(saved.as_file(), &keys).map_err(write_failure)?;
+    }
+    let bytes = saved.as_file().metadata().map_err(write_failure)?.len();
+    let summary = BackupSummary::new(file, bytes, &backup, Content::salt(saved.as_file()).map_err(write_failure)?)?;
+    saved.as_file().sync_all().map_err(write_failure)?;
+    saved.persist(file).map_err(|error| write_failure(error.error))?;
+    context.output.show(&summary, BackupSummary::text)
+}
+
+/// Downloads a backup to a temporary file next to `file`.
+async fn download(context: &Context, file: &Path) -> Result<NamedTempFile, Failure> {
+    let mut saved = temporary_file(file)?;
     let request = members::BACKUP.with_query(&ClusterBackupQuery { whole: true });
-    let response = context.client.with_min_timeout(BACKUP_TIMEOUT).stream(request.into()).await?;
+    let mut response = context.client.with_min_timeout(BACKUP_TIMEOUT).stream(request.into()).await?;
     let interrupted =
         |error: reqwest::Error| Failure::Unreachable(format!("The backup download was interrupted: {error}."));
-    let bytes = response.bytes().await.map_err(interrupted)?;
-    // Decode the backup before accepting it, because a file that cannot be restored is useless.
-    let backup = Backup::decode(&bytes)
-        .map_err(|cause| Failure::Unhealthy(format!("The gateway returned an invalid backup: {cause}.")))?;
-    let summary =
-        BackupSummary { is_sealed: passphrase.is_some(), ..BackupSummary::from_backup(file, &bytes, &backup)? };
-    let bytes = match &passphrase {
-        Some(passphrase) => encryption::encrypt_with_passphrase(passphrase, &bytes),
-        None => bytes.to_vec(),
-    };
-    AtomicFile::new(file, Durability::SyncFile)
-        .mode(0o600)
-        .write(bytes)
-        .map_err(|error| Failure::file("write", file, &error))?;
-    context.output.show(&summary, BackupSummary::text)
+    while let Some(chunk) = response.chunk().await.map_err(interrupted)? {
+        saved.write_all(&chunk).map_err(|error| Failure::file("write", file, &error))?;
+    }
+    Ok(saved)
+}
+
+/// Creates a file in the folder of `file` that only its owner can read.
+fn temporary_file(file: &Path) -> Result<NamedTempFile, Failure> {
+    NamedTempFile::new_in(file.parent().unwrap_or(file)).map_err(|error| Failure::file("write", file, &error.kind()))
 }

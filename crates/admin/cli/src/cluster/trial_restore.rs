@@ -1,6 +1,7 @@
 //! `gateway cluster restore --try`: starts a temporary node from a backup in a separate directory, queries its
 //! contents, and removes it.
 
+use super::backup_file::{BackupFile, Coverage, required_key};
 use super::restore::{DatabaseRestore, format_counts, restore_database, restore_node_data};
 use crate::Context;
 use crate::client::{Client, Endpoints};
@@ -9,9 +10,9 @@ use crate::output::pairs;
 use admin_api::cluster::members;
 use admin_api::guardrails::rules::{self, Guardrail};
 use admin_api::limits::pools;
+use base::atomic_file::{AtomicFile, Durability};
 use base::clock;
 use base::format::{duration, plural};
-use raft::Backup;
 use raft::recovery::NodeLocation;
 use serde::Serialize;
 use serde_json::Value;
@@ -40,6 +41,10 @@ struct TrialReport {
     firewall_in_force: bool,
     target_keys: usize,
     ready_after_ms: u128,
+    #[serde(flatten)]
+    coverage: Coverage,
+    /// A description of the secret that a real restore needs, if the running gateway provided the key for this test.
+    untested_key: Option<String>,
 }
 
 impl TrialReport {
@@ -59,18 +64,30 @@ impl TrialReport {
             ("provider API keys", self.target_keys.to_string()),
             ("startup time", duration(u64::try_from(self.ready_after_ms * 1_000).unwrap_or(u64::MAX))),
         ]);
-        format!("The backup is valid: a temporary node started from it. Your cluster was not affected.\n\n{facts}")
+        let verdict = if self.coverage.is_partial { "partial" } else { "valid" };
+        let key = self.untested_key.iter().map(|key| {
+            format!(
+                "\n\nThe running gateway provided the key for this test. A restore needs {key}. To test your copy, \
+                 pass it with --passphrase-file."
+            )
+        });
+        format!(
+            "The backup is {verdict}: a temporary node started from it. Your cluster was not affected.\n\n{facts}{}{}",
+            self.coverage.text(),
+            key.collect::<String>()
+        )
     }
 }
 
-pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failure> {
+pub(super) async fn run(context: &Context, file: &BackupFile, used_gateway: bool) -> Result<(), Failure> {
+    let backup = &file.state;
     let started = clock::boot();
     let dir = tempfile::tempdir().map_err(Failure::io)?;
     let node = backup.members().first().map_or(1, |(id, _)| *id);
     let location = NodeLocation { data_dir: dir.path().join("data"), node, addr: "127.0.0.1:0".to_owned() };
     let new_cluster = restore_node_data(&location, backup, true).await?;
     let database =
-        restore_database(backup, &format!("sqlite:{}", location.data_dir.join("identity.db").display())).await?;
+        restore_database(file, &format!("sqlite:{}", location.data_dir.join("identity.db").display())).await?;
     let key = store::identity::Secret::generate().map_err(|error| Failure::rejected(error.to_string()))?;
     let mut process = spawn_node(dir.path(), &location, key.expose()).map_err(Failure::io)?;
     let client = wait_until_leader(dir.path(), &location, key.expose(), context.client.timeout(), &mut process).await?;
@@ -86,6 +103,8 @@ pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failur
         firewall_in_force: guardrails.nodes.iter().all(|node| node.has_rules),
         target_keys: keys.map_or(0, |file: Value| file["keys"].as_array().map_or(0, Vec::len)),
         ready_after_ms: (clock::boot() - started).as_millis(),
+        coverage: file.coverage(),
+        untested_key: file.salt().filter(|_| used_gateway).map(required_key),
     };
     // The node's data is discarded, so it needs no graceful shutdown.
     process.kill().await.map_err(Failure::io)?;
@@ -107,7 +126,7 @@ fn spawn_node(dir: &Path, location: &NodeLocation, key: &str) -> std::io::Result
         "[node]\nid = {id}\ndata_dir = \"{data}\"\n\n[http]\nlisten = \"127.0.0.1:0\"\n\n[identity]\nadmin_key = \"{key}\"\n\n\
          [telemetry]\nenabled = false\n"
     );
-    store::private_file::write(&config, text.as_bytes())?;
+    AtomicFile::new(&config, Durability::Unsynced).mode(0o600).write(text)?;
     let mut command = Command::new(daemon_path());
     command.arg("serve").arg("--config").arg(config).env_clear().kill_on_drop(true);
     let log = File::create(log_path(dir))?;

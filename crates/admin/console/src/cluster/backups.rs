@@ -1,4 +1,4 @@
-//! The section of the Cluster page that shows the status of scheduled backups.
+//! The section of the Cluster page that shows which key backups need, and the status of scheduled backups.
 
 use crate::formatting::{count, time, with_code_spans};
 use crate::ui::{Cell, Column, EmptyState, Table, Tone, badge};
@@ -17,13 +17,19 @@ pub(super) fn section(view: &View, status: Option<&BackupStatus>) -> Markup {
     let known = status.filter(|status| status.state != backups::UNKNOWN);
     let rows = known.map(|status| status.backups.iter().take(LISTED_MAX).map(row).collect());
     let empty = if status.is_some_and(|status| status.state == backups::DISABLED) {
-        let advice = "To schedule encrypted backups, add a [backups] section to every node's configuration file.";
+        let advice = "To schedule backups, add a [backups] section to every node's configuration file.";
         EmptyState::new(LuArchive, "Backups are not scheduled", advice)
     } else {
         EmptyState::new(LuArchive, "No backups yet", "Completed backups will appear here.")
     };
     html! {
-        h2 { "Scheduled backups" }
+        h2 { "Backups" }
+        @if let Some(status) = status {
+            p {
+                "Backups are encrypted. To restore a backup, you need " (with_code_spans(&status.required_key))
+                ". Keep a copy outside the cluster."
+            }
+        }
         @if let Some(status) = known { (summary(status)) }
         (Table::new(view, "Recent backups", &COLUMNS, rows).empty(empty))
     }

@@ -1,17 +1,21 @@
-//! Text backup and restore of the rows that a cluster needs to recover: users, teams, keys, limits and prices.
-//!
-//! Usage, the audit log and conversations are left to the database's own backups.
+//! Text backup and restore of the rows that a cluster needs to recover: users, teams, keys, limits and prices. A backup
+//! of SQLite also has usage and the audit log.
 //!
 //! Each table starts with a JSON line that lists its name and columns, followed by one line of values per row. Bytes
 //! are encoded as hexadecimal.
 
-use super::database::{Database, Lane};
+mod history;
+
+use super::database::Database;
+use super::lanes::Lane;
 use super::sql::{Row, Value, dynamic_sql};
-use super::tables::{self, Column, ColumnType, VALUES_MAX, insert};
+use super::tables::{self, Column, ColumnType, VALUES_MAX, insert_on_conflict};
 use super::transaction::DbTransaction;
 use crate::db::sql::sql;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::sync::Arc;
 
 /// The tables to back up, as `(table, column to sort by)`. They are listed in dependency order, so that each table
 /// references only earlier tables. The `id` column of `outbox` is only used for sorting and is not backed up, because
@@ -45,7 +49,13 @@ const TABLES: [(&str, &str); 27] = [
     ("scim_members", "group_id, member_id"),
     ("outbox", "id"),
 ];
-const GENERATED_COLUMN: (&str, &str) = ("outbox", "id");
+/// A table that 0.3.0 does not restore, so it cannot be in [`TABLES`].
+const BUDGET_REQUESTS: &str = "budget_requests";
+/// The columns that the database fills. `summed` exists only in SQLite, where it tells a trigger to skip a record.
+const GENERATED_COLUMNS: [(&str, &str); 2] = [("outbox", "id"), ("usage_entries", "summed")];
+
+/// The number of rows that are encoded together.
+const BATCH_ROWS: usize = 256;
 
 /// The line in a backup that precedes the rows of one table.
 #[derive(Debug, Serialize, Deserialize)]
@@ -73,46 +83,129 @@ pub enum RestoreError {
     /// A line of the backup is malformed. Contains the one-based line number.
     #[error("line {0} of the database rows in the backup is corrupt")]
     Malformed(usize),
+    /// The backup cannot be read.
+    #[error(transparent)]
+    Read(#[from] io::Error),
     /// The database rejected the operation or is unavailable.
     #[error(transparent)]
     Database(#[from] sqlx::Error),
 }
 
+/// An error that prevents rows from being backed up.
+#[derive(Debug, thiserror::Error)]
+pub enum DumpError {
+    /// The database rejected the operation or is unavailable.
+    #[error(transparent)]
+    Database(#[from] sqlx::Error),
+    /// The backup cannot be written.
+    #[error(transparent)]
+    Write(#[from] io::Error),
+}
+
+/// A consistent snapshot of the database, from which a backup's rows are written. It does not block writers.
+pub struct RowSnapshot(DbTransaction);
+
+impl std::fmt::Debug for RowSnapshot {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RowSnapshot").finish_non_exhaustive()
+    }
+}
+
+impl RowSnapshot {
+    /// Writes all tables that belong in a backup, and returns the writer. Only a few batches of rows are in memory.
+    ///
+    /// # Errors
+    /// See [`DumpError`].
+    pub async fn write_all<W: Write + Send + 'static>(self, writer: W) -> Result<W, DumpError> {
+        let mut more = vec![BUDGET_REQUESTS];
+        if let DbTransaction::Sqlite(_) = self.0 {
+            more.extend(history::TABLES);
+        }
+        self.write(more, writer).await
+    }
+
+    /// Writes only the tables that 0.3.0 can restore, and returns the writer.
+    ///
+    /// # Errors
+    /// See [`DumpError`].
+    pub async fn write_settings<W: Write + Send + 'static>(self, writer: W) -> Result<W, DumpError> {
+        self.write(Vec::new(), writer).await
+    }
+
+    async fn write<W: Write + Send + 'static>(
+        mut self,
+        more: Vec<&'static str>,
+        mut writer: W,
+    ) -> Result<W, DumpError> {
+        for (table, order) in TABLES {
+            writer = self.write_table(table, &format!("ORDER BY {order}"), writer).await?;
+        }
+        for table in more {
+            writer = self.write_table(table, "", writer).await?;
+        }
+        self.0.commit().await?;
+        Ok(writer)
+    }
+
+    async fn write_table<W: Write + Send + 'static>(
+        &mut self,
+        table: &'static str,
+        order: &str,
+        mut writer: W,
+    ) -> Result<W, DumpError> {
+        let columns = Arc::new(columns(&mut self.0, table).await?);
+        let query = dynamic_sql(format!("SELECT {} FROM {table} {order}", tables::select_list(&columns)));
+        let names = columns.iter().map(|column| column.name.clone()).collect();
+        let mut header = Vec::new();
+        write_line(&mut header, &TableHeader { table: table.to_owned(), columns: names });
+        let (sender, mut batches) = tokio::sync::mpsc::channel(2);
+        let read = async { Ok(self.0.stream_rows(query, BATCH_ROWS, sender).await?) };
+        let write = async move {
+            writer = jobs::blocking::run(move || writer.write_all(&header).map(|()| writer)).await?;
+            while let Some(rows) = batches.recv().await {
+                let columns = columns.clone();
+                writer = jobs::blocking::run(move || write_rows(writer, &columns, &rows)).await?;
+            }
+            Ok::<_, DumpError>(writer)
+        };
+        Ok(tokio::try_join!(read, write)?.1)
+    }
+}
+
+fn write_rows<W: Write>(mut writer: W, columns: &[Column], rows: &[Row]) -> Result<W, DumpError> {
+    let mut text = Vec::new();
+    for row in rows {
+        let cells = columns.iter().map(|column| cell_to_json(row, column));
+        write_line(&mut text, &cells.collect::<Result<Vec<_>, _>>()?);
+    }
+    writer.write_all(&text)?;
+    Ok(writer)
+}
+
+/// Returns whether `line` is the line of a backup's rows at which usage and the audit log start.
+pub fn starts_history(line: &[u8]) -> bool {
+    line.starts_with(b"{")
+        && serde_json::from_slice(line).is_ok_and(|head: TableHeader| head.table == history::FIRST_TABLE)
+}
+
 impl Database {
-    /// Returns a consistent snapshot of the backed-up tables as text.
+    /// Takes a snapshot for a backup.
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn dump_rows(&self) -> Result<Vec<u8>, sqlx::Error> {
-        let mut tx = self.with_lane(Lane::Reports).begin_reading().await?;
-        let mut text = Vec::new();
-        for (table, order) in TABLES {
-            let columns = columns(&mut tx, table).await?;
-            let names: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
-            let query = dynamic_sql(format!("SELECT {} FROM {table} ORDER BY {order}", tables::select_list(&columns)));
-            write_line(&mut text, &TableHeader { table: table.to_owned(), columns: names });
-            let mut unreadable = None;
-            let write_row =
-                |row: Row| match columns.iter().map(|column| cell_to_json(&row, column)).collect::<Result<Vec<_>, _>>()
-                {
-                    Ok(cells) => write_line(&mut text, &cells),
-                    Err(error) => unreadable = Some(error),
-                };
-            tx.for_each_row(query, write_row).await?;
-            if let Some(error) = unreadable {
-                return Err(error);
-            }
-        }
-        tx.commit().await?;
-        Ok(text)
+    pub async fn snapshot_rows(&self) -> Result<RowSnapshot, sqlx::Error> {
+        self.with_lane(Lane::Reports).begin_reading().await.map(RowSnapshot)
     }
 
     /// Atomically restores backed-up rows into an empty database, and returns the row count of each table.
     ///
     /// # Errors
     /// See [`RestoreError`].
-    pub async fn restore_rows(&self, text: &[u8]) -> Result<BTreeMap<String, u64>, RestoreError> {
-        let mut tx = self.begin().await?;
+    pub async fn restore_rows(
+        &self,
+        lines: impl Iterator<Item = io::Result<Vec<u8>>>,
+    ) -> Result<BTreeMap<String, u64>, RestoreError> {
+        let mut tx = self.begin_loading().await?;
         for (table, _) in TABLES {
             if !tx.fetch_all(dynamic_sql(format!("SELECT 1 AS one FROM {table} LIMIT 1"))).await?.is_empty() {
                 return Err(RestoreError::HasRows(table));
@@ -121,7 +214,8 @@ impl Database {
         let mut counts = BTreeMap::new();
         let mut batch: Option<RowBuffer> = None;
         let mut predates_fallback_prices = true;
-        for (at, line) in text.split(|byte| *byte == b'\n').enumerate().filter(|(_, line)| !line.is_empty()) {
+        for (at, line) in lines.enumerate() {
+            let line = &line?;
             let broken = || RestoreError::Malformed(at + 1);
             if line.starts_with(b"{") {
                 if let Some(mut batch) = batch.take() {
@@ -129,6 +223,7 @@ impl Database {
                 }
                 let head = serde_json::from_slice(line).map_err(|_| broken())?;
                 let next = RowBuffer::for_table(&mut tx, head).await?;
+                history::prepare(&mut tx, next.table).await?;
                 predates_fallback_prices &= next.columns.iter().all(|column| column.name != "is_for_model");
                 counts.insert(next.table.to_owned(), 0);
                 batch = Some(next);
@@ -144,6 +239,9 @@ impl Database {
         }
         if let Some(mut batch) = batch {
             batch.write(&mut tx).await?;
+        }
+        if counts.contains_key(history::FIRST_TABLE) {
+            history::finish(&mut tx).await?;
         }
         if predates_fallback_prices {
             // This is what the migration does, so that a restored installation opts in as an upgraded one does.
@@ -167,15 +265,16 @@ impl RowBuffer {
     async fn for_table(tx: &mut DbTransaction, head: TableHeader) -> Result<Self, RestoreError> {
         let TableHeader { table, columns: column_names } = head;
         let newer = |column: &str| RestoreError::Newer { table: table.clone(), column: column.to_owned() };
-        let known = TABLES.into_iter().find(|(known, _)| *known == table).ok_or_else(|| newer("*"))?;
+        let mut known = TABLES.into_iter().map(|(table, _)| table).chain([BUDGET_REQUESTS]).chain(history::TABLES);
+        let known = known.find(|known| *known == table).ok_or_else(|| newer("*"))?;
         // Column names are interpolated into the statement, so they come from this database and never from the backup.
-        let mut present = columns(tx, known.0).await?;
+        let mut present = columns(tx, known).await?;
         let mut found = Vec::new();
         for name in &column_names {
             let index = present.iter().position(|column| column.name == *name).ok_or_else(|| newer(name))?;
             found.push(present.swap_remove(index));
         }
-        Ok(Self { table: known.0, columns: found, values: Vec::new() })
+        Ok(Self { table: known, columns: found, values: Vec::new() })
     }
 
     /// Adds a row from the backup to the buffer. Returns `None` if the number or the types of `cells` do not match the
@@ -205,14 +304,17 @@ impl RowBuffer {
         if values.is_empty() {
             return Ok(());
         }
-        insert(tx, self.table, &self.columns, values).await
+        // Only the tables in `TABLES` are known to be empty.
+        let is_empty = TABLES.iter().any(|(table, _)| *table == self.table);
+        insert_on_conflict(tx, self.table, &self.columns, values, if is_empty { "" } else { "ON CONFLICT DO NOTHING" })
+            .await
     }
 }
 
-/// Returns the columns of `table` that are backed up. This excludes `outbox.id`, which the database generates.
+/// Returns the columns of `table` that are backed up.
 async fn columns(tx: &mut DbTransaction, table: &'static str) -> Result<Vec<Column>, sqlx::Error> {
     let columns = tables::columns(tx, table).await?;
-    Ok(columns.into_iter().filter(|column| (table, column.name.as_str()) != GENERATED_COLUMN).collect())
+    Ok(columns.into_iter().filter(|column| !GENERATED_COLUMNS.contains(&(table, column.name.as_str()))).collect())
 }
 
 fn cell_to_json(row: &Row, column: &Column) -> Result<serde_json::Value, sqlx::Error> {
@@ -232,9 +334,16 @@ fn write_line(text: &mut Vec<u8>, line: &impl Serialize) {
 mod tests {
     use super::*;
     use crate::audit::Actor;
+    use crate::backup_files::row_lines;
     use crate::db::sql::sql;
     use crate::identity::{Identity, NewKey};
     use support::PostgresServer;
+
+    impl Database {
+        pub(crate) async fn dump_rows(&self) -> Result<Vec<u8>, DumpError> {
+            self.snapshot_rows().await?.write_settings(Vec::new()).await
+        }
+    }
 
     const NAMES: [&str; 4] = ["plain", "O'Neil, (a) & b", "Łódź 日本", "0042"];
 
@@ -254,14 +363,14 @@ mod tests {
         for url in [server.create_database("second").unwrap(), file("third.db")] {
             let next = Database::open(&url).await.unwrap();
             next.prepare().await.unwrap();
-            let counts = next.restore_rows(&rows).await.unwrap();
+            let counts = next.restore_rows(row_lines(&rows[..])).await.unwrap();
             assert_eq!((counts["api_keys"], counts["token_metadata"], counts["teams"]), (4, 4, 0));
             let again = next.dump_rows().await.unwrap();
             assert_eq!(again.len(), rows.len());
             let names = next.fetch_all(sql("SELECT name FROM api_keys ORDER BY created_at, name")).await.unwrap();
             let names: Vec<_> = names.iter().map(|row| row.text("name").unwrap()).collect();
             assert!(NAMES.iter().all(|name| names.contains(&(*name).to_owned())), "{names:?}");
-            assert!(matches!(next.restore_rows(&rows).await, Err(RestoreError::HasRows("api_keys"))));
+            assert!(matches!(next.restore_rows(row_lines(&rows[..])).await, Err(RestoreError::HasRows("api_keys"))));
             rows = again;
         }
         assert_eq!(rows, identity.database().dump_rows().await.unwrap());
@@ -287,9 +396,9 @@ mod tests {
                 "does not support the column `*` of sqlite_master",
             ),
         ] {
-            let error = database.restore_rows(text.as_bytes()).await.unwrap_err().to_string();
+            let error = database.restore_rows(row_lines(text.as_bytes())).await.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
-        assert_eq!(database.restore_rows(format!("{head}\n{good}").as_bytes()).await.unwrap()["teams"], 1);
+        assert_eq!(database.restore_rows(row_lines(format!("{head}\n{good}").as_bytes())).await.unwrap()["teams"], 1);
     }
 }

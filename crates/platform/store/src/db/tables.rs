@@ -51,18 +51,8 @@ pub(super) async fn columns(tx: &mut DbTransaction, table: &str) -> Result<Vec<C
     Ok(columns)
 }
 
-/// Inserts rows from a flat list of values. Table and column names must come from the database itself, never from
-/// external input.
-pub(super) async fn insert(
-    tx: &mut DbTransaction,
-    table: &str,
-    columns: &[Column],
-    values: Vec<Value>,
-) -> Result<(), sqlx::Error> {
-    insert_on_conflict(tx, table, columns, values, "").await
-}
-
-/// Inserts rows like [`insert`], with `conflict` as the clause that handles existing rows.
+/// Inserts rows from a flat list of values, with `conflict` as the clause that handles existing rows. Table and column
+/// names must come from the database itself, never from external input.
 pub(super) async fn insert_on_conflict(
     tx: &mut DbTransaction,
     table: &str,

@@ -436,7 +436,7 @@ mod tests {
             }
             assert!(begun > 90 && ended >= 95, "{begun} {ended}");
         }
-        assert_eq!(versions, [3, 4, 5, 6, 7, 8, 9].into(), "the versions that releases write");
+        assert_eq!(versions, [3, 4, 5, 6, 7, 8, 9, 10].into(), "the versions that releases write");
     }
 
     #[test]

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 
 /// The capacity of the broadcast channel that reports attempts for which a provider returned impossibly high usage. If
 /// subscribers fall further behind, the oldest reports are dropped.
@@ -118,6 +118,8 @@ struct Inner {
     disk_space: DiskSpaceCheck,
     implausible: broadcast::Sender<(Intent, SettledAttempt)>,
     written_off: AtomicU64,
+    /// The position up to which the database has the records, or `None` if the journal has no shipper.
+    shipped: watch::Sender<Option<Position>>,
     /// The lock file, which stays locked while this process has the journal open.
     _lock_file: File,
 }
@@ -173,6 +175,7 @@ impl Journal {
             disk_space,
             implausible,
             written_off,
+            shipped: watch::Sender::new(None),
             _lock_file: lock_file,
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -327,6 +330,17 @@ impl Journal {
 
     pub(super) fn id(&self) -> JournalId {
         self.inner.id
+    }
+
+    /// Waits until the database has every record that the journal has now.
+    pub async fn wait_until_shipped(&self) {
+        let end = self.writer().end_position();
+        // The wait cannot fail, because `self` has the sender.
+        let _ = self.inner.shipped.subscribe().wait_for(|shipped| shipped.is_none_or(|at| at >= end)).await;
+    }
+
+    pub(super) fn set_shipped(&self, position: Position) {
+        self.inner.shipped.send_replace(Some(position));
     }
 
     pub(super) fn writer(&self) -> &Writer {

@@ -77,6 +77,7 @@ impl Shipper {
     /// Creates a `Shipper` that copies records from `journal` to `database`, starting at the position saved on disk.
     pub fn new(journal: Journal, database: Database) -> Self {
         let at = position_file::load(journal.writer().dir());
+        journal.set_shipped(at);
         let batch = Vec::new();
         let decisions = Packer::default();
         let unmerged = UnmergedSlots::default();
@@ -146,6 +147,7 @@ impl Shipper {
         if shipped.is_err() {
             self.checked_us = None;
         } else {
+            self.journal.set_shipped(self.position);
             self.unmerged.merge(&self.database, self.journal.id().node, now).await;
         }
         shipped

@@ -1,6 +1,6 @@
 //! The backup destination and passphrase of this node, in a form that can be compared with those of other nodes.
 
-use gateway_config::{Secret, encryption};
+use gateway_config::Secret;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -43,7 +43,7 @@ impl BackupSource {
     }
 
     /// Returns the fingerprint of `passphrase`. It must never be logged or returned to a client.
-    pub(crate) async fn fingerprint(&self, passphrase: String, cluster: &str) -> String {
+    async fn fingerprint(&self, passphrase: String, cluster: &str) -> String {
         let mut cache = self.cache.clone().lock_owned().await;
         if let Some((_, fingerprint)) = cache.as_ref().filter(|(known, _)| *known == passphrase) {
             return fingerprint.clone();
@@ -51,7 +51,7 @@ impl BackupSource {
         let cluster = cluster.to_owned();
         // The thread owns the lock, so the result is kept even if the caller stops waiting.
         jobs::blocking::run(move || {
-            let fingerprint = encryption::passphrase_fingerprint(&passphrase, &cluster);
+            let fingerprint = store::backup_files::passphrase_fingerprint(&passphrase, &cluster);
             *cache = Some((passphrase, fingerprint.clone()));
             fingerprint
         })

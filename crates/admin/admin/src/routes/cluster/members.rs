@@ -2,23 +2,22 @@
 
 use crate::auth::principal::AdminPrincipal;
 use crate::cluster::config_drift::FINDING;
-use crate::cluster::database_check;
 use crate::cluster::status::ClusterChange;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::state::Admin;
 use admin_api::NoBody;
-use admin_api::cluster::backups::BackupStatus;
+use admin_api::cluster::backups::{BackupKey, BackupKeyQuery, BackupStatus};
 use admin_api::cluster::members::{
     AddClusterMemberRequest, ClusterBackupQuery, ClusterStatus, ClusterStatusQuery, TransferLeaderRequest,
 };
 use admin_api::cluster::telemetry::TelemetryStatus;
+use axum::body::Body;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use http::header::CONTENT_TYPE;
-use std::collections::BTreeMap;
-use store::backup_files::BACKUP_ROWS_FILE;
+use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE};
+use store::backup_files::Salt;
 
 /// Returns the cluster status. With `thorough=true`, each node first checks its entire copy of the replicated state for
 /// corruption.
@@ -34,34 +33,21 @@ pub(crate) async fn telemetry(State(admin): State<Admin>, _: Input) -> Outcome<T
     Ok(Reply::ok(&admin.telemetry.status()))
 }
 
-/// Returns a backup of the replicated cluster state (the ledger) as one file. With `whole=true`, the backup also
-/// contains the settings files and the database rows. Any node can serve this request, even if there is no leader.
+/// Returns an encrypted backup. Any node can serve this request, even if there is no leader.
 pub(crate) async fn backup(State(admin): State<Admin>, input: Input<ClusterBackupQuery>) -> Outcome<NoBody> {
-    let ClusterBackupQuery { whole } = input.query()?;
-    let mut files = BTreeMap::new();
-    if whole {
-        files = admin.settings.read_backup_files().await.map_err(|cause| {
-            tracing::error!(%cause, "failed to read the settings for a backup");
-            AdminError::Internal
-        })?;
-        // Read the database before the ledger. Changes made in between are then delivered to the ledger again.
-        match read_rows(&admin).await {
-            Ok(rows) => _ = files.insert(BACKUP_ROWS_FILE.to_owned(), rows),
-            Err(cause) => {
-                tracing::warn!(%cause, "failed to read the database, so the backup does not include users, keys or \
-                    prices")
-            }
-        }
-    }
-    let bytes = admin.capacity.backup(files).await?;
-    Ok(Reply::raw(([(CONTENT_TYPE, "application/octet-stream")], bytes).into_response()))
+    input.query()?;
+    let archive = admin.backups.archiver.create().await?;
+    let headers = [(CONTENT_TYPE, "application/octet-stream"), (CACHE_CONTROL, "no-store")];
+    let body = Body::new(reqwest::Body::from(tokio::fs::File::from_std(archive.file)));
+    Ok(Reply::raw((headers, [(CONTENT_LENGTH, archive.bytes)], body).into_response()))
 }
 
-/// Reads the database's rows for a backup. Fails if the database is the wrong one or has been emptied.
-async fn read_rows(admin: &Admin) -> Result<Vec<u8>, String> {
-    let rows = admin.identity.database().dump_rows().await.map_err(|cause| cause.to_string())?;
-    let missing = database_check::check_missing_tenants(&admin.app, &admin.quotas).await;
-    missing.map_err(|cause| cause.to_string())?.pop().map_or(Ok(rows), Err)
+/// Returns the key of one backup file. The key does not reveal the secret from which it is derived.
+pub(crate) async fn backup_key(State(admin): State<Admin>, input: Input<BackupKeyQuery>) -> Outcome<BackupKey> {
+    let BackupKeyQuery { salt } = input.query()?;
+    let salt =
+        store::format::parse_id(&salt).ok_or_else(|| AdminError::invalid("salt", "must be 32 hexadecimal digits"))?;
+    Ok(Reply::ok(&BackupKey { key: admin.backups.archiver.file_key(Salt(salt)).await?.to_hex() }))
 }
 
 pub(crate) async fn backup_status(State(admin): State<Admin>, _: Input) -> Outcome<BackupStatus> {
@@ -145,7 +131,10 @@ pub(crate) async fn fence(
 }
 
 pub(crate) async fn finalize(State(admin): State<Admin>, _: Input) -> Outcome<ClusterStatus> {
-    apply_change(&admin, ClusterChange::Finalize).await
+    let finalized = apply_change(&admin, ClusterChange::Finalize).await?;
+    // All nodes encrypt from now on, instead of from their next exchange. That job also reports a failure.
+    let _ = admin.settings.keyring.sync().await;
+    Ok(finalized)
 }
 
 /// Applies a cluster change, such as adding or draining a node, and responds with the new cluster status.
