@@ -85,6 +85,7 @@ impl Node {
     /// Returns an error if a component cannot be opened.
     pub(crate) async fn open(config: Config, data: DataDir, jobs: Jobs) -> anyhow::Result<Self> {
         let Config { raft, api, .. } = config;
+        let is_first_start = !has_cluster_state(&data);
         install_encryption(&api, &data)?;
         let listener = bind_listener(&api.http.listen)?;
         let identity = start_identity(&api, &data, &jobs).await?;
@@ -94,7 +95,7 @@ impl Node {
         let replica = Replica::with_data_dir(data.path(), &jobs);
         let effects = replica.effects();
         let settings = disk.instrument(Settings { jobs: jobs.clone(), ..Settings::from(&raft) });
-        let group = start_raft_member(settings, replica, raft.cluster.join, &identity, &data).await?;
+        let group = start_raft_member(settings, replica, is_first_start && !raft.cluster.join, &identity).await?;
         let issuers = trust_issuers(&api, &identity)?;
         let duplicates = DuplicateInstances::default();
         duplicates.set(DuplicateInstances::COPIED_DATA, data.copy_warning());
@@ -140,6 +141,7 @@ impl Node {
         // The marketplace account is among the settings that `Admin::start` has loaded.
         app.marketplace.load_settings().await;
         admin.start_alerts(alert_sources);
+        crate::plaintext::start_conversion(&app, data.path().to_owned(), is_first_start);
         let admin = admin.with_file_only_models(raft.node.models == ModelSource::File).with_issuers(issuers);
         Ok(Self {
             app,
@@ -318,15 +320,15 @@ impl RunningNode {
     }
 }
 
-/// Loads the configured encryption keys into the process-wide state, and re-encrypts the settings files in the data
-/// directory with the current key.
+fn has_cluster_state(data: &DataDir) -> bool {
+    data.path().join("raft").exists()
+}
+
+/// Loads the configured and generated encryption keys into the process-wide state, and re-encrypts the settings files in
+/// the data directory with the current key.
 fn install_encryption(api: &gateway_config::Config, data: &DataDir) -> anyhow::Result<()> {
     gateway_config::encryption::install(&api.seal).map_err(anyhow::Error::msg)?;
-    for name in store::backup_files::SETTING_FILES {
-        let path = data.path().join(name);
-        store::private_file::reencrypt(&path).with_context(|| path.display().to_string())?;
-    }
-    Ok(())
+    Ok(store::keyring::open(data.path())?)
 }
 
 /// Starts the identity service, which stores API keys, users and teams. Fails if `gateway database move` has not
@@ -417,11 +419,9 @@ fn retention(usage: &Usage) -> (RetentionDays, DecisionRetention, StatsRetention
 async fn start_raft_member(
     settings: Settings,
     replica: Replica,
-    is_joining: bool,
+    is_new_cluster: bool,
     identity: &Identity,
-    data: &DataDir,
 ) -> anyhow::Result<Group<Replica>> {
-    let is_new_cluster = !data.path().join("raft").exists() && !is_joining;
     let group = Group::start(settings, replica).await?;
     if is_new_cluster {
         admin::background::cluster_fencing::reject_second_cluster(identity, &group)

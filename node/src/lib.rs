@@ -3,3 +3,4 @@
 mod compose;
 pub mod daemon;
 mod man_pages;
+mod plaintext;

@@ -318,11 +318,8 @@ async fn settings(app: &TestApp) -> Value {
 
 #[tokio::test]
 async fn the_settings_are_exported_applied_and_removed_with_their_subjects() {
-    let (app, unsealed) = tokio::join!(capture_app().start(), app().start());
-    let app = app.unwrap();
+    let app = capture_app().start().await.unwrap();
     let node = &app.gateway;
-    let rejected = gateway(&unsealed.unwrap().gateway, &["capture", "on", "key:test"]).await;
-    assert!(output_text(&rejected).contains("requires an encryption key"), "{}", output_text(&rejected));
     cli_json(node, &["team", "create", "search"]).await;
     start_capture(&app.client, "key:test").await;
     cli_json(node, &["capture", "on", "team:search", "--sample-percent", "5", "--until", "2090-01-01T00:00:00Z"]).await;

@@ -30,7 +30,7 @@ fn substituted(text: &str) -> String {
     while let Some((before, variable)) = rest.split_once("${") {
         let (variable, after) = variable.split_once('}').unwrap();
         out.push_str(before);
-        out.push_str(variable.split_once(":-").map_or("given", |(_, default)| default));
+        out.push_str(variable.split_once(":-").map_or("a-value-that-the-user-has-set", |(_, default)| default));
         rest = after;
     }
     out + rest
@@ -71,6 +71,31 @@ fn compose_references_only_things_that_exist() {
             let host = port.rsplit_once(':').unwrap().0.to_owned();
             assert!(host.starts_with("127.0.0.1:") && ports.insert(host), "{name}: {port}");
         }
+    }
+}
+
+#[test]
+fn compose_has_no_fixed_secret_and_publishes_no_database() {
+    let compose = read("docker-compose.yml");
+    let is_required = |text: &str, variable: &str| text.contains(&format!("${{{variable}:?"));
+    for name in keys(&compose["services"]) {
+        let service = &compose["services"][name.as_str()];
+        let is_database = name.ends_with("postgres") || name == "redis";
+        assert!(!is_database || texts(&service["ports"]).is_empty(), "{name} publishes a port");
+        for variable in keys(&service["environment"]) {
+            let value = service["environment"][variable.as_str()].as_str().unwrap();
+            let is_secret = variable.ends_with("PASSWORD") || variable.ends_with("_KEY") && !value.starts_with('/');
+            let has_no_default = value.starts_with("${") && (value.contains(":?") || value.ends_with(":-}"));
+            assert!(!is_secret || has_no_default, "{name}: {variable} is {value}");
+        }
+    }
+    let redis = texts(&compose["services"]["redis"]["command"]);
+    assert!(redis.windows(2).any(|pair| pair[0] == "--requirepass" && is_required(&pair[1], "REDIS_PASSWORD")));
+    for (node, service) in nodes(&compose) {
+        let value = |name: &str| service["environment"][name].as_str().unwrap_or_default();
+        assert!(is_required(value("TOKLIGENCE_SEAL_KEY"), "TOKLIGENCE_SEAL_KEY"), "n{node}");
+        assert!(is_required(value("PGPASSWORD"), "POSTGRES_PASSWORD"), "n{node}");
+        assert!(is_required(value("TOKLIGENCE_IDENTITY__REDIS_URL"), "REDIS_PASSWORD"), "n{node}");
     }
 }
 

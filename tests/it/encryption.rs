@@ -1,12 +1,23 @@
 //! Tests that secrets at rest are encrypted with one key that can be rotated, and that a backup can be restored with
 //! only its passphrase.
 
+mod generated_keys;
+
 use crate::command::{GATEWAY, cli_json, gateway, output_text};
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::path::Path;
 use support::{GatewayBuilder, GatewayClient};
+
+/// Lets this process decrypt what `node` has encrypted with its generated keys.
+pub(crate) fn load_keys(node: &support::GatewayProcess) {
+    static LOADING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let _loading = LOADING.lock().unwrap();
+    let mut generated = gateway_config::encryption::generated_keys();
+    generated.keys.extend(store::keyring::read_keys(&node.data_dir().join(store::keyring::FILE)).unwrap());
+    gateway_config::encryption::set_generated_keys(generated);
+}
 
 /// Returns every file under `folder` that contains `text`.
 fn files_containing(folder: &Path, text: &str) -> Vec<String> {
@@ -65,7 +76,7 @@ async fn no_secret_is_stored_in_plaintext_and_the_encryption_key_can_be_rotated(
     let sent = app.upstream.calls().last().unwrap().header("authorization").unwrap().to_owned();
     assert_eq!(sent, "Bearer sk-hunter2");
 
-    // Stored settings are re-encrypted, so the previous key is needed only for responses and conversations.
+    // Stored settings are re-encrypted, so the previous key can be removed.
     app.gateway.set_config(config.set("seal.key", "another key of sixteen"));
     app.gateway.restart().await.unwrap();
     assert!(output_text(&gateway(&app.gateway, &["model", "list"]).await).contains("own"));
@@ -94,7 +105,7 @@ async fn an_empty_machine_is_restored_from_a_backup_and_its_passphrase() {
         command.args(["cluster", "restore", &at("a.backup"), "--config", &at("new.toml")]).args(more);
         tokio::time::timeout(TEST_TIMEOUT, command.output()).await.unwrap().unwrap()
     };
-    assert!(output_text(&restore(&[]).await).contains("the file is encrypted; provide its passphrase"));
+    assert!(output_text(&restore(&[]).await).contains("It needs the backup passphrase"));
     let restored = restore(&seals).await;
     assert!(restored.status.success(), "{}", output_text(&restored));
     let node = GatewayBuilder::serve(GATEWAYD, at("data"), config).start().await.unwrap();

@@ -4,6 +4,7 @@ use crate::batches::{create, lines, wait_for_end};
 use crate::command::{cli_json, gateway, output_text, run};
 use crate::rig::{app, client_with, sized_body, usage_rows, wait_until};
 use crate::stores::Stores;
+use gateway_config::encryption;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -35,6 +36,35 @@ async fn count_rows(database: &Database, from: &str) -> usize {
     database.fetch_all(dynamic_sql(format!("SELECT 1 AS one FROM {from}"))).await.unwrap().len()
 }
 
+/// Returns the decrypted values of `table` as one lowercase text.
+async fn decrypted_values(database: &Database, table: &str) -> String {
+    let hex = |column| {
+        if database.is_postgres() { format!("encode({column}, 'hex')") } else { format!("lower(hex({column}))") }
+    };
+    let (context, columns) = match table {
+        "responses" => ("id".to_owned(), vec!["input".to_owned(), "response".to_owned()]),
+        "config_plan_steps" => ("plan_id || '/' || step".to_owned(), vec!["body".to_owned()]),
+        "batch_files" => (hex("id"), vec!["filename".to_owned()]),
+        "batches" => (hex("id"), vec![hex("terms")]),
+        "batch_lines" => (hex("batch_id") + " || '/' || line", vec!["custom_id".to_owned(), hex("result")]),
+        _ => return String::new(),
+    };
+    let mut all = String::new();
+    for column in columns {
+        let query = format!("SELECT {context} AS context, coalesce({column}, '') AS value FROM {table}");
+        for row in database.fetch_all(dynamic_sql(query)).await.unwrap() {
+            let context = row.text("context").unwrap();
+            let value = row.text("value").unwrap();
+            let decrypted = match hex::decode(&value) {
+                Ok(bytes) => encryption::decrypt(&context, bytes).ok(),
+                Err(_) => store::encrypted_columns::decrypt_text(&context, value).map(String::into_bytes),
+            };
+            all += &String::from_utf8_lossy(&decrypted.expect("the node's keys are loaded"));
+        }
+    }
+    all.to_lowercase()
+}
+
 /// Returns the tables that contain the lowercase `text` in any column, except those that are declared to keep it.
 async fn tables_containing(database: &Database, text: &str) -> Vec<String> {
     let retaining = DATA_STORES.iter().filter(|store| matches!(store.treatment, Treatment::Remains { .. }));
@@ -48,7 +78,9 @@ async fn tables_containing(database: &Database, text: &str) -> Vec<String> {
             let tests = columns.iter().map(|column| format!("lower(CAST(t.\"{column}\" AS TEXT)) LIKE '%{text}%'"));
             tests.collect::<Vec<_>>().join(" OR ")
         };
-        if count_rows(database, &format!("{table} AS t WHERE {condition}")).await > 0 {
+        if count_rows(database, &format!("{table} AS t WHERE {condition}")).await > 0
+            || decrypted_values(database, &table).await.contains(text)
+        {
             found.push(table);
         }
     }
@@ -59,7 +91,15 @@ async fn tables_containing(database: &Database, text: &str) -> Vec<String> {
 fn has_text(path: &Path, text: &str) -> bool {
     match std::fs::read_dir(path) {
         Ok(entries) => entries.flatten().any(|entry| has_text(&entry.path(), text)),
-        Err(_) => String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).to_lowercase().contains(text),
+        Err(_) => {
+            // The encryption context is the file's name, which for a chunk includes its directory.
+            let name = path.file_name().unwrap().display();
+            let contexts =
+                [name.to_string(), format!("{}/{name}", path.parent().unwrap().file_name().unwrap().display())];
+            let stored = std::fs::read(path).unwrap_or_default();
+            let content = contexts.iter().find_map(|context| encryption::decrypt(context, stored.clone()).ok());
+            String::from_utf8_lossy(&content.unwrap_or(stored)).to_lowercase().contains(text)
+        }
     }
 }
 
@@ -149,6 +189,7 @@ async fn create_active_user(app: &TestApp) -> GatewayClient {
 
 async fn check_erasure(app: &TestApp, database: &Database) {
     let node = &app.gateway;
+    crate::encryption::load_keys(node);
     let client = create_active_user(app).await;
     let chat = client_with(app, json!({ "name": "webui", "people_by": "x-person" })).await;
     store_as_end_user(&chat, "Zenobia@example.com", "zenobia").await;
@@ -204,8 +245,9 @@ async fn a_forgotten_user_remains_only_in_the_listed_stores_on_both_databases() 
 
 #[tokio::test]
 async fn an_address_finds_deleted_users_and_end_users_but_a_matching_name_is_only_listed() {
-    let app = app().pool("m", |pool| pool).set("seal.key", "sixteen characters and more").start().await.unwrap();
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
     let node = &app.gateway;
+    crate::encryption::load_keys(node);
     let database = open_sqlite(&app).await;
     let chat = client_with(&app, json!({ "name": "webui" })).await;
     let body = json!({ "model": "m", "input": "hi" });

@@ -202,13 +202,15 @@ async fn the_previous_key_is_used_when_the_provider_rejects_the_new_one() {
     // Once its hour has passed, the previous key is no longer stored anywhere.
     let file = app.gateway.data_dir().join("target-keys.json");
     app.gateway.kill9().await.unwrap();
-    let text = std::fs::read_to_string(&file).unwrap();
+    crate::encryption::load_keys(&app.gateway);
+    let read = || String::from_utf8(store::private_file::read_bytes(&file).unwrap().unwrap()).unwrap();
+    let text = read();
     let (start, rest) = text.split_once("\"until_us\":").unwrap();
     let rest = rest.trim_start_matches(|digit: char| digit.is_ascii_digit());
     assert!(text.contains(ONE));
     std::fs::write(&file, format!("{start}\"until_us\":1{rest}")).unwrap();
     app.restart().await.unwrap();
-    wait_until(async || !std::fs::read_to_string(&file).unwrap().contains(ONE)).await;
+    wait_until(async || !read().contains(ONE)).await;
     provider.set_valid_keys(&[ONE]);
     provider.take_received_keys();
     assert_eq!(chat_status(&app.client).await, 502);

@@ -2,6 +2,7 @@
 //! API keys and guardrail rules.
 
 mod dispatch;
+mod keyring_sync;
 
 use crate::doctor::production::backup_source::BackupSource;
 use crate::doctor::production::node_facts::{self, NodeFacts, StartupSettings};
@@ -14,6 +15,8 @@ use crate::settings::rule_documents::RuleDocuments;
 use crate::targets::key_rotation::TargetKeys;
 use engine::App;
 use engine::marketplace::Marketplace;
+use gateway_config::encryption;
+use keyring_sync::KeyringSync;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -37,6 +40,8 @@ pub(crate) struct SharedSettings {
     pub models: ModelDocuments,
     /// The MCP servers. They are stored in the database, and nodes notify each other of changes.
     pub mcp: Registry,
+    /// The generated encryption keys.
+    pub keyring: KeyringSync,
     /// The settings with which this node was started. Other nodes query them for the production checklist.
     pub startup: Arc<OnceLock<StartupSettings>>,
     /// The destination and passphrase of scheduled backups, if they are enabled. Set before `startup`.
@@ -75,8 +80,12 @@ impl SharedSettings {
                 .await;
         let rules = RuleDocuments::open(app.clone(), leader.clone(), data_dir).await;
         let cluster_use = capacity.cluster_usage.clone();
-        let data_dir = Arc::from(data_dir);
+        let data_dir = Arc::<Path>::from(data_dir);
+        let cipher = mcp.key().clone();
+        let keyring = KeyringSync { app: app.clone(), leader: leader.clone(), cipher, data_dir: data_dir.clone() };
+        keyring.start();
         let settings = Self {
+            keyring,
             target_keys,
             rules,
             models,
@@ -106,14 +115,29 @@ impl SharedSettings {
         settings
     }
 
-    /// Sets `has_synced`, which keeps load balancers away from a new node that has no models or guardrail rules yet. One
-    /// attempt is enough, because a document that every node has lost must not take the cluster out of service.
+    /// Sets `has_synced`, which keeps load balancers away from a new node that has no models, guardrail rules or
+    /// keys yet. One attempt is enough, because a document that every node has lost must not take the
+    /// cluster out of service.
     async fn sync_after_joining(self, has_synced: Arc<AtomicBool>) {
         while !self.app.admission.has_joined() {
             tokio::time::sleep(JOIN_POLL_INTERVAL).await;
         }
-        tokio::join!(self.rules.documents().try_sync(), self.models.documents().try_sync());
+        tokio::join!(
+            self.sync_keyring(),
+            self.target_keys.try_sync(),
+            self.rules.documents().try_sync(),
+            self.models.documents().try_sync()
+        );
         has_synced.store(true, Ordering::Release);
+    }
+
+    /// After a failure, the jobs of the keyring and the MCP servers try again and report the error.
+    async fn sync_keyring(&self) {
+        let key_count = encryption::key_count();
+        let _ = self.keyring.sync().await;
+        if encryption::key_count() != key_count {
+            let _ = tokio::time::timeout(STARTUP_TIMEOUT, self.mcp.refresh()).await;
+        }
     }
 
     /// Returns this node's facts for the production checklist, or `None` while the node is starting.

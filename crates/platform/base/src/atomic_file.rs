@@ -58,10 +58,16 @@ impl<'a> AtomicFile<'a> {
     /// # Errors
     /// Returns the same errors as [`Self::write`].
     pub fn write_parts(self, parts: &[&[u8]]) -> io::Result<()> {
+        self.write_with(|file| parts.iter().try_for_each(|part| file.write_all(part)))
+    }
+
+    /// Creates or replaces the file with the contents that `write` puts into the temporary file.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Self::write`].
+    pub fn write_with(self, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
         let mut file = self.create_temporary()?;
-        for part in parts {
-            file.write_all(part)?;
-        }
+        write(&mut file)?;
         if self.durability != Durability::Unsynced {
             file.sync_all()?;
         }
@@ -82,6 +88,33 @@ impl<'a> AtomicFile<'a> {
             _ => OpenOptions::new().write(true).create_new(true).mode(mode).open(&self.temporary_path),
         }
     }
+}
+
+/// Calls `convert` with the path and the contents of each file in the subdirectories of `folder`, and returns how often it
+/// returned `true`. Files that are empty, or that another thread deletes in the meantime, are skipped.
+///
+/// # Errors
+/// Returns an error if a file cannot be read, or if `convert` fails.
+pub fn convert_files(folder: &Path, mut convert: impl FnMut(&Path, Vec<u8>) -> io::Result<bool>) -> io::Result<u64> {
+    fn unless_gone<T: Default>(result: io::Result<T>) -> io::Result<T> {
+        match result {
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                Ok(T::default())
+            }
+            result => result,
+        }
+    }
+    let list = |folder: &Path| -> io::Result<Vec<PathBuf>> {
+        unless_gone(fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()))
+    };
+    let mut converted = 0;
+    for directory in list(folder)? {
+        for path in list(&directory)? {
+            let contents = unless_gone(fs::read(&path))?;
+            converted += u64::from(!contents.is_empty() && unless_gone(convert(&path, contents))?);
+        }
+    }
+    Ok(converted)
 }
 
 #[cfg(test)]

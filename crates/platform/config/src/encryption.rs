@@ -1,31 +1,89 @@
-//! Encryption at rest for provider API keys and rules in the data directory, and for idempotent responses and
-//! conversations in the database.
+//! Encryption at rest for provider credentials and stored content.
 //!
-//! One key encrypts all of this data and is stored outside both locations. The key can be rotated: data encrypted with
-//! an earlier key stays readable as long as that key is configured.
+//! New data is encrypted with `seal.key`, or else with the oldest key that a node of the cluster has generated. All other
+//! keys only decrypt. The admin key is not among them, so that it can be rotated freely.
 //!
-//! The key is global to the process and is set before anything is read, so that no write path can omit it.
+//! The keys are global to the process and are set before anything is read, so that no write path can omit them.
 
-use crate::{Encryption, SecretError};
+use crate::{Encryption, Secret, SecretError};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::pbkdf2;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::num::NonZeroU32;
-use std::sync::OnceLock;
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+use tokio::sync::watch;
 
 /// The magic prefix that marks data as encrypted. Unencrypted JSON and backup files never start with it.
 const MAGIC: &[u8] = b"tokligence sealed 1\n";
-/// The prefix of data that is encrypted with a passphrase.
-const PASSPHRASE_MAGIC: &[u8] = b"tokligence sealed by passphrase 1\n";
 
-/// The number of PBKDF2-HMAC-SHA256 iterations for a passphrase. Source: OWASP, "Password Storage Cheat Sheet",
-/// 2026-12.
-const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
-const SALT_LEN: usize = 16;
+/// The process-wide keys for encryption at rest.
+static KEYRING: LazyLock<watch::Sender<Keyring>> = LazyLock::new(watch::Sender::default);
 
-/// The process-wide keys for encryption at rest. New data is encrypted with the first key, and all keys are tried for
-/// decryption.
-static KEYS: OnceLock<Vec<LessSafeKey>> = OnceLock::new();
+#[derive(Default)]
+struct Keyring {
+    /// The text of `seal.key`.
+    key: Option<String>,
+    earlier_keys: Vec<String>,
+    generated: GeneratedKeys,
+    /// The keys that are derived from [`Self::texts`], in the same order.
+    derived: Arc<[LessSafeKey]>,
+}
+
+impl Keyring {
+    /// Returns all keys, starting with the key for new data.
+    fn texts(&self) -> impl Iterator<Item = &String> {
+        self.key.iter().chain(&self.generated.keys).chain(&self.earlier_keys).chain(&self.generated.retired_keys)
+    }
+
+    fn is_enabled(&self) -> bool {
+        self.key.is_some() || self.generated.is_mandatory
+    }
+
+    fn update(change: impl FnOnce(&mut Self)) {
+        KEYRING.send_modify(|keyring| {
+            change(keyring);
+            let derive = |text| Sha256::new().chain_update(b"tokligence seal").chain_update(text).finalize();
+            keyring.derived = keyring.texts().map(|text| key_from_bytes(derive(text))).collect();
+        });
+    }
+}
+
+/// The keys that are not in the configuration. Every field only grows, so that all nodes reach the same value in any order
+/// of exchange. This is a stored format.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GeneratedKeys {
+    /// The keys that nodes without `seal.key` have generated. Each starts with its creation time, so the oldest is first.
+    pub keys: BTreeSet<String>,
+    /// The previous values of `seal.key`, and the configured keys in the backup from which this cluster was restored.
+    pub retired_keys: BTreeSet<String>,
+    /// The [`Cipher`] keys that were derived from admin keys, and encrypted secrets before encryption was mandatory.
+    pub admin_ciphers: BTreeSet<String>,
+    /// Whether everything is encrypted, even without `seal.key`. Earlier releases cannot read such data.
+    pub is_mandatory: bool,
+}
+
+impl std::fmt::Debug for GeneratedKeys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("GeneratedKeys").finish_non_exhaustive()
+    }
+}
+
+impl GeneratedKeys {
+    /// Adds a random key.
+    pub fn generate(&mut self) {
+        self.keys.insert(format!("{:016x}{}", base::clock::wall_us(), hex::encode(random::<32>())));
+    }
+
+    /// Returns everything that is in `self` or in `other`.
+    #[must_use]
+    pub fn union(mut self, other: Self) -> Self {
+        self.keys.extend(other.keys);
+        self.retired_keys.extend(other.retired_keys);
+        self.admin_ciphers.extend(other.admin_ciphers);
+        self.is_mandatory |= other.is_mandatory;
+        self
+    }
+}
 
 /// An AES-256-GCM key for encrypting data that a client stores and later sends back, such as a browser's sign-in state.
 /// It is separate from the process-wide keys for encryption at rest.
@@ -35,8 +93,17 @@ pub struct Cipher(LessSafeKey);
 impl Cipher {
     /// Derives a key for one purpose from a secret.
     pub fn derive(purpose: &str, secret: &str) -> Self {
-        let purpose = Sha256::digest(purpose.as_bytes());
-        Self(key_from_bytes(Sha256::new().chain_update(purpose).chain_update(secret).finalize()))
+        Self(key_from_bytes(Self::derive_key(purpose, secret)))
+    }
+
+    /// Returns the key of the cipher that [`Self::derive`] creates.
+    pub fn derive_key(purpose: &str, secret: &str) -> [u8; 32] {
+        Sha256::new().chain_update(Sha256::digest(purpose.as_bytes())).chain_update(secret).finalize().into()
+    }
+
+    /// Creates a cipher from a key that [`Self::derive_key`] returned.
+    pub fn from_key(key: [u8; 32]) -> Self {
+        Self(key_from_bytes(key))
     }
 
     /// Encrypts a string and returns it in hexadecimal.
@@ -50,10 +117,11 @@ impl Cipher {
     }
 }
 
-/// The error for data that none of the configured keys can decrypt.
+/// The error for data that none of this process's keys can decrypt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the data was encrypted with a different key; restore the previous `seal.key`, or add it to `seal.earlier_keys`"
+    "the data was encrypted with a different key; restore the previous `seal.key` or `keyring.json`, or add the key to \
+     `seal.earlier_keys`"
 )]
 pub struct DecryptError;
 
@@ -62,46 +130,86 @@ pub struct DecryptError;
 #[error("seal: {0}")]
 pub struct InstallError(SecretError);
 
-/// The reason that content encrypted with a passphrase could not be decrypted.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PassphraseError {
-    /// No passphrase was given.
-    #[error("the file is encrypted; provide its passphrase with --passphrase-file")]
-    Missing,
-    /// The passphrase does not decrypt the content.
-    #[error("the passphrase is incorrect, or the file is corrupt")]
-    Incorrect,
-}
-
-/// Loads the keys for encryption at rest from `config` and installs them for the whole process. Only the first call has
-/// an effect.
+/// Loads the configured keys, and installs them for the whole process.
 ///
 /// # Errors
 /// Returns an error if a key cannot be resolved.
 pub fn install(config: &Encryption) -> Result<(), InstallError> {
-    let mut keys = Vec::new();
-    for secret in [&config.key].into_iter().chain(&config.earlier_keys).filter(|secret| !secret.is_empty()) {
-        let text = secret.reveal().map_err(InstallError)?;
-        keys.push(key_from_bytes(Sha256::new().chain_update(b"tokligence seal").chain_update(text).finalize()));
-    }
-    let _ = KEYS.set(keys);
+    let reveal = |secret: &Secret| (!secret.is_empty()).then(|| secret.reveal().map_err(InstallError));
+    let key = reveal(&config.key).transpose()?;
+    let earlier_keys = config.earlier_keys.iter().filter_map(reveal).collect::<Result<_, _>>()?;
+    Keyring::update(|keyring| (keyring.key, keyring.earlier_keys) = (key, earlier_keys));
     Ok(())
+}
+
+/// Installs the generated keys for the whole process. Only `store::keyring` calls this, after it has saved them.
+pub fn set_generated_keys(generated: GeneratedKeys) {
+    Keyring::update(|keyring| keyring.generated = generated);
+}
+
+/// Returns the keys that [`set_generated_keys`] has installed.
+pub fn generated_keys() -> GeneratedKeys {
+    KEYRING.borrow().generated.clone()
+}
+
+/// Returns `seal.key` and `seal.earlier_keys`.
+pub fn configured_keys() -> BTreeSet<String> {
+    let keyring = KEYRING.borrow();
+    keyring.key.iter().chain(&keyring.earlier_keys).cloned().collect()
+}
+
+/// Returns all keys, starting with the key for new data. Each is a valid `seal.key`.
+pub fn keys() -> Vec<String> {
+    KEYRING.borrow().texts().cloned().collect()
+}
+
+/// Returns the key that encrypted `bytes` for `context`, if this process has it and no longer uses it as `seal.key`.
+pub fn previous_key(context: &str, bytes: &[u8]) -> Option<String> {
+    let ciphertext = bytes.strip_prefix(MAGIC)?;
+    let keyring = KEYRING.borrow();
+    let used = keyring.derived.iter().position(|key| decrypt_with_key(key, context, ciphertext).is_some())?;
+    keyring.texts().nth(used).filter(|text| Some(*text) != keyring.key.as_ref()).cloned()
+}
+
+/// Returns a number that grows whenever this process can decrypt more data.
+pub fn key_count() -> usize {
+    let keyring = KEYRING.borrow();
+    keyring.derived.len() + keyring.generated.admin_ciphers.len()
 }
 
 fn key_from_bytes(bytes: impl AsRef<[u8]>) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&AES_256_GCM, bytes.as_ref()).expect("a key of 32 bytes"))
 }
 
-/// Returns whether new data is encrypted.
-pub fn is_enabled() -> bool {
-    KEYS.get().is_some_and(|keys| !keys.is_empty())
+/// Returns whether `seal.key` is set.
+pub fn has_configured_key() -> bool {
+    KEYRING.borrow().key.is_some()
 }
 
-/// Returns a value that is equal on two nodes if they encrypt new data with the same key, or `None` if there is no key.
+/// Returns whether [`encrypt`] encrypts. It does not only while a node without `seal.key` can still be rolled back to a
+/// release that has no generated keys.
+pub fn is_enabled() -> bool {
+    KEYRING.borrow().is_enabled()
+}
+
+/// Returns [`GeneratedKeys::is_mandatory`].
+pub fn is_mandatory() -> bool {
+    KEYRING.borrow().generated.is_mandatory
+}
+
+/// Waits until a `condition` on the keys is true, such as [`is_enabled`].
+pub async fn wait_until(condition: fn() -> bool) {
+    let mut changes = KEYRING.subscribe();
+    while !condition() && changes.changed().await.is_ok() {}
+}
+
+/// Returns a value that is equal on two nodes if they have the same `seal.key`, or `None` if it is not set.
 pub fn key_fingerprint() -> Option<String> {
+    let keyring = KEYRING.borrow();
+    keyring.key.as_ref()?;
     // The input never changes, so the fixed nonce is used for only one message.
     let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
-    let tag = KEYS.get()?.first()?.seal_in_place_separate_tag(nonce, Aad::empty(), &mut []).ok()?;
+    let tag = keyring.derived.first()?.seal_in_place_separate_tag(nonce, Aad::empty(), &mut []).ok()?;
     Some(hex::encode(Sha256::digest(tag)))
 }
 
@@ -110,13 +218,14 @@ pub fn is_encrypted(bytes: &[u8]) -> bool {
     bytes.starts_with(MAGIC)
 }
 
-/// Encrypts `bytes` with `context` as associated data, so that decryption requires the same `context`. If no key is
-/// configured, returns the bytes unchanged.
+/// Encrypts `bytes` with `context` as associated data, so that decryption requires the same `context`. Returns the bytes
+/// unchanged unless [`is_enabled`].
 pub fn encrypt(context: &str, bytes: &[u8]) -> Vec<u8> {
-    match KEYS.get().and_then(|keys| keys.first()) {
-        Some(key) => encrypt_with_key(key, MAGIC, context, bytes),
-        None => bytes.to_vec(),
+    if !is_enabled() {
+        return bytes.to_vec();
     }
+    let keys = KEYRING.borrow().derived.clone();
+    encrypt_with_key(keys.first().expect("a process without `seal.key` generates a key"), MAGIC, context, bytes)
 }
 
 /// Decrypts bytes that were encrypted for `context`. Unencrypted bytes are returned unchanged.
@@ -125,46 +234,8 @@ pub fn encrypt(context: &str, bytes: &[u8]) -> Vec<u8> {
 /// Returns an error if none of this process's keys can decrypt the bytes.
 pub fn decrypt(context: &str, bytes: Vec<u8>) -> Result<Vec<u8>, DecryptError> {
     let Some(ciphertext) = bytes.strip_prefix(MAGIC) else { return Ok(bytes) };
-    KEYS.get().into_iter().flatten().find_map(|key| decrypt_with_key(key, context, ciphertext)).ok_or(DecryptError)
-}
-
-/// Encrypts a file's content with a user's passphrase.
-pub fn encrypt_with_passphrase(passphrase: &str, bytes: &[u8]) -> Vec<u8> {
-    let salt: [u8; SALT_LEN] = random();
-    let magic = [PASSPHRASE_MAGIC, &salt].concat();
-    encrypt_with_key(&derive_key(passphrase, &salt), &magic, "", bytes)
-}
-
-/// Decrypts content that was encrypted with a passphrase. Other content is returned unchanged.
-///
-/// # Errors
-/// Returns an error if the passphrase is missing or incorrect.
-pub fn decrypt_with_passphrase(passphrase: Option<&str>, bytes: Vec<u8>) -> Result<Vec<u8>, PassphraseError> {
-    let Some((salt, ciphertext)) =
-        bytes.strip_prefix(PASSPHRASE_MAGIC).and_then(|rest| rest.split_at_checked(SALT_LEN))
-    else {
-        return Ok(bytes);
-    };
-    let passphrase = passphrase.ok_or(PassphraseError::Missing)?;
-    let decrypted = decrypt_with_key(&derive_key(passphrase, salt), "", ciphertext);
-    decrypted.ok_or(PassphraseError::Incorrect)
-}
-
-/// Returns a value that is equal for two passphrases in one cluster only if they are the same. Testing a guess against
-/// it is as slow as testing the guess against an encrypted file, so call this function on a blocking thread.
-pub fn passphrase_fingerprint(passphrase: &str, cluster: &str) -> String {
-    // This salt is longer than a file's salt, so the result is never the key of a file.
-    hex::encode(stretch(passphrase, format!("tokligence passphrase fingerprint {cluster}").as_bytes()))
-}
-
-fn derive_key(passphrase: &str, salt: &[u8]) -> LessSafeKey {
-    key_from_bytes(stretch(passphrase, salt))
-}
-
-fn stretch(passphrase: &str, salt: &[u8]) -> [u8; 32] {
-    let mut key = [0; 32];
-    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, salt, passphrase.as_bytes(), &mut key);
-    key
+    let keys = KEYRING.borrow().derived.clone();
+    keys.iter().find_map(|key| decrypt_with_key(key, context, ciphertext)).ok_or(DecryptError)
 }
 
 fn random<const N: usize>() -> [u8; N] {
@@ -228,19 +299,5 @@ mod tests {
             (None, None)
         );
         assert_eq!(Cipher::derive("a", "secret").decrypt("zz"), None);
-    }
-
-    #[test]
-    fn a_passphrase_decrypts_what_it_encrypted() {
-        let sealed = encrypt_with_passphrase("correct horse", b"a backup");
-        assert_eq!(decrypt_with_passphrase(Some("correct horse"), sealed.clone()).as_deref(), Ok(&b"a backup"[..]));
-        assert!(decrypt_with_passphrase(None, sealed.clone()).unwrap_err().to_string().contains("--passphrase-file"));
-        assert!(
-            decrypt_with_passphrase(Some("battery"), sealed)
-                .unwrap_err()
-                .to_string()
-                .contains("passphrase is incorrect")
-        );
-        assert_eq!(decrypt_with_passphrase(None, b"plain".to_vec()).as_deref(), Ok(&b"plain"[..]));
     }
 }

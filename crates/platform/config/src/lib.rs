@@ -174,8 +174,8 @@ pub struct Config {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Encryption {
-    /// The encryption key, which is kept outside the data directory and the database. If it is empty, secrets are
-    /// stored unencrypted, in files that only their owner can read.
+    /// The encryption key, which is kept outside the data directory and the database. If it is empty, the nodes
+    /// generate a key and keep it in their data directories.
     pub key: Secret,
     /// Previous keys, which can still decrypt the data that they encrypted.
     pub earlier_keys: Vec<Secret>,

@@ -238,10 +238,6 @@ impl BatchStore {
 /// transaction and the batch, or `None` if the batch does not exist.
 async fn lock(database: &Database, id: Id) -> Result<Option<(DbTransaction, Batch)>, sqlx::Error> {
     let mut tx = database.begin().await?;
-    if database.is_postgres() {
-        // A machine that fails while holding the lock never closes its connection.
-        tx.run(sql("SET LOCAL idle_in_transaction_session_timeout = '5s'")).await?;
-    }
     let lock_clause = if database.is_postgres() { " FOR UPDATE" } else { "" };
     let row = tx
         .fetch_optional(dynamic_sql(format!("SELECT {COLUMNS} FROM batches WHERE id = $1{lock_clause}")).bind(id))

@@ -46,6 +46,17 @@ pub struct Conversations {
     space: Arc<StorageUsage>,
 }
 
+/// The identity of a stored response, with enough of its input to show whether it is encrypted.
+#[derive(Clone, Debug)]
+pub struct ResponseHeader {
+    /// The client-visible ID of the response.
+    pub id: String,
+    /// The API key that owns the response.
+    pub key_id: KeyId,
+    /// The first characters of the input, in its stored form.
+    pub input_start: String,
+}
+
 /// The stored responses that a read returns.
 #[derive(Clone, Copy, Debug)]
 pub enum Selection<'a> {
@@ -311,6 +322,18 @@ impl Conversations {
             *cursor = Cursor { created_at: last.unsigned("created_at")?, id: last.text("id")? };
         }
         rows.iter().map(read).collect()
+    }
+
+    /// Returns the next page of all keys' responses after the ID `after`, ordered by ID. An empty page is the last.
+    pub async fn headers_after(&self, after: &str) -> Result<Vec<ResponseHeader>, sqlx::Error> {
+        let query = sql("SELECT id, key_id, substr(input, 1, 16) AS start FROM responses \
+                         WHERE id > $1 ORDER BY id LIMIT $2");
+        let query = query.bind(after).bind(EVICTION_PAGE_SIZE);
+        let rows = self.with_database(|database| async move { database.fetch_all(query).await }).await?;
+        let header = |row: &Row| {
+            Ok(ResponseHeader { id: row.text("id")?, key_id: row.id("key_id")?, input_start: row.text("start")? })
+        };
+        rows.iter().map(header).collect()
     }
 
     /// Deletes a key's response, and returns whether the response existed.

@@ -2,8 +2,12 @@
 
 use base::atomic_file::{AtomicFile, Durability};
 use gateway_config::encryption;
+use parking_lot::Mutex;
 use std::io;
 use std::path::Path;
+
+/// Keeps [`reencrypt`] from replacing a newer write with the content that it read earlier.
+static WRITING: Mutex<()> = Mutex::new(());
 
 /// Returns the file name of `path`, without its directory. The name is used as the encryption context, so that the
 /// content cannot be decrypted under another file name.
@@ -11,9 +15,13 @@ fn encryption_context(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Writes a file atomically, encrypted if this process has an encryption key. After a crash, either the old or the new
-/// file exists in full.
+/// Encrypts and writes a file atomically. After a crash, either the old or the new file exists in full.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let _writing = WRITING.lock();
+    replace(path, bytes)
+}
+
+fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     AtomicFile::new(path, Durability::SyncFileAndDirectory)
         .mode(0o600)
         .write(encryption::encrypt(&encryption_context(path), bytes))
@@ -31,13 +39,16 @@ pub fn read_bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Re-encrypts a file with the current key, if a key is configured.
+/// Re-encrypts a file with the current key, if encryption is enabled.
 ///
 /// # Errors
 /// Returns an error if [`read_bytes`] fails or the file cannot be written.
 pub fn reencrypt(path: &Path) -> io::Result<()> {
+    let _writing = WRITING.lock();
+    // A write that a crash interrupted can have left plaintext in its temporary file.
+    let _ = std::fs::remove_file(path.with_extension("tmp"));
     match read_bytes(path)? {
-        Some(bytes) if encryption::is_enabled() => write(path, &bytes),
+        Some(bytes) if encryption::is_enabled() => replace(path, &bytes),
         _ => Ok(()),
     }
 }

@@ -4,6 +4,8 @@
 mod disk;
 mod peers;
 
+pub use disk::encrypt_plaintext;
+
 use bytes::Bytes;
 use disk::Disk;
 use engine::error::Error;
@@ -186,14 +188,15 @@ fn chunk_name(file: Id, number: u64) -> String {
 }
 
 /// Encodes a chunk as the version, a 4-byte little-endian CRC-32 of the data, and the data. The whole chunk is
-/// encrypted if the node has an encryption key.
+/// encrypted.
 fn encode_chunk(file: Id, number: u64, data: &[u8]) -> Bytes {
     let checked = [&[VERSION][..], &crc32fast::hash(data).to_le_bytes(), data].concat();
     encryption::encrypt(&chunk_name(file, number), &checked).into()
 }
 
 fn decode_chunk(file: Id, number: u64, packed: Vec<u8>) -> Option<Bytes> {
-    let checked = Bytes::from(encryption::decrypt(&chunk_name(file, number), packed).ok()?);
+    let decrypted = encryption::decrypt(&chunk_name(file, number), packed);
+    let checked = Bytes::from(decrypted.inspect_err(|error| tracing::error!(%error, "failed to read a file")).ok()?);
     let (&[version, ref crc @ ..], data) = checked.split_first_chunk::<5>()?;
     (version == VERSION && crc32fast::hash(data) == u32::from_le_bytes(*crc)).then(|| checked.slice(5..))
 }

@@ -27,6 +27,8 @@ mod sweep;
 mod worker;
 mod worker_state;
 
+pub use chunk_store::encrypt_plaintext;
+
 use axum::Router;
 use context::BatchContext;
 use engine::App;

@@ -65,7 +65,7 @@ async fn invitations_and_budget_requests_follow_renames_and_deletions() {
 }
 
 #[tokio::test]
-async fn an_apply_keeps_links_and_requests_and_a_restore_keeps_only_their_results() {
+async fn an_apply_keeps_links_and_requests_and_a_restore_keeps_only_the_requests() {
     let mut company = start().await;
     let link = invite(&company, "ann").await;
     let key = budgeted_key(&company.root, "app").await;
@@ -78,8 +78,9 @@ async fn an_apply_keeps_links_and_requests_and_a_restore_keeps_only_their_result
 
     restore_from_backup(&mut company).await;
     let root = &company.root;
-    assert_eq!([root.status(&link).await, root.status(&pending).await], [404, 404]);
     wait_for_value(root, "~/quotas/key:app", "/quotas/0/limit", json!(2 * COST)).await;
+    assert_eq!([root.status(&link).await, root.status(&pending).await], [404, 200]);
+    wait_for_value(root, "~/quotas/key:app", "/quotas/0/limit", json!(3 * COST)).await;
     wait_for_value(root, "~/quotas/user:ann@example.com", "/quotas/0/limit", json!(COST)).await;
 }
 

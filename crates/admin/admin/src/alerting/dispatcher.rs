@@ -62,8 +62,7 @@ impl Dispatcher {
         jobs.schedule(Job::new("alert-settings").needs_database(), schedule, dispatcher.clone(), |dispatcher| {
             Box::pin(dispatcher.sync())
         });
-        let schedule = Schedule::until_success(REFRESH_INTERVAL);
-        jobs.schedule(Job::new("alert-encryption").needs_database(), schedule, dispatcher.clone(), |dispatcher| {
+        super::secrets::start_reencryption(&jobs, Job::new("alert-encryption"), dispatcher.clone(), |dispatcher| {
             Box::pin(dispatcher.settings().reencrypt())
         });
         dispatcher

@@ -39,6 +39,8 @@ pub(crate) struct ActiveSettings {
     pub(crate) rules: BTreeMap<String, Rule>,
     /// The database rows that these settings were built from.
     stored: StoredAlertSettings,
+    /// The number of encryption keys that this node had. A key that arrives later can make more secrets readable.
+    key_count: usize,
 }
 
 impl ActiveSettings {
@@ -108,17 +110,14 @@ impl SettingsCache {
     pub(crate) async fn refresh(&self) -> Outcome {
         let mut reload = self.active.start_reload().await;
         let stored = self.identity.run_while_up(self.identity.database().alert_settings()).await?;
-        if stored != self.active().stored {
+        if stored != self.active().stored || encryption::key_count() != self.active().key_count {
             reload.publish(self.build(stored).await);
         }
         Ok(reload.save(|active| serde_json::to_vec(&active.stored)).await?)
     }
 
-    /// Encrypts the secrets of all destinations with the current `seal.key`, so that an earlier key can be removed.
+    /// Encrypts the secrets of all destinations with the current key, so that an earlier key can be removed.
     pub(crate) async fn reencrypt(&self) -> Outcome {
-        if !encryption::is_enabled() {
-            return Ok(());
-        }
         let database = self.identity.database();
         for (name, stored) in self.identity.run_while_up(database.alert_settings()).await?.destinations {
             let Some(secrets) = self.cipher.decrypt(&name, &stored.secrets) else { continue };
@@ -130,7 +129,7 @@ impl SettingsCache {
 
     async fn build(&self, stored: StoredAlertSettings) -> ActiveSettings {
         let previous = self.active();
-        let mut active = self.configured.clone();
+        let mut active = ActiveSettings { key_count: encryption::key_count(), ..self.configured.clone() };
         for (name, destination) in &stored.destinations {
             // During a key rotation, another node may have re-encrypted the secrets with a key that this node lacks.
             let known = previous.destinations.get(name).filter(|known| known.version == destination.version);
@@ -159,7 +158,7 @@ impl SettingsCache {
             return Err("its URL or key has not been set".to_owned());
         }
         let secrets = self.cipher.decrypt(name, &stored.secrets);
-        let secrets = secrets.ok_or("its URL or key was encrypted with a different `seal.key` or admin key")?;
+        let secrets = secrets.ok_or("its URL or key was encrypted with a key that this node does not have")?;
         let client = self.client.get_or_try_init(|| jobs::blocking::run(DestinationClient::new)).await;
         Ok(client.map_err(|error| error.to_string())?.webhook(format, secrets))
     }

@@ -23,6 +23,8 @@ pub(crate) struct ServerEntry {
     /// The reason that this node cannot connect to the server, as a clause.
     pub(crate) secret_error: Option<String>,
     pub(crate) server: Arc<McpServer>,
+    /// The number of encryption keys that this node had. A key that arrives later can make more secrets readable.
+    pub(super) key_count: usize,
 }
 
 impl ServerEntry {
@@ -36,6 +38,7 @@ impl ServerEntry {
         key: &SecretCipher,
         previous: Option<&Self>,
     ) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
+        let key_count = gateway_config::encryption::key_count();
         let id = stored.definition.id;
         let name = stored.definition.name.as_str();
         let mut definition =
@@ -50,7 +53,7 @@ impl ServerEntry {
         definition.secrets = secrets.unwrap_or_default();
         let secret_error = definition.missing_secret().map(|missing| match is_readable {
             true => missing,
-            false => "its secrets were encrypted with a different `seal.key` or admin key".to_owned(),
+            false => "its secrets were encrypted with a key that this node does not have".to_owned(),
         });
         let settings = definition.client_settings(name);
         // A client contains this node's upstream sessions and access token.
@@ -83,7 +86,7 @@ impl ServerEntry {
             client: secret_error.is_none().then_some(client),
             confirmation: engine::routing::confirmation::Confirmation::default(),
         };
-        Ok(Self { stored, definition, comparison, secret_error, server: Arc::new(server) })
+        Ok(Self { stored, definition, comparison, secret_error, server: Arc::new(server), key_count })
     }
 
     pub(crate) fn name(&self) -> &str {

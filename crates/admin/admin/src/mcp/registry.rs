@@ -3,7 +3,7 @@
 //! it stops serving revoked grants.
 
 use super::entry::ServerEntry;
-use crate::alerting::SecretCipher;
+use crate::alerting::{SecretCipher, start_reencryption};
 use crate::peers::{self, McpServerCall, McpVersionsCall, ReloadMcpCall};
 use engine::App;
 use engine::mcp::servers::McpSnapshot;
@@ -62,9 +62,8 @@ impl Registry {
                 registry.0.write_error.lock().take().map_or(Ok(()), |error| Err(error.into()))
             })
         });
-        let job = Job::new("mcp-encryption").needs_database();
-        let schedule = Schedule::until_success(REFRESH_INTERVAL);
-        jobs.schedule(job, schedule, registry.clone(), |registry| Box::pin(registry.reencrypt()));
+        let job = Job::new("mcp-encryption");
+        start_reencryption(jobs, job, registry.clone(), |registry| Box::pin(registry.reencrypt()));
         registry
     }
 
@@ -131,10 +130,11 @@ impl Registry {
     /// Returns the loaded servers that are still at their version in `versions`, and the names of the other servers.
     fn compare(&self, versions: BTreeMap<String, u64>) -> (Entries, Vec<String>) {
         let current = self.entries();
+        let key_count = encryption::key_count();
         let mut kept = Entries::new();
         let mut outdated = Vec::new();
         for (name, version) in versions {
-            match current.get(&name).filter(|entry| entry.stored.version == version) {
+            match current.get(&name).filter(|entry| entry.stored.version == version && entry.key_count == key_count) {
                 Some(entry) => _ = kept.insert(name, entry.clone()),
                 None => outdated.push(name),
             }
@@ -192,11 +192,8 @@ impl Registry {
         entries
     }
 
-    /// Encrypts all secrets and tokens with the current `seal.key`, so that an earlier key can be removed.
+    /// Encrypts all secrets and tokens with the current key, so that an earlier key can be removed.
     async fn reencrypt(&self) -> Outcome {
-        if !encryption::is_enabled() {
-            return Ok(());
-        }
         for entry in self.reload().await?.values() {
             let cipher = entry.cipher(&self.0.key);
             // A refresh changes an OAuth token without changing the server's version.

@@ -1,6 +1,6 @@
 //! Classifies each message that another node sends over the settings replication channel, and passes it to its handler.
 
-use super::SharedSettings;
+use super::{SharedSettings, keyring_sync};
 use crate::cluster::{activity, cache_sync, capture_sync, config_drift, database_check};
 use crate::doctor::monitor::local_findings;
 use crate::doctor::{cluster_findings, rejections};
@@ -29,6 +29,8 @@ enum MessageKind {
     ToolUses,
     /// A request to cancel an MCP request that this node may be running.
     ToolCancellation,
+    /// Replication of the generated encryption keys.
+    Keyring,
     /// Replication of the guardrail rules.
     Rules,
     /// Replication of the models that were added through the admin API.
@@ -44,6 +46,8 @@ impl MessageKind {
             Self::Call(call)
         } else if name.starts_with(engine::request::batch_line::PEER_REQUEST_PREFIX) {
             Self::BatchFile
+        } else if name.starts_with(keyring_sync::CALL_PREFIX) {
+            Self::Keyring
         } else if name == engine::mcp::tool_uses::PEER_CALL {
             Self::ToolUses
         } else if name == engine::mcp::tool_cancellations::PEER_CALL {
@@ -76,6 +80,7 @@ impl raft::Settings for SharedSettings {
                 MessageKind::MarketplaceAgreement => Ok(self.marketplace.handle_reload_request(AgreementCall).await),
                 MessageKind::MarketplacePreemption(call) => Ok(self.marketplace.handle_preempt_request(&call)),
                 MessageKind::ToolCancellation => Ok(self.app.activity.tool_cancellations.respond(message)),
+                MessageKind::Keyring => self.keyring.respond(message).await,
                 MessageKind::Rules => self.rules.documents().handle_message(message).await.map_err(MergeError),
                 MessageKind::Models => self.models.documents().handle_message(message).await.map_err(MergeError),
                 MessageKind::TargetKeys => self.target_keys.merge(message).await,

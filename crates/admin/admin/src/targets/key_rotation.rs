@@ -91,6 +91,11 @@ impl TargetKeys {
         let _ = tokio::time::timeout(STARTUP_TIMEOUT, first).await;
     }
 
+    /// Fetches newer keys from the nodes that respond.
+    pub(crate) async fn try_sync(&self) {
+        self.exchange_with_peers(Vec::new()).await;
+    }
+
     /// Runs `work` on the key store in a blocking thread, so that disk I/O does not stall other tasks. Returns `None`
     /// if the thread panics or is canceled.
     async fn with_store<T: Send + 'static>(

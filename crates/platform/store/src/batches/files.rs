@@ -2,6 +2,7 @@
 
 use super::{BatchStore, DbFuture, Id, Page};
 use crate::db::sql::{Query, Row, dynamic_sql, sql, sql_with_list};
+use crate::encrypted_columns::{read_text, stored_text};
 use ledger::model::KeyId;
 
 pub(super) const COLUMNS: &str = "id, owner, key_id, purpose, filename, bytes, created_at, expires_at, media_type";
@@ -36,6 +37,10 @@ pub struct File {
 impl File {
     /// The maximum size of an uploaded file, in bytes.
     pub const BYTES_MAX: u64 = 200 << 20;
+
+    pub(super) fn stored_filename(&self) -> String {
+        stored_text(&hex::encode(self.id), &self.filename)
+    }
 }
 
 impl BatchStore {
@@ -143,17 +148,18 @@ pub(super) fn completion_query(file: &File) -> Query {
     let update =
         sql("UPDATE batch_files SET purpose = $2, filename = $3, bytes = $4, expires_at = $5, media_type = $6 \
          WHERE id = $1");
-    let update = update.bind(file.id).bind(file.purpose.as_str()).bind(file.filename.as_str());
+    let update = update.bind(file.id).bind(file.purpose.as_str()).bind(file.stored_filename().as_str());
     update.bind(file.bytes).bind(file.expires_at).bind(file.media_type.as_str())
 }
 
 pub(super) fn read_file_row(row: &Row) -> Result<File, sqlx::Error> {
+    let id: Id = row.bytes("id")?;
     Ok(File {
-        id: row.bytes("id")?,
+        id,
         owner: row.bytes("owner")?,
         key_id: row.id("key_id")?,
         purpose: row.text("purpose")?,
-        filename: row.text("filename")?,
+        filename: read_text(row, "filename", &hex::encode(id))?,
         bytes: row.unsigned("bytes")?,
         created_at: row.unsigned("created_at")?,
         expires_at: row.unsigned("expires_at")?,

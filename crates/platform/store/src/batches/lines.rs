@@ -7,6 +7,7 @@
 use super::{Batch, BatchStore, DbFuture, EndReason, Id, Totals, Worker, commit, lock};
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, Value, decode_error, dynamic_sql, positional_sql, sql, sql_with_list};
+use crate::encrypted_columns::{read_text, stored_text};
 use gateway_config::encryption;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -246,7 +247,8 @@ pub(super) async fn insert(tx: &mut DbTransaction, id: Id, lines: &[NewLine]) ->
     let mut values = |lines: &[NewLine]| {
         let mut values: Vec<Value> = Vec::with_capacity(5 * lines.len());
         for line in lines {
-            values.extend([id.into(), Value::from(number), line.custom_id.as_str().into()]);
+            let custom_id = stored_text(&encryption_context(id, number), &line.custom_id);
+            values.extend([id.into(), Value::from(number), custom_id.as_str().into()]);
             values.extend([line.offset, line.bytes].map(Value::from));
             number += 1_u64;
         }
@@ -417,7 +419,7 @@ fn query_for_lines(text: &'static str, lines: &[u64]) -> Query {
     sql_with_list(text, lines.iter().copied().cycle().take(LINES_PER_QUERY))
 }
 
-/// Returns the associated data for encrypting a batch line's result. It consists of the batch ID and line index, so
+/// Returns the associated data for encrypting a batch line's values. It consists of the batch ID and line index, so
 /// that one line's result cannot be substituted for another's.
 fn encryption_context(id: Id, line: u64) -> String {
     format!("{}/{line}", hex::encode(id))
@@ -436,5 +438,5 @@ fn read_result(id: Id, row: &Row) -> Result<StoredResult, sqlx::Error> {
         4 => StoredOutcome::Lost,
         _ => StoredOutcome::NotRun,
     };
-    Ok(StoredResult { number, custom_id: row.text("custom_id")?, outcome })
+    Ok(StoredResult { number, custom_id: read_text(row, "custom_id", &encryption_context(id, number))?, outcome })
 }

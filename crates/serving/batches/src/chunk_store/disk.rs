@@ -1,14 +1,19 @@
 //! Stores chunks on this node's disk. Each file has a directory that only its owner can read.
 
-use super::Listing;
-use base::atomic_file::{AtomicFile, Durability};
+use super::{Listing, VERSION};
+use base::atomic_file::{self, AtomicFile, Durability};
 use bytes::Bytes;
+use gateway_config::encryption;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::{PoisonError, RwLock};
 use store::batches::Id;
 use store::format::parse_id;
+
+/// Writes share this lock. [`encrypt_plaintext`] takes it exclusively, because a resumed upload can write a chunk again.
+static CHUNK_FILES: RwLock<()> = RwLock::new(());
 
 #[derive(Debug)]
 pub(super) struct Disk(pub(super) PathBuf);
@@ -19,6 +24,7 @@ impl Disk {
         let root = self.0.clone();
         let folder = self.folder(file);
         run_blocking_io(move || {
+            let _shared = CHUNK_FILES.read().unwrap_or_else(PoisonError::into_inner);
             let is_new = !folder.exists();
             DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
             AtomicFile::new(&folder.join(number.to_string()), Durability::SyncFile).mode(0o600).write(&packed)?;
@@ -60,6 +66,26 @@ impl Disk {
     fn folder(&self, file: Id) -> PathBuf {
         self.0.join(hex::encode(file))
     }
+}
+
+/// Encrypts the plaintext chunks in `root`, and returns their number. This function does blocking I/O.
+///
+/// # Errors
+/// Returns an error if a chunk cannot be read or replaced.
+pub fn encrypt_plaintext(root: &Path) -> io::Result<u64> {
+    atomic_file::convert_files(root, |path, packed| {
+        let _exclusive = CHUNK_FILES.write().unwrap_or_else(PoisonError::into_inner);
+        if packed[0] != VERSION || fs::read(path)? != packed {
+            return Ok(false);
+        }
+        if path.extension().is_some() {
+            // A crash left this temporary file.
+            return fs::remove_file(path).map(|()| true);
+        }
+        let chunk_name = path.strip_prefix(root).map_err(io::Error::other)?.to_string_lossy();
+        let file = AtomicFile::new(path, Durability::SyncFileAndDirectory).mode(0o600);
+        file.write(encryption::encrypt(&chunk_name, &packed)).map(|()| true)
+    })
 }
 
 /// Parses the name of each entry in `folder` with `read`, skipping the names for which it returns `None`. A missing

@@ -1,24 +1,21 @@
-//! Stores the conversations of the Responses API, and encrypts them if they can contain content that guardrails hid
-//! from the model.
+//! Stores the conversations of the Responses API in encrypted form.
 
 use crate::screening::Firewall;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use gateway_config::encryption;
 use ledger::model::{KeyId, UserId};
 use std::sync::Arc;
 use store::conversations::{Conversations, Cursor, Selection, StoredResponse};
+use store::encrypted_columns::{self, decrypt_text, encrypt_text};
 use store::identity::Identity;
 
-/// The prefix of stored text that is encrypted with the configured `seal.key`. Text that is encrypted with the
-/// guardrail key starts with `sealed:1:` instead.
-const ENCRYPTED_PREFIX: &str = "sealed:2:";
+/// The start of all encrypted text, whether its key is in the keyring or is the guardrail key.
+const ENCRYPTED_PREFIX: &str = "sealed:";
 
 /// The start of a stored response whose API key identifies end users. The end user's ID follows in hexadecimal.
 pub const END_USER_FIELD: &str = r#"{"tokligence_end_user":""#;
 
-/// The store for Responses API conversations. It transparently encrypts conversations that need protection when they
-/// are written, and decrypts them when they are read.
+/// The store for Responses API conversations. It transparently encrypts conversations when they are written, and
+/// decrypts them when they are read.
 #[derive(Clone, Debug)]
 pub struct EncryptedConversations {
     conversations: Conversations,
@@ -58,6 +55,20 @@ impl EncryptedConversations {
         }
     }
 
+    /// Encrypts the responses that were stored in plaintext, and returns their number.
+    pub async fn encrypt_plaintext(&self) -> Result<u64, sqlx::Error> {
+        let mut after = String::new();
+        let mut converted = 0;
+        loop {
+            let page = self.conversations.headers_after(&after).await?;
+            let Some(last) = page.last() else { return Ok(converted) };
+            after.clone_from(&last.id);
+            for header in page.iter().filter(|header| !header.input_start.starts_with(ENCRYPTED_PREFIX)) {
+                converted += u64::from(self.update(header.key_id, &header.id, Some).await?);
+            }
+        }
+    }
+
     /// Returns the size in bytes of the responses in `selection`, in their stored form.
     pub async fn stored_bytes(&self, key_id: KeyId, selection: Selection<'_>) -> Result<u64, sqlx::Error> {
         self.conversations.stored_bytes(key_id, selection).await
@@ -74,7 +85,7 @@ impl EncryptedConversations {
 
     fn encrypt(&self, response: &StoredResponse) -> StoredResponse {
         let encrypted = |text: &str| match encryption::is_enabled() {
-            true => [ENCRYPTED_PREFIX, &STANDARD.encode(encryption::encrypt(&response.id, text.as_bytes()))].concat(),
+            true => encrypt_text(&response.id, text),
             false => self.firewall.encrypt(&response.id, text),
         };
         let input = encrypted(&response.input);
@@ -121,17 +132,14 @@ impl EncryptedConversations {
 
     fn decrypt(&self, response: StoredResponse) -> Result<StoredResponse, sqlx::Error> {
         let opened = |text: String| {
-            let opened = match text.strip_prefix(ENCRYPTED_PREFIX) {
-                Some(encrypted) => STANDARD
-                    .decode(encrypted)
-                    .ok()
-                    .and_then(|encrypted| String::from_utf8(encryption::decrypt(&response.id, encrypted).ok()?).ok()),
-                None => self.firewall.decrypt(&response.id, text),
+            let opened = match text.starts_with(encrypted_columns::PREFIX) {
+                true => decrypt_text(&response.id, text),
+                false => self.firewall.decrypt(&response.id, text),
             };
             opened.ok_or_else(|| {
                 sqlx::Error::Decode(
-                    "the record is encrypted with a key that this node does not have; `seal.key` must be the same \
-                     on all nodes"
+                    "the record is encrypted with a key that this node does not have; restore `seal.key` or \
+                     `keyring.json`"
                         .into(),
                 )
             })

@@ -5,9 +5,11 @@
 
 mod cache;
 mod disk_space;
+mod plaintext;
 mod tee_body;
 
 pub use cache::CacheLookup;
+pub use plaintext::encrypt_plaintext;
 pub use tee_body::TeeBody;
 
 use crate::admission::claims::{ClaimOutcome, propose_claim};
@@ -321,7 +323,9 @@ fn encrypt(response: &SavedResponse, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
 /// decryption fails. Responses are sent to other nodes in this decrypted form.
 fn decrypt(bytes: Vec<u8>) -> Option<Vec<u8>> {
     match SavedResponse::decode(&bytes) {
-        Some(SavedResponse { status: ENCRYPTED_STATUS, request, body, .. }) => encryption::decrypt(&request, body).ok(),
+        Some(SavedResponse { status: ENCRYPTED_STATUS, request, body, .. }) => encryption::decrypt(&request, body)
+            .inspect_err(|error| tracing::error!(request_id = request, %error, "failed to read a stored response"))
+            .ok(),
         _ => Some(bytes),
     }
 }

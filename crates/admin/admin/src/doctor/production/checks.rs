@@ -170,7 +170,11 @@ impl ClusterFacts {
                        nodes.";
         let match_fix = "Set the same `seal.key` on every node, and list the other keys in `seal.earlier_keys`.";
         let failure = self
-            .fail_nodes(|node| node.key_fingerprint.is_none(), "No encryption key is set", set_fix)
+            .fail_nodes(
+                |node| node.key_fingerprint.is_none(),
+                "The encryption key is stored in the data directory",
+                set_fix,
+            )
             .or_else(|| self.fail_differences(|node| node.key_fingerprint.as_ref(), "encryption keys", match_fix));
         self.require_all_nodes(failure, "Every node encrypts stored secrets with the same key.")
     }

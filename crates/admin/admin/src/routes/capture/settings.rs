@@ -52,8 +52,8 @@ pub(crate) async fn set_policy(
         (until, duration_s) => until.or(duration_s.map(|seconds| now_us + seconds * 1_000_000)),
     };
     if !encryption::is_enabled() {
-        let problem = "Content capture requires an encryption key. Set `seal.key` (environment variable \
-                       `TOKLIGENCE_SEAL_KEY`) to the same secret on every node, and restart the nodes.";
+        let problem = "Content capture requires encryption. Upgrade all nodes and run `gateway cluster upgrade finalize`, \
+                       or set `seal.key` on every node.";
         return Err(AdminError::Conflict { field: "seal.key".to_owned(), problem: problem.to_owned() });
     }
     let policy = StoredPolicy { scope, sample_percent: sample_percent.unwrap_or(100), until };

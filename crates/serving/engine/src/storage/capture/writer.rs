@@ -109,7 +109,9 @@ impl Writer {
                     entries.push(entry);
                 }
                 Ok(_) => self.lose(Loss::TooLarge, 1, &"the content exceeds `capture.max_total_mb`"),
-                Err(Loss::NoEncryptionKey) => self.lose(Loss::NoEncryptionKey, 1, &"`seal.key` is not set"),
+                Err(Loss::NoEncryptionKey) => {
+                    self.lose(Loss::NoEncryptionKey, 1, &"`seal.key` is not set, and the upgrade is not finalized")
+                }
                 Err(loss) => self.lose(loss, 1, &"the content is too large"),
             }
         }
