@@ -72,7 +72,7 @@ use route::route;
 use std::sync::Arc;
 use std::time::Duration;
 use store::identity::Caller;
-use store::usage::decisions::STATUS_CLIENT_CLOSED;
+use store::usage::request_log::STATUS_CLIENT_CLOSED;
 use tokio::time::Instant;
 
 /// A request whose caller has been authenticated.

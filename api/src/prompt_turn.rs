@@ -72,7 +72,7 @@ impl OpenTurn {
         }
         let served = intent.served.as_ref()?;
         turn.started_us = intent.started_wall_us;
-        turn.pool = intent.pool[..intent.pool.floor_char_boundary(store::usage::decisions::NAME_MAX)].to_owned();
+        turn.pool = intent.pool[..intent.pool.floor_char_boundary(store::usage::request_log::NAME_MAX)].to_owned();
         turn.route.upstream_model = key.hash_name(&served.upstream_model);
         turn.usage = price.turn_usage(usage, write_percent);
         turn.usage.long_write_nano_usd.take_if(|_| !can_extend);

@@ -43,7 +43,7 @@ use memchr::memmem;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::usage::OpenAttempt;
-use store::usage::decisions::{Decision, Outcome};
+use store::usage::request_log::{Decision, Outcome};
 use target_health::ClassifiedFailure;
 use tokio::time::Instant;
 

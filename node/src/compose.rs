@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::identity::{self, Identity};
 use store::price_book::PriceBook;
-use store::usage::decisions::{DecisionRetention, start_decision_cleanup};
+use store::usage::request_log::{DecisionRetention, start_decision_cleanup};
 use store::usage::stats::{self, StatsRetention};
 use store::usage::{Journal, JournalOptions, RetentionDays, Shipper, start_retention};
 use tokio::net::TcpListener;

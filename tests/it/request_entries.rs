@@ -12,7 +12,7 @@ use std::time::Duration;
 use store::db::Database;
 use store::db::sql::sql;
 use store::usage::RequestId;
-use store::usage::decisions::{CacheStatus, LogEntry, LogHead, Outcome, request_logs};
+use store::usage::request_log::{CacheStatus, LogEntry, LogHead, Outcome, request_logs};
 use support::upstream::{ReplyAction, Usage};
 use support::{Config, GatewayBuilder, GatewayClient, GatewayProcess, Pool, Reply, Script, StorageFixture, TestApp};
 

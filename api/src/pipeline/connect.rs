@@ -17,7 +17,7 @@ use engine::upstream::{Checkout, Destination};
 use ledger::model::Dimension;
 use std::pin::pin;
 use std::time::Duration;
-use store::usage::decisions::Decision;
+use store::usage::request_log::Decision;
 use tokio::time::Instant;
 
 /// The maximum time for which a request keeps its upstream connection while it waits for a new admission permit. The

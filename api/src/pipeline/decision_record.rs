@@ -13,7 +13,7 @@ use gateway_config::prices::Price;
 use ledger::model::QuotaWindow;
 use std::sync::Arc;
 use std::time::Duration;
-use store::usage::decisions::{
+use store::usage::request_log::{
     AttemptEnd, Decision, DecisionDetails, DecisionParams, Head, ReachedLimit, RequestSize, Wait, WaitCause,
 };
 

@@ -11,7 +11,7 @@ use engine::routing::Target;
 use engine::upstream::send_gate::GateStatus;
 use std::sync::Arc;
 use store::usage::Intent;
-use store::usage::decisions::{AttemptDetails, AttemptHead, LogError, LogRecord, Outcome, ShortText};
+use store::usage::request_log::{AttemptDetails, AttemptHead, LogError, LogRecord, Outcome, ShortText};
 
 /// The data that a call collects for the request log.
 #[derive(Debug)]

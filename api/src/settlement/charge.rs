@@ -15,7 +15,7 @@ use engine::upstream::send_gate::GateStatus;
 use gateway_config::prices::{BillingTerms, Charge};
 use ledger::model::Spend;
 use std::time::Duration;
-use store::usage::decisions::{AttemptDetails, AttemptEnd, CallDetails, LogUsage};
+use store::usage::request_log::{AttemptDetails, AttemptEnd, CallDetails, LogUsage};
 use store::usage::{BillingDetails, IncompleteReason, Intent, SettledAttempt, Status};
 use tokio::runtime::Handle;
 

@@ -6,7 +6,7 @@ use dialects::chat::Failure;
 use engine::routing::confirmation::CircuitReport;
 use engine::routing::{CallEnd, Target};
 use engine::upstream::send_gate::GateStatus;
-use store::usage::decisions::LogError;
+use store::usage::request_log::LogError;
 
 /// The first failure of a call, for its target's health.
 #[derive(Debug)]

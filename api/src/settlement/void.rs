@@ -4,7 +4,7 @@ use super::attempt_log::EndedCall;
 use super::{Call, CallEnding, Closing, InterruptSource};
 use dialects::chat::Usage;
 use engine::upstream::send_gate::GateStatus;
-use store::usage::decisions::{AttemptDetails, AttemptEnd};
+use store::usage::request_log::{AttemptDetails, AttemptEnd};
 
 impl Call {
     /// Logs the attempt, refunds its reservation and cancels its intent in the journal.

@@ -26,7 +26,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response};
 use std::pin::pin;
 use std::sync::Arc;
-use store::usage::decisions::Decision;
+use store::usage::request_log::Decision;
 use tokio::time::Instant;
 
 /// An upstream call and its outcome.

@@ -6,7 +6,7 @@ pub(crate) use base::format::{count as number, money, plural as several};
 use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow};
 use std::time::Duration;
 use store::identity::quota_name;
-use store::usage::decisions::ReachedLimit;
+use store::usage::request_log::ReachedLimit;
 
 /// Returns the adjective for a budget's period.
 pub(crate) fn period(kind: QuotaKind) -> &'static str {
@@ -114,7 +114,7 @@ pub(crate) fn join_list(all: &[String], listed_max: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use store::usage::decisions::ReachedLimitOwner;
+    use store::usage::request_log::ReachedLimitOwner;
 
     #[test]
     fn numbers_times_and_limits_are_human_readable() {

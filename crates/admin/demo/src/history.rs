@@ -21,7 +21,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use store::identity::Caller;
-use store::usage::decisions::ReachedLimit;
+use store::usage::request_log::ReachedLimit;
 use store::usage::stats::compact_backlog;
 
 /// The number of requests that are written at a time.

@@ -15,7 +15,7 @@ use ledger::model::{CountedQuotas, Epoch, Incarnation, Spend};
 use std::io;
 use std::sync::Arc;
 use store::identity::Caller;
-use store::usage::decisions::{
+use store::usage::request_log::{
     AttemptDetails, AttemptEnd, AttemptHead, CacheStatus, CallDetails, Decision, DecisionDetails, DecisionParams,
     FINAL_ATTEMPT, Head, LogDetails, LogError, LogHead, LogRecord, LogUsage, Outcome, ReachedLimit, RecordedError,
     RejectionDetails, RequestSize, ShortText, Wait,

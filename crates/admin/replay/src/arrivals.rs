@@ -7,7 +7,7 @@ use ledger::model::{Dimension, Priority, Scope, ScopeKind, Spend};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
-use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, RequestSize, SLOT_US, Slot, WaitCause};
+use store::usage::request_log::{AttemptEnd, CallerIds, Entry, Head, RequestSize, SLOT_US, Slot, WaitCause};
 
 /// The minimum number of served requests from one caller to one model that is needed to estimate that caller's usage
 /// from its own history. With fewer requests, estimates use the statistics of all callers of the model.

@@ -5,7 +5,7 @@ use crate::arrivals::Arrival;
 use crate::stream_limits::StreamLimits;
 use ledger::model::{Dimension, LocalClock, PoolId, PoolLimits, QuotaKind, Scope, TenantLimits, Windows};
 use std::collections::BTreeMap;
-use store::usage::decisions::{ReachedLimit, ReachedLimitOwner, dimension_number};
+use store::usage::request_log::{ReachedLimit, ReachedLimitOwner, dimension_number};
 
 const MINUTE_US: u64 = 60_000_000;
 const RATES: [Dimension; 4] = [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens];

@@ -12,7 +12,7 @@ use ledger::holder::{Decision, Ticket, WaitId, WaitOutcome};
 use ledger::model::{Dimension, PoolId, Priority, QuotaKind, QuotaUnit, Scope, Spend, Tenants};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use store::usage::decisions::{ReachedLimit, ReachedLimitOwner};
+use store::usage::request_log::{ReachedLimit, ReachedLimitOwner};
 
 /// The interval at which a request that is blocked by other requests' quota reservations checks whether enough quota
 /// has been released, in microseconds.

@@ -9,7 +9,7 @@ use ledger::model::{
 };
 use ledger::policy::{Config, Discipline};
 use store::identity::Tier;
-use store::usage::decisions::{
+use store::usage::request_log::{
     Amounts, AttemptEnd, CallDetails, CallerIds, DecisionDetails, DecisionParams, Entry, FINAL_ATTEMPT, Head,
     ReachedLimit, ReachedLimitOwner, RecordedError, RejectionDetails, RequestSize, SLOT_US, Slot, Wait,
 };

@@ -5,7 +5,7 @@
 //! caller. So even if a caller is rejected for hours, its estimates follow the trend of the model's other callers.
 
 use ledger::model::Spend;
-use store::usage::decisions::{Amounts, CallDetails, RequestSize};
+use store::usage::request_log::{Amounts, CallDetails, RequestSize};
 
 /// The exponential decay factor for the usage statistics of one caller's requests to one model (a stream). Each new
 /// request multiplies the weight of earlier requests by this factor.

@@ -140,6 +140,9 @@ pub const LEVELS: [u32; 6] = [1, 5, 6, 7, 8, 9];
 /// The highest cluster feature level that this build supports.
 pub const LEVEL: u32 = LEVELS[LEVELS.len() - 1];
 
+/// The lowest feature level at which a node serves requests. Lower levels are only replayed from the log.
+pub const SERVING_LEVEL: u32 = 8;
+
 #[cfg(test)]
 mod schedules;
 

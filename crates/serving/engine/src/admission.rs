@@ -258,6 +258,11 @@ impl Admission {
         Self { shared: None }
     }
 
+    /// Returns whether the upgrade to this release is finalized.
+    pub fn is_finalized(&self) -> bool {
+        self.has_release(6)
+    }
+
     /// Returns whether the features that were introduced in gateway release number `release` are enabled cluster-wide.
     /// They stay disabled until the upgrade to that release is finalized.
     pub fn has_release(&self, release: u8) -> bool {

@@ -5,7 +5,7 @@ use crate::error::AdminError;
 use crate::state::Admin;
 use ledger::model::TeamId;
 use store::identity::RouteGroup;
-use store::usage::decisions;
+use store::usage::request_log;
 
 /// The user who requests an explanation of a request. The viewer's role determines which requests and names are
 /// visible.
@@ -15,7 +15,7 @@ pub(crate) enum Viewer<'a> {
     /// A team lead, with their team and its subteams.
     Lead(TeamId, &'a [TeamId]),
     /// An ordinary caller without an admin or team lead role, who can see only their own requests.
-    Caller(decisions::CallerIds),
+    Caller(request_log::CallerIds),
 }
 
 impl<'a> Viewer<'a> {
@@ -39,20 +39,20 @@ impl<'a> Viewer<'a> {
             caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
         }
         let ids = engine::request::decisions::caller_ids(&caller);
-        Ok(Self::Caller(decisions::CallerIds { user: ids.user.filter(|user| Some(*user) != hidden_user), ..ids }))
+        Ok(Self::Caller(request_log::CallerIds { user: ids.user.filter(|user| Some(*user) != hidden_user), ..ids }))
     }
 
     /// Returns the IDs of which a request must have at least one to be visible, apart from [`Self::subteams`].
     /// Returns `None` if all requests are visible.
-    pub(crate) fn visible_ids(self) -> Option<decisions::CallerIds> {
+    pub(crate) fn visible_ids(self) -> Option<request_log::CallerIds> {
         match self {
             Self::Admin => None,
-            Self::Lead(team, _) => Some(decisions::CallerIds { team: Some(team), key: None, user: None }),
+            Self::Lead(team, _) => Some(request_log::CallerIds { team: Some(team), key: None, user: None }),
             // End users share a key, and see only their own requests.
             Self::Caller(viewer) if viewer.user.is_some_and(|id| id.scope().is_end_user()) => {
-                Some(decisions::CallerIds { key: None, team: None, ..viewer })
+                Some(request_log::CallerIds { key: None, team: None, ..viewer })
             }
-            Self::Caller(viewer) => Some(decisions::CallerIds { team: None, ..viewer }),
+            Self::Caller(viewer) => Some(request_log::CallerIds { team: None, ..viewer }),
         }
     }
 
@@ -61,10 +61,10 @@ impl<'a> Viewer<'a> {
     }
 
     pub(crate) fn can_view_team(self, team: TeamId) -> bool {
-        self.can_view(decisions::CallerIds { team: Some(team), key: None, user: None })
+        self.can_view(request_log::CallerIds { team: Some(team), key: None, user: None })
     }
 
-    pub(crate) fn can_view(self, request_caller: decisions::CallerIds) -> bool {
+    pub(crate) fn can_view(self, request_caller: request_log::CallerIds) -> bool {
         request_caller.team.is_some_and(|team| self.subteams().contains(&team))
             || self
                 .visible_ids()

@@ -18,7 +18,7 @@ use std::time::Duration;
 use store::format::{parse_id, rfc3339};
 use store::identity::ReportSize;
 use store::usage::RequestId;
-use store::usage::decisions::{CallerIds, LogFilter, LogSearch, LoggedRequest, ReachedLimit};
+use store::usage::request_log::{CallerIds, LogFilter, LogSearch, LoggedRequest, ReachedLimit};
 
 /// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);

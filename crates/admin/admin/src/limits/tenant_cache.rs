@@ -9,7 +9,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use store::error::StoreError;
 use store::identity::{Identity, KeyRef, Limits, ModelQuotas, OwnerRef};
-use store::usage::decisions::CallerIds;
+use store::usage::request_log::CallerIds;
 
 /// A key, user or team, with its limits as read from the database.
 #[derive(Clone, Debug)]

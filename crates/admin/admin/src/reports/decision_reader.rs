@@ -5,7 +5,7 @@ use crate::error::AdminError;
 use std::collections::VecDeque;
 use std::ops::Range;
 use store::identity::{Identity, ReportSize};
-use store::usage::decisions::{self, SLOT_US, Slot, SlotSize};
+use store::usage::request_log::{self, SLOT_US, Slot, SlotSize};
 
 /// The maximum number of admission decision records to read in one batch. Records are stored in ten-second slots, which
 /// are never split, so a batch with one large slot can exceed this number.
@@ -25,7 +25,7 @@ impl DecisionReader {
     pub(crate) async fn open(identity: &Identity, time: Range<u64>) -> Result<Self, AdminError> {
         let numbers = time.start / SLOT_US..time.end.div_ceil(SLOT_US);
         let sizes = identity
-            .run_report(ReportSize::Page, async |database| Ok(decisions::slot_sizes(&database, numbers).await?));
+            .run_report(ReportSize::Page, async |database| Ok(request_log::slot_sizes(&database, numbers).await?));
         Ok(Self { identity: identity.clone(), sizes: sizes.await?.into() })
     }
 
@@ -64,7 +64,7 @@ impl DecisionReader {
         while let Some(next) = self.sizes.pop_front_if(|next| entries + next.entries <= BATCH_ENTRIES_MAX) {
             (last, entries) = (next.number, entries + next.entries);
         }
-        let read = async move |database| Ok(decisions::slots(&database, first.number..last + 1).await?);
+        let read = async move |database| Ok(request_log::slots(&database, first.number..last + 1).await?);
         Ok(Some(self.identity.run_report(ReportSize::NextPage, read).await?))
     }
 }

@@ -12,7 +12,7 @@ use crate::reports::decision_reader::DecisionReader;
 use base::clock::wall_us;
 use std::time::Duration;
 use store::identity::Identity;
-use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, SLOT_US, Slot, slot_for_request};
+use store::usage::request_log::{AttemptEnd, CallerIds, Entry, Head, SLOT_US, Slot, slot_for_request};
 
 /// The maximum time to poll for the decision record of a request from the last hour, because the record may still be on
 /// its way to the database. The measured network latency to the database is added.

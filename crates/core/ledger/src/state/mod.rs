@@ -134,6 +134,11 @@ impl State {
         Self { rules, ..Self::default() }
     }
 
+    /// Returns whether the upgrade to this release is finalized, so that no node can be rolled back.
+    pub fn is_finalized(&self) -> bool {
+        self.level >= crate::LEVEL
+    }
+
     /// Returns whether the cluster's finalized feature level enables the ledger features that were introduced in
     /// release number `release`. Releases are numbered from 1.
     pub fn has_release(&self, release: u8) -> bool {

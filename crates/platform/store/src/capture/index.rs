@@ -6,7 +6,7 @@
 use crate::db::sql::{Query, Row, Value, dynamic_sql, sql, sql_with_list};
 use crate::identity::Identity;
 use crate::usage::RequestId;
-use crate::usage::decisions::CallerIds;
+use crate::usage::request_log::CallerIds;
 use ledger::model::{KeyId, TeamId, UserId};
 use std::ops::Range;
 

@@ -9,8 +9,8 @@
 mod reader;
 
 use super::billing_details::{BillingDetails, JOURNAL_ORDER};
-use super::decisions::{BINCODE_CONFIG, Decision, LogRecord, encode_log_record};
 use super::record::{CallId, IncompleteReason, Intent, SettledAttempt, Status};
+use super::request_log::{BINCODE_CONFIG, Decision, LogRecord, encode_log_record};
 use reader::RecordReader;
 
 /// The newest record version. All earlier versions remain readable.
@@ -307,7 +307,7 @@ fn put_settled(buffer: &mut Vec<u8>, settled: &SettledAttempt) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::decisions::tests::refused;
+    use super::super::request_log::tests::refused;
     use super::super::tests::{intent, settled};
     use super::*;
     use ledger::model::CountedQuotas;

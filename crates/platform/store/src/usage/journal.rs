@@ -1,12 +1,12 @@
 //! The public interface of the usage journal.
 
 use super::codec::{Record, RecordRef};
-use super::decisions::{Decision, LogRecord};
 use super::disk_space::DiskSpaceCheck;
 use super::journal_recovery::{self, UnfinishedCall};
 use super::position_file;
 use super::position_table::JournalId;
 use super::record::{CallId, IncompleteReason, Intent, RequestId, SettledAttempt, Status};
+use super::request_log::{Decision, LogRecord};
 use super::segment::{self, JournalError, Position, Reader};
 use super::writer::Writer;
 use ledger::model::{CountedQuotas, Epoch, Incarnation, KeyId, NodeId, Priority};

@@ -1,10 +1,10 @@
 //! SQL storage for usage records: idempotent batch inserts and paginated reads.
 
 use super::batch_totals::BatchTotals;
-use super::decisions::LogEntry;
 use super::month::date_from_day;
 use super::period::{Period, period_condition, report_day};
 use super::record::{CallId, IncompleteReason, Intent, SettledAttempt};
+use super::request_log::LogEntry;
 use super::tags;
 use crate::db::sql::{Query, Row, Value, dynamic_sql, positional_sql, sql, sql_with_list};
 use crate::db::{Database, DbTransaction};

@@ -5,11 +5,11 @@
 //! Anything older is recorded as a gap.
 
 use super::codec::Record;
-use super::decisions::{self, LogCollector, Packer, RequestLog, UnmergedSlots};
 use super::journal::Journal;
 use super::position_file;
 use super::position_table;
 use super::record::{Intent, SettledAttempt};
+use super::request_log::{self, LogCollector, Packer, RequestLog, UnmergedSlots};
 use super::rows;
 use super::segment::{self, JournalError, Position, Reader};
 use super::tags::TagLimit;
@@ -223,7 +223,7 @@ impl Shipper {
                 let entries = &mut self.requests.log.entries;
                 let (mut tx, duplicates) = rows::insert_batch(&self.database, &mut self.batch, entries).await?;
                 let node = self.journal.id().node;
-                let added = decisions::add_decisions(&mut tx, node, &self.decisions, &self.requests.log).await?;
+                let added = request_log::add_decisions(&mut tx, node, &self.decisions, &self.requests.log).await?;
                 self.write_derived(&mut tx, &duplicates).await?;
                 if !position_table::advance(&mut tx, self.journal.id(), self.in_database, next).await? {
                     return Err(ShipError::PositionChanged);

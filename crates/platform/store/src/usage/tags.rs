@@ -3,8 +3,8 @@
 //! Clients choose tags and each tag gets its own totals, so the number of distinct tags per key and day is limited. An
 //! attempt without a tag gets its key's tag.
 
-use super::decisions::LogEntry;
 use super::record::{Intent, SettledAttempt};
+use super::request_log::LogEntry;
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, positional_sql};
 use ledger::model::KeyId;

@@ -110,6 +110,6 @@ fn request_ids_are_ordered_and_unique_and_attempts_are_numbered() {
 pub(crate) async fn write_rows(database: &crate::db::Database, calls: &[(Intent, SettledAttempt)]) {
     let mut calls = calls.to_vec();
     let (mut tx, duplicates) = rows::begin_and_insert(database, &mut calls).await.unwrap();
-    stats::add_batch(&mut tx, &calls, &duplicates, &decisions::RequestLog::default()).await.unwrap();
+    stats::add_batch(&mut tx, &calls, &duplicates, &request_log::RequestLog::default()).await.unwrap();
     tx.commit().await.unwrap();
 }

@@ -5,7 +5,7 @@
 use super::{Admission, LimitOwner, Rejection};
 use ledger::model::{Dimension, Scope, TenantLimits};
 use std::sync::Arc;
-use store::usage::decisions::{ReachedLimit, ReachedLimitOwner, RejectionDetails};
+use store::usage::request_log::{ReachedLimit, ReachedLimitOwner, RejectionDetails};
 
 impl Admission {
     /// Returns the model or target limit that rejected or delayed a request, for its decision record. `pools` lists the

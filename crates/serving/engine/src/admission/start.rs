@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use store::usage::decisions::LogRecord;
+use store::usage::request_log::LogRecord;
 use store::usage::{Journal, LogWrite, PreviousRun};
 
 /// The delay between retries of a ledger proposal during startup, while the cluster has no leader. The delay starts

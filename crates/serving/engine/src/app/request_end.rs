@@ -8,7 +8,7 @@ use crate::request::decisions::{caller_ids, error_decision, requested_model};
 use base::clock::boot_us;
 use dialects::error_body::client_status;
 use std::sync::Arc;
-use store::usage::decisions::{
+use store::usage::request_log::{
     CacheStatus, Decision, LogDetails, LogError, LogHead, LogRecord, Outcome, STATUS_CLIENT_CLOSED, ShortText,
 };
 

@@ -19,7 +19,7 @@ use http::HeaderMap;
 use http::header::USER_AGENT;
 use std::sync::Arc;
 use store::identity::Caller;
-use store::usage::decisions::{LogRecord, ReachedLimit, ShortText, UNKNOWN_ENDPOINT};
+use store::usage::request_log::{LogRecord, ReachedLimit, ShortText, UNKNOWN_ENDPOINT};
 
 /// The fields of a request's log entry that no other part of its context contains.
 #[derive(Debug, Default)]

@@ -34,7 +34,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use store::identity::Identity;
-use store::usage::decisions::LogRecord;
+use store::usage::request_log::LogRecord;
 use tokio::sync::{mpsc, oneshot};
 
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");

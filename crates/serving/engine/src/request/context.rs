@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::identity::{Caller, InvalidTag};
 use store::usage::RequestId;
-use store::usage::decisions::Decision;
+use store::usage::request_log::Decision;
 
 /// The ID, time and origin of a request's arrival. It is stored in the request's extensions.
 #[derive(Clone, Copy, Debug)]

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use store::identity::Caller;
-use store::usage::decisions::{
+use store::usage::request_log::{
     self, AttemptEnd, CallerIds, Decision, DecisionDetails, DecisionParams, FINAL_ATTEMPT, Head, LogRecord,
     ReachedLimit, RejectionDetails, Wait,
 };
@@ -194,7 +194,7 @@ pub(crate) fn error_decision(context: &RequestContext, error: &Error, message: A
     let mut decision =
         context.admission.decision.as_deref().cloned().unwrap_or_else(|| pre_admission_decision(context, error));
     let (status, reason) = envelope::status_and_reason(error);
-    decision.head.rejection = Some(Box::new(decisions::RecordedError { status, reason: reason.into(), message }));
+    decision.head.rejection = Some(Box::new(request_log::RecordedError { status, reason: reason.into(), message }));
     // The request might have waited for a limit and then been rejected for another reason.
     decision.head.limit.take_if(|_| !matches!(error, Error::Rejected(_)));
     let known =

@@ -14,7 +14,7 @@ use base::clock::{boot_us, wall_us};
 use dialects::FailureClass;
 use ledger::model::Spend;
 use std::sync::Arc;
-use store::usage::decisions::{
+use store::usage::request_log::{
     AttemptDetails, AttemptEnd, AttemptHead, CallDetails, Decision, DecisionDetails, DecisionParams, FINAL_ATTEMPT,
     Head, LogDetails, LogError, LogHead, LogRecord, LogUsage, Outcome, RecordedError, RejectionDetails,
     STATUS_CLIENT_CLOSED, ShortText, Wait, WaitCause,

@@ -8,7 +8,7 @@ use ledger::holder::Request;
 use ledger::model::{Dimension, PoolId, QuotaKind, QuotaUnit, Scope, ScopeKind, Spend, TenantLimits, Tenants};
 use std::time::Duration;
 use store::tool_limits::{ToolLimits, server_scope, tool_scope};
-use store::usage::decisions::{
+use store::usage::request_log::{
     AttemptEnd, Decision, DecisionDetails, DecisionParams, Head, ReachedLimit, ReachedLimitOwner, RequestSize, Wait,
     WaitCause,
 };

@@ -13,7 +13,9 @@ use std::collections::BTreeMap;
 use store::format::parse_id;
 use store::identity::{Identity, ReportSize};
 use store::tool_limits::is_mcp_name;
-use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, ReachedLimit, ReachedLimitOwner, dimension_number};
+use store::usage::request_log::{
+    AttemptEnd, CallerIds, Entry, Head, ReachedLimit, ReachedLimitOwner, dimension_number,
+};
 use store::usage::{GroupBy, ReportFilter};
 
 /// The period before a request's arrival in which other callers' usage of a rate limit is counted, in microseconds.

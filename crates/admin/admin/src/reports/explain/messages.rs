@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ledger::model::{Dimension, Scope, ScopeKind, Spend};
 use store::tool_limits::{MCP_PREFIX, is_mcp_name};
-use store::usage::decisions::{Amounts, AttemptEnd, Entry, Head, ReachedLimit, ReachedLimitOwner, RejectionDetails};
+use store::usage::request_log::{Amounts, AttemptEnd, Entry, Head, ReachedLimit, ReachedLimitOwner, RejectionDetails};
 
 /// The display names and the time zone that appear in the explanation of a request.
 pub(crate) struct DisplayContext<'a> {

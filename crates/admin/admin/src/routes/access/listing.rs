@@ -12,7 +12,7 @@ use ledger::model::{KeyId, ScopeKind};
 use std::collections::HashMap;
 use store::format::parse_id;
 use store::identity::{Key, ListPage, Owner, PAGE_SIZE, ReportSize};
-use store::usage::decisions::CallerIds;
+use store::usage::request_log::CallerIds;
 use store::usage::{Month, SortField, SortedList, SpendFilter, spend_by_id, spend_with_subteams};
 
 type Id = [u8; 16];

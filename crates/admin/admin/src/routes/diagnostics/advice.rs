@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::format::{rfc3339, shell_quote};
 use store::identity::Tier;
-use store::usage::decisions::{CallerIds, ReachedLimitOwner};
+use store::usage::request_log::{CallerIds, ReachedLimitOwner};
 
 /// The maximum number of rows in each list of the advice report.
 const LINES_MAX: usize = 25;

@@ -19,7 +19,7 @@ use std::cmp::Reverse;
 use std::ops::Range;
 use store::format::{rfc3339, shell_quote};
 use store::identity::ReportSize;
-use store::usage::decisions::{CacheLoss, CacheLossGroups, CacheReport, CallerIds, ModelTurns};
+use store::usage::request_log::{CacheLoss, CacheLossGroups, CacheReport, CallerIds, ModelTurns};
 
 const DAY_US: u64 = 86_400_000_000;
 

@@ -23,7 +23,7 @@ use ledger::model::{Dimension, KeyId, Scope, TeamId, UserId};
 use std::collections::BTreeMap;
 use store::format::{parse_id, rfc3339};
 use store::identity::{KeyRef, ReportSize};
-use store::usage::decisions::{self, AttemptEnd, Entry, Head, ReachedLimit, ReachedLimitOwner};
+use store::usage::request_log::{self, AttemptEnd, Entry, Head, ReachedLimit, ReachedLimitOwner};
 use store::usage::{RequestId, request_attempts};
 
 /// The maximum number of competing callers that an explanation lists by name. The remaining callers are combined into
@@ -308,7 +308,7 @@ fn limit_shares(
     let (total_requests, total_amount) = all.iter().fold((0, 0), add);
     let (listed_requests, listed_amount) = listed.iter().copied().fold((0, 0), add);
     let rest = Share {
-        caller: decisions::CallerIds::default(),
+        caller: request_log::CallerIds::default(),
         requests: total_requests - listed_requests,
         amount: total_amount - listed_amount,
     };
@@ -339,7 +339,7 @@ fn outcome_name((_, entry): &(Head, Entry)) -> &'static str {
 
 fn explain_attempt(attempt: &(Head, Entry)) -> AttemptExplanation {
     let (Head { params: terms, rejection: refusal, .. }, Entry { details: facts, at_us, .. }) = attempt;
-    let amounts = |amounts: decisions::Amounts| AttemptAmounts {
+    let amounts = |amounts: request_log::Amounts| AttemptAmounts {
         tokens: amounts.tokens,
         quota_tokens: amounts.tokens.saturating_add(amounts.extra_tokens),
         cost_nano_usd: amounts.cost_nano_usd,

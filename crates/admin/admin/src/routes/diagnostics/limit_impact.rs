@@ -28,7 +28,7 @@ use store::audit::ExternalChange;
 use store::error::StoreError;
 use store::format::{rfc3339, scope as format_scope};
 use store::identity::KeyRef;
-use store::usage::decisions::{self, AttemptEnd, CallDetails, Entry, Head, ReachedLimitOwner, RefundRecord, Slot};
+use store::usage::request_log::{self, AttemptEnd, CallDetails, Entry, Head, ReachedLimitOwner, RefundRecord, Slot};
 
 /// The maximum delay between the end of an upstream request and its record appearing in the database. An allowance for
 /// the measured database latency is added to this value.
@@ -101,7 +101,7 @@ async fn apply_refund(
 ) -> Result<(), AdminError> {
     let identity = &admin.identity;
     let database = admin.identity.database();
-    if !identity.run_while_up(decisions::claim_refund(database, &refund)).await.map_err(StoreError::from)? {
+    if !identity.run_while_up(request_log::claim_refund(database, &refund)).await.map_err(StoreError::from)? {
         return Err(AdminError::Stale(
             "Another refund was made at the same time. Run `gateway impact` again to review the current figures."
                 .to_owned(),
@@ -109,7 +109,7 @@ async fn apply_refund(
     }
     if let Err(error) = admin.quotas.adjust_all(&amounts, &principal.actor.to_string()).await {
         if !matches!(error, AdminError::Indeterminate(_))
-            && let Err(cause) = identity.run_while_up(decisions::delete_refund(database, refund.number)).await
+            && let Err(cause) = identity.run_while_up(request_log::delete_refund(database, refund.number)).await
         {
             tracing::error!(%cause, "a failed refund is still recorded as complete; use `gateway budget adjust` to \
                 refund the usage manually");
@@ -170,7 +170,7 @@ async fn parse_selection(
     };
     let earlier = admin
         .identity
-        .run_while_up(decisions::list_refunds(admin.identity.database()))
+        .run_while_up(request_log::list_refunds(admin.identity.database()))
         .await
         .map_err(StoreError::from)?;
     let number = earlier.last().map_or(1, |last| last.number + 1);
@@ -355,7 +355,7 @@ async fn build_report(admin: &Admin, refund: &RefundRecord, impact: &LimitImpact
     let quotas = amounts.iter().map(|(limits, kind, amount)| {
         let owner = scope_argument(limits.scope, names.get(&limits.scope));
         let dimension = kind.dimension();
-        let limit = decisions::ReachedLimit::for_tenant(limits, dimension);
+        let limit = request_log::ReachedLimit::for_tenant(limits, dimension);
         QuotaRefund {
             limit: format::describe_limit(&limit, &owner),
             amount: *amount,

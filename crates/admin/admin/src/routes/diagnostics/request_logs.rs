@@ -17,7 +17,7 @@ use axum::extract::State;
 use base::format::plural;
 use store::format::parse_id;
 use store::identity::ReportSize;
-use store::usage::decisions::{LogFilter, LogSearch, LogTail, SearchResult, TailCursor, tail_log};
+use store::usage::request_log::{LogFilter, LogSearch, LogTail, SearchResult, TailCursor, tail_log};
 use store::usage::{CallId, RequestId, request_attempts};
 
 const LIMIT_DEFAULT: u64 = 50;

@@ -18,7 +18,7 @@ use std::ops::Range;
 use store::error::StoreError;
 use store::identity::ReportSize;
 use store::role::Role;
-use store::usage::decisions::CallerIds;
+use store::usage::request_log::CallerIds;
 use store::usage::stats::{self, Grouping, StatsError, StatsFilter, StatsReport};
 
 const DEFAULT_RANGE_S: u64 = 3_600;

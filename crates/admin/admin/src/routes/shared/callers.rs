@@ -10,7 +10,7 @@ use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use store::error::StoreError;
 use store::format::parse_id;
 use store::identity::{Key, KeyRef, OwnerRef};
-use store::usage::decisions::CallerIds;
+use store::usage::request_log::CallerIds;
 
 pub(crate) type Id = [u8; 16];
 

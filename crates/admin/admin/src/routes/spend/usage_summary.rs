@@ -18,7 +18,7 @@ use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
 use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use store::identity::{KeyRef, OwnerRef, ReportSize};
-use store::usage::decisions::CallerIds;
+use store::usage::request_log::CallerIds;
 use store::usage::{GroupBy, Period, ReportFilter, UsageSum, usage_report, usage_sums};
 
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";

@@ -9,7 +9,7 @@ use crate::error::StoreError;
 use crate::format;
 use crate::identity::owners::Owner;
 use crate::identity::source::hashed_origin;
-use crate::usage::decisions::TagReplacement;
+use crate::usage::request_log::TagReplacement;
 use ledger::model::{KeyId, Scope, ScopeKind, UserId};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -10,10 +10,10 @@ use super::table;
 use super::timeline::MINUTE_US;
 use crate::db::DbTransaction;
 use crate::db::sql::sql_with_list;
-use crate::usage::decisions::{
+use crate::usage::record::{CallId, Intent, RequestId, SettledAttempt, Status};
+use crate::usage::request_log::{
     CacheStatus, CallerIds, LogDetails, LogEntry, LogHead, Outcome, ReachedLimit, RequestLog,
 };
-use crate::usage::record::{CallId, Intent, RequestId, SettledAttempt, Status};
 use crate::usage::rows::Duplicates;
 use crate::usage::summary::{COST_MAX, TOKENS_MAX};
 use ledger::model::{Scope, ScopeKind};

@@ -4,7 +4,7 @@
 //! are split into shards, so that a query for one team, tag, user or key reads only a fraction of a layout.
 
 use super::page::{Labels, NO_ROUTE, Source};
-use crate::usage::decisions::CallerIds;
+use crate::usage::request_log::CallerIds;
 
 const SHARDS: u32 = 32;
 

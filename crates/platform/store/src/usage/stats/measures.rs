@@ -2,7 +2,7 @@
 
 use super::histogram::Histogram;
 use super::varint;
-use crate::usage::decisions::{BINCODE_CONFIG, ReachedLimit};
+use crate::usage::request_log::{BINCODE_CONFIG, ReachedLimit};
 use bincode::{Decode, Encode};
 use std::collections::BTreeMap;
 

@@ -5,7 +5,7 @@
 
 use super::measures::Measures;
 use super::varint;
-use crate::usage::decisions::{BINCODE_CONFIG, CallerIds};
+use crate::usage::request_log::{BINCODE_CONFIG, CallerIds};
 use crate::usage::tags::OTHER;
 use bincode::{Decode, Encode};
 use sha2::{Digest, Sha256};

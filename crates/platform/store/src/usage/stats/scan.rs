@@ -9,7 +9,7 @@ use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::model_patterns::ModelPatterns;
 use crate::team_tree::TeamLinks;
-use crate::usage::decisions::CallerIds;
+use crate::usage::request_log::CallerIds;
 use crate::usage::tags::OTHER;
 use jobs::blocking;
 use ledger::model::{KeyId, TeamId, UserId};

@@ -6,7 +6,7 @@ use super::timeline::DAY;
 use super::*;
 use crate::db::Database;
 use crate::db::sql::sql;
-use crate::usage::decisions::{
+use crate::usage::request_log::{
     AttemptDetails, AttemptHead, CallerIds, LogDetails, LogEntry, LogHead, LogUsage, Outcome, RequestLog, ShortText,
 };
 use crate::usage::tests::{intent, settled};

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use store::identity::Dollars;
-use store::usage::decisions::{LogHead, LogRecord, LogUsage, Outcome};
+use store::usage::request_log::{LogHead, LogRecord, LogUsage, Outcome};
 
 /// The label of the models and teams that exceed a limit on time series.
 const OTHER: &str = "_other";

@@ -2,7 +2,7 @@
 
 use crate::error::rejection::Rejection;
 use crate::error::{Error, envelope, truncate_input};
-use store::usage::decisions::{LogError, Outcome, ShortText};
+use store::usage::request_log::{LogError, Outcome, ShortText};
 
 /// Returns the stored form of `error`.
 pub fn log_error(error: &Error) -> Box<LogError> {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
-use store::usage::decisions::{CacheStatus, CallerIds, LogHead, LogRecord, ReachedLimit, ShortText};
+use store::usage::request_log::{CacheStatus, CallerIds, LogHead, LogRecord, ReachedLimit, ShortText};
 
 /// The maximum number of identical rejections per second that are recorded individually in the journal. Further
 /// rejections are only counted.
@@ -121,7 +121,7 @@ fn add_repetition(first: &mut LogRecord, next: &LogRecord) {
 mod tests {
     use super::*;
     use ledger::model::KeyId;
-    use store::usage::decisions::AttemptHead;
+    use store::usage::request_log::AttemptHead;
 
     fn rejected(key: u8, tag: usize) -> LogRecord {
         let caller = CallerIds { key: Some(KeyId([key; 16])), ..CallerIds::default() };

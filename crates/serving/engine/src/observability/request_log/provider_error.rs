@@ -12,7 +12,7 @@ use dialects::chat::Failure;
 use gateway_config::redact::SentSecrets;
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
-use store::usage::decisions::{ERROR_MESSAGE_MAX, LogError, ShortText};
+use store::usage::request_log::{ERROR_MESSAGE_MAX, LogError, ShortText};
 
 const PLACEHOLDER: &str = "[redacted]";
 /// The code of an error that has no code that can be stored.

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use store::identity::Caller;
 use store::usage::LogWrite;
-use store::usage::decisions::{AttemptDetails, AttemptHead, LogError, LogRecord, Outcome};
+use store::usage::request_log::{AttemptDetails, AttemptHead, LogError, LogRecord, Outcome};
 
 /// The log entry of a request that has made an attempt. The request's context and its running attempt share it, because
 /// a streaming attempt outlives the context.

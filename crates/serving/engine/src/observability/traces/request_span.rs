@@ -5,7 +5,7 @@
 use super::{Attribute, AttributeValue};
 use gateway_config::TraceUser;
 use std::sync::Arc;
-use store::usage::decisions::{LogRecord, Outcome};
+use store::usage::request_log::{LogRecord, Outcome};
 
 /// Returns the attributes that identify the source of a request. Every span of the request has them, because tools such
 /// as Langfuse filter and group individual spans.

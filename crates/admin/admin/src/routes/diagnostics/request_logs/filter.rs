@@ -10,7 +10,7 @@ use admin_api::diagnostics::request_logs::ListLogsQuery;
 use admin_api::{Dollars, TimeRange};
 use serde_json::Value;
 use store::identity::parse_nano_usd;
-use store::usage::decisions::{CacheStatus, LogFilter, LogThresholds, Outcome, StatusFilter};
+use store::usage::request_log::{CacheStatus, LogFilter, LogThresholds, Outcome, StatusFilter};
 
 pub(super) async fn from_query(
     admin: &Admin,

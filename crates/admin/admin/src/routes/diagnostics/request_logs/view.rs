@@ -13,7 +13,7 @@ use ledger::model::{KeyId, Scope, ScopeKind, TeamId, UserId};
 use std::collections::{BTreeMap, BTreeSet};
 use store::format::rfc3339;
 use store::identity::ReportSize;
-use store::usage::decisions::{
+use store::usage::request_log::{
     AttemptDetails, AttemptHead, LogError, LoggedRequest, ReachedLimit, ReachedLimitOwner, cache_misses,
 };
 use store::usage::{CallId, RequestId, estimated_attempts};

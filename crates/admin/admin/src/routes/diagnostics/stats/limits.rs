@@ -20,7 +20,7 @@ use store::error::StoreError;
 use store::format::{kind, rfc3339};
 use store::identity::ReportSize;
 use store::model_patterns::ModelPatterns;
-use store::usage::decisions::ReachedLimit;
+use store::usage::request_log::ReachedLimit;
 use store::usage::stats::{self, MINUTE_US, Measures, StatsFilter, StatsQuery};
 
 /// The default intervals between points, in minutes. The shortest one that gives at most `DEFAULT_POINTS_MAX` is used.

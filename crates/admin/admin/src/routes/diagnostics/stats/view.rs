@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use store::format::{parse_id, rfc3339};
-use store::usage::decisions::{ReachedLimit, ReachedLimitOwner};
+use store::usage::request_log::{ReachedLimit, ReachedLimitOwner};
 use store::usage::stats::{Group, Grouping, Histogram, Measures, Series, StatsReport};
 
 const CAUSES_MAX: usize = 50;

@@ -2,7 +2,7 @@
 
 use super::*;
 use gateway_config::Secret;
-use store::usage::decisions::ShortText;
+use store::usage::request_log::ShortText;
 
 const USAGE: LogUsage = LogUsage { input_tokens: 10, output_tokens: 5, cached_tokens: 4, cost_nano_usd: 250_000_000 };
 

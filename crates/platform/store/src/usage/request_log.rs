@@ -1,5 +1,5 @@
-//! Decision records, which explain why each request was served or rejected (decision 0041), and the request log, which
-//! has one entry per client request (decision 0058).
+//! The request log, which has one entry per client request, and the decision records that explain why each request was
+//! served or rejected.
 //!
 //! The records are written to the usage journal and stored in the database in pages. Previews of limit changes replay
 //! them. They are never read for admission and never cause a rejection.

@@ -3,8 +3,8 @@
 mod benchmark;
 
 use super::*;
-use crate::usage::decisions::tests::served;
-use crate::usage::decisions::{
+use crate::usage::request_log::tests::served;
+use crate::usage::request_log::{
     AttemptDetails, AttemptHead, CallerIds, DecisionRetention, LogDetails, LogError, LogHead, LogThresholds, LogUsage,
     Outcome, Packer, RequestLog, ShortText, StatusFilter, TagReplacement, add_decisions, maintenance, slot_sizes,
     table, tail_log,
@@ -61,7 +61,7 @@ fn request(node: u64, ms: u64, counter: u64, caller: CallerIds, model: &str, sta
 
 /// Writes requests of one node in one transaction, as the shipper does.
 async fn ship(database: &Database, requests: &[LoggedRequest], decisions: &Packer) {
-    let mut heads = crate::usage::decisions::log_page::ValueTable::new();
+    let mut heads = crate::usage::request_log::log_page::ValueTable::new();
     let entries = requests.iter().map(|one| LogEntry { head: heads.index(&one.head), ..one.entry.clone() }).collect();
     let log = RequestLog { entries, heads: heads.values };
     let mut tx = database.begin().await.unwrap();
