@@ -1,6 +1,6 @@
 //! Formats money, counts, durations and times for human-readable text. JSON, CSV and headers use exact values instead.
 
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 const NANO_USD_PER_CENT: u64 = 10_000_000;
 
@@ -73,10 +73,10 @@ pub fn duration(us: u64) -> String {
 
 /// Formats microseconds since the Unix epoch as `2027-01-01 14:59:20 UTC`.
 pub fn time(wall_us: u64) -> String {
-    let Ok(at) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(wall_us) * 1_000) else {
-        return "after the year 9999".to_owned();
-    };
-    format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second())
+    match i64::try_from(wall_us).map(Timestamp::from_microsecond) {
+        Ok(Ok(at)) => at.strftime("%F %T UTC").to_string(),
+        _ => "after the year 9999".to_owned(),
+    }
 }
 
 /// Returns the display label for a usage record's status. In usage records, `refused` means that the provider returned

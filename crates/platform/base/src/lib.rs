@@ -1,8 +1,9 @@
-//! Basics that every part of a node uses: clocks, text formats, header values, query strings, atomic file writes,
-//! operating system calls, and the error type for invalid settings.
+//! Basics that every part of a node uses: clocks, text formats, CSV, header values, query strings, atomic file
+//! writes, operating system calls, and the error type for invalid settings.
 
 pub mod atomic_file;
 pub mod clock;
+pub mod csv;
 #[cfg(feature = "sabotage")]
 pub mod faults;
 pub mod format;

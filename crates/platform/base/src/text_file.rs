@@ -4,9 +4,6 @@ use std::io;
 use std::path::Path;
 
 /// Reads a file with [`decode`].
-///
-/// # Errors
-/// Returns an error if the file cannot be read or decoded.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     decode(&std::fs::read(path)?)
 }
@@ -14,24 +11,35 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
 /// Decodes UTF-8, or UTF-16 with a byte order mark. The result does not include the mark.
 ///
 /// # Errors
-/// Returns an error if the bytes have another encoding.
+/// Returns an error that tells the user how to save the file if the bytes have another encoding.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
-    let invalid = |problem: &str| io::Error::new(io::ErrorKind::InvalidData, problem);
-    let wide = |order: fn([u8; 2]) -> u16| {
-        let units = bytes[2..].chunks_exact(2).map(|pair| order([pair[0], pair[1]]));
-        String::from_utf16(&units.collect::<Vec<u16>>())
-            .map_err(|_| invalid("the file starts with a UTF-16 byte order mark but is not valid UTF-16"))
-    };
-    match bytes {
-        [0xff, 0xfe, ..] => wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => wide(u16::from_be_bytes),
-        _ => {
-            let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-            let text = std::str::from_utf8(bytes).map_err(|error| {
-                let line = bytes[..error.valid_up_to()].iter().filter(|&&byte| byte == b'\n').count() + 1;
-                invalid(&format!("line {line} is not valid UTF-8 or UTF-16"))
-            })?;
-            Ok(text.to_owned())
+    let (text, encoding, is_invalid) = encoding_rs::UTF_8.decode(bytes);
+    if !is_invalid {
+        return Ok(text.into_owned());
+    }
+    let line = text.chars().take_while(|&c| c != char::REPLACEMENT_CHARACTER).filter(|&c| c == '\n').count() + 1;
+    let problem = format!(
+        "line {line} is not valid {}. Save the file with the UTF-8 encoding (\"CSV UTF-8\" in Excel)",
+        encoding.name()
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidData, problem))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_order_mark_selects_the_encoding_and_is_removed() {
+        for bytes in [&b"n\xc3\xa9"[..], b"\xef\xbb\xbfn\xc3\xa9", b"\xff\xfen\0\xe9\0", b"\xfe\xff\0n\0\xe9"] {
+            assert_eq!(decode(bytes).unwrap(), "né");
         }
+    }
+
+    #[test]
+    fn another_encoding_is_rejected_with_its_line_and_the_fix() {
+        let error = decode(b"name\nRen\xe9e\n").unwrap_err().to_string();
+        assert!(error.starts_with("line 2 is not valid UTF-8. Save the file with the UTF-8 encoding"), "{error}");
+        assert!(decode(b"\xff\xfea\0b").unwrap_err().to_string().starts_with("line 1 is not valid UTF-16LE"));
     }
 }
