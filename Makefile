@@ -7,6 +7,7 @@ PROGRAMS = $(or $(CARGO_TARGET_DIR),target)/debug
 DAILY = dev gfr db-migrate start d-start check cluster test test-long bt repo-check fmt clippy ci docs-reference help-all
 # Local runs use the `try` profile, which builds quickly. Set PROFILE=release for optimized programs.
 TRY = $(or $(PROFILE),try)
+TRY_FLAGS = --profile $(TRY) $(if $(PROFILE),,--no-default-features)
 # The Python suites share the package `harness`.
 export PYTHONPATH := $(CURDIR)/tests/python
 
@@ -23,17 +24,17 @@ help-all: ## List all targets, including long suites and benchmarks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 dev: ## Run one node on loopback, with no other services
-	$(CARGO) run --profile $(TRY) -- dev
+	$(CARGO) run $(TRY_FLAGS) -- dev
 
 gfr: ## Rebuild the gateway and restart it in the background
-	$(CARGO) build --profile $(TRY)
+	$(CARGO) build $(TRY_FLAGS)
 	@BIN="$${BIN:-target/$(TRY)}" sh config/dev/restart.sh
 
 db-migrate: ## Migrate the database of ENV (default: dev)
-	$(CARGO) run --profile $(TRY) -- migrate --env $(or $(ENV),dev)
+	$(CARGO) run $(TRY_FLAGS) -- migrate --env $(or $(ENV),dev)
 
 start: ## Run a marketplace on loopback, with no other services
-	$(CARGO) run --profile $(TRY) -p tokligence-marketplace -- dev
+	$(CARGO) run $(TRY_FLAGS) -p tokligence-marketplace -- dev
 
 d-start: ## Run a marketplace and its database in containers, and print where its admin key is
 	@sh config/dev/marketplace.sh
@@ -42,7 +43,7 @@ check: ## Check the health of the local gateway and marketplace
 	@sh config/dev/check.sh
 
 cluster: ## Run a three-node cluster on loopback
-	$(CARGO) build --profile $(TRY)
+	$(CARGO) build $(TRY_FLAGS)
 	@BIN="$${BIN:-target/$(TRY)}" sh config/cluster/up.sh
 
 build: ## Build all binaries with optimizations
@@ -123,7 +124,7 @@ macos-check: ## Type-check and lint both programs for macOS, on Linux (needs pip
 	@sh tests/macos/check.sh
 
 smoke: ## Try a dev node, the CLI and the console. Unlike `make test`, this also runs on macOS
-	$(CARGO) build --profile $(TRY)
+	$(CARGO) build $(TRY_FLAGS)
 	@BIN="$${BIN:-target/$(TRY)}" sh tests/macos/smoke.sh
 
 lint-scripts: ## Lint the Python, shell and JavaScript files

@@ -9,7 +9,7 @@ if ! command -v mdbook >/dev/null || ! command -v npm >/dev/null; then
     exit 2
 fi
 if [ -z "${BIN:-}" ]; then
-    ${CARGO:-cargo} build --profile try
+    ${CARGO:-cargo} build --profile try --no-default-features
     BIN=${CARGO_TARGET_DIR:-target}/try
 fi
 mdbook build docs

@@ -3,9 +3,9 @@
 use gateway_config::catalog::BuiltInFiles;
 use std::process::ExitCode;
 
-/// jemalloc keeps little unused memory on a busy node (decision 0071). Builds for macOS are only
-/// for development, and use the system allocator.
-#[cfg(target_os = "linux")]
+/// jemalloc keeps little unused memory on a busy node. Builds for macOS are only for development, and use the system
+/// allocator.
+#[cfg(all(target_os = "linux", feature = "jemalloc"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
