@@ -34,6 +34,7 @@ use store::usage::request_log::{DecisionRetention, start_decision_cleanup};
 use store::usage::stats::{self, StatsRetention};
 use store::usage::{Journal, JournalOptions, RetentionDays, Shipper, start_retention};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -79,16 +80,13 @@ pub(crate) struct RunningNode {
 impl Node {
     /// Opens the node's components. The listener is bound first, so that a port conflict is detected before anything
     /// starts.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a component cannot be opened.
     pub(crate) async fn open(config: Config, data: DataDir, jobs: Jobs) -> anyhow::Result<Self> {
         let Config { raft, api, .. } = config;
         let is_first_start = !has_cluster_state(&data);
         install_encryption(&api, &data)?;
         let listener = bind_listener(&api.http.listen)?;
-        let identity = start_identity(&api, &data, &jobs).await?;
+        let (has_serving_level, migration_gate) = watch::channel(false);
+        let identity = start_identity(&api, &data, &jobs, migration_gate).await?;
         let journal = open_journal(&api.usage, NodeId(raft.node.id), &data)?;
         let (metrics, disk) = create_metrics(&api, &jobs)?;
         let webhook = Webhook::from_config(&api.quotas).map_err(anyhow::Error::msg)?;
@@ -106,7 +104,7 @@ impl Node {
         let prices = PriceBook::start(&api, identity.clone(), file, metrics.registry())?.await;
         // Models that were added earlier also have their limits in the ledger.
         let (served, _) = api.with_added_models(&admin::added_models(data.path()));
-        let options = Options { data_dir: data.path().to_owned(), ..engine_options(&raft, &served, start_count) };
+        let options = Options { has_serving_level, ..engine_options(&raft, &served, &data, start_count) };
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await?;
         let capacity = Arc::new(Capacity::new(ledger));
         start_limit_jobs(&capacity, &identity);
@@ -177,10 +175,6 @@ impl Node {
 
     /// Starts the background jobs and the HTTP server, and returns the running node. HTTP/1.1 connections are served by
     /// the per-core threads in `cores`.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the node cannot start serving.
     pub(crate) fn serve(self, cores: Cores) -> anyhow::Result<RunningNode> {
         let Self {
             app,
@@ -333,7 +327,12 @@ fn install_encryption(api: &gateway_config::Config, data: &DataDir) -> anyhow::R
 
 /// Starts the identity service, which stores API keys, users and teams. Fails if `gateway database move` has not
 /// finished copying data into the configured database.
-async fn start_identity(api: &gateway_config::Config, data: &DataDir, jobs: &Jobs) -> anyhow::Result<Identity> {
+async fn start_identity(
+    api: &gateway_config::Config,
+    data: &DataDir,
+    jobs: &Jobs,
+    migration_gate: watch::Receiver<bool>,
+) -> anyhow::Result<Identity> {
     let database_url = database_address(api, data.path()).map_err(anyhow::Error::msg)?;
     let identity = Identity::start(identity::Options {
         database_url,
@@ -344,6 +343,7 @@ async fn start_identity(api: &gateway_config::Config, data: &DataDir, jobs: &Job
         keys_in_memory: usize::try_from(api.identity.cached_keys).unwrap_or(usize::MAX),
         mode: api.identity.degraded_mode,
         jobs: jobs.clone(),
+        migration_gate: Some(migration_gate),
     })
     .await?;
     if identity.run_while_up(identity.database().is_transfer_pending()).await.unwrap_or(false) {
@@ -431,10 +431,16 @@ async fn start_raft_member(
     Ok(group)
 }
 
-fn engine_options(raft: &raft::config::Config, api: &gateway_config::Config, start_count: u64) -> Options {
+fn engine_options(
+    raft: &raft::config::Config,
+    api: &gateway_config::Config,
+    data: &DataDir,
+    start_count: u64,
+) -> Options {
     Options {
         node: NodeId(raft.node.id),
         start_number: start_count,
+        data_dir: data.path().to_owned(),
         degraded_after: Duration::from_millis(raft.cluster.degraded_after_ms),
         ..Options::from_config(api)
     }

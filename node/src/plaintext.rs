@@ -38,7 +38,7 @@ impl Conversion {
         while !self.app.admission.has_joined() {
             tokio::time::sleep(JOIN_POLL_INTERVAL).await;
         }
-        self.had_plaintext |= !self.app.admission.has_release(keyring::RELEASE);
+        self.had_plaintext |= !self.app.admission.is_finalized();
         encryption::wait_until(encryption::is_mandatory).await;
         loop {
             if reporter.may_run() && self.app.identity.database().is_prepared() {

@@ -19,6 +19,7 @@ use crate::network::{LeaderConnection, propose};
 use crate::replica::Replica;
 use crate::state_machine::Machine;
 use crate::store::MAX_PAYLOAD_BYTES;
+use crate::upgrade::is_upgrade_step;
 use base::clock;
 use entry_split::PartOutcomes;
 use futures_util::future::BoxFuture;
@@ -52,8 +53,8 @@ const IDLE_SLEEP: Duration = Duration::from_secs(1);
 /// have been applied and whether to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// This node is not the leader, or is a leader that cannot commit. No operation was applied, so the caller can
-    /// retry.
+    /// This node is not the leader, is a leader that cannot commit, or has not reached the serving level. No operation
+    /// was applied, so the caller can retry.
     #[error("this node is not the leader")]
     NotLeader {
         /// The current leader, if known.
@@ -153,9 +154,6 @@ impl Leader {
 
     /// Proposes operations through the current leader and returns their outcomes, after waiting for this node's copy of
     /// the ledger to apply them.
-    ///
-    /// # Errors
-    /// Returns a [`ProposeError`] if the operations were not applied or their outcome is unknown.
     pub fn propose(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(async move {
             // A node that has left the cluster no longer learns about leader changes.
@@ -163,6 +161,10 @@ impl Leader {
                 return Err(ProposeError::Stopped(reason));
             }
             let leadership = self.leader_inbox.leadership();
+            // A member of an earlier release might not be able to read the entry.
+            if self.with_state(State::level) < ledger::SERVING_LEVEL && !ops.iter().all(is_upgrade_step) {
+                return Err(ProposeError::NotLeader { leader: leadership.leader });
+            }
             let elsewhere = leadership.leader.filter(|_| !leadership.is_leader);
             let Some((leader, address)) =
                 elsewhere.and_then(|leader| Some((leader, self.group.member_address(leader)?)))
@@ -188,9 +190,6 @@ impl Leader {
 
     /// Works like [`Self::propose`], but waits briefly if no leader accepts the operations. Use it for an operator's
     /// changes, which must not fail because a drain or a restart is transferring leadership.
-    ///
-    /// # Errors
-    /// Returns a [`ProposeError`] if the operations were not applied or their outcome is unknown.
     pub fn propose_with_retry(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(async move {
             let deadline = tokio::time::Instant::now() + TRANSFER_TIMEOUT;

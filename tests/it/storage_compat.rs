@@ -185,6 +185,11 @@ async fn assert_fallback_prices_are_unchanged(client: &GatewayClient, recorded: 
     assert_eq!(prices["fallback"], recorded["additions"].is_object());
 }
 
+/// The data of every release is served at level 8. Only an operator ends the rollback to 0.3.0.
+async fn assert_serving_level(client: &GatewayClient) {
+    assert_eq!(client.admin(Method::GET, "/cluster", None).await.unwrap().1["level"], 8);
+}
+
 fn recorded_state(stored: &StorageFixture, name: &str) -> Value {
     serde_json::from_str(&stored.text(name).unwrap()).unwrap()
 }
@@ -197,6 +202,7 @@ async fn a_data_directory_from_an_earlier_build_opens_without_loss() {
         let data = dir.path().join("data");
         stored.unpack(&data).unwrap();
         let (_node, client) = start(&data, config(&data, UNUSED_UPSTREAM)).await;
+        assert_serving_level(&client).await;
         assert_nothing_lost(&client, &then).await;
         assert_fallback_prices_are_unchanged(&client, &then).await;
         let app = client_for(&client, &then["keys"], "app");
@@ -226,6 +232,7 @@ async fn a_backup_of_an_earlier_build_is_restored() {
         let output = tokio::process::Command::new(GATEWAY).args(restore).arg("--yes").output().await.unwrap();
         assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
         let (_node, client) = start(&data, config).await;
+        assert_serving_level(&client).await;
         let mut missing = Vec::new();
         let mut paths = vec!["/pools", "/circuits"];
         // The backups of the first two releases contain only the ledger.

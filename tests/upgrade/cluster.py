@@ -16,7 +16,7 @@ from http_client import Response, chat_body, send
 from mock_services import MockServices
 from node_config import node_config
 
-Build = Literal["previous", "current"]
+Build = Literal["older", "previous", "current"]
 
 
 class Cluster(Deployment):

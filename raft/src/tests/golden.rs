@@ -23,7 +23,7 @@ const INSTRUCTION: &str = "
 This build produces a different ledger from an existing log. In a cluster that runs both builds, nodes would report each
 other as corrupt.
 - If `holds` differs, the behavior of `apply` changed. Old entries must keep their meaning, so enable the new behavior
-  with a feature level that the operator finalizes (docs/decisions.md#0014).
+  with a feature level that the operator finalizes.
 - If only `digest` differs, the row format changed. Mark the new fields as described in
   crates/core/ledger/src/state/storage_format.rs.
 Never edit an entry.";

@@ -43,6 +43,7 @@ async fn a_megabyte_of_operations_is_applied_from_any_node() {
         nodes.push(start_with(settings(dir.path(), id, &addresses, &[1, 2]), ledger::LEVEL, Box::new(|_| {})).await);
     }
     for (node, leader) in [1, 2].into_iter().zip(&nodes) {
+        propose(leader, vec![Op::Finalize { level: ledger::LEVEL }]).await;
         let outcomes = propose(leader, pools(node)).await;
         assert_eq!(outcomes.len(), 4_000);
         assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Pool(_))));
@@ -62,6 +63,7 @@ async fn a_report_of_any_length_is_applied() {
     let ear = heard.clone();
     let on_reply = Box::new(move |reply| ear.lock().unwrap().push(reply));
     let leader = start_with(settings(dir.path(), 1, &addresses, &[1]), ledger::LEVEL, on_reply).await;
+    propose(&leader, vec![Op::Finalize { level: ledger::LEVEL }]).await;
     let up = Op::NodeUp { node: NodeId(1), boot_id: "boot".into(), life: 1 };
     let outcomes = propose(&leader, vec![up]).await;
     let [Outcome::Up(incarnation)] = outcomes[..] else { panic!("{outcomes:?}") };

@@ -34,7 +34,9 @@ async fn grow(nodes: &[Leader], index: u64) {
             let limits = PoolLimits { concurrent: Some(number), ..PoolLimits::default() };
             let set = Op::SetPool { name: format!("pool {}", number % 7).into(), limits, request_us_max: 1 };
             let up = Op::NodeUp { node: NodeId(number % 3), boot_id: "boot".into(), life: number };
-            if nodes[0].propose(vec![set, up]).await.is_err() {
+            let is_raised = nodes[0].with_state(State::level) == ledger::LEVEL;
+            let ops = if is_raised { vec![set, up] } else { vec![Op::Finalize { level: ledger::LEVEL }] };
+            if nodes[0].propose(ops).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
             if nodes[0].group().applied_index() >= index {

@@ -4,14 +4,15 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use ledger::entry::Op;
 use ledger::policy::{Config, Discipline};
 use ledger::state::State;
 
 use super::cluster::{free_addresses, settings};
 use crate::group::{Group, Settings, StartError};
-use crate::leader::{Leader, OnReply};
+use crate::leader::{Leader, OnReply, ProposeError};
 use crate::replica::Replica;
-use crate::upgrade::FinalizeError;
+use crate::upgrade::{FinalizeError, UpgradeBlocker};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -99,6 +100,43 @@ async fn a_cluster_raises_its_level_only_when_every_build_supports_it() {
         "{why}"
     );
     for node in [one, three, back, fourth] {
+        node.group().shutdown().await;
+    }
+}
+
+async fn wait_for_automatic_level(leader: &Leader, is_new: bool, expected: Result<u32, UpgradeBlocker>) {
+    let reached = async {
+        while !leader.catch_up().await || leader.automatic_level(is_new).await != expected {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(SOON, reached).await.unwrap_or_else(|_| panic!("expected {expected:?}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_or_dead_member_keeps_a_cluster_below_the_serving_level_until_it_is_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = free_addresses::<3>();
+    let all = [1, 2, 3];
+    let one = start(dir.path(), 1, &addresses, &all, ledger::LEVEL).await;
+    let two = start(dir.path(), 2, &addresses, &all, ledger::LEVEL).await;
+    let old = start(dir.path(), 3, &addresses, &all, 7).await;
+    for is_new in [false, true] {
+        wait_for_automatic_level(&one, is_new, Err(UpgradeBlocker::OldMember(3))).await;
+    }
+    let rejected = one.propose(vec![Op::RollQuarter { quarter: 1 }]).await;
+    assert!(matches!(rejected, Err(ProposeError::NotLeader { .. })), "{rejected:?}");
+
+    old.group().shutdown().await;
+    wait_for_automatic_level(&one, false, Err(UpgradeBlocker::Unresponsive(3))).await;
+    wait_for_automatic_level(&one, true, Ok(ledger::LEVEL)).await;
+
+    one.group().remove_member(3).await.unwrap();
+    // Only an operator ends the rollback to the previous release.
+    wait_for_automatic_level(&one, false, Ok(ledger::SERVING_LEVEL)).await;
+    one.propose_with_retry(vec![Op::Finalize { level: ledger::SERVING_LEVEL }]).await.unwrap();
+    one.propose_with_retry(vec![Op::RollQuarter { quarter: 1 }]).await.unwrap();
+    for node in [one, two] {
         node.group().shutdown().await;
     }
 }

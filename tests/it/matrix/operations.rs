@@ -191,17 +191,12 @@ const ADMIN_VIEWS: [&str; 12] = [
 const CONSOLE_VIEWS: [&str; 5] =
     ["/console", "/console/logs", "/console/usage?by=key", "/console/audit", "/console/people"];
 
-/// Waits until every node of a new cluster has applied the current feature level. A new cluster raises its level
-/// automatically only if all nodes respond at its first start, so this also finalizes the level as an operator would.
+/// Waits until every node of a new cluster has applied the current feature level.
 async fn wait_for_feature_level(cluster: &Cluster) {
     for client in &cluster.clients {
         wait_until(async || {
             let status = client.admin(Method::GET, "/cluster", None).await.unwrap().1;
-            let is_current = status["level"].is_u64() && status["level"] == status["nodes"][0]["level"];
-            if !is_current {
-                client.admin(Method::POST, "/cluster/upgrade", None).await.unwrap();
-            }
-            is_current
+            status["level"].is_u64() && status["level"] == status["nodes"][0]["level"]
         })
         .await;
     }

@@ -60,13 +60,13 @@ impl State {
     }
 
     pub(super) fn record_database_version(&mut self, limits: &TenantLimits) {
-        if self.has_release(6) && limits.has_database_version() {
+        if self.is_finalized() && limits.has_database_version() {
             self.database.version_max = self.database.version_max.max(limits.store_version());
         }
     }
 
     pub(super) fn mark_database(&mut self, mark: DatabaseMark) -> Outcome {
-        if !self.has_release(6) {
+        if !self.is_finalized() {
             return Outcome::Nothing;
         }
         self.database.mark = mark;
@@ -78,7 +78,7 @@ impl State {
     pub(super) fn set_suspension(&mut self, scope: Scope, version: u64, sources: Option<u32>) -> Outcome {
         let is_outdated = self.tenant_limits(scope).is_some_and(|known| known.store_version() > version)
             || self.suspension(scope).is_some_and(|known| known.version >= version);
-        if is_outdated || !self.has_release(6) {
+        if is_outdated || !self.is_finalized() {
             return Outcome::Nothing;
         }
         match sources {

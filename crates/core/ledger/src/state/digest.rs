@@ -52,7 +52,7 @@ impl State {
         let by_time = if has_changed { hash(11, &self.time_rules.version(), &self.time_rules) } else { 0 };
         let has_models = self.models != ModelList::default();
         let models = if has_models { hash(12, &self.models.number, &self.models) } else { 0 };
-        let database = if self.has_release(6) { hash(16, &self.database.version_max, &self.database.mark) } else { 0 };
+        let database = if self.is_finalized() { hash(16, &self.database.version_max, &self.database.mark) } else { 0 };
         let others = firewall.wrapping_add(by_time).wrapping_add(models).wrapping_add(database);
         Digest(tables.into_iter().fold(head.wrapping_add(others), u128::wrapping_add))
     }

@@ -4,7 +4,7 @@
 use super::restart_refunds::PastUsage;
 use super::shares::Shares;
 use super::waiting::SharedAdmission;
-use super::{Admission, LEADER_WAIT_TIMEOUT};
+use super::{Admission, LEADER_WAIT_TIMEOUT, serving_level};
 use base::clock;
 use futures_util::future::BoxFuture;
 use gateway_config::calendar::Calendar;
@@ -13,7 +13,6 @@ use ledger::entry::{Op, Outcome};
 use ledger::model::{DegradedMode, Incarnation, NodeId, PoolLimits, Windows};
 use ledger::policy;
 use raft::group::Role;
-use raft::upgrade::FinalizeError;
 use raft::{Group, Leader, ProposeError, Replica};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -21,14 +20,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::usage::request_log::LogRecord;
 use store::usage::{Journal, LogWrite, PreviousRun};
+use tokio::sync::watch;
 
 /// The delay between retries of a ledger proposal during startup, while the cluster has no leader. The delay starts
 /// only after a proposal has failed, so it does not need to allow for network latency.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// The time limit for enabling the newest features in a new cluster, which needs a response from every member. After
-/// this time, the node starts without them, so that one failed member cannot block the others.
-const NEW_CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The admission settings of this node.
 #[derive(Clone)]
@@ -58,6 +54,8 @@ pub struct Options {
     pub calendar: Calendar,
     /// Whether request log entries are stored, instead of only counting toward statistics.
     pub stores_requests: bool,
+    /// Becomes `true` once the cluster is at [`ledger::SERVING_LEVEL`], so that no member runs a release before 0.3.0.
+    pub has_serving_level: watch::Sender<bool>,
 }
 
 impl Options {
@@ -88,6 +86,7 @@ impl Options {
             // Configuration validation reports an unknown time zone before anything starts.
             calendar: Calendar::for_zone(&config.quotas.time_zone).unwrap_or_else(|_| Calendar::utc()),
             stores_requests: config.usage.decisions_days > 0,
+            has_serving_level: watch::Sender::default(),
         }
     }
 }
@@ -190,6 +189,7 @@ impl Admission {
             match tokio::time::timeout(LEADER_WAIT_TIMEOUT, outcome).await {
                 Ok(Ok(taken)) => taken?,
                 Ok(Err(_)) => return Err(StartError::Ledger("the admission startup task panicked".to_owned())),
+                Err(_) if shared.upgrade_blocker().is_some() => {}
                 // There is no leader yet. The node serves requests that need no lease, and joins as soon as a leader is
                 // elected.
                 Err(_) => tracing::warn!("the cluster has no leader yet; requests will wait until one is elected"),
@@ -224,6 +224,8 @@ async fn join_ledger(
     options: Options,
     journal: Journal,
 ) -> Result<(), StartError> {
+    serving_level::reach(&shared, &leader).await?;
+    options.has_serving_level.send_replace(true);
     let incarnation = register_process(&leader, &options).await?;
     wait_for_registration(&leader, options.node, incarnation).await?;
     settle_past_incarnations(&leader, &options, &journal).await?;
@@ -281,11 +283,9 @@ async fn settle_past_incarnations(leader: &Leader, options: &Options, journal: &
     for ops in corrections.chunks(500) {
         propose(leader, ops.to_vec()).await?;
     }
-    let logs_requests = leader.with_state(|state| state.has_release(4));
     for left in &recovered.open {
         let mut record = LogRecord::lost(&left.intent);
-        let entry = logs_requests.then(|| LogWrite::new(&mut record, options.stores_requests));
-        journal.write_off(&left.intent, entry).map_err(failed)?;
+        journal.write_off(&left.intent, Some(LogWrite::new(&mut record, options.stores_requests))).map_err(failed)?;
     }
     if recovered.previous_run != PreviousRun::SameBoot {
         for ((incarnation, pool), tokens) in past.unaccounted_tokens(&losses) {
@@ -300,43 +300,15 @@ async fn settle_past_incarnations(leader: &Leader, options: &Options, journal: &
     Ok(())
 }
 
-/// In a brand-new cluster, enables all features that every initial member supports, without waiting for an operator to
-/// finalize an upgrade. This is safe because there is no older release to roll back to.
-async fn enable_supported_features(leader: &Leader) {
-    let is_new = leader.with_state(|state| state.windows() == Windows::default() && state.level() < ledger::LEVEL);
-    if !is_new {
-        return;
-    }
-    let deadline = tokio::time::Instant::now() + NEW_CLUSTER_TIMEOUT;
-    // Every node of the new cluster makes these attempts, so another node may succeed first.
-    while leader.with_state(|state| state.level() < ledger::LEVEL) {
-        match leader.finalize().await {
-            Ok(level) => tracing::debug!(level, "enabled all features that every node of the new cluster supports"),
-            // The next proposal reports a stopped ledger.
-            Err(FinalizeError::NoHigherLevel { .. } | FinalizeError::ProposalFailed(ProposeError::Stopped(_))) => {}
-            Err(_) if tokio::time::Instant::now() < deadline => {
-                tokio::time::sleep(RETRY_DELAY).await;
-                continue;
-            }
-            Err(error) => {
-                tracing::warn!(%error, "failed to enable the newest features in the new cluster; run `gateway cluster upgrade finalize`");
-            }
-        }
-        return;
-    }
-}
-
 /// Creates the configured pools that the ledger does not have yet. In a new ledger, also opens the first quota windows,
 /// because usage outside any window would not be counted.
 async fn create_missing_pools(leader: &Leader, options: &Options) -> Result<(), StartError> {
-    enable_supported_features(leader).await;
     let stamp = leader.ledger_time();
     let missing: Vec<Op> = leader.with_state(|state| {
         let mut missing = Vec::new();
         if state.windows() == Windows::default() {
             let Windows { day, month, quarter } = options.calendar.windows(clock::wall_us());
-            missing.extend([Op::RollDay { day }, Op::RollMonth { month }]);
-            missing.extend(state.has_release(2).then_some(Op::RollQuarter { quarter }));
+            missing.extend([Op::RollDay { day }, Op::RollMonth { month }, Op::RollQuarter { quarter }]);
         }
         for seed in &options.pools {
             let known = state.pool(&seed.name, stamp);
