@@ -19,7 +19,7 @@ class MetadataHook(MetadataHookInterface):  # type: ignore[misc]
                 "Source": repository,
                 "Issues": f"{repository}/issues",
                 "Documentation": f"{manual}/README.md",
-                "Release notes": f"{manual}/upgrades.md",
+                "Release notes": f"{repository}/blob/{os.environ['GITHUB_SHA']}/CHANGELOG.md",
             }
 
 

@@ -9,7 +9,7 @@ const MANUAL_WORDS_MAX: usize = 60_000;
 const GUIDE_WORDS_MAX: usize = 1_000;
 
 /// The pages for looking things up, which count only toward the manual's limit.
-const NOT_GUIDES: [&str; 3] = ["docs/reference/", "docs/upgrades.md", "docs/internals/benchmarks.md"];
+const NOT_GUIDES: [&str; 2] = ["docs/reference/", "docs/internals/benchmarks.md"];
 
 /// Counts words as `wc -w` does, without the text from a generator's comment to its end marker or the page's end.
 fn written_words(page: &str) -> usize {
