@@ -4,10 +4,6 @@ use std::io;
 use std::path::Path;
 
 /// Writes man pages for a program and each of its commands, e.g. `gatewayd-serve.1`. Creates `dir` if needed.
-///
-/// # Errors
-///
-/// Returns an error if the pages cannot be written.
 pub(crate) fn write(program: clap::Command, dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     clap_mangen::generate_to(program, dir)

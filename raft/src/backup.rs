@@ -113,9 +113,6 @@ impl Backup {
     }
 
     /// Restores the backed-up state into `machine`.
-    ///
-    /// # Errors
-    /// Returns an error if the state machine cannot decode the state.
     pub fn restore_into<M: Machine>(&self, machine: &mut M) -> Result<(), FatalError> {
         machine.restore(&self.snapshot.snapshot)
     }

@@ -298,7 +298,7 @@ impl Cluster {
         if self.election_ms_min < self.heartbeat_ms.saturating_mul(2) {
             problems.push(Problem::new("cluster.election_ms_min", "must be at least twice `heartbeat_ms`"));
         }
-        // A lease must outlast a leader election. Otherwise, all leases would expire in every failover (decision 0003).
+        // A lease must outlast a leader election. Otherwise, all leases would expire in every failover.
         let election_ms_limit = (LEASE_MS - CONTACT_AND_COMMIT_MS) / 2;
         if self.election_ms_max >= election_ms_limit {
             let message = format!(

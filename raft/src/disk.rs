@@ -18,9 +18,6 @@ pub(crate) fn write_atomic(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
 }
 
 /// Syncs a directory to make its entries durable.
-///
-/// # Errors
-/// Returns an error if the directory cannot be opened or synced.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

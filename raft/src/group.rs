@@ -155,9 +155,6 @@ impl<M> Deref for Group<M> {
 
 impl<M: Machine> Group<M> {
     /// Starts a cluster member that drives `machine`. See [`Participant::start`].
-    ///
-    /// # Errors
-    /// Returns a [`StartError`] if the member cannot start.
     pub async fn start(settings: impl Into<Settings>, machine: M) -> Result<Self, StartError> {
         let participant = Participant::start(settings.into(), Box::new(machine)).await?;
         Ok(Self { participant, machine: PhantomData })
@@ -177,9 +174,6 @@ impl Participant {
     ///
     /// A node without peers creates a single-node cluster when it first starts. In a single-node cluster, the node is
     /// the leader and has applied its entire log by the time this function returns.
-    ///
-    /// # Errors
-    /// Returns a [`StartError`] if the member cannot start.
     pub fn start(settings: Settings, machine: Box<dyn Machine>) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let fault = Fault::new();

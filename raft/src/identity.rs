@@ -55,9 +55,6 @@ pub struct Identity {
 
 impl Identity {
     /// Reads the identity file. Returns `None` if the file does not exist.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read or is invalid.
     pub(crate) fn read(path: &Path) -> Result<Option<Self>, String> {
         let text = match fs::read_to_string(path) {
             Ok(text) => text,
@@ -68,9 +65,6 @@ impl Identity {
     }
 
     /// Writes the identity file atomically.
-    ///
-    /// # Errors
-    /// Returns an error if a file system operation fails.
     pub(crate) fn write(&self, path: &Path) -> std::io::Result<()> {
         let mut text = String::new();
         let cluster = hex::encode(self.cluster_id);

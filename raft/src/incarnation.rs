@@ -12,9 +12,6 @@ const STEP_MAX: u64 = 1 << 20;
 
 /// Returns a new incarnation number, which identifies this start of the node's process and is higher than all earlier
 /// ones. Saves the number as decimal text in the `starts` file in `data_dir`.
-///
-/// # Errors
-/// Returns an error if the file cannot be read or written, or does not contain a number.
 pub fn next(data_dir: &Path) -> io::Result<u64> {
     let path = data_dir.join("starts");
     let before = match std::fs::read_to_string(&path) {

@@ -2,7 +2,7 @@
 //!
 //! The clock's state is saved for the next process. The machine's boot clock keeps running across a process restart, so
 //! the restart looks like a pause in ledger time. If the restarted node becomes the leader, limits lose no refill for
-//! the downtime (decision 0004). After a machine reboot, ledger time is recovered only from the log.
+//! the downtime. After a machine reboot, ledger time is recovered only from the log.
 
 use crate::disk;
 use base::clock;

@@ -60,9 +60,6 @@ impl OwnShares {
     ///
     /// After a machine reboot, the shares' concurrency slots are blocked until all requests from before the reboot must
     /// have ended.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read or written, or is corrupt.
     pub fn load(data_dir: &Path) -> io::Result<Self> {
         Self::load_on_boot(data_dir, &clock::boot_id())
     }

@@ -56,9 +56,6 @@ pub(crate) struct Snapshots {
 
 impl Snapshots {
     /// Creates the directory if necessary, and removes temporary files that a crash left behind.
-    ///
-    /// # Errors
-    /// Returns an error if a file system operation fails.
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         disk::sync_dir(disk::parent(dir))?;
@@ -113,25 +110,16 @@ impl Snapshots {
     }
 
     /// Reads the latest snapshot. Returns `None` if there are no snapshots.
-    ///
-    /// # Errors
-    /// Returns an error if the latest snapshot cannot be read or is corrupt.
     pub(crate) fn newest(&self) -> io::Result<Option<Snapshot>> {
         self.newest_first()?.first().map(|path| read(path)).transpose()
     }
 
     /// Returns the last log index that each snapshot covers, newest first.
-    ///
-    /// # Errors
-    /// Returns an error if the directory cannot be read.
     pub(crate) fn last_indexes(&self) -> io::Result<Vec<u64>> {
         Ok(self.newest_first()?.iter().filter_map(|path| parse_index(path)).collect())
     }
 
     /// Reads the snapshot that covers the log up to `index`.
-    ///
-    /// # Errors
-    /// Returns an error if the snapshot no longer exists, cannot be read or is corrupt.
     pub(crate) fn read_at(&self, index: u64) -> io::Result<Snapshot> {
         let path = self.newest_first()?.into_iter().find(|path| parse_index(path) == Some(index));
         read(&path.ok_or_else(|| io::Error::other(format!("the snapshot at index {index} no longer exists")))?)

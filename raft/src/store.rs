@@ -80,9 +80,6 @@ impl WeakStore {
 
 impl Store {
     /// Opens or creates the store in a directory that no other process has open.
-    ///
-    /// # Errors
-    /// Returns an error if the directory cannot be accessed or its contents are corrupt.
     pub(crate) fn open(dir: &Path, fault: Fault, stats: Arc<FsyncStats>) -> Result<Self, OpenError> {
         let (db, file) = open::open(dir)?;
         let purged = match db.get(record::PURGED).map_err(|error| OpenError::sled(dir, error))? {

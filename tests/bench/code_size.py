@@ -30,7 +30,7 @@ def main() -> None:
     baseline = json.loads(BASELINE.read_text())
     for name, size in sizes.items():
         change = size / baseline[name] - 1
-        advice = "  GREW: see decision 0028, or run `make code-size ARGS=--record`" if change > NOTABLE_INCREASE else ""
+        advice = "  GREW: see the rules for short builds in docs/decisions.md, or run `make code-size ARGS=--record`" if change > NOTABLE_INCREASE else ""
         print(f"{name:24} {size / 1e6:6.1f} MB  baseline {baseline[name] / 1e6:6.1f} MB {change:+7.1%}{advice}")
 
 

@@ -13,7 +13,7 @@ async fn p0_cap_001_the_eleventh_request_waits_for_refill() {
     let script = Script::from(Reply::default().held()).on_model("warm", Reply::tokens(1));
     let limited = app().pool("m", |pool| pool.tokens_per_sec(25).burst_tokens(1_000));
     let app = limited.pool("warm", |pool| pool).script(script).start().await.unwrap();
-    // An admission that is not sent within 100 ms can lose its tokens (decision 0050). The test avoids that delay by
+    // An admission that is not sent within 100 ms can lose its tokens. The test avoids that delay by
     // warming up the gateway, and by sending one request at a time.
     let warm = (0..11).map(|_| spawn_chat(&app.client, chat_body("warm", "hello", 1), &[])).collect();
     join_replies(warm).await;

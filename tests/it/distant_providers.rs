@@ -1,4 +1,4 @@
-//! Providers that take longer to open a connection, or to reject an API key, than an admission is valid (decision 0050).
+//! Providers that take longer to open a connection, or to reject an API key, than an admission is valid.
 
 use crate::command::command;
 use crate::far_provider::{FarProvider, assert_all_succeed, start_requests};

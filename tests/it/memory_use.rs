@@ -1,4 +1,4 @@
-//! Guards the amount of memory that a node allocates before it has any load (decision 0071).
+//! Guards the amount of memory that a node allocates before it has any load.
 
 use crate::rig::{app, report, usage_rows};
 use support::client::chat_body;

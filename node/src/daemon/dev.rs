@@ -210,10 +210,6 @@ async fn wait_for_migration(identity: &Identity) -> anyhow::Result<()> {
 }
 
 /// Returns the dev mode API key from `<data-dir>/key`. Creates a new key if that key is missing, unknown or revoked.
-///
-/// # Errors
-///
-/// Returns an error if the key store or the file system fails.
 pub(super) async fn ensure_api_key(identity: &Identity, data_dir: &Path) -> anyhow::Result<String> {
     wait_for_migration(identity).await?;
     let path = data_dir.join("key");

@@ -13,10 +13,6 @@ use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, fmt};
 
 /// Starts logging for the lifetime of the process.
-///
-/// # Errors
-///
-/// Returns an error if the log filter is invalid.
 pub(super) fn start(log: &Log) -> anyhow::Result<()> {
     let (directives, source) = match std::env::var("RUST_LOG") {
         Ok(directives) if !directives.is_empty() => (directives, "RUST_LOG"),

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 /// The contents of `ready.json`, which exists while the node is serving, e.g.
-/// `{"address":"127.0.0.1:8081","node_id":1,"pid":4711,"version":"0.2.0"}`.
+/// `{"address":"127.0.0.1:8081","node_id":1,"pid":4711,"version":"0.3.0"}`.
 #[derive(Debug, Serialize)]
 struct ReadyInfo {
     address: SocketAddr,
@@ -31,10 +31,6 @@ impl ReadyFile {
     }
 
     /// Atomically writes `ready.json` in `data_dir` to signal that the node is serving at `address`.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the file cannot be written.
     pub(super) fn write(data_dir: &Path, address: SocketAddr, node_id: u64) -> anyhow::Result<Self> {
         let path = data_dir.join("ready.json");
         let content = ReadyInfo { address, node_id, pid: std::process::id(), version: env!("CARGO_PKG_VERSION") };

@@ -18,9 +18,6 @@ pub(super) struct ShutdownSignals {
 impl ShutdownSignals {
     /// Starts listening for SIGTERM and SIGINT. SIGHUP also counts as a shutdown signal if `dev` is `true`, and is
     /// ignored otherwise. Call this before any slow work, so that no early signal is lost.
-    ///
-    /// # Errors
-    /// Returns an error if a signal handler cannot be installed.
     pub(super) fn listen(dev: bool, jobs: &jobs::Jobs) -> anyhow::Result<Self> {
         let mut terminate = signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;
         let mut interrupt = signal(SignalKind::interrupt()).context("failed to install the SIGINT handler")?;

@@ -190,9 +190,6 @@ impl Participant {
     }
 
     /// Adds a node as a learner, which receives the log but cannot vote. Returns the log index of the change.
-    ///
-    /// # Errors
-    /// Returns a [`ChangeError`] if there is no leader, the change is rejected, or the outcome is unknown.
     pub fn add_learner(&self, node: NodeId, addr: String) -> BoxFuture<'_, Result<u64, ChangeError>> {
         Box::pin(async move {
             self.request_change(Change::Learn(proto::peer::Member { id: node, addr, store_uuid: Vec::new() })).await
@@ -200,25 +197,16 @@ impl Participant {
     }
 
     /// Promotes a learner to a voter. Returns the log index of the change.
-    ///
-    /// # Errors
-    /// Returns a [`ChangeError`] if there is no leader, the change is rejected, or the outcome is unknown.
     pub fn promote(&self, node: NodeId) -> BoxFuture<'_, Result<u64, ChangeError>> {
         Box::pin(async move { self.request_change(Change::Promote(node)).await })
     }
 
     /// Removes a member from the cluster. Returns the log index of the change.
-    ///
-    /// # Errors
-    /// Returns a [`ChangeError`] if there is no leader, the change is rejected, or the outcome is unknown.
     pub fn remove_member(&self, node: NodeId) -> BoxFuture<'_, Result<u64, ChangeError>> {
         Box::pin(async move { self.request_change(Change::Remove(node)).await })
     }
 
     /// Transfers leadership to the voter `node`. Returns the last applied log index after the transfer.
-    ///
-    /// # Errors
-    /// Returns a [`ChangeError`] if there is no leader, the transfer is rejected, or the outcome is unknown.
     pub fn transfer_leader(&self, node: NodeId) -> BoxFuture<'_, Result<u64, ChangeError>> {
         Box::pin(async move { self.request_change(Change::TransferTo(node)).await })
     }
@@ -242,9 +230,6 @@ impl Participant {
 
     /// Transfers leadership to another voter if this node is the leader and a successor is available. Call this before
     /// shutdown, so that the cluster does not have to wait for an election.
-    ///
-    /// # Errors
-    /// Returns a [`ChangeError`] if the transfer fails or its outcome is unknown.
     pub fn hand_over_leadership(&self) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
             if !self.leadership().borrow().is_leader {

@@ -6,7 +6,7 @@
 //!
 //! A reply is released only when its entry and all earlier entries were committed at exactly the predicted log
 //! positions. The same log produces the same ledger, so the reply then describes committed state. Otherwise, the
-//! replies are dropped, which nodes handle like any lost message (decision 0006).
+//! replies are dropped, which nodes handle like any lost message.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The streams between each node and the leader.
 //!
-//! Messages can be lost, and their contents are resent until they are acknowledged (decision 0006). This module
+//! Messages can be lost, and their contents are resent until they are acknowledged. This module
 //! therefore does not wait for delivery, retry messages, or preserve their order across connections.
 
 use std::collections::BTreeMap;

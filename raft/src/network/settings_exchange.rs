@@ -130,9 +130,6 @@ pub trait Settings: Send + Sync + fmt::Debug {
     ///
     /// Returns a reply that lists the versions of all local settings, and contains each local setting that is newer
     /// than the sender's.
-    ///
-    /// # Errors
-    /// Returns an error if the settings were not stored.
     fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, MergeError>>;
 }
 

@@ -1,4 +1,4 @@
-//! Tests that reasoning, items, files and caches reach the provider account that created them (decision 0057).
+//! Tests that reasoning, items, files and caches reach the provider account that created them.
 
 use super::provider::Provider;
 use crate::rig::{GATEWAYD, app};

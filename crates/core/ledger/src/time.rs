@@ -61,7 +61,7 @@ pub fn lease_end(sent: BootTime) -> BootTime {
 ///
 /// The first entry of a later term resets the offset, even backward, because that term's leader might have restarted
 /// with a lagging clock. If a follower kept its earlier offset and then became the leader, ledger time would jump
-/// ahead. That would instantly refill the buckets for the whole lag and expire leases early (decision 0004). With the
+/// ahead. That would instantly refill the buckets for the whole lag and expire leases early. With the
 /// reset, a new leader is behind by at most one network delay, and is never ahead.
 ///
 /// A leader whose process has just started continues from the last timestamp in its log. Otherwise, ledger time would

@@ -1,4 +1,4 @@
-//! Placement of queued requests on replicas (decision 0045).
+//! Placement of queued requests on replicas.
 //!
 //! The request is chosen first, by the teams' capacity guarantees and by priority. The replica is then chosen from the
 //! replicas with free capacity, by its load and by the number of uncached prompt tokens that it would have to process.

@@ -1,4 +1,4 @@
-//! The replicas of models, and the placement of requests on them (decision 0045).
+//! The replicas of models, and the placement of requests on them.
 //!
 //! Invariant L11: a request is placed only on a replica that is ready. If the replica already has a placed request, it
 //! must also have a free slot and enough free KV cache memory.

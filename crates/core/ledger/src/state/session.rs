@@ -4,7 +4,7 @@
 //! its attributes in addition to its usage.
 //!
 //! A session's tool calls are counted in a second row, because a request quota on the session's own row would also
-//! count its model calls (decision 0067).
+//! count its model calls.
 
 use super::State;
 use super::tenant::Tenant;

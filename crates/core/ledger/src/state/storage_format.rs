@@ -67,9 +67,6 @@ pub(crate) fn is_at_least(since: u8) -> bool {
 
 /// Serializes a field that was added in storage format version `SINCE`. The field is omitted when an older version is
 /// written, and from human-readable output if it has its default value.
-///
-/// # Errors
-/// Returns an error if the serializer fails.
 pub fn write<const SINCE: u8, T, S>(value: &T, serializer: S) -> Result<S::Ok, S::Error>
 where
     T: Serialize + Default + PartialEq,
@@ -82,9 +79,6 @@ where
 
 /// Deserializes a field that was added in storage format version `SINCE`. When an older version is read, returns the
 /// default value without consuming any input.
-///
-/// # Errors
-/// Returns an error if the deserializer fails.
 pub fn read<'de, const SINCE: u8, T, D>(deserializer: D) -> Result<T, D::Error>
 where
     T: Deserialize<'de> + Default,

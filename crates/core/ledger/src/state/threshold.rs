@@ -1,4 +1,4 @@
-//! Budget thresholds, which keep a reservation within a percentage of its tenant's budgets (decision 0063).
+//! Budget thresholds, which keep a reservation within a percentage of its tenant's budgets.
 //!
 //! A threshold is checked against the budget's own counters, in the same operation as the other limits. It therefore
 //! needs no state, and is as exact as the budget.

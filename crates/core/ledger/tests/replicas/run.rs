@@ -28,7 +28,7 @@ pub(crate) enum Router {
     Hash,
     /// Each of three routers picks the replica with the fewest of that router's own requests in flight.
     LeastBusy,
-    /// The target is chosen by hash, and each target has a priority queue (decisions 0011 and 0024).
+    /// The target is chosen by hash, and each target has a priority queue.
     TargetFirst,
     Ledger,
 }

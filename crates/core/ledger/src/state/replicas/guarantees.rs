@@ -1,4 +1,4 @@
-//! Teams' guaranteed parts of a model's capacity (decision 0046). No capacity is kept idle for a guarantee. Instead, a
+//! Teams' guaranteed parts of a model's capacity. No capacity is kept idle for a guarantee. Instead, a
 //! team that uses less than its part is served first.
 //!
 //! Invariant L12: the guarantees of a model never add up to more than its total capacity at any time.
