@@ -151,7 +151,8 @@ impl World {
     /// Lets the client of a running request leave, which frees its tenant's permit while the upstream continues.
     pub(super) fn abandon(&mut self, node: usize, life: u64, id: u64) {
         let here = &mut self.nodes[node];
-        if let Some(running) = here.running.get_mut(&id).filter(|_| here.life == life && here.state.has_release(5)) {
+        let is_serving = here.life == life && here.state.level() >= ledger::SERVING_LEVEL;
+        if let Some(running) = here.running.get_mut(&id).filter(|_| is_serving) {
             here.holder.release_caller_permit(&mut running.ticket);
             self.tenant.upstream.remove(&id);
             self.schedule_poll(node);

@@ -141,7 +141,7 @@ impl State {
 
     /// Returns whether the cluster's finalized feature level enables the ledger features that were introduced in
     /// release number `release`. Releases are numbered from 1.
-    pub fn has_release(&self, release: u8) -> bool {
+    fn has_release(&self, release: u8) -> bool {
         storage_format::for_level(self.level) >= release
     }
 
