@@ -25,6 +25,7 @@ fn the_environment_is_read_only_where_documented() {
         &[
             "api/",
             "crates/core/dialects/",
+            "crates/core/model-types/",
             "crates/serving/engine/",
             "crates/core/ledger/",
             "node/",
@@ -41,7 +42,7 @@ fn the_environment_is_read_only_where_documented() {
         "crates/platform/config/src/secret.rs",
         "crates/serving/engine/src/upstream/proxy.rs",
         // Reached only in tests, because `gatewayd` installs its embedded catalog first.
-        "crates/core/dialects/src/rules.rs",
+        "crates/core/model-types/src/models/rules.rs",
         // Compiled only in tests.
         "crates/admin/cli/src/docs.rs",
         "crates/platform/config/src/presets/page.rs",

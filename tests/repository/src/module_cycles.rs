@@ -10,7 +10,6 @@ pub(crate) type Dependencies = BTreeMap<String, BTreeSet<String>>;
 const FOLDERS_WITH_CYCLES: &[&str] = &[
     "crates/admin/cli/src/cluster",
     "crates/admin/cli/src/firewall",
-    "crates/core/dialects/src/openai",
     "crates/core/ledger/src/state",
     "crates/platform/store/src/db",
     "crates/platform/store/src/usage",
@@ -26,6 +25,8 @@ const FOLDERS_WITH_CYCLES: &[&str] = &[
 fn the_modules_of_a_crate_have_no_dependency_cycles() {
     for (folder, module, used) in [
         ("crates/serving/engine/src/", "app", "admission"),
+        ("crates/core/dialects/src/", "outgoing", "adapt"),
+        ("crates/core/model-types/src/", "models", "wire"),
         ("api/src/", "pipeline", "settlement"),
         ("crates/platform/store/src/", "identity", "db"),
         ("crates/admin/admin/src/", "routes", "limits"),

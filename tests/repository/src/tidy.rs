@@ -9,7 +9,7 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// The workspace crates that each crate may depend on.
-const LAYERS: [(&str, &[&str]); 35] = [
+const LAYERS: [(&str, &[&str]); 36] = [
     ("build_commit", &[]),
     ("base", &[]),
     ("jobs", &["base"]),
@@ -17,7 +17,8 @@ const LAYERS: [(&str, &[&str]); 35] = [
     ("tokenizer", &[]),
     ("json_string", &[]),
     ("prompt_cache", &["json_string"]),
-    ("dialects", &["json_string", "prompt_cache", "tokenizer"]),
+    ("model_types", &[]),
+    ("dialects", &["json_string", "model_types", "prompt_cache", "tokenizer"]),
     ("firewall", &["ledger"]),
     ("proto", &["ledger"]),
     ("raft", &["base", "jobs", "ledger", "proto"]),
@@ -25,8 +26,9 @@ const LAYERS: [(&str, &[&str]); 35] = [
     ("net", &[]),
     ("mcp_protocol", &[]),
     ("mcp_client", &["base", "mcp_protocol", "net"]),
-    ("gateway_config", &["base", "dialects", "jobs", "ledger", "market_protocol"]),
-    ("store", &["gateway_config", "base", "dialects", "jobs", "ledger", "market_protocol"]),
+    // These two must not use `dialects`, so that a provider fix recompiles neither them nor the CLI and the console.
+    ("gateway_config", &["base", "jobs", "ledger", "market_protocol", "model_types", "prompt_cache"]),
+    ("store", &["gateway_config", "base", "jobs", "ledger", "market_protocol", "model_types", "prompt_cache"]),
     ("replay", &["gateway_config", "ledger", "store"]),
     (
         "engine",
@@ -38,6 +40,7 @@ const LAYERS: [(&str, &[&str]); 35] = [
             "jobs",
             "ledger",
             "net",
+            "proto",
             "raft",
             "store",
             "market_protocol",

@@ -7,8 +7,8 @@ use crate::chat::{Block, Event, Format, Part, Request, Role, StopReason, Thinkin
 use crate::error::Error;
 use crate::models::{Profile, SamplingSupport, ThinkingStyle};
 use crate::reasoning_details::Exchange;
+use crate::valid_name::sanitize_name;
 use crate::{Family, Wire, converse, history_repair, part_repair, schema, signatures};
-use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 use std::collections::HashSet;
 
@@ -405,16 +405,4 @@ fn sanitize_call_ids(request: &mut Request, max_len: usize) {
             *id = short;
         }
     }
-}
-
-/// Returns a replacement for a name that the provider would reject, or `None` if the name is valid. The replacement is
-/// a prefix of the name plus a hash that keeps it unique.
-pub(crate) fn sanitize_name(name: &str, max_len: usize) -> Option<String> {
-    const HASH_LEN: usize = 8;
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-    if name.len() <= max_len && name.chars().all(is_plain) {
-        return None;
-    }
-    let start: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).take(max_len - HASH_LEN - 1).collect();
-    Some(format!("{start}_{}", &hex::encode(Sha256::digest(name))[..HASH_LEN]))
 }

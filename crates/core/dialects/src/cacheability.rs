@@ -140,7 +140,7 @@ mod tests {
             ("\"hi\"".to_owned(), r#","store":true"#, Some("store")),
         ] {
             let body = format!(r#"{{"model":"m","messages":[{{"role":"user","content":{content}}}]{more}}}"#);
-            let asked = Wire::parse_outline(&Route::from_wire(Wire::Chat), body.as_bytes()).unwrap();
+            let asked = crate::parse_outline(&Route::from_wire(Wire::Chat), body.as_bytes()).unwrap();
             assert_eq!(uncacheable_reason(&asked, body.as_bytes()), expected, "{body}");
         }
     }

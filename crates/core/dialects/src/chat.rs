@@ -5,34 +5,33 @@
 //! response ([`ResponseSummary`]). Everything else is forwarded as raw bytes. If the formats differ, the complete
 //! [`Request`] and every [`Event`] pass through these types.
 
+mod billing_extras;
 mod event;
 mod image;
-mod items;
 mod labels;
 mod logprobs;
+mod meta;
 mod request;
-mod text;
-mod usage;
 
-pub use crate::provider_tools::ToolKind;
+pub(crate) use crate::json::Text;
+pub(crate) use billing_extras::{BillingExtras, valid_model_name};
 pub use event::{Block, BlockContent, Event, Failure, ModelResponse, StopReason, arguments};
 pub use image::GeneratedImage;
 pub(crate) use image::ImageRequest;
-pub use items::{CacheState, ImageOption, ImageOptions, Item, ItemUnit, Modality};
 pub use labels::ResponseLabels;
 pub(crate) use logprobs::LogprobsRequest;
 pub use logprobs::TokenLogprob;
-pub(crate) use request::{
-    Effort, Format, Media, MediaKind, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolChoice,
-    ToolUse, Turn,
+pub use meta::ResponseMeta;
+pub(crate) use model_types::models::{Effort, Thinking};
+pub use model_types::usage::{
+    BillingTier, CacheState, HostedCalls, ImageOption, ImageOptions, Item, ItemUnit, MediaTokens, Modality, SubCall,
+    ToolKind, Units, Usage, UsageBasis,
 };
-pub(crate) use text::Text;
-pub(crate) use usage::BillingExtras;
-pub(crate) use usage::valid_model_name;
-pub use usage::{BillingTier, HostedCalls, MediaTokens, SubCall, Units, Usage, UsageBasis};
+pub(crate) use request::{
+    Format, Media, MediaKind, Part, Reasoning, Request, Role, Sampling, Source, Tool, ToolChoice, ToolUse, Turn,
+};
 
 use crate::delta_template::DeltaTemplate;
-use crate::endpoints::ReportedUsage;
 use crate::models::Profile;
 use crate::tokens::{Meter, TokenSource};
 
@@ -106,6 +105,18 @@ pub trait RecentPrefixes: std::fmt::Debug {
     /// Records the prompt prefix with this `hash`, and returns whether it had already been seen recently before this
     /// call.
     fn check_and_record(&self, hash: u64) -> bool;
+}
+
+/// The usage that a provider has reported so far for a request to an endpoint other than chat and embeddings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReportedUsage {
+    /// The reported token counts.
+    pub tokens: Option<Usage>,
+    /// The quantity that the provider reported in the endpoint's billing unit, e.g. the number of images or
+    /// milliseconds of audio.
+    pub amount: Option<u64>,
+    /// The size and quality of the generated images.
+    pub image_options: ImageOptions,
 }
 
 /// The token usage and completion state of an upstream response, accumulated as its events arrive.

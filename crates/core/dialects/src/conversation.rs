@@ -4,8 +4,9 @@
 mod references;
 mod rejection;
 
+pub use model_types::Fingerprint;
 pub(crate) use references::contains_reference;
-pub use references::{Fingerprint, RequestReferences, ResponseReferences};
+pub use references::{RequestReferences, ResponseReferences};
 pub use rejection::StateRejection;
 
 use crate::fields::JsonNode;
@@ -81,7 +82,7 @@ mod tests {
         let mut body = body.clone();
         (body["model"], body["max_tokens"]) = ("m".into(), 1.into());
         let body = body.to_string().into_bytes();
-        Conversation::from_request(&Wire::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body)
+        Conversation::from_request(&crate::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body)
     }
 
     #[test]

@@ -105,7 +105,7 @@ pub fn decode_token_ids(body: &[u8], tokenizer: Tokenizer) -> Option<DecodedInpu
     }
     let one = serde_json::from_str::<Vec<u32>>(raw).map(|tokens| vec![tokens]);
     let lists = one.or_else(|_| serde_json::from_str::<Vec<Vec<u32>>>(raw)).ok()?;
-    let texts = lists.iter().map(|tokens| tokenizer.decode(tokens));
+    let texts = lists.iter().map(|tokens| crate::tokens::decode(tokenizer, tokens));
     let Some(texts) = texts.collect::<Option<Vec<String>>>() else { return Some(DecodedInput::Unreadable) };
     let at = range_in(text, raw);
     let written = serde_json::to_string(&texts).ok()?;
@@ -260,9 +260,6 @@ pub fn wants_base64(body: &[u8]) -> bool {
 
 /// Translates an embeddings response from the provider's format `from` to the client's format `to`. If `is_base64` is
 /// set, vectors in the OpenAI format are encoded as Base64.
-///
-/// # Errors
-/// Returns a description of the problem if the body is malformed.
 pub fn translate_response(
     to: Wire,
     from: Wire,

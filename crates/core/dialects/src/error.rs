@@ -22,3 +22,15 @@ impl Error {
         Self::Invalid { message: message.into(), param: Some(param.into()) }
     }
 }
+
+/// Returns the error for a body that is not valid JSON. The message does not quote the body.
+pub(crate) fn invalid_json_error(cause: &serde_json::Error) -> Error {
+    let line = cause.line();
+    let column = cause.column();
+    let message = match (line, column) {
+        // The body is empty, or it is an array.
+        (1, 0) => "The request body must be a JSON object.".to_owned(),
+        _ => format!("The request body is not valid JSON (line {line}, column {column})."),
+    };
+    Error::Invalid { message, param: None }
+}

@@ -123,14 +123,14 @@ impl Editor<'_> {
     }
 
     fn apply_provider_rules(&mut self, profile: &Profile) {
-        let is_strict = profile.origin.provider.is_some_and(|provider| !provider.omitted.is_empty());
+        let is_strict = profile.provider_rules().is_some_and(|provider| !provider.omitted.is_empty());
         if is_strict && self.edit(remove_empty_responses) {
             self.report_change("messages");
         }
         if !profile.mixed_turns && self.edit(separate_tool_results) {
             self.report_change("messages");
         }
-        let Some(provider) = profile.origin.provider else { return };
+        let Some(provider) = profile.provider_rules() else { return };
         if provider.needs_reasoning && self.edit(add_blank_reasoning) {
             self.report_change("messages");
         }

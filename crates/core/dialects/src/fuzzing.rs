@@ -6,8 +6,7 @@
 //! This module also loads the fixtures. Each fixture has an input in one API format and the expected translations.
 
 use super::*;
-use crate::chat::RequestChanges;
-use crate::chat::{EventAction, ResponseSummary};
+use crate::chat::{Event, EventAction, ModelResponse, RequestChanges, ResponseSummary};
 use crate::openai::summary;
 use crate::sse::{EventInspector, Scanner};
 use crate::tokens::Meter;
@@ -134,7 +133,7 @@ fn meta() -> ResponseMeta {
 pub fn request(dialect: &str, bytes: &[u8]) {
     let wire = wire(dialect);
     let model = (wire == Wire::Gemini).then(|| "m".to_owned());
-    let Ok(outline) = Wire::parse_outline(&Route { model, ..Route::from_wire(wire) }, bytes) else { return };
+    let Ok(outline) = crate::parse_outline(&Route { model, ..Route::from_wire(wire) }, bytes) else { return };
     outline.count_prompt(bytes, Meter::new(Tokenizer::Bytes));
     let body = Bytes::copy_from_slice(bytes);
     // Llama needs the most changes to its messages.
@@ -176,7 +175,7 @@ pub fn embeddings(bytes: &[u8]) {
             let Ok(requests) = embed::translate(from, Wire::BedrockEmbed, &text, model) else { continue };
             requests.split(|byte| *byte == b'\n').for_each(|line| assert_json(line, "a request", model));
         }
-        let outline = Wire::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, bytes);
+        let outline = crate::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, bytes);
         for to in forms {
             if let Ok(response) = embed::translate_response(to, from, bytes, "m", &usage, bytes.len().is_multiple_of(2))
             {

@@ -7,10 +7,10 @@ mod own_items;
 mod passed_through;
 
 use crate::Wire;
-use crate::adapt::sanitize_name;
 use crate::chat::{Part, Request, Role, ToolUse, Turn, arguments};
 use crate::converse::turns::describe_tool_block;
 use crate::json_writer::object_text;
+use crate::valid_name::sanitize_name;
 use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
 use std::collections::{HashMap, HashSet, VecDeque};

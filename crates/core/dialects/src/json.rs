@@ -1,12 +1,15 @@
 //! Reads JSON without building a tree. Extracts the raw fields of an object and the strings nested in a value.
 
 mod cursor;
+mod members;
+mod text;
 mod value_index;
 
 pub(crate) use cursor::{Cursor, RawString};
+pub(crate) use members::Members;
+pub(crate) use text::Text;
 pub(crate) use value_index::ValueIndex;
 
-use crate::tokens::TokenSource;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -35,9 +38,6 @@ pub trait Field: Sized {
 }
 
 /// Returns the recognized fields of the object `text` in order, including duplicates.
-///
-/// # Errors
-/// Returns an error if `text` is not a single JSON object.
 pub fn members<F: Field>(text: &str) -> Result<Vec<Member<'_, F>>, serde_json::Error> {
     members_with(text, |_, at| at)
 }
@@ -62,7 +62,7 @@ pub(crate) fn members_with<F: Field>(
         return Ok(found);
     }
     // Parse again with serde, which reports the cause and position of the error.
-    let crate::fields::Members(members) = serde_json::from_str(text)?;
+    let Members(members) = serde_json::from_str(text)?;
     let known = members.into_iter().filter_map(|(name, raw)| F::from_name(&name).map(|field| Member { field, raw }));
     Ok(known.collect())
 }
@@ -126,7 +126,22 @@ pub fn range_in(whole: &(impl AsRef<[u8]> + ?Sized), part: &str) -> Range<usize>
 
 /// Returns whether `body` is a JSON object.
 pub fn is_object(body: &[u8]) -> bool {
-    serde_json::from_slice::<crate::fields::Members<'_>>(body).is_ok()
+    serde_json::from_slice::<Members<'_>>(body).is_ok()
+}
+
+/// An element of a request or response that costs tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenSource<'a> {
+    /// The start of a message, which adds a fixed number of tokens for the role and delimiters.
+    Message,
+    /// Input or output text.
+    Text(&'a str),
+    /// Text as a JSON string literal, including its quotes and escapes.
+    Escaped(&'a str),
+    /// An image.
+    Image,
+    /// Any other content, measured by its length in bytes.
+    Opaque(usize),
 }
 
 /// Passes every text in the JSON value `raw` to `sink` for token counting, skipping metadata such as IDs, role names
@@ -177,7 +192,7 @@ pub(crate) fn visit_value(cursor: &mut Cursor<'_>, depth: usize, sink: &mut dyn 
             }
             let raw = cursor.value()?;
             match meaning {
-                FieldKind::Result if crate::part_repair::is_base64_image(raw) => sink(TokenSource::Image),
+                FieldKind::Result if crate::image_type::is_base64_image(raw) => sink(TokenSource::Image),
                 FieldKind::Result => visit_value(&mut Cursor::new(raw), depth, sink)?,
                 FieldKind::Role => sink(TokenSource::Message),
                 FieldKind::Image => sink(TokenSource::Image),

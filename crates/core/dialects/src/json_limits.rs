@@ -7,9 +7,9 @@ mod scan;
 #[cfg(test)]
 mod tests;
 
-use crate::endpoints::RequestEncoding;
 use crate::error::Error;
 use crate::{Route, Wire};
+use model_types::endpoints::RequestEncoding;
 use serde_json::Value;
 
 /// The maximum number of JSON values in a request whose parsing memory is not counted against the gateway's memory
@@ -151,9 +151,6 @@ pub fn has_at_most_values(text: &[u8], max_values: usize) -> bool {
 
 /// Checks a JSON text against the structure limits. Returns the estimated memory in bytes needed to parse it
 /// (see [`Shape::parsed_bytes`]), or 0 if it has too few values to count against the memory budget.
-///
-/// # Errors
-/// Returns an error in the same cases as [`Shape::measure`].
 pub fn check(input: Input, text: &[u8]) -> Result<usize, Error> {
     // The quick bound holds only for valid JSON, and guardrails also scan responses that are invalid.
     if input != Input::Response && has_at_most_values(text, UNCOUNTED_VALUES_MAX) {

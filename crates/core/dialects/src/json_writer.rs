@@ -51,18 +51,6 @@ pub(crate) fn array_text(write: impl FnOnce(&mut Array<'_>)) -> String {
     String::from_utf8(out).expect("it is written from texts")
 }
 
-/// Percent-encodes a model name for use in a URL path.
-pub(crate) fn percent_encode(model: &str) -> String {
-    let mut out = String::with_capacity(model.len());
-    for byte in model.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' | b'/' | b'@' => out.push(byte as char),
-            byte => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
-}
-
 /// Returns `text` as a JSON string literal.
 pub(crate) fn quoted(text: &str) -> String {
     let mut out = Vec::with_capacity(text.len() + 2);

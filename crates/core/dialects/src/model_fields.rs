@@ -146,7 +146,7 @@ mod tests {
         let rest = r#""model":"m","messages":[{}],"input":"x","contents":[{}],"prompt":"x","max_tokens":9"#;
         let wires = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini, Wire::Embeddings];
         for route in wires.map(Route::from_wire).into_iter().chain([Route::from_kind(endpoints::KINDS[0])]) {
-            let has_extra = |body: &str| Wire::parse_outline(&route, body.as_bytes()).unwrap().has_extra_model_fields;
+            let has_extra = |body: &str| crate::parse_outline(&route, body.as_bytes()).unwrap().has_extra_model_fields;
             assert!(!has_extra(&format!("{{{rest}}}")));
             for name in ["models", "Model", "MODELS", r"\u004dodel", "model\u{17f}", "Fallbacks"] {
                 let body = format!(r#"{{"{name}":"other",{rest},"{name}":"other"}}"#);

@@ -4,14 +4,13 @@
 use crate::chat::{self, RequestChanges};
 use crate::field_rejection::WrittenFields;
 use crate::request_outline::RequestOutline;
-use crate::{Error, Rewrites, SegmentedBytes, Wire};
+use crate::{Error, SegmentedBytes, UpstreamBody, Wire};
 use crate::{
     adapt, anthropic, billing_header, cache_breakpoints, converse, embed, field_fit, fields, gemini, history_repair,
     image_output, openai, responses, signatures, splice, surrogates,
 };
 use bytes::Bytes;
 use simdutf8::basic::from_utf8;
-use std::borrow::Cow;
 
 /// The maximum size in bytes of a request body that counts as small. A small body is parsed and rewritten inline,
 /// without a blocking thread, once the request has been admitted.
@@ -19,22 +18,6 @@ use std::borrow::Cow;
 /// JSON is processed at about a gigabyte per second, so a body of this size takes about a millisecond. A prompt of
 /// 200,000 tokens has roughly this size.
 pub const SMALL_BYTES_MAX: usize = 1 << 20;
-
-/// A request body that is ready to send upstream, with a record of the changes made to it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UpstreamBody {
-    /// The serialized request.
-    pub body: SegmentedBytes,
-    /// The changes made to the request, such as renamed tools, that must be undone in the response.
-    pub rewrites: Rewrites,
-    /// The names of the optional request fields that were dropped because the model does not support them. Known fields
-    /// are listed by their OpenAI name, and other fields by their JSON path.
-    pub omitted: Vec<Cow<'static, str>>,
-    /// The request fields whose values were changed so that the model accepts them, listed by their OpenAI names.
-    pub changed: Vec<&'static str>,
-    /// The optional fields that the gateway wrote, and can therefore change if the provider rejects one.
-    pub written: WrittenFields,
-}
 
 /// Builds the request body for an upstream. The client's bytes are reused if both sides use the same format, and the
 /// request is translated otherwise.

@@ -158,7 +158,7 @@ mod tests {
     fn hash_prefixes(wire: Wire, mut body: Value) -> Prefixes {
         (body["model"], body["max_tokens"]) = ("m".into(), 1.into());
         let body = body.to_string().into_bytes();
-        Prefixes::from_request(&Wire::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body)
+        Prefixes::from_request(&crate::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body)
     }
 
     /// Returns the length in bytes of the longest common prefix.

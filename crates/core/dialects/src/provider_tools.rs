@@ -4,6 +4,7 @@
 //! `max_uses`) and Google (`Tool`).
 
 use crate::Wire;
+pub use crate::chat::ToolKind;
 use crate::chat::{ImageOptions, valid_model_name};
 use crate::fields::Members;
 use crate::json;
@@ -12,36 +13,6 @@ use crate::request_outline::RequestOutline;
 use aho_corasick::packed::Searcher;
 use simdutf8::basic::from_utf8;
 use std::sync::LazyLock;
-
-/// A type of tool that the provider runs itself, such as web search. The provider charges for using the tool, in
-/// addition to the tokens of the tool's results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ToolKind {
-    /// Searches the web.
-    WebSearch,
-    /// Searches files that are stored at the provider.
-    FileSearch,
-    /// Runs code in a container.
-    CodeExecution,
-    /// Searches Google Maps.
-    MapsSearch,
-    /// Generates images with another model.
-    ImageGeneration,
-    /// Anthropic's advisor tool, with which the model consults another model.
-    Advisor,
-}
-
-impl ToolKind {
-    /// All tool kinds.
-    pub const ALL: [Self; 6] = [
-        Self::WebSearch,
-        Self::FileSearch,
-        Self::CodeExecution,
-        Self::MapsSearch,
-        Self::ImageGeneration,
-        Self::Advisor,
-    ];
-}
 
 /// The tools that providers run themselves, as pairs of a name prefix and the tool's kind. The prefix is matched
 /// against the tool's `type`, or its field name in Google's format. A kind of `None` means that the tool has no fee
@@ -69,6 +40,9 @@ const TYPES: [(&str, Option<ToolKind>); 21] = [
     ("urlContext", None),
     ("video_read", None),
 ];
+
+/// The start of the ID of a search that Anthropic did not run, and therefore rejects in a history.
+pub(crate) const SEARCH_ID_PREFIX: &str = "srvtoolu_gateway_";
 
 /// The maximum number of provider-run tools of one kind that are read from one request. Each kind is counted
 /// separately, so that repeating a cheap tool cannot hide an expensive one.
@@ -245,7 +219,7 @@ mod tests {
         let body =
             json!({"model": "m", "messages": [{}], "max_tokens": 9, "input": "x", "contents": [{}], "tools": tools})
                 .to_string();
-        let asked = Wire::parse_outline(&Route::from_wire(wire), body.as_bytes()).unwrap();
+        let asked = crate::parse_outline(&Route::from_wire(wire), body.as_bytes()).unwrap();
         find(&asked, body.as_bytes()).iter().map(|tool| (tool.kind, tool.supports_cap)).collect()
     }
 

@@ -121,9 +121,6 @@ impl Reader {
     }
 
     /// Parses the data of one stream event and appends the resulting events to `out`.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the data is malformed.
     pub fn parse_event(&mut self, data: &[u8], out: &mut Vec<Event>) -> Result<(), &'static str> {
         let text = from_utf8(data).map_err(|_| "is not valid UTF-8")?;
         let text = text.trim();
@@ -160,9 +157,6 @@ impl Reader {
     }
 
     /// Parses a non-streaming response and appends the resulting events to `out`.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the body is malformed.
     pub fn parse_response(&mut self, body: &[u8], out: &mut Vec<Event>) -> Result<(), &'static str> {
         let text = from_utf8(body).map_err(|_| "is not valid UTF-8")?;
         if sse::starts_stream(body) {
@@ -187,9 +181,9 @@ impl Reader {
     /// Parses a stream that an upstream sent in place of a non-streaming response.
     fn parse_stream(&mut self, text: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let known = out.len();
-        for data in text.lines().filter_map(|line| line.strip_prefix("data:")) {
+        for data in crate::sse::data(text.as_bytes()) {
             if !matches!(out[known..].last(), Some(Event::Done | Event::Failed(_))) {
-                self.parse_event(data.as_bytes(), out)?;
+                self.parse_event(&data, out)?;
             }
         }
         let has_ended = out[known..].iter().any(|event| matches!(event, Event::Stop(_) | Event::Failed(_)));

@@ -8,14 +8,14 @@
 
 use super::fields::{Members, elements};
 use super::json::{self, Field, Member, range_in};
-use super::{Wire, invalid_json_error, splice};
+use super::{Wire, invalid_json_error};
 use crate::chat::{RequestParams, RequestedTier};
-use crate::endpoints::EndpointKind;
 use crate::error::Error;
 use crate::hashed_chunks::{self, ChunkBoundaries};
 use crate::model_fields::ModelField;
 use crate::tokens::{INLINE_BYTES_MAX, Meter, PER_REQUEST, TextHash, TokenSource, Tokenizer};
 use memchr::memmem::Finder;
+use model_types::endpoints::EndpointKind;
 use serde::Deserialize;
 use simdutf8::basic::from_utf8;
 use std::marker::PhantomData;
@@ -144,7 +144,7 @@ pub(crate) fn read<N: FieldNames>(wire: Wire, body: &[u8]) -> Result<RequestOutl
         has_prompt |= N::TEMPLATE.is_some_and(|name| top == TopField::Prompt(name)) && raw.starts_with('{');
         outline.record_field::<N>(text, top, raw)?;
         if wire == Wire::Responses && top == TopField::Prompt(N::PROMPT) {
-            outline.item_tools.extend(crate::responses::item_tools::lists(raw).map(|list| range_in(text, list)));
+            outline.item_tools.extend(crate::item_tools::lists(raw).map(|list| range_in(text, list)));
         }
     }
     if N::HAS_MODEL && outline.model_ranges.is_empty() {
@@ -235,7 +235,7 @@ impl RequestOutline {
             }
             TopField::Stream => head.stream |= parse_bool("stream", raw)?,
             TopField::StreamOptions => {
-                head.wants_usage |= splice::wants_usage(raw)?;
+                head.wants_usage |= wants_usage(raw)?;
                 self.stream_options.push(at);
             }
             TopField::Cap(name) => self.record_cap(name, raw, at)?,
@@ -461,6 +461,29 @@ fn parse_string(param: &'static str, raw: &str) -> Result<Option<String>, Error>
     serde_json::from_str(raw).map_err(|_| type_error(param, "a string"))
 }
 
+/// Returns whether `raw`, the JSON value of a request's `stream_options` field, sets `include_usage` to `true`.
+fn wants_usage(raw: &str) -> Result<bool, Error> {
+    if raw == "null" {
+        return Ok(false);
+    }
+    let members = json::members::<IncludeUsage>(raw).map_err(|_| type_error("stream_options", "an object"))?;
+    let mut wants = false;
+    for member in members {
+        wants |= parse_bool("stream_options", member.raw)?;
+    }
+    Ok(wants)
+}
+
+/// The `include_usage` field of `stream_options`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IncludeUsage;
+
+impl Field for IncludeUsage {
+    fn from_name(name: &str) -> Option<Self> {
+        (name == "include_usage").then_some(Self)
+    }
+}
+
 pub(super) fn parse_bool(param: &'static str, raw: &str) -> Result<bool, Error> {
     match raw {
         "true" => Ok(true),
@@ -499,9 +522,9 @@ mod tests {
             let mut expected = PER_REQUEST;
             for turn in 0..40 {
                 turns.push(json!({"role": "user", "content": said(turn)}));
-                expected += PER_MESSAGE + tokenizer.count(&said(turn));
+                expected += PER_MESSAGE + crate::tokens::count(tokenizer, &said(turn));
                 let body = format!("{:#}", json!({"model": "m", "messages": turns, "stop": ["a", "b"]})).into_bytes();
-                let asked = Wire::parse_outline(&Route::from_wire(Wire::Chat), &body).unwrap();
+                let asked = crate::parse_outline(&Route::from_wire(Wire::Chat), &body).unwrap();
                 assert_eq!(asked.count_prompt(&body, Meter::new(tokenizer)), expected, "{tokenizer:?} {turn}");
                 assert_eq!(asked.count_cached_prompt(&body, tokenizer), Some(expected));
             }
@@ -512,10 +535,11 @@ mod tests {
     fn a_chunk_that_did_not_fit_is_not_cached() {
         let turns: Vec<_> = (0..9).map(|turn| json!({"content": format!("new {turn} ").repeat(3_000)})).collect();
         let body = json!({"model": "m", "messages": turns}).to_string().into_bytes();
-        let asked = Wire::parse_outline(&Route::from_wire(Wire::Chat), &body).unwrap();
+        let asked = crate::parse_outline(&Route::from_wire(Wire::Chat), &body).unwrap();
         assert_eq!(asked.count_cached_prompt(&body, Tokenizer::O200kBase), None);
         let counted = asked.count_prompt(&body, Meter::new(Tokenizer::O200kBase));
-        let each = turns.iter().map(|turn| Tokenizer::O200kBase.count(turn["content"].as_str().unwrap()));
+        let each =
+            turns.iter().map(|turn| crate::tokens::count(Tokenizer::O200kBase, turn["content"].as_str().unwrap()));
         assert_eq!(counted, each.sum::<u64>() + PER_REQUEST);
     }
 
@@ -523,7 +547,7 @@ mod tests {
     fn recorded_fields_are_found_by_name_and_the_last_duplicate_wins() {
         let body = br#"{"model":"m","max_tokens":9,"messages":[{}],"tools":[1],"tools":[2],"metadata":{"user_id":"u"},
             "thinking":{"type":"enabled","budget_tokens":7}}"#;
-        let asked = Wire::parse_outline(&Route::from_wire(Wire::Anthropic), body).unwrap();
+        let asked = crate::parse_outline(&Route::from_wire(Wire::Anthropic), body).unwrap();
         assert_eq!((asked.member(body, "tools"), asked.member(body, "functions")), (Some("[2]"), None));
         assert_eq!((asked.user_id(body).as_deref(), asked.thinking_budget(body)), (Some("u"), 7));
         assert_eq!(asked.prompts(body).collect::<Vec<_>>(), [("messages", "[{}]")]);

@@ -4,7 +4,6 @@
 
 pub mod compacted;
 pub mod compaction;
-pub(crate) mod item_tools;
 pub mod items;
 pub(crate) mod read;
 pub mod reply;

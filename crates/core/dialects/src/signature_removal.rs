@@ -4,8 +4,8 @@
 use crate::Wire;
 use crate::conversation::{HistoryRemoval, contains_reference};
 use crate::fields::{Fields, JsonNode, Members, elements};
-use crate::gemini::write::PLACEHOLDER_SIGNATURE;
 use crate::json_writer::{Array, Object, array_text, object_text};
+use crate::signatures::PLACEHOLDER_SIGNATURE;
 
 /// The Responses API items that are meaningless without the provider's own records.
 const OPAQUE_ITEMS: [&str; 3] = ["\"reasoning\"", "\"web_search_call\"", "\"file_search_call\""];

@@ -5,13 +5,18 @@
 
 use crate::chat::{Part, Request};
 use crate::fields::{Fields, JsonNode, Members, elements};
-use crate::gemini::write::PLACEHOLDER_SIGNATURE;
 use crate::json_edit::{member, replace_slices, value_at};
 use crate::json_writer::{Array, object_text, quoted};
 use crate::{Family, Wire, reasoning_details};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use memchr::memmem;
+
+/// The placeholder to send as the thought signature of a tool call that a non-Gemini model generated. It makes Gemini
+/// skip signature validation.
+///
+/// The value is attributed to ai.google.dev, "Thought signatures", but has not been verified against that page.
+pub(crate) const PLACEHOLDER_SIGNATURE: &str = "skip_thought_signature_validator";
 
 /// The separator in a tagged reasoning signature, which has the form `provider:signature`. Providers' own signatures
 /// never contain this character.

@@ -3,14 +3,14 @@
 //! The edits set the model, add a missing output token limit, and request usage at the end of a stream. Bytes outside
 //! the edits are preserved.
 
-use super::fields::{Fields, type_error};
-use super::json::{self, Field, range_in};
+use super::fields::Fields;
+use super::json::{self, range_in};
 use super::json_writer::quoted;
-use super::request_outline::{RequestOutline, parse_bool};
+use super::request_outline::{IncludeUsage, RequestOutline};
 use super::{Wire, models};
 use crate::chat::{Effort, RequestChanges, Thinking};
-use crate::error::Error;
 use crate::segmented_bytes::SegmentedBytes;
+use crate::thinking_form::adapt_thinking;
 use crate::tokens::INLINE_BYTES_MAX;
 use bytes::Bytes;
 use simdutf8::basic::from_utf8;
@@ -97,7 +97,7 @@ fn thinking_edit(
         Wire::Responses => Fields::parse("", member("reasoning")?).ok()?.take("effort")?,
         Wire::Anthropic if changes.profile.is_claude() => {
             let raw = member("thinking")?;
-            return Some((range_in(body, raw), changes.profile.adapt_thinking(raw)?));
+            return Some((range_in(body, raw), adapt_thinking(&changes.profile, raw)?));
         }
         _ => return None,
     };
@@ -142,28 +142,6 @@ fn splice_output_caps(
     for parent in &outline.cap_parents {
         let comma = if parent.is_empty { "" } else { "," };
         edits.push((parent.fields_start..parent.fields_start, format!(r#""{field}":{cap}{comma}"#)));
-    }
-}
-
-/// Returns whether `raw`, the JSON value of a request's `stream_options` field, sets `include_usage` to `true`.
-pub(super) fn wants_usage(raw: &str) -> Result<bool, Error> {
-    if raw == "null" {
-        return Ok(false);
-    }
-    let members = json::members::<IncludeUsage>(raw).map_err(|_| type_error("stream_options", "an object"))?;
-    let mut wants = false;
-    for member in members {
-        wants |= parse_bool("stream_options", member.raw)?;
-    }
-    Ok(wants)
-}
-
-#[derive(Clone, Copy, Debug)]
-struct IncludeUsage;
-
-impl Field for IncludeUsage {
-    fn from_name(name: &str) -> Option<Self> {
-        (name == "include_usage").then_some(Self)
     }
 }
 

@@ -44,6 +44,42 @@ pub fn starts_stream(body: &[u8]) -> bool {
     ["data:", "event:", "id:", "retry:", ":"].iter().any(|field| body.trim_ascii_start().starts_with(field.as_bytes()))
 }
 
+/// Returns the data of each event in a buffered stream, by the same rules as [`Scanner`]. The last event does not need
+/// a blank line after it.
+pub fn data(mut stream: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {
+    let events = std::iter::from_fn(move || stream.split_off(..first_event_len(stream)?));
+    events.filter_map(|event| Some(event_data(event)?.0))
+}
+
+/// Works like [`data`], but for text.
+pub fn data_text(stream: &str) -> impl Iterator<Item = Cow<'_, str>> {
+    events(stream).filter_map(|event| match event_data(event.as_bytes())? {
+        (data, Some(at)) => Some(Cow::Borrowed(&event[at..at + data.len()])),
+        (data, None) => Some(String::from_utf8_lossy(&data).into_owned().into()),
+    })
+}
+
+/// Splits a buffered stream into events, each with the blank line that ends it.
+pub fn events(mut stream: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let event;
+        (event, stream) = stream.split_at(first_event_len(stream.as_bytes())?);
+        Some(event)
+    })
+}
+
+/// Returns the length of the first event in `stream`, or `None` if `stream` is empty.
+fn first_event_len(stream: &[u8]) -> Option<usize> {
+    let mut start = 0;
+    for end in memchr::memchr_iter(b'\n', stream) {
+        if matches!(&stream[start..end], b"" | b"\r") {
+            return Some(end + 1);
+        }
+        start = end + 1;
+    }
+    (!stream.is_empty()).then_some(stream.len())
+}
+
 /// The error returned when an event exceeds the size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventTooLarge;
@@ -75,9 +111,6 @@ impl Scanner {
     }
 
     /// Processes the next chunk and returns the bytes to forward, which consist only of complete events.
-    ///
-    /// # Errors
-    /// Returns an error if an event exceeds the size limit.
     pub fn push(&mut self, chunk: Bytes, inspector: &mut impl EventInspector) -> Result<Bytes, EventTooLarge> {
         if inspector.is_done() {
             return Ok(Bytes::new());
@@ -318,6 +351,12 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_buffered_stream_has_the_data_that_the_scanner_finds(stream in stream()) {
+            let text = String::from_utf8(stream).unwrap().replace("[DONE]", "end");
+            prop_assert_eq!(data_text(&text).collect::<Vec<_>>(), run(&[text.as_bytes()]).1);
+        }
+
         #[test]
         fn chunking_changes_nothing(stream in stream(), cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..8)) {
             let mut at: Vec<usize> = cuts.iter().map(|cut| cut.index(stream.len() + 1)).collect();

@@ -18,7 +18,8 @@ mod usage;
 mod vendors;
 
 use super::*;
-use crate::chat::{Block, PromptCaching, RequestChanges};
+use crate::chat::{Block, Event, ModelResponse, PromptCaching, RequestChanges};
+use crate::request_outline::RequestOutline;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
@@ -27,7 +28,7 @@ const WIRES: [Wire; 4] = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Ge
 fn asked(wire: Wire, body: &Value) -> Result<(RequestOutline, Bytes), Error> {
     let body = Bytes::from(body.to_string());
     let model = (wire == Wire::Gemini).then(|| "m".to_owned());
-    Ok((Wire::parse_outline(&Route { model, ..Route::from_wire(wire) }, &body)?, body))
+    Ok((crate::parse_outline(&Route { model, ..Route::from_wire(wire) }, &body)?, body))
 }
 
 /// Returns the profile of a model that accepts every reasoning effort.

@@ -207,7 +207,7 @@ fn classify_string(body: &str, frame: &Frame, member: &str, raw: &str) -> String
     // A replacement inside the encoded data would corrupt the image.
     if matches!(member, "result" | "partial_image_b64")
         && kind.is_some_and(|kind| kind.len() < LABEL_BYTES_MAX && kind.contains("image_generation_call"))
-        && crate::part_repair::is_base64_image(raw)
+        && crate::image_type::is_base64_image(raw)
     {
         return StringKind::Unreadable;
     }

@@ -5,11 +5,12 @@
 
 mod count_cache;
 
+pub use crate::json::TokenSource;
 pub(crate) use count_cache::{TextHash, hasher};
+pub use model_types::Tokenizer;
 
 use crate::json::{self, RawString};
 use count_cache::{BYTES_MIN, CountCache};
-use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 use tokenizer::Vocabulary;
@@ -39,113 +40,51 @@ const FRAGMENT_SALT: u8 = 1 << 6;
 
 static COUNT_CACHE: LazyLock<CountCache> = LazyLock::new(CountCache::new);
 
-/// The method used to count input tokens.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Tokenizer {
-    /// The model's own tokenizer if it is known, or an estimate otherwise.
-    #[default]
-    #[serde(rename = "auto")]
-    Auto,
-    /// The `o200k_base` tokenizer, which OpenAI's newer models such as GPT-4o use.
-    #[serde(rename = "o200k_base")]
-    O200kBase,
-    /// The `cl100k_base` tokenizer, which OpenAI uses for GPT-4, GPT-3.5 and its embedding models.
-    #[serde(rename = "cl100k_base")]
-    Cl100kBase,
-    /// One token per byte, which is a safe upper bound.
-    #[serde(rename = "bytes")]
-    Bytes,
-    /// An estimate of 1.5 times the `o200k_base` count, for providers that do not publish their tokenizer.
-    #[serde(rename = "estimate")]
-    Estimate,
+/// Returns the number of tokens in `text`.
+pub(crate) fn count(tokenizer: Tokenizer, text: &str) -> u64 {
+    let mut remaining_bytes = usize::MAX;
+    count_within_budget(tokenizer, RawString::Plain(text), &mut remaining_bytes).unwrap_or_default()
 }
 
-impl Tokenizer {
-    /// All tokenizers except `Auto`, which only selects one of the others.
-    pub const CONCRETE: [Self; 4] = [Self::O200kBase, Self::Cl100kBase, Self::Bytes, Self::Estimate];
-
-    /// Returns the name used in configuration and metrics.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Auto => "auto",
-            Self::O200kBase => "o200k_base",
-            Self::Cl100kBase => "cl100k_base",
-            Self::Bytes => "bytes",
-            Self::Estimate => "estimate",
+/// Counts the tokens of the JSON string `written`, and subtracts the number of bytes that had to be tokenized from
+/// `remaining_bytes`. Returns `None` if the text is longer than `remaining_bytes`. A text whose count is cached is
+/// not tokenized, so it always succeeds and subtracts nothing.
+fn count_within_budget(tokenizer: Tokenizer, written: RawString<'_>, remaining_bytes: &mut usize) -> Option<u64> {
+    let read = || match written {
+        RawString::Plain(text) => Cow::Borrowed(text),
+        RawString::Escaped(text) => json::unescape(text),
+    };
+    let (salt, vocabulary) = match tokenizer {
+        Tokenizer::Bytes => return Some(read().len() as u64),
+        Tokenizer::Estimate => {
+            return count_within_budget(Tokenizer::O200kBase, written, remaining_bytes).map(upper_estimate);
         }
-    }
-
-    /// Returns the tokenizer to use for `model`. `Auto` becomes an OpenAI tokenizer if `is_openai` is set, meaning that
-    /// every target of the model uses OpenAI's API format, and `Estimate` otherwise. Any other value is returned
-    /// unchanged.
-    pub fn resolve(self, model: &str, is_openai: bool) -> Self {
-        let older = ["gpt-4-", "gpt-3.5", "text-embedding-"];
-        let is_older = model == "gpt-4" || older.iter().any(|start| model.starts_with(start));
-        match self {
-            Self::Auto if !is_openai => Self::Estimate,
-            Self::Auto if is_older => Self::Cl100kBase,
-            Self::Auto => Self::O200kBase,
-            chosen => chosen,
+        Tokenizer::Auto | Tokenizer::O200kBase => (0, Vocabulary::O200kBase),
+        Tokenizer::Cl100kBase => (1, Vocabulary::Cl100kBase),
+    };
+    let mut count = || {
+        let text = read();
+        *remaining_bytes = remaining_bytes.checked_sub(text.len())?;
+        Some(split_long_text(&text).map(|slice| vocabulary.count(slice) as u64).sum())
+    };
+    // Long texts are cached by their raw form, so a repeated text does not even have to be decoded.
+    match written {
+        RawString::Plain(text) if text.len() >= BYTES_MIN => {
+            COUNT_CACHE.get_or_count(salt, TextHash::new(text.as_bytes()), count)
         }
+        RawString::Escaped(text) if text.len() >= BYTES_MIN => {
+            COUNT_CACHE.get_or_count(salt | ESCAPED_SALT, TextHash::new(text.as_bytes()), count)
+        }
+        _ => count(),
     }
 }
 
-impl Tokenizer {
-    /// Returns the number of tokens in `text`.
-    pub fn count(self, text: &str) -> u64 {
-        let mut remaining_bytes = usize::MAX;
-        self.count_within_budget(RawString::Plain(text), &mut remaining_bytes).unwrap_or_default()
-    }
-
-    /// Counts the tokens of the JSON string `written`, and subtracts the number of bytes that had to be tokenized from
-    /// `remaining_bytes`. Returns `None` if the text is longer than `remaining_bytes`. A text whose count is cached is
-    /// not tokenized, so it always succeeds and subtracts nothing.
-    fn count_within_budget(self, written: RawString<'_>, remaining_bytes: &mut usize) -> Option<u64> {
-        let read = || match written {
-            RawString::Plain(text) => Cow::Borrowed(text),
-            RawString::Escaped(text) => json::unescape(text),
-        };
-        let (salt, vocabulary) = match self {
-            Self::Bytes => return Some(read().len() as u64),
-            Self::Estimate => return Self::O200kBase.count_within_budget(written, remaining_bytes).map(upper_estimate),
-            Self::Auto | Self::O200kBase => (0, Vocabulary::O200kBase),
-            Self::Cl100kBase => (1, Vocabulary::Cl100kBase),
-        };
-        let mut count = || {
-            let text = read();
-            *remaining_bytes = remaining_bytes.checked_sub(text.len())?;
-            Some(split_long_text(&text).map(|slice| vocabulary.count(slice) as u64).sum())
-        };
-        // Long texts are cached by their raw form, so a repeated text does not even have to be decoded.
-        match written {
-            RawString::Plain(text) if text.len() >= BYTES_MIN => {
-                COUNT_CACHE.get_or_count(salt, TextHash::new(text.as_bytes()), count)
-            }
-            RawString::Escaped(text) if text.len() >= BYTES_MIN => {
-                COUNT_CACHE.get_or_count(salt | ESCAPED_SALT, TextHash::new(text.as_bytes()), count)
-            }
-            _ => count(),
-        }
-    }
-}
-
-impl Tokenizer {
-    /// Removes the safety margin from `tokens`, a count of this tokenizer.
-    pub fn lower_bound(self, tokens: u64) -> u64 {
-        match self {
-            Self::Bytes => tokens / 8,
-            Self::Estimate => tokens - tokens / 3,
-            Self::Auto | Self::O200kBase | Self::Cl100kBase => tokens,
-        }
-    }
-
-    /// Decodes token IDs to text. Returns `None` if the model's vocabulary is unknown.
-    pub fn decode(self, tokens: &[u32]) -> Option<String> {
-        match self {
-            Self::O200kBase => Some(Vocabulary::O200kBase.decode(tokens)),
-            Self::Cl100kBase => Some(Vocabulary::Cl100kBase.decode(tokens)),
-            Self::Auto | Self::Bytes | Self::Estimate => None,
-        }
+/// Decodes token IDs to text. Returns `None` if the model's vocabulary is unknown.
+pub(crate) fn decode(tokenizer: Tokenizer, tokens: &[u32]) -> Option<String> {
+    match tokenizer {
+        Tokenizer::O200kBase => Some(Vocabulary::O200kBase.decode(tokens)),
+        Tokenizer::Cl100kBase => Some(Vocabulary::Cl100kBase.decode(tokens)),
+        Tokenizer::Auto | Tokenizer::Bytes | Tokenizer::Estimate => None,
     }
 }
 
@@ -167,21 +106,6 @@ fn split_long_text(mut rest: &str) -> impl Iterator<Item = &str> {
         rest = left;
         Some(slice)
     })
-}
-
-/// An element of a request or response that costs tokens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TokenSource<'a> {
-    /// The start of a message, which adds a fixed number of tokens for the role and delimiters.
-    Message,
-    /// Input or output text.
-    Text(&'a str),
-    /// Text as a JSON string literal, including its quotes and escapes.
-    Escaped(&'a str),
-    /// An image.
-    Image,
-    /// Any other content, measured by its length in bytes.
-    Opaque(usize),
 }
 
 /// A token counter that keeps a running total over the texts, images and other content added to it.
@@ -263,7 +187,7 @@ impl Meter {
 
     fn count(&mut self, text: RawString<'_>) -> u64 {
         let Some(remaining_bytes) = &mut self.remaining_bytes else { return 0 };
-        let counted = self.tokenizer.count_within_budget(text, remaining_bytes);
+        let counted = count_within_budget(self.tokenizer, text, remaining_bytes);
         if counted.is_none() {
             self.remaining_bytes = None;
         }
@@ -314,7 +238,7 @@ impl Meter {
     }
 
     fn flush(&mut self) {
-        self.counted = self.counted.saturating_add(self.tokenizer.count(&self.buffer));
+        self.counted = self.counted.saturating_add(count(self.tokenizer, &self.buffer));
         self.buffer.clear();
     }
 }
@@ -325,17 +249,17 @@ mod tests {
 
     #[test]
     fn counts_match_the_vocabulary() {
-        assert_eq!(Tokenizer::O200kBase.count("hello world"), 2);
-        assert_eq!(Tokenizer::Cl100kBase.count("hello world"), 2);
-        assert_eq!(Tokenizer::Bytes.count("hello wörld"), 12);
-        assert_eq!(Tokenizer::O200kBase.count(""), 0);
-        assert_eq!(Tokenizer::Estimate.count("hello world"), 3);
+        assert_eq!(count(Tokenizer::O200kBase, "hello world"), 2);
+        assert_eq!(count(Tokenizer::Cl100kBase, "hello world"), 2);
+        assert_eq!(count(Tokenizer::Bytes, "hello wörld"), 12);
+        assert_eq!(count(Tokenizer::O200kBase, ""), 0);
+        assert_eq!(count(Tokenizer::Estimate, "hello world"), 3);
     }
 
     #[test]
     fn one_endless_word_is_counted_in_linear_time() {
         let word = "é".repeat(200_000);
-        assert!(Tokenizer::O200kBase.count(&word) > 1_000);
+        assert!(count(Tokenizer::O200kBase, &word) > 1_000);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use crate::chat::{Block, Event, Format, ModelResponse, Part, Role, StopReason, U
 use crate::fields::{Members, type_error};
 use crate::json::iter_elements;
 use crate::json_edit::value_at;
-use crate::provider_tools::{self, ToolKind};
+use crate::provider_tools::{self, SEARCH_ID_PREFIX, ToolKind};
 use crate::request_outline::RequestOutline;
 use crate::{Error, ResponseMeta, Wire, Writer, read_request, sse, write_response};
 use serde_json::{Value, json};
@@ -12,9 +12,6 @@ use simdutf8::basic::from_utf8;
 
 /// The words that Claude Code puts before its query.
 const QUERY_PREFIX: &str = "Perform a web search for the query: ";
-
-/// The start of the ID of a search that Anthropic did not run, and therefore rejects in a history.
-pub(crate) const ID_PREFIX: &str = "srvtoolu_gateway_";
 
 /// The maximum number of domains in a filter, as at OpenAI. Each domain is compared with every result.
 const DOMAINS_MAX: usize = 100;
@@ -99,7 +96,7 @@ impl Search {
             _ => hits.iter().map(|hit| hit.text.as_str()).collect::<Vec<_>>().join("\n\n"),
         };
         if wire == Wire::Anthropic {
-            let id = format!("{ID_PREFIX}{}", meta.id);
+            let id = format!("{SEARCH_ID_PREFIX}{}", meta.id);
             let results = hits.iter().filter(|hit| !hit.url.is_empty()).map(
                 |hit| json!({"type": "web_search_result", "title": hit.title, "url": hit.url, "encrypted_content": ""}),
             );

@@ -13,7 +13,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let mut sources = Sources::default();
     for file in files {
-        sources.add(&std::fs::read_to_string(file)?).map_err(|error| format!("{file}: {error}"))?;
+        sources.add(&base::text_file::read(file)?).map_err(|error| format!("{file}: {error}"))?;
     }
     // A model that the sources have dropped keeps its entry, so that an upgrade does not make it free.
     let earlier = Catalog::default().with_text(&std::fs::read_to_string(out)?);

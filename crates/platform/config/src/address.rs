@@ -2,7 +2,7 @@
 //! endpoint path.
 
 use super::Dialect;
-use dialects::Family;
+use model_types::Family;
 use reqwest::Url;
 use std::fmt::Write as _;
 

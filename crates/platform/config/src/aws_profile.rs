@@ -15,7 +15,7 @@ impl AwsProfile {
         let name = name.or_else(|| variables.first_set(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"])).unwrap_or("default");
         let text = |variable, at_home| {
             let path = variables.path(variable, at_home)?;
-            jobs::blocking::in_place(|| std::fs::read_to_string(path)).ok()
+            jobs::blocking::in_place(|| base::text_file::read(path)).ok()
         };
         let config = text("AWS_CONFIG_FILE", ".aws/config").unwrap_or_default();
         let credentials = text("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials").unwrap_or_default();

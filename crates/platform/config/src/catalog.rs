@@ -1,5 +1,5 @@
 //! The part of the provider catalog that public sources supply: each model's prices, limits, accepted parameters and
-//! retirement date. Its format can express nothing else (decision 0075).
+//! retirement date. Its format can express nothing else, so a public source cannot change a prompt or a host.
 
 mod entry;
 mod merge;
@@ -10,9 +10,9 @@ mod sources;
 #[cfg(test)]
 mod tests;
 
-pub use dialects::rules::BuiltInFiles;
 pub use entry::{Entry, PriceSchedule};
 pub use merge::generate;
+pub use model_types::rules::BuiltInFiles;
 pub use seller::{Listing, Seller};
 pub use sources::{SOURCE_BYTES_MAX, Sources, public_urls};
 

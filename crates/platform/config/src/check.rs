@@ -6,8 +6,8 @@ use super::{
 };
 use crate::calendar::Calendar;
 use crate::postgres_hosts;
-use dialects::profile_overrides::ProfileOverrides;
 use http::HeaderValue;
+use model_types::profile_overrides::ProfileOverrides;
 use reqwest::{Proxy, Url};
 use std::net::SocketAddr;
 
@@ -352,7 +352,7 @@ fn check_pool_target(target: &Target, problem: &mut impl FnMut(&str, String)) {
     if let Err(error) = ProfileOverrides::new(&target.takes) {
         problem("takes", error.to_string());
     }
-    if let Err(error) = dialects::FailureRules::new(&target.failure_rules, None) {
+    if let Some(error) = target.failure_rules.iter().find_map(model_types::FailureRule::problem) {
         problem("failure_rules", error.to_owned());
     }
     if !(1..=WEIGHT_MAX).contains(&target.weight) {
@@ -362,12 +362,7 @@ fn check_pool_target(target: &Target, problem: &mut impl FnMut(&str, String)) {
 
 pub(super) fn serves_model(config: &Config, model: &str) -> bool {
     let model = config.aliases.get(model).map_or(model, String::as_str);
-    config.provider.local.pools.keys().any(|label| match label.split_once('*') {
-        Some((head, tail)) => {
-            model.len() >= head.len() + tail.len() && model.starts_with(head) && model.ends_with(tail)
-        }
-        None => label == model,
-    })
+    config.provider.local.pools.keys().any(|label| crate::ModelPattern::new(label).matches(model))
 }
 
 fn require_positive(section: &str, name: &str, value: u64, found: &mut Vec<Problem>) {

@@ -3,7 +3,7 @@
 
 use super::aws_partition::{aws_host, region_in_host};
 use super::{CloudVariables, Config, Dialect, Pool, Target, aws_profile};
-use dialects::cloud::Cloud;
+use model_types::cloud::{Cloud, needs_bedrock_api};
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
@@ -108,7 +108,7 @@ impl Target {
             // `google/gemini-..`.
             Dialect::Openai if model.contains("claude") => Dialect::Anthropic,
             Dialect::Openai if self.auth == Auth::Google && model.starts_with("gemini") => Dialect::Gemini,
-            Dialect::Openai if may_use_converse && dialects::converse::is_required_for(model) => Dialect::Converse,
+            Dialect::Openai if may_use_converse && needs_bedrock_api(model) => Dialect::Converse,
             configured => configured,
         };
         if self.base_url.is_empty() {

@@ -67,7 +67,7 @@ pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
         let is_supported = match target.dialect {
             Dialect::Openai | Dialect::Anthropic => true,
             Dialect::Gemini => *auth == Auth::Google,
-            Dialect::Converse => target.cloud() == Some(dialects::cloud::Cloud::Bedrock),
+            Dialect::Converse => target.cloud() == Some(model_types::cloud::Cloud::Bedrock),
             Dialect::Loopback | Dialect::Marketplace => false,
         };
         if !is_supported {

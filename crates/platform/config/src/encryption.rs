@@ -58,7 +58,7 @@ pub struct GeneratedKeys {
     pub retired_keys: BTreeSet<String>,
     /// The [`Cipher`] keys that were derived from admin keys, and encrypted secrets before encryption was mandatory.
     pub admin_ciphers: BTreeSet<String>,
-    /// Whether everything is encrypted, even without `seal.key`. Earlier releases cannot read such data.
+    /// Whether everything is encrypted, even without `seal.key`.
     pub is_mandatory: bool,
 }
 
@@ -131,9 +131,6 @@ pub struct DecryptError;
 pub struct InstallError(SecretError);
 
 /// Loads the configured keys, and installs them for the whole process.
-///
-/// # Errors
-/// Returns an error if a key cannot be resolved.
 pub fn install(config: &Encryption) -> Result<(), InstallError> {
     let reveal = |secret: &Secret| (!secret.is_empty()).then(|| secret.reveal().map_err(InstallError));
     let key = reveal(&config.key).transpose()?;

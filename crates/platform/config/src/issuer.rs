@@ -64,7 +64,7 @@ pub struct Issuer {
     /// The number of hours for which a sign-in is valid.
     pub sign_in_hours: u64,
     /// The number of days after a user's last sign-in at which the user's API keys stop working. 0 means never. If
-    /// unset, the value is 30 on new installations, and 0 on upgraded installations so that existing keys keep working.
+    /// unset, the default that the database stores applies, or else 30.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub away_days: Option<u64>,
     /// The certificate file of the issuer's CA, if the nodes do not already trust that CA.

@@ -120,8 +120,6 @@ pub struct Publication {
     /// The URL of another marketplace account's offer for the same model, to use as a reference. The marketplace
     /// verifies this publication by comparing its responses with the reference's responses. Empty if there is no
     /// reference.
-    // Omit the field if it is empty, because nodes of earlier versions read the replicated state and do not know this
-    // field.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reference: String,
 }

@@ -2,7 +2,7 @@
 
 use crate::presets::Address;
 use crate::{Auth, Dialect, Location, Target};
-use dialects::rules::providers;
+use model_types::rules::providers;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 

@@ -4,10 +4,10 @@ use super::{
     Auth, CachedInput, DeploymentType, HeaderPattern, OnDisconnect, ReplicaDiscovery, Replicas, RoutingRule, Secret,
     TargetOrder, address,
 };
-use dialects::Family;
-use dialects::tokens::Tokenizer;
-use dialects::vendor::Vendor;
 use ledger::model::{BucketLimit, DegradedMode, PoolLimits, Rate};
+use model_types::Family;
+use model_types::Tokenizer;
+use model_types::vendor::Vendor;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -92,7 +92,7 @@ pub struct Pool {
     /// The upstream's behavior and billing when its connection is closed during a response.
     pub on_disconnect: OnDisconnect,
     /// The rules that classify the upstream's errors and finish reasons, before the built-in rules.
-    pub failure_rules: Vec<dialects::FailureRule>,
+    pub failure_rules: Vec<model_types::FailureRule>,
     /// The timeout for a whole upstream request, in milliseconds. 0 means ten minutes for non-streaming requests, and
     /// no limit for streams that keep sending events.
     pub max_request_ms: u64,
@@ -322,7 +322,7 @@ pub struct Target {
     /// The upstream's behavior and billing when its connection is closed during a response.
     pub on_disconnect: OnDisconnect,
     /// The rules that classify the upstream's errors and finish reasons, before the built-in rules.
-    pub failure_rules: Vec<dialects::FailureRule>,
+    pub failure_rules: Vec<model_types::FailureRule>,
     /// The maximum tokens per second for this target. All of a target's limits work like the model's limits of the same
     /// name, and apply in addition to them.
     pub max_tokens_per_sec: u64,

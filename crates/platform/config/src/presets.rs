@@ -1,6 +1,6 @@
 //! Provider presets: what the gateway needs to call a provider that the operator selects by name.
 //!
-//! The data is in `presets/table.rs`. See decision 0065.
+//! The data is in `presets/table.rs`.
 
 #[cfg(test)]
 mod page;
@@ -193,7 +193,7 @@ impl Target {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dialects::Family;
+    use model_types::Family;
 
     #[test]
     fn each_name_host_and_variable_belongs_to_one_preset() {

@@ -68,9 +68,6 @@ type TokenPrices = [Option<u64>; 5];
 
 impl<'a> Catalogue<'a> {
     /// Parses the list of models in a catalog file.
-    ///
-    /// # Errors
-    /// Returns an error if the text is not a price catalog.
     pub fn parse(text: &'a str) -> Result<Self, CatalogueError> {
         if text.trim().is_empty() {
             return Err(CatalogueError::InvalidFile(format!("the file is empty; use LiteLLM's `{NAME}` file")));
@@ -106,7 +103,10 @@ impl<'a> Catalogue<'a> {
 
     /// Returns all fields of the model `name`, or `null` if it has none or implausibly many.
     pub(crate) fn tree(&self, name: &str) -> serde_json::Value {
-        self.models.get(name).and_then(|model| dialects::json_limits::parse_tree(model.get())).unwrap_or_default()
+        // A parsed value can take hundreds of times its size.
+        const ENTRY_BYTES_MAX: usize = 100_000;
+        let entry = self.models.get(name).filter(|model| model.get().len() <= ENTRY_BYTES_MAX);
+        entry.and_then(|model| serde_json::from_str(model.get()).ok()).unwrap_or_default()
     }
 
     /// Returns the parsed catalog entry of the model `name`, or `None` if the catalog has no price for it that the

@@ -11,11 +11,11 @@ mod rate;
 mod tests;
 
 pub use bill::{BillingTerms, Charge};
-use dialects::chat::Modality;
-use dialects::endpoints::{EndpointKind, OutputKind, REALTIME, Unit};
 pub use fallback::FamilyPrices;
 pub use fields::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 pub use images::ImagePrice;
+use model_types::endpoints::{EndpointKind, OutputKind, REALTIME, Unit};
+use model_types::usage::Modality;
 pub use rate::{Rate, ServiceClass};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

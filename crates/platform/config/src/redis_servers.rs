@@ -60,9 +60,6 @@ impl TlsFiles {
     }
 
     /// Reads the current content of the files, which can be renewed while the node is running.
-    ///
-    /// # Errors
-    /// Returns an error if a file cannot be read.
     pub fn read(&self) -> io::Result<TlsCertificates> {
         let read = |path: &Path| {
             std::fs::read(path).map_err(|cause| io::Error::new(cause.kind(), format!("{}: {cause}", path.display())))

@@ -1,11 +1,11 @@
-//! The configuration and validation of a model's routing rules and target order (decision 0063).
+//! The configuration and validation of a model's routing rules and target order.
 
 use super::added_models::without_defaults;
 use super::check::serves_model;
 use super::{Config, Pool};
 use crate::nearest;
-use dialects::endpoints::{KINDS, REALTIME_TRANSCRIPTION};
 use ledger::model::TenantKind;
+use model_types::endpoints::{KINDS, REALTIME_TRANSCRIPTION};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -215,12 +215,13 @@ fn leads_back(config: &Config, label: &str, model: &str) -> bool {
 fn resolve<'a>(config: &'a Config, model: &str) -> Option<(&'a String, &'a Pool)> {
     let pools = &config.provider.local.pools;
     let model = config.aliases.get(model).map_or(model, String::as_str);
-    let matches = |label: &str| {
-        label
-            .split_once('*')
-            .is_some_and(|(head, tail)| model.strip_prefix(head).is_some_and(|rest| rest.ends_with(tail)))
+    let longest = || {
+        pools
+            .iter()
+            .rev()
+            .filter(|(label, _)| crate::ModelPattern::new(label).matches(model))
+            .max_by_key(|(label, _)| label.len())
     };
-    let longest = || pools.iter().rev().filter(|(label, _)| matches(label)).max_by_key(|(label, _)| label.len());
     pools.get_key_value(model).or_else(longest)
 }
 

@@ -107,9 +107,6 @@ impl Secret {
 
     /// Returns the secret without blocking. Concurrent callers share one read of a file or run of a command, and its
     /// result is cached briefly.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Secret::reveal`].
     pub async fn fetch(&self) -> Result<String, SecretError> {
         let can_block = self.0.starts_with("file:") || self.0.starts_with(COMMAND);
         if can_block { secret_cache::fetch(&self.0).await } else { self.reveal() }
@@ -170,9 +167,6 @@ impl Secret {
     }
 
     /// Returns the secret as the URL of a database or a similar service, percent-encoding its password if necessary.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Secret::reveal`].
     pub fn reveal_address(&self) -> Result<String, SecretError> {
         self.reveal().map(|address| address::encode_password(&address))
     }

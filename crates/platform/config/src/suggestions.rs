@@ -7,28 +7,11 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
         letters.sort_unstable();
         letters
     };
+    let distance = |known: &str| strsim::levenshtein(&name.to_ascii_lowercase(), &known.to_ascii_lowercase());
     // On a tie, prefer the name with the same letters, because transpositions are the most common typo.
-    let nearest = known.map(|known| (distance(name, known), letters(name) != letters(known), known)).min();
+    let nearest = known.map(|known| (distance(known), letters(name) != letters(known), known)).min();
     let nearest = nearest.map(|(distance, _, known)| (distance, known));
     nearest.filter(|(distance, known)| *distance <= known.len().max(name.len()).div_ceil(2)).map(|(_, known)| known)
-}
-
-/// Returns the number of single-character edits between two names.
-///
-/// Source: Levenshtein 1966, the two-row form.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(!from.eq_ignore_ascii_case(to));
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]
@@ -41,13 +24,7 @@ mod tests {
         assert_eq!(nearest("polcy", keys.into_iter()), Some("policy"));
         assert_eq!(nearest("queue_depht", keys.into_iter()), Some("queue_depth"));
         assert_eq!(nearest("max_rsp", ["max_rpm", "max_rps"].into_iter()), Some("max_rps"));
+        assert_eq!(nearest("POLICY", keys.into_iter()), Some("policy"));
         assert_eq!(nearest("zzzzzzzz", keys.into_iter()), None);
-    }
-
-    #[test]
-    fn the_distance_counts_edits() {
-        assert_eq!(distance("kitten", "sitting"), 3);
-        assert_eq!(distance("", "abc"), 3);
-        assert_eq!(distance("same", "same"), 0);
     }
 }

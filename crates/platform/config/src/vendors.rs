@@ -2,7 +2,7 @@
 
 use super::presets::{Address, PRESETS, Preset};
 use super::{Auth, Dialect, LocalProvider, Pool, ReplicaDiscovery, Secret, Target, nearest};
-use dialects::Family;
+use model_types::Family;
 
 impl LocalProvider {
     /// Completes each model and target whose provider is identified by the `provider` setting, the model name or the

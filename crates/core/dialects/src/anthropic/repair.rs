@@ -3,12 +3,13 @@
 //! A conversation may have started with another model, and the client keeps that model's IDs, signatures and empty
 //! turns. Images may also have the wrong media type. All other requests are forwarded unchanged.
 
-use crate::adapt::sanitize_name;
 use crate::fields::{JsonNode, Members, elements};
+use crate::image_type::correct_media_type;
+use crate::json;
 use crate::json_writer::{Array, Object, array_text, object_text, quoted};
-use crate::part_repair::correct_media_type;
+use crate::provider_tools::SEARCH_ID_PREFIX;
 use crate::schema::add_missing_properties;
-use crate::{json, web_search};
+use crate::valid_name::sanitize_name;
 use aho_corasick::packed::Searcher;
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -92,7 +93,7 @@ fn is_invalid_id(value: &[u8]) -> bool {
     let id = value.get(1..).unwrap_or_default().split(|byte| *byte == b'"').next().unwrap_or_default();
     !id.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'))
         || id.len() > CALL_ID_MAX
-        || id.starts_with(web_search::ID_PREFIX.as_bytes())
+        || id.starts_with(SEARCH_ID_PREFIX.as_bytes())
 }
 
 /// Returns whether the raw JSON at the start of `value` could be an empty or whitespace-only string, which Claude
@@ -205,7 +206,7 @@ fn repair_part(part: &JsonNode<'_>, container: PartContainer, is_unfinished: boo
             other => other,
         },
         "\"server_tool_use\"" | "\"web_search_tool_result\""
-            if member("id").or(member("tool_use_id")).is_some_and(|id| id.contains(web_search::ID_PREFIX)) =>
+            if member("id").or(member("tool_use_id")).is_some_and(|id| id.contains(SEARCH_ID_PREFIX)) =>
         {
             RepairOutcome::Removed
         }

@@ -100,9 +100,6 @@ struct Delta {
 
 impl Reader {
     /// Parses a non-streaming response.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the body is malformed.
     pub(crate) fn parse_response(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut repaired = String::new();
         let message: Message<'_> = json::parse_deduplicated(body, &mut repaired).ok_or(json::UNREADABLE)?;
@@ -122,9 +119,6 @@ impl Reader {
     }
 
     /// Parses the data of one stream event.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the data is malformed.
     pub(crate) fn parse_event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut repaired = String::new();
         let step: StreamEvent<'_> = json::parse_deduplicated(data, &mut repaired).ok_or(json::UNREADABLE)?;

@@ -4,7 +4,7 @@
 //! into the same events and reassembled from them.
 
 use super::{ToolKind, Usage};
-use crate::failure_rules::FailureClass;
+use crate::FailureClass;
 
 /// An event in a model response.
 #[derive(Clone, Debug, PartialEq)]

@@ -19,9 +19,6 @@ pub(crate) struct LogprobsRequest {
 impl LogprobsRequest {
     /// Reads the number of alternatives from the field `count` of `fields`. `switch` is the field with which the client
     /// enabled log probabilities, if it did. A request for alternatives also enables them.
-    ///
-    /// # Errors
-    /// Returns an error if the number is not a non-negative integer.
     pub(crate) fn parse(fields: &mut Fields<'_>, count: &str, switch: Option<&str>) -> Result<Option<Self>, Error> {
         let alternatives = u64::try_from(fields.integer(count)?.unwrap_or(0))
             .map_err(|_| type_error(&fields.path(count), "a non-negative integer"))?;

@@ -3,7 +3,7 @@
 //! If the target format cannot express part of the request, its writer rejects the request and names the field as this
 //! representation does.
 
-use super::Text;
+use super::{Text, Thinking};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
@@ -188,67 +188,6 @@ pub(crate) struct Reasoning {
     pub(crate) thinking: Thinking,
     /// Whether the client wants the reasoning included in the response.
     pub(crate) is_shown: Option<bool>,
-}
-
-/// The amount of reasoning that the model should perform.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Thinking {
-    /// The model decides how much to reason.
-    #[default]
-    Adaptive,
-    Off,
-    /// A maximum number of reasoning tokens.
-    Budget(u64),
-    Effort(Effort),
-}
-
-/// A named level of reasoning effort.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effort {
-    Minimal,
-    Low,
-    Medium,
-    High,
-    ExtraHigh,
-    Max,
-}
-
-impl Effort {
-    /// Parses an effort level.
-    pub(crate) fn parse(word: &str) -> Option<Self> {
-        Some(match word {
-            "minimal" => Self::Minimal,
-            "low" => Self::Low,
-            "medium" => Self::Medium,
-            "high" => Self::High,
-            "xhigh" => Self::ExtraHigh,
-            "max" => Self::Max,
-            _ => return None,
-        })
-    }
-
-    /// Returns the reasoning token budget that corresponds to this effort level.
-    ///
-    /// The values are attributed to the `reasoning_effort` table in Google's OpenAI compatibility guide
-    /// (ai.google.dev), but have not been verified against it.
-    pub(crate) fn budget(self) -> u64 {
-        match self {
-            Self::Minimal | Self::Low => 1_024,
-            Self::Medium => 8_192,
-            Self::High => 24_576,
-            Self::ExtraHigh | Self::Max => 32_768,
-        }
-    }
-
-    /// Returns the effort level that corresponds to a reasoning token budget.
-    pub(crate) fn from_budget(tokens: u64) -> Self {
-        match tokens {
-            0..=1_024 => Self::Low,
-            1_025..=8_192 => Self::Medium,
-            8_193..=24_576 => Self::High,
-            _ => Self::ExtraHigh,
-        }
-    }
 }
 
 impl Request {

@@ -31,10 +31,10 @@ pub(super) fn adapt_request(
     let body = cleaned.as_deref().unwrap_or(body);
     let Members(mut members) = serde_json::from_str(body).map_err(|cause| crate::invalid_json_error(&cause))?;
     if let Some((member, feature)) = unsupported_field(cloud, &members).or_else(|| unsupported_tool(cloud, &members)) {
-        return Err(cloud.unsupported_error(member, &feature));
+        return Err(super::unsupported_error(cloud, member, &feature));
     }
     if let Some(feature) = unsupported_source(cloud, body) {
-        return Err(cloud.unsupported_error("messages", feature));
+        return Err(super::unsupported_error(cloud, "messages", feature));
     }
     let version = match headers.version.as_deref() {
         _ if cloud.uses_invoke_model(model) => "bedrock-2023-05-31",

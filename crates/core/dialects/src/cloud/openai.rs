@@ -5,9 +5,6 @@ use crate::Error;
 use crate::json_edit::{contains, edit_objects, member, remove, visit_objects};
 use crate::json_writer::quoted;
 
-/// The name prefix of Mistral models on Vertex, which serves them on a separate path.
-pub(super) const MISTRAL_PREFIX: &str = "mistralai/";
-
 /// Adapts a Chat Completions request for a Mistral model on Vertex AI. Sets `model` to `name` without its `@version`
 /// suffix, and removes `stream_options`, because that API rejects unknown fields and always reports usage. Returns the
 /// new body, or `None` if `body` is invalid or has neither field.
@@ -39,5 +36,5 @@ pub(super) fn check_tools(cloud: Cloud, body: &str) -> Result<(), Error> {
         };
         unsupported = unsupported.take().or(found);
     });
-    unsupported.map_or(Ok(()), |feature| Err(cloud.unsupported_error("tools", &feature)))
+    unsupported.map_or(Ok(()), |feature| Err(super::unsupported_error(cloud, "tools", &feature)))
 }

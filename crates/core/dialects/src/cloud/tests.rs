@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 fn fitted(cloud: Cloud, wire: Wire, model: &str, body: &Value, said: &ClaudeHeaders) -> Result<Value, String> {
     let fitted =
-        cloud.adapt_request(wire, model, format!(" {body:#}").as_bytes(), said).map_err(|error| error.to_string())?;
+        adapt_request(cloud, wire, model, format!(" {body:#}").as_bytes(), said).map_err(|error| error.to_string())?;
     Ok(fitted.map_or_else(|| body.clone(), |text| serde_json::from_str(&text).unwrap()))
 }
 

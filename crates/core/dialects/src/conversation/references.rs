@@ -1,12 +1,13 @@
 //! Finds the references to provider-side state in requests and responses, and reduces each to a fingerprint.
 //!
 //! Provider-side state is anything that only the provider account that created it can use, such as signed reasoning, a
-//! stored item, an uploaded file or a cache (decision 0057).
+//! stored item, an uploaded file or a cache.
 
 use crate::Wire;
 use crate::json::{Cursor, DEPTH_MAX, RawString};
 use crate::signatures::decode_tagged;
 use memchr::memmem;
+use model_types::Fingerprint;
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
@@ -14,25 +15,6 @@ use std::collections::VecDeque;
 const REQUEST_REFERENCES_MAX: usize = 8;
 /// The maximum number of references that are read from a response. The latest ones are used.
 const RESPONSE_REFERENCES_MAX: usize = 64;
-
-/// A 63-bit hash of an opaque value. It is the same in every build and in every API format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Fingerprint(pub u64);
-
-impl Fingerprint {
-    /// Hashes bytes with FNV-1a (draft-eastlake-fnv).
-    fn from_bytes(bytes: impl Iterator<Item = u8>) -> Self {
-        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        Self(bytes.fold(0xcbf2_9ce4_8422_2325, step) >> 1)
-    }
-
-    /// Combines the fingerprint with an API key's ID, so that one caller cannot read or change another caller's
-    /// records.
-    #[must_use]
-    pub fn for_key(self, key_id: [u8; 16]) -> Self {
-        Self::from_bytes(self.0.to_le_bytes().into_iter().chain(key_id))
-    }
-}
 
 /// The type of state that a reference points to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ const CLAUDE: &str = "eu.anthropic.claude-sonnet-4-5-20250929-v1:0";
 
 fn translate(from: Wire, (to, model): (Wire, &str), body: &Value) -> Result<UpstreamBody, Error> {
     let body = Bytes::from(body.to_string());
-    let outline = Wire::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, &body)?;
+    let outline = crate::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, &body)?;
     let profile = Profile::lookup(to, None, model);
     let output_max = outline.params.output_max;
     let changes = RequestChanges { model, output_max, output_field: "", profile, caching: PromptCaching::Off };

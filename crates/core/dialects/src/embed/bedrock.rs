@@ -164,9 +164,6 @@ fn parse_list(raw: &str) -> Vec<&RawValue> {
 
 impl ResponseCollector {
     /// Adds the response to the next upstream request. `header_tokens` is the input token count from its headers.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the body is malformed.
     pub fn add(&mut self, body: &[u8], header_tokens: Option<u64>) -> Result<(), &'static str> {
         let response: Response<'_> = serde_json::from_slice(body).map_err(|_| UNREADABLE)?;
         let vectors = match (response.embedding, response.embeddings.map(RawValue::get)) {

@@ -88,9 +88,6 @@ pub enum ImageResponse {
 
 /// Translates the Gemini response to a request from [`translate_image_request`]. `created_s` is the creation time, in
 /// seconds since the Unix epoch.
-///
-/// # Errors
-/// Returns a description of the problem if the body is malformed.
 pub fn translate_image_response(
     body: &[u8],
     rewrites: &Rewrites,

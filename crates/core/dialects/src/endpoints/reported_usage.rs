@@ -2,22 +2,10 @@
 //! events.
 
 use super::{EndpointKind, Unit};
-use crate::chat::{EventAction, ImageOptions, MediaTokens, ResponseSummary, Usage};
+use crate::chat::{EventAction, ImageOptions, MediaTokens, ReportedUsage, ResponseSummary, Usage};
 use crate::fields::Members;
 use crate::{json, json_limits};
 use serde_json::Value;
-
-/// The usage that a provider has reported so far for a request to an endpoint other than chat and embeddings.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReportedUsage {
-    /// The reported token counts.
-    pub tokens: Option<Usage>,
-    /// The quantity that the provider reported in the endpoint's billing unit, e.g. the number of images or
-    /// milliseconds of audio.
-    pub amount: Option<u64>,
-    /// The size and quality of the generated images.
-    pub image_options: ImageOptions,
-}
 
 impl ReportedUsage {
     /// Parses the usage from a response or a stream event. Anything other than a JSON object yields no usage.

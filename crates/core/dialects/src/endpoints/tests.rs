@@ -11,7 +11,7 @@ fn kind(name: &str) -> &'static EndpointKind {
 
 fn measure(name: &str, members: &str, attached: Attachments) -> UsageEstimate {
     let body = format!(r#"{{"model":"m",{members}}}"#);
-    Wire::parse_outline(&Route::from_kind(kind(name)), body.as_bytes()).unwrap();
+    crate::parse_outline(&Route::from_kind(kind(name)), body.as_bytes()).unwrap();
     UsageEstimate::new(kind(name), body.as_bytes(), Tokenizer::Bytes, attached)
 }
 
@@ -98,7 +98,7 @@ fn each_prompt_of_a_completion_has_its_choices() {
     ] {
         let body = format!(r#"{{"model":"m",{members}}}"#);
         assert_eq!(
-            Wire::parse_outline(&Route::from_kind(kind("completions")), body.as_bytes()).unwrap().params.choices,
+            crate::parse_outline(&Route::from_kind(kind("completions")), body.as_bytes()).unwrap().params.choices,
             choices
         );
     }

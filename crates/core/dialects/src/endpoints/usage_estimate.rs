@@ -1,126 +1,14 @@
 //! Computes the worst-case and the final usage of requests to endpoints other than chat and embeddings.
 
-use super::request::is_number_array;
+use super::worst_case::{Attachments, RequestView, WorstCaseUsage, estimate};
 use super::{EndpointKind, OutputKind, ReportedUsage, Unit};
 use crate::chat::{ImageOptions, MediaTokens, Units, Usage, UsageBasis};
 use crate::fields::Members;
-use crate::json;
-use crate::tokens::{Meter, Tokenizer};
-use serde_json::Value;
+use crate::tokens::Tokenizer;
 
 /// The largest plausible quantity of any billing unit (images, characters, milliseconds and so on) in one request. For
 /// audio, this is 277 hours.
 const AMOUNT_MAX: u64 = 1_000_000_000;
-
-/// The size of the request input that is not in the JSON text: uploaded files, audio, and conversation history stored
-/// at the provider.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Attachments {
-    /// The number of files in the form.
-    pub files: u64,
-    /// The total duration of the audio, in milliseconds.
-    pub milliseconds: u64,
-    /// Whether `milliseconds` is only an estimate based on the size of the audio file.
-    pub is_duration_estimated: bool,
-    /// The number of tokens in a realtime session's earlier conversation, which the provider stores and counts as
-    /// input.
-    pub tokens: u64,
-}
-
-/// A read-only view of a request's JSON fields, used to estimate its worst-case usage. If a field is duplicated, the
-/// accessors generally return the value that gives the higher estimate.
-pub(super) struct RequestView<'a> {
-    kind: &'static EndpointKind,
-    members: Members<'a>,
-    tokenizer: Tokenizer,
-    pub(super) attachments: Attachments,
-}
-
-/// The worst-case usage to reserve for a request.
-pub(super) struct WorstCaseUsage {
-    /// The maximum quantity in the endpoint's billing unit, e.g. the number of images or milliseconds of audio.
-    pub(super) amount: u64,
-    /// The exact quantity in the endpoint's billing unit, e.g. the number of characters to convert to speech, or `None`
-    /// if the request alone does not determine it. This quantity is charged if the response reports none.
-    pub(super) known_amount: Option<u64>,
-    /// The number of text input tokens.
-    pub(super) prompt: u64,
-    /// The number of audio or image input tokens.
-    pub(super) media_prompt: u64,
-    /// The number of output tokens.
-    pub(super) completion: u64,
-}
-
-impl WorstCaseUsage {
-    pub(super) fn exactly(amount: u64) -> Self {
-        Self { amount, known_amount: Some(amount), prompt: 0, media_prompt: 0, completion: 0 }
-    }
-}
-
-impl RequestView<'_> {
-    fn raw_values(&self, name: &str) -> impl Iterator<Item = &str> {
-        self.members.0.iter().filter(move |(known, _)| known == name).map(|(_, raw)| *raw)
-    }
-
-    pub(super) fn string(&self, name: &str) -> Option<String> {
-        self.raw_values(name).filter_map(|raw| serde_json::from_str::<String>(raw).ok()).max_by_key(String::len)
-    }
-
-    /// Returns the value of the image request field `name` (`size` or `quality`), or `None` if it is missing or `null`.
-    /// If the field appears several times with different values, returns `auto` to mark the value as unknown, because
-    /// providers differ in which duplicate they use.
-    fn image_option(&self, name: &str) -> Option<String> {
-        let mut values =
-            self.raw_values(name).filter(|raw| *raw != "null").map(|raw| json::decode_string(raw).unwrap_or_default());
-        let first = values.next()?;
-        Some(if values.all(|other| other == first) { first } else { "auto".to_owned() })
-    }
-
-    pub(super) fn image_options(&self) -> ImageOptions {
-        ImageOptions::parse(self.image_option("size").as_deref(), self.image_option("quality").as_deref())
-    }
-
-    /// Returns the value of the numeric field `name`, or `None` if it is missing or not a number. If the field is
-    /// duplicated, returns the largest value. Quoted numbers are accepted, because multipart form fields are strings.
-    pub(super) fn number(&self, name: &str) -> Option<f64> {
-        let numbers = self.raw_values(name).filter_map(|raw| raw.trim_matches('"').trim().parse::<f64>().ok());
-        numbers.filter(|number| number.is_finite()).reduce(f64::max)
-    }
-
-    pub(super) fn value(&self, name: &str) -> Option<Value> {
-        serde_json::from_str(self.raw_values(name).last()?).ok()
-    }
-
-    pub(super) fn array_len(&self, name: &str) -> Option<u64> {
-        self.raw_values(name)
-            .filter(|raw| raw.starts_with('['))
-            .map(|raw| json::iter_elements(raw).count() as u64)
-            .max()
-    }
-
-    /// Returns the token count of each text in a field that contains one or more texts.
-    pub(super) fn tokens_per_text(&self, name: &str) -> Vec<u64> {
-        let each = |raw: &str| match raw.starts_with('[') && !is_number_array(raw) {
-            true => json::iter_elements(raw).map(|one| self.count_tokens(one)).collect(),
-            false => vec![self.count_tokens(raw)],
-        };
-        self.raw_values(name).flat_map(each).collect()
-    }
-
-    /// Returns the total token count of all input texts.
-    pub(super) fn text_tokens(&self) -> u64 {
-        self.kind.text_fields.iter().flat_map(|name| self.tokens_per_text(name)).sum()
-    }
-
-    fn count_tokens(&self, raw: &str) -> u64 {
-        if is_number_array(raw) {
-            return memchr::memchr_iter(b',', raw.as_bytes()).count() as u64 + 1;
-        }
-        let mut meter = Meter::new(self.tokenizer);
-        json::visit_raw_texts(raw, &mut |piece| meter.add(piece));
-        meter.tokens()
-    }
-}
 
 /// The usage estimate for a request, computed before the request is sent upstream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,8 +28,7 @@ impl UsageEstimate {
     pub fn new(kind: &'static EndpointKind, body: &[u8], tokenizer: Tokenizer, attachments: Attachments) -> Self {
         let members = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
         let request = RequestView { kind, members, tokenizer, attachments };
-        let WorstCaseUsage { amount, known_amount: sure, prompt, media_prompt, completion } =
-            (kind.estimate_worst_case)(&request);
+        let WorstCaseUsage { amount, known_amount: sure, prompt, media_prompt, completion } = estimate(&request);
         let mut worst = Usage {
             prompt: prompt.saturating_add(media_prompt),
             completion,

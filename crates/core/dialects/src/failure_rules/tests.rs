@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{Family, Reader, Wire, detect_failed_response};
+use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -36,10 +37,8 @@ fn stop_of(rules: &FailureRules, reason: &str) -> StopReason {
 
 #[test]
 fn the_built_in_rules_are_valid() {
-    for rule in crate::rules::providers()
-        .values()
-        .flat_map(|provider| &provider.failures)
-        .chain(&crate::rules::rules().failures)
+    for rule in
+        crate::rules::providers().values().flat_map(|provider| &provider.failures).chain(crate::rules::failures())
     {
         assert_eq!(rule.problem(), None, "{rule:?}");
         assert!(rule.message.iter().all(|phrase| *phrase == phrase.to_lowercase()), "{rule:?}");

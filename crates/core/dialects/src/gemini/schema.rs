@@ -38,9 +38,6 @@ impl Path<'_> {
 }
 
 /// Converts a Gemini schema to JSON Schema.
-///
-/// # Errors
-/// Returns an error if `raw` is not a valid Gemini schema.
 pub(super) fn to_json_schema(at: &str, raw: &str) -> Result<String, Error> {
     let mut written = Ok(());
     let text = object_text(|o| written = write_schema(o, &Path::Root(at), raw, DEPTH_MAX));

@@ -136,9 +136,6 @@ impl Reader {
     }
 
     /// Parses the data of one stream event, or a non-streaming response.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the data is malformed.
     pub(crate) fn read(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut repaired = String::new();
         let chunk: Chunk<'_> = json::parse_deduplicated(data, &mut repaired).ok_or(json::UNREADABLE)?;

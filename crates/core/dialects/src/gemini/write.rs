@@ -7,17 +7,12 @@ use crate::error::Error;
 use crate::fields::unsupported_error;
 use crate::json_writer::{self, Array, Object};
 use crate::models::{ImageSupport, ThinkingStyle};
+use crate::signatures::PLACEHOLDER_SIGNATURE;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
 /// A map from tool call IDs to tool names.
 type ToolNamesById<'a> = HashMap<&'a str, &'a str>;
-
-/// The placeholder to send as the thought signature of a tool call that a non-Gemini model generated. It makes Gemini
-/// skip signature validation.
-///
-/// The value is attributed to ai.google.dev, "Thought signatures", but has not been verified against that page.
-pub(crate) const PLACEHOLDER_SIGNATURE: &str = "skip_thought_signature_validator";
 
 /// Serializes a request in the Gemini format.
 ///

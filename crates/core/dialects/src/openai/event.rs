@@ -1,10 +1,66 @@
 //! A single-pass parser for Chat Completions stream events. A response has thousands of events, and most contain only a
 //! few characters of text in a lot of JSON.
 
-use super::summary::{ChoiceField, EventFields, ResponseField, record_finish_reason};
 use crate::chat::ResponseSummary;
 use crate::json::{self, Cursor, DEPTH_MAX, Field};
 use crate::tokens::{Meter, TokenSource};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ResponseField {
+    Choices,
+    Usage,
+    ServiceTier,
+}
+
+impl Field for ResponseField {
+    fn from_name(name: &str) -> Option<Self> {
+        match name {
+            "choices" => Some(Self::Choices),
+            "usage" => Some(Self::Usage),
+            "service_tier" => Some(Self::ServiceTier),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ChoiceField {
+    Output,
+    FinishReason,
+}
+
+impl Field for ChoiceField {
+    fn from_name(name: &str) -> Option<Self> {
+        match name {
+            "delta" | "message" | "text" => Some(Self::Output),
+            "finish_reason" => Some(Self::FinishReason),
+            _ => None,
+        }
+    }
+}
+
+/// The fields of a Chat Completions stream event that are needed besides the generated text: the raw JSON of `usage`
+/// and `service_tier`, and whether `choices` is empty.
+#[derive(Debug, Default)]
+pub(super) struct EventFields<'a> {
+    pub(super) has_no_choice: bool,
+    pub(super) usage: Option<&'a str>,
+    pub(super) null_usage: Option<&'a str>,
+    pub(super) service_tier: Option<&'a str>,
+}
+
+impl<'a> EventFields<'a> {
+    /// Stores `raw` as the JSON value of `field`. If the field appears more than once in the event, the last value
+    /// wins.
+    pub(super) fn record(&mut self, field: ResponseField, raw: &'a str) {
+        match field {
+            ResponseField::Choices => self.has_no_choice = is_empty_array(raw),
+            ResponseField::Usage if raw == "null" => self.null_usage = Some(raw),
+            ResponseField::Usage => self.usage = Some(raw),
+            ResponseField::ServiceTier => self.service_tier = Some(raw),
+        }
+    }
+}
 
 /// Parses a Chat Completions stream event in a single pass and updates `summary`. If the event has an unusual
 /// structure, returns `None` and leaves `summary` unchanged, so that the caller can fall back to the slower
@@ -53,6 +109,17 @@ fn parse_choice(cursor: &mut Cursor<'_>, summary: &mut ResponseSummary) -> Optio
         }
         Some(())
     })
+}
+
+/// Records `raw`, the JSON value of a `finish_reason` field. Some servers send an empty string instead of `null`.
+pub(super) fn record_finish_reason(raw: &str, summary: &mut ResponseSummary) {
+    if raw != "null" && raw != r#""""# {
+        summary.record_stop(&super::stream::parse_stop(raw.trim_matches('"')));
+    }
+}
+
+fn is_empty_array(raw: &str) -> bool {
+    raw.starts_with('[') && raw[1..].trim_start().starts_with(']')
 }
 
 /// Adds the generated text of the `delta`, `message` or `text` value at `cursor` to `meter`. Fields that repeat the

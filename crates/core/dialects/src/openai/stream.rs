@@ -232,18 +232,12 @@ impl Reader {
     }
 
     /// Parses a non-streaming response.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the body is malformed.
     pub(crate) fn parse_response(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         self.read(body, out)?;
         self.end_output(out)
     }
 
     /// Parses the data of one stream event.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the data is malformed.
     pub(crate) fn read(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if data == "[DONE]" {
             self.end_output(out)?;

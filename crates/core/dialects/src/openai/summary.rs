@@ -1,7 +1,7 @@
 //! Extracts the data that the gateway needs from a Chat Completions response or stream event.
 
-use super::super::json::{self, Cursor, Field, RawString, range_in};
-use super::event;
+use super::super::json::{self, Cursor, RawString, range_in};
+use super::event::{self, ChoiceField, EventFields, ResponseField, record_finish_reason};
 use super::usage::{has_audio, parse_usage, record_citations, record_tier};
 use crate::chat::{EventAction, RepeatedEvent, ResponseLabels, ResponseSummary};
 use crate::tokens::TokenSource;
@@ -9,63 +9,6 @@ use memchr::memmem;
 use serde::Deserialize;
 use simdutf8::basic::from_utf8;
 use std::ops::Range;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ResponseField {
-    Choices,
-    Usage,
-    ServiceTier,
-}
-
-impl Field for ResponseField {
-    fn from_name(name: &str) -> Option<Self> {
-        match name {
-            "choices" => Some(Self::Choices),
-            "usage" => Some(Self::Usage),
-            "service_tier" => Some(Self::ServiceTier),
-            _ => None,
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ChoiceField {
-    Output,
-    FinishReason,
-}
-
-impl Field for ChoiceField {
-    fn from_name(name: &str) -> Option<Self> {
-        match name {
-            "delta" | "message" | "text" => Some(Self::Output),
-            "finish_reason" => Some(Self::FinishReason),
-            _ => None,
-        }
-    }
-}
-
-/// The fields of a Chat Completions stream event that are needed besides the generated text: the raw JSON of `usage`
-/// and `service_tier`, and whether `choices` is empty.
-#[derive(Debug, Default)]
-pub(super) struct EventFields<'a> {
-    pub(super) has_no_choice: bool,
-    usage: Option<&'a str>,
-    null_usage: Option<&'a str>,
-    service_tier: Option<&'a str>,
-}
-
-impl<'a> EventFields<'a> {
-    /// Stores `raw` as the JSON value of `field`. If the field appears more than once in the event, the last value
-    /// wins.
-    pub(super) fn record(&mut self, field: ResponseField, raw: &'a str) {
-        match field {
-            ResponseField::Choices => self.has_no_choice = is_empty_array(raw),
-            ResponseField::Usage if raw == "null" => self.null_usage = Some(raw),
-            ResponseField::Usage => self.usage = Some(raw),
-            ResponseField::ServiceTier => self.service_tier = Some(raw),
-        }
-    }
-}
 
 /// Extracts the token usage and billing details of a non-streaming Chat Completions response into `summary`, and
 /// passes its output to the summary's meter if the usage is incomplete. Returns `false` if the body is not a JSON object.
@@ -190,17 +133,6 @@ pub(super) fn parse_by_field<'a>(text: &'a str, summary: &mut ResponseSummary) -
         }
     }
     Some(fields)
-}
-
-/// Records `raw`, the JSON value of a `finish_reason` field. Some servers send an empty string instead of `null`.
-pub(super) fn record_finish_reason(raw: &str, summary: &mut ResponseSummary) {
-    if raw != "null" && raw != r#""""# {
-        summary.record_stop(&super::stream::parse_stop(raw.trim_matches('"')));
-    }
-}
-
-fn is_empty_array(raw: &str) -> bool {
-    raw.starts_with('[') && raw[1..].trim_start().starts_with(']')
 }
 
 fn read_choices(raw: &str, summary: &mut ResponseSummary) {

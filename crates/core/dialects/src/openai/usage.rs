@@ -2,7 +2,7 @@
 
 use crate::chat::{BillingExtras, MediaTokens, Usage};
 use crate::json::{self, Field};
-use crate::rules::{ProviderRules, rules};
+use crate::rules::{ProviderRules, providers};
 use memchr::memmem::Finder;
 use std::sync::LazyLock;
 
@@ -29,7 +29,7 @@ impl Field for UsageField {
     fn from_name(name: &str) -> Option<Self> {
         // Every provider's names apply everywhere, because a proxy passes them on.
         let is_listed = |field: fn(&ProviderRules) -> &Option<String>| {
-            rules().providers.values().any(|provider| field(provider).as_deref() == Some(name))
+            providers().values().any(|provider| field(provider).as_deref() == Some(name))
         };
         Some(match name {
             "prompt_tokens" => Self::Prompt,

@@ -185,7 +185,7 @@ pub fn prepare(
     let body = object_text(|o| {
         members.iter().filter(|(name, _)| !is_removed(name)).for_each(|(name, raw)| _ = o.raw(name, raw));
         // The tools stay in the request, because providers need them to interpret earlier tool calls.
-        let mut lists = field("tools").into_iter().chain(field("input").into_iter().flat_map(super::item_tools::lists));
+        let mut lists = field("tools").into_iter().chain(field("input").into_iter().flat_map(crate::item_tools::lists));
         if requests_summary && lists.any(|tools| json::iter_elements(tools).next().is_some()) {
             o.text("tool_choice", "none");
         }

@@ -9,17 +9,11 @@ use std::collections::BTreeMap;
 
 /// Makes a Responses request self-contained by prepending the earlier conversation items `before` to its `input` and
 /// removing `previous_response_id`. Returns the new body, in which all other fields are unchanged.
-///
-/// # Errors
-/// Returns an error if the body or its `input` is malformed.
 pub fn prepend_history(body: &[u8], before: &[String]) -> Result<String, Error> {
     prepend(body, before, "previous_response_id")
 }
 
 /// Like [`prepend_history`], but for the items of a conversation. Removes `conversation` from the request.
-///
-/// # Errors
-/// Returns an error if the body or its `input` is malformed.
 pub fn prepend_conversation(body: &[u8], before: &[String]) -> Result<String, Error> {
     prepend(body, before, "conversation")
 }
@@ -127,9 +121,6 @@ pub fn resolve_references(body: &[u8], known: &BTreeMap<String, String>, bytes_m
 
 /// Returns the `input` items of a Responses request as JSON strings, normalized for storing and listing. Each item gets
 /// a type and an ID, which is generated from `seed` if missing, and message content becomes an array of parts.
-///
-/// # Errors
-/// Returns an error if the body or its `input` is malformed.
 pub fn from_request(body: &[u8], seed: &str) -> Result<Vec<String>, Error> {
     let mut top = Fields::parse("", body_as_str(body)?)?;
     let Some(raw) = top.take("input") else { return Ok(Vec::new()) };
@@ -238,9 +229,6 @@ fn write_content(o: &mut Object<'_>, role: &str, text: &str) {
 }
 
 /// Returns the raw JSON of each item in the `output` array of a Responses API response.
-///
-/// # Errors
-/// Returns an error if `response` is not a valid response object.
 pub fn from_response(response: &str) -> Result<Vec<String>, Error> {
     let mut top = Fields::parse("", response)?;
     Ok(top.array("output")?.into_iter().map(|item| item.raw.to_owned()).collect())
@@ -264,9 +252,6 @@ pub fn join(items: &[String]) -> String {
 }
 
 /// Splits a JSON array into its items.
-///
-/// # Errors
-/// Returns an error if `array` is not a JSON array.
 pub fn split(array: &str) -> Result<Vec<String>, Error> {
     Ok(elements("input", array)?.into_iter().map(|item| item.raw.to_owned()).collect())
 }

@@ -69,9 +69,6 @@ impl CreateEvent {
     /// Prepends `items`, the JSON array of conversation history that the WebSocket connection has cached, to the
     /// request's input. `kept` is the ID of the stored response that contains the history before `items`, if any, and
     /// becomes the request's `previous_response_id`.
-    ///
-    /// # Errors
-    /// Returns an error if the request's input is malformed.
     pub fn prepend_history(&mut self, items: &[u8], kept: Option<String>) -> Result<(), Error> {
         let before = items::split(from_utf8(items).unwrap_or("[]"))?;
         self.body = items::prepend_history(self.body.as_bytes(), &before)?;

@@ -174,9 +174,6 @@ struct Part {
 
 impl Reader {
     /// Parses a non-streaming response.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the body is malformed.
     pub(crate) fn parse_response(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut repaired = String::new();
         let response: Response<'_> = json::parse_deduplicated(body, &mut repaired).ok_or(json::UNREADABLE)?;
@@ -194,9 +191,6 @@ impl Reader {
     }
 
     /// Parses the data of one stream event.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if the data is malformed.
     pub(crate) fn parse_event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         // Some servers send this marker after a failure too, so only the final response completes a stream.
         if data == "[DONE]" {

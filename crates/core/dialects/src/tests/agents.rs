@@ -55,7 +55,7 @@ fn a_provider_tool_in_an_input_item_is_found_for_budgets_and_model_access() {
         let body = format!(
             r#"{{"model":"m","input":[{{"type":"additional_tools","{name}":[{free}{{"type":"web_search"}}]}}]}}"#
         );
-        let outline = Wire::parse_outline(&Route::from_wire(Wire::Responses), body.as_bytes()).unwrap();
+        let outline = crate::parse_outline(&Route::from_wire(Wire::Responses), body.as_bytes()).unwrap();
         assert_eq!(provider_tools::find(&outline, body.as_bytes()).last().unwrap().name, "web_search", "{name}");
         assert_eq!(cacheability::uncacheable_reason(&outline, body.as_bytes()), Some("tools"));
     }
@@ -242,7 +242,7 @@ fn a_message_between_agents_is_translated_unless_it_is_really_encrypted() {
     };
     let standard = |text: &str| {
         let body = body(text).to_string().into_bytes();
-        let outline = Wire::parse_outline(&Route::from_wire(Wire::Responses), &body).unwrap();
+        let outline = crate::parse_outline(&Route::from_wire(Wire::Responses), &body).unwrap();
         crate::agent_forms::standardize(Wire::Responses, Some(&outline), &body).unwrap()
     };
     let plain = serde_json::from_slice(&standard("Count the files.").unwrap().body).unwrap();

@@ -2,8 +2,7 @@
 
 use super::super::*;
 use super::{WIRES, meta, said, tool};
-use crate::chat::Block;
-use crate::chat::{StopReason, Usage};
+use crate::chat::{Block, Event, ModelResponse, StopReason, Usage};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

@@ -23,8 +23,8 @@ pub(super) fn send((from, to): (Wire, Wire), target: &str, takes: &str, fields: 
         profile,
         caching: PromptCaching::Off,
     };
-    let built =
-        build_upstream_body(&Wire::parse_outline(&Route::from_wire(from), &body).unwrap(), &body, to, changes).unwrap();
+    let built = build_upstream_body(&crate::parse_outline(&Route::from_wire(from), &body).unwrap(), &body, to, changes)
+        .unwrap();
     (serde_json::from_slice(&built.body.to_bytes()).unwrap(), built)
 }
 

@@ -5,8 +5,7 @@
 use super::super::fuzzing::{Case, NAMES, merge_case, parse_cases};
 use super::super::*;
 use super::meta;
-use crate::chat::EventAction;
-use crate::chat::RequestChanges;
+use crate::chat::{Event, EventAction, ModelResponse, RequestChanges};
 use crate::sse::{EventInspector, Scanner};
 use bytes::Bytes;
 use serde_json::Value;
@@ -51,7 +50,7 @@ fn requests_match_their_fixtures() {
         check(&file, |case| {
             let body = Bytes::from(merge_case(&base, &case.input));
             let model = (wire == Wire::Gemini).then(|| "m".to_owned());
-            let asked = Wire::parse_outline(&Route { model, ..Route::from_wire(wire) }, &body).unwrap();
+            let asked = crate::parse_outline(&Route { model, ..Route::from_wire(wire) }, &body).unwrap();
             let output_max = Some(asked.params.output_max.unwrap_or(1_024));
             let say = |(name, to): (&str, Wire)| {
                 let profile = super::reasoning_profile(to);

@@ -2,7 +2,7 @@
 
 use super::super::*;
 use super::{WIRES, tool};
-use crate::chat::{Block, RequestChanges};
+use crate::chat::{Block, Event, ModelResponse, RequestChanges};
 use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -103,7 +103,7 @@ proptest! {
             let _ = Reader::new(wire, "s").parse_event(&bytes, &mut out);
             let _ = Reader::new(wire, "s").parse_response(&bytes, &mut out);
             let _ = parse_error(wire.family(), 0, &bytes);
-            let _ = Wire::parse_outline(&Route::from_wire(wire), &bytes);
+            let _ = crate::parse_outline(&Route::from_wire(wire), &bytes);
             if let Ok(text) = std::str::from_utf8(&bytes) {
                 let _ = read_request(wire, text);
             }
@@ -158,7 +158,7 @@ fn deep_json_in_any_field_does_not_overflow_the_stack() {
             let text = deep(name);
             let _ = Reader::new(wire, "s").parse_response(text.as_bytes(), &mut Vec::new());
             let _ = read_request(wire, &text);
-            let _ = Wire::parse_outline(&Route::from_wire(wire), text.as_bytes());
+            let _ = crate::parse_outline(&Route::from_wire(wire), text.as_bytes());
         }
     }
 }
@@ -180,7 +180,7 @@ fn deeply_nested_parts_and_schemas_do_not_overflow_the_stack() {
         (Wire::Chat, chat(nested(r#"{"properties":{"a":"#, "}}")), true),
     ] {
         let body = Bytes::from(format!(r#"{{"model":"m",{members}}}"#));
-        let asked = Wire::parse_outline(&Route::from_wire(from), &body).unwrap();
+        let asked = crate::parse_outline(&Route::from_wire(from), &body).unwrap();
         for to in WIRES {
             let profile = models::Profile::lookup(to, None, "claude-x");
             let caching = chat::PromptCaching::Off;

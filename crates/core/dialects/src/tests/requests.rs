@@ -334,7 +334,7 @@ fn a_gemini_request_is_capped_wherever_its_cap_belongs() {
     ] {
         let body = Bytes::from(sent);
         let asked =
-            Wire::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(Wire::Gemini) }, &body).unwrap();
+            crate::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(Wire::Gemini) }, &body).unwrap();
         let changes = RequestChanges {
             model: "up",
             output_max: Some(1_024),

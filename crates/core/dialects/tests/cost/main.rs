@@ -110,7 +110,7 @@ impl TextVisitor for NoopVisitor {
 }
 
 fn translate(from: Wire, to: Wire, body: &[u8]) -> Result<Bytes, Error> {
-    let asked = Wire::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, body)?;
+    let asked = dialects::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, body)?;
     let model = match to {
         Wire::Anthropic => "claude-x",
         Wire::Converse => "meta.llama3-3",
@@ -139,7 +139,9 @@ fn request_parsers(from: Wire) -> Vec<(String, Parser)> {
         Wire::Responses => add("stored", Box::new(|body| drop(responses::items::from_request(body, "s")))),
         _ => add(
             "cloud",
-            Box::new(move |body| drop(Cloud::Vertex.adapt_request(from, "m", body, &ClaudeHeaders::default()))),
+            Box::new(move |body| {
+                drop(dialects::cloud::adapt_request(Cloud::Vertex, from, "m", body, &ClaudeHeaders::default()))
+            }),
         ),
     }
     parsers
@@ -201,7 +203,7 @@ fn cost_is_linear_in_every_element() {
         check(OTHER_REQUEST, kind.name, &|body| {
             drop(UsageEstimate::new(kind, body, Tokenizer::Bytes, Attachments::default()));
             drop(
-                Wire::parse_outline(&Route::from_kind(kind), body)
+                dialects::parse_outline(&Route::from_kind(kind), body)
                     .map(|asked| endpoints::has_unreadable_input(&asked, body)),
             );
         });

@@ -24,9 +24,6 @@ impl Hours {
     /// list means every day.
     ///
     /// `from` and `to` are written as `22:00`. If `to` is not later than `from`, it falls on the next day.
-    ///
-    /// # Errors
-    /// See [`HoursError`].
     pub fn parse(days: &[String], from: &str, to: &str, zone: &str) -> Result<Self, HoursError> {
         let zone = TimeZone::get(zone).map_err(|_| {
             ("time_zone", format!("unknown time zone \"{zone}\"; use an IANA name, e.g. Europe/Berlin"))

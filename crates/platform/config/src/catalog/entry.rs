@@ -5,8 +5,8 @@
 
 use super::price_text::{parse_price, write_price};
 use crate::prices::Price;
-use dialects::models::{Efforts, ModelFacts};
 use jiff::civil::Date;
+use model_types::models::{Efforts, ModelFacts};
 
 const NO_PRICE: &str = "-";
 

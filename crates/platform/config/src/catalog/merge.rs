@@ -4,9 +4,9 @@ use super::sources::Claims;
 use super::{Catalog, Entry, PriceSchedule, Sources, provider_of};
 use crate::presets::{Preset, Prices};
 use crate::prices::{OPTIONAL_PRICES, Price, PriceUnit, Rate};
-use dialects::models::ModelFacts;
-use dialects::rules::BuiltInFiles;
 use jiff::civil::Date;
+use model_types::models::ModelFacts;
+use model_types::rules::BuiltInFiles;
 
 /// Generates the catalog of `today`. Both the built-in copy and every update come from this function.
 pub fn generate(sources: &Sources, today: Date) -> Catalog {
@@ -110,7 +110,7 @@ fn rescaled(price: &Price, tokens: [u64; 5]) -> Price {
 /// Sets the fees that are the same for all of a provider's text models, but that sources list for only some.
 /// `tests/prices/differences.toml` names the providers' pages.
 fn add_provider_fees(name: &str, price: &mut Price) {
-    // Imports keep the general media prices for earlier releases, which do not read the catalog.
+    // The catalog has a price for each modality, so it omits the general media prices.
     price.media_input_nano_usd_per_1k = None;
     if price.media_output_nano_usd_per_1k.take().is_some() || price.output_nano_usd_per_1k == 0 {
         return;

@@ -4,7 +4,7 @@ use super::{Catalog, today};
 use crate::presets::{Preset, Prices};
 use crate::prices::Price;
 use crate::{Auth, Location, Target};
-use dialects::models::{ModelFacts, name_at_vendor};
+use model_types::models::{ModelFacts, name_at_vendor};
 use reqwest::Url;
 
 /// The place in the catalog that describes a target's models. Unlike prices, the other facts also hold behind a proxy.

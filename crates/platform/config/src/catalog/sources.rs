@@ -59,7 +59,7 @@ impl Sources {
         if self.bytes > SOURCE_BYTES_MAX {
             return Err(CatalogError(format!("the files have more than {} MiB in all", SOURCE_BYTES_MAX >> 20)));
         }
-        let (source, entries) = parse(text.trim_start_matches('\u{feff}')).map_err(CatalogError)?;
+        let (source, entries) = parse(text).map_err(CatalogError)?;
         self.read.insert(source);
         // Other characters have a meaning in the catalog's text, or in a terminal.
         let is_plain =

@@ -2,7 +2,7 @@
 
 use super::{Fields, NANO, PER_1K, parse_fields, read_scaled, read_text};
 use crate::prices::{ImagePrice, Price};
-use dialects::chat::{ImageOption, ImageOptions};
+use model_types::usage::{ImageOption, ImageOptions};
 use std::collections::BTreeMap;
 
 type PriceField = fn(&mut Price) -> &mut Option<u64>;

@@ -20,7 +20,7 @@ pub(super) fn read_entry(mode: &str, fields: &Fields<'_>) -> Result<Option<Entry
             media::with_media(Price { output_nano_usd_per_1k, ..Price::default() }, fields)?
         }
     };
-    // Nodes of earlier releases read only the `media_` fields.
+    // The `media_` prices apply to audio and images that have no price of their own.
     by_tokens.media_input_nano_usd_per_1k = per_1k(&["input_cost_per_audio_token", "input_cost_per_image_token"])?;
     by_tokens.media_output_nano_usd_per_1k = per_1k(&["output_cost_per_audio_token", "output_cost_per_image_token"])?;
     if by_tokens.media_input_nano_usd_per_1k.is_some() {

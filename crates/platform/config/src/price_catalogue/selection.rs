@@ -3,6 +3,7 @@
 use super::{Catalogue, CatalogueError, Entry};
 use crate::presets::Preset;
 use crate::prices::Price;
+use model_types::ModelPattern;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,21 +83,22 @@ impl Selection {
         served: &ServedModel,
         served_names: &BTreeSet<&str>,
     ) -> Result<bool, String> {
-        let (head, tail) = served.model.split_once('*').unwrap_or((&served.model, ""));
+        let served_pattern = ModelPattern::new(&served.model);
         let prefixes: Vec<String> = served.upstreams.iter().flat_map(Upstream::prefixes).collect();
         // The provider's names can lack the pattern's prefix, as with `openai/*`. Each price is stored under the name that clients use.
         let at_provider = served.upstreams.iter().filter_map(|upstream| upstream.model.as_deref());
         let without_provider = served.model.split_once('/').map(|(_, rest)| rest);
         let patterns = at_provider.chain(without_provider).chain([served.model.as_str()]);
-        let patterns: Vec<_> = patterns.filter_map(|pattern| pattern.split_once('*')).collect();
+        let has_provider = |pattern: &str| pattern.split('*').next().is_some_and(|head| head.contains('/'));
+        let patterns: Vec<_> = patterns.map(|text| (ModelPattern::new(text), has_provider(text))).collect();
         let mut names: BTreeMap<String, &str> = BTreeMap::new();
         for key in catalogue.names() {
             let without = prefixes.iter().find_map(|prefix| key.strip_prefix(prefix.as_str())?.strip_prefix('/'));
-            for (before, after) in &patterns {
+            for &(pattern, has_provider) in &patterns {
                 // A model from another provider is prefixed with that provider's name.
-                let name = without.or((!key.contains('/') || before.contains('/')).then_some(key));
-                if let Some(within) = name.and_then(|name| name.strip_prefix(before)?.strip_suffix(after)) {
-                    let key_now = names.entry(format!("{head}{within}{tail}")).or_insert(key);
+                let name = without.or((!key.contains('/') || has_provider).then_some(key));
+                if let Some(within) = name.and_then(|name| pattern.capture(name)) {
+                    let key_now = names.entry(served_pattern.fill(within)).or_insert(key);
                     if without.is_some() {
                         *key_now = key;
                     }

@@ -2,9 +2,9 @@
 //! corrections all call it.
 
 use super::{ImagePrice, Price, Rate, ServiceClass};
-use dialects::chat::{CacheState, Item, ItemUnit, Modality, Usage};
-use dialects::endpoints::EndpointKind;
 use ledger::model::Spend;
+use model_types::endpoints::EndpointKind;
+use model_types::usage::{CacheState, Item, ItemUnit, Modality, Usage};
 
 /// The number of fixed-point units in one nano-USD, used to add up costs without rounding. Token prices are per
 /// thousand tokens, and up to two percentages can apply to them, so the scale is 1,000 × 100 × 100.
@@ -14,7 +14,7 @@ const PARTS_PER_NANO_USD: u128 = 1_000 * 100 * 100;
 /// budget. Except for the text token prices, each fallback is at least as high as the highest built-in list price of
 /// its type. `docs/reference/accounting.md` lists the values.
 pub(super) mod conservative {
-    use dialects::chat::Modality;
+    use model_types::usage::Modality;
 
     pub(in crate::prices) const WEB_SEARCH: u64 = 35_000_000;
     pub(in crate::prices) const FILE_SEARCH: u64 = 2_500_000;

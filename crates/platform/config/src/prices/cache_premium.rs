@@ -1,8 +1,8 @@
 //! Prices a request's input tokens against reading them from the provider's prompt cache.
 
 use super::{BillingTerms, Price};
-use dialects::chat::Usage;
-use dialects::prompt_cache::{Premium, TurnUsage};
+use model_types::usage::Usage;
+use prompt_cache::{Premium, TurnUsage};
 
 impl Price {
     /// Returns what the input of `usage` cost above cache reads, at the text prices of its tier, region and length.

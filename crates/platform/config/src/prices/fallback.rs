@@ -3,7 +3,7 @@
 
 use super::Price;
 use super::bill::conservative;
-use dialects::chat::Modality;
+use model_types::usage::Modality;
 use std::collections::HashMap;
 
 /// The words in a model name that describe a version instead of the family.

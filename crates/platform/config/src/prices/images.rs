@@ -1,6 +1,6 @@
 //! Prices of images by size and quality.
 
-use dialects::chat::{ImageOption, ImageOptions};
+use model_types::usage::{ImageOption, ImageOptions};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of `ImagePrice` entries in one model's price list.

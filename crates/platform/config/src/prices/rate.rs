@@ -1,6 +1,6 @@
 //! Token prices for one service tier and one range of prompt lengths.
 
-use dialects::chat::BillingTier;
+use model_types::usage::BillingTier;
 use serde::{Deserialize, Serialize};
 
 /// The token prices for one service tier and for prompts above a given length.

@@ -1,9 +1,9 @@
 //! Tests billing against costs computed by hand from the providers' published prices.
 
 use super::*;
-use dialects::chat::{BillingTier, HostedCalls};
-use dialects::chat::{MediaTokens, ToolKind, Usage};
 use ledger::model::Spend;
+use model_types::usage::{BillingTier, HostedCalls};
+use model_types::usage::{MediaTokens, ToolKind, Usage};
 
 /// One USD per million tokens, in nano-USD per thousand tokens.
 const USD: u64 = 1_000_000;

@@ -3,7 +3,7 @@
 use super::{FileEntries, elements, provider_id};
 use crate::catalog::{Entry, PriceSchedule};
 use crate::price_catalogue::Catalogue;
-use dialects::models::{Efforts, ModelFacts};
+use model_types::models::{Efforts, ModelFacts};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

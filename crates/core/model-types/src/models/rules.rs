@@ -1,7 +1,8 @@
-//! The rules of the provider catalog, in `config/catalog/rules.toml`. No public source can change them (decision 0075).
+//! The rules of the provider catalog, in `config/catalog/rules.toml`. No public source can change them, because they
+//! affect what is sent to a provider.
 
-use crate::FailureRule;
-use crate::models::{Efforts, ThinkingStyle, Traits};
+use super::{Efforts, ThinkingStyle, Traits};
+use crate::{FailureRule, ModelPattern};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, OnceLock};
@@ -70,18 +71,19 @@ pub struct ProviderRules {
     pub stops_on_disconnect: bool,
     pub(crate) takes: Traits,
     /// The reasoning efforts that the provider's API defines, if it lacks some.
-    pub(crate) efforts: Efforts,
+    pub efforts: Efforts,
     /// The paths of the optional Chat Completions fields that the provider rejects.
-    pub(crate) omitted: Vec<String>,
+    pub omitted: Vec<String>,
     /// The provider's names for Chat Completions fields, by OpenAI's name.
-    pub(crate) renamed: BTreeMap<String, String>,
+    pub renamed: BTreeMap<String, String>,
     /// Whether the provider rejects an earlier tool call that has no `reasoning_content`.
-    pub(crate) needs_reasoning: bool,
+    pub needs_reasoning: bool,
     /// The provider's own field in `usage` for the tokens that were read from the prompt cache.
-    pub(crate) cache_read_field: Option<String>,
+    pub cache_read_field: Option<String>,
     /// The provider's own field in `usage` for the tokens that were written to the prompt cache.
-    pub(crate) cache_write_field: Option<String>,
-    pub(crate) failures: Vec<FailureRule>,
+    pub cache_write_field: Option<String>,
+    /// The rules that classify this provider's failures.
+    pub failures: Vec<FailureRule>,
 }
 
 pub(crate) fn rules() -> &'static Rules {
@@ -95,11 +97,14 @@ pub fn providers() -> &'static BTreeMap<String, ProviderRules> {
     &rules().providers
 }
 
+/// Returns the rules that classify the failures of every provider.
+pub fn failures() -> &'static [FailureRule] {
+    &rules().failures
+}
+
 impl ModelFamily {
     pub(crate) fn matches(&self, name: &str) -> bool {
-        self.names
-            .iter()
-            .any(|pattern| pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start)))
+        self.names.iter().any(|pattern| ModelPattern::new(pattern).matches(name))
     }
 
     /// Returns whether this family stands for the names that no other family matches.

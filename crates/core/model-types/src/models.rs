@@ -2,19 +2,18 @@
 
 mod efforts;
 mod facts;
+pub mod rules;
+mod thinking;
 mod traits;
 
-pub use efforts::Efforts;
+pub use efforts::{Efforts, OffWord};
 pub use facts::ModelFacts;
-pub use traits::Profile;
-pub(crate) use traits::{SamplingSupport, ThinkingStyle, Traits};
+pub use thinking::{Effort, Thinking};
+pub(crate) use traits::Traits;
+pub use traits::{Profile, SamplingSupport, ThinkingStyle};
 
 use crate::Wire;
-use crate::chat::{Effort, Thinking};
-use crate::fields::Fields;
-use crate::json_writer::object_text;
-use crate::rules::{ModelFamily, ProviderRules, rules};
-use efforts::OffWord;
+use rules::{ModelFamily, ProviderRules, rules};
 
 /// Whether a model in the Gemini format generates images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +31,7 @@ pub enum ImageSupport {
 pub(crate) struct Origin {
     wire: Wire,
     family: &'static ModelFamily,
-    pub(crate) provider: Option<&'static ProviderRules>,
+    provider: Option<&'static ProviderRules>,
     is_at_openai: bool,
     /// Whether only a public source states the output limit.
     pub(crate) has_unverified_output: bool,
@@ -73,7 +72,7 @@ pub fn name_at_vendor(model: &str) -> Option<String> {
 }
 
 /// Returns whether `model` is the name of one of OpenAI's reasoning models.
-pub(crate) fn is_openai_reasoning_model(model: &str) -> bool {
+pub fn is_openai_reasoning_model(model: &str) -> bool {
     vendor_family(&normalize_model_name(model)).is_some_and(|family| family.of == "openai" && family.may_reason())
 }
 
@@ -185,7 +184,7 @@ impl Profile {
     }
 
     /// Returns whether this is an Amazon Nova model.
-    pub(crate) fn is_nova(self) -> bool {
+    pub fn is_nova(self) -> bool {
         self.origin.family.names.iter().any(|name| name.starts_with("amazon.nova"))
     }
 
@@ -214,7 +213,7 @@ fn normalize_model_name(model: &str) -> String {
 }
 
 /// Normalizes a Bedrock model ID or ARN, and removes the prefix of an inference profile, such as `us.`.
-pub(crate) fn bedrock_model_name(model: &str) -> String {
+pub fn bedrock_model_name(model: &str) -> String {
     let name = normalize_model_name(model);
     match name.split_once('.') {
         Some((area, rest)) if area.len() == 2 || ["apac", "global", "us-gov"].contains(&area) => rest.to_owned(),
@@ -228,59 +227,41 @@ const SAFE_OUTPUT_TOKENS: u64 = 4_096;
 
 impl Profile {
     /// Clamps an output token limit to the range that the model accepts.
-    pub(crate) fn clamp_output_cap(self, cap: u64) -> u64 {
+    pub fn clamp_output_cap(self, cap: u64) -> u64 {
         cap.min(self.output.unwrap_or(u64::MAX)).max(self.output_min)
     }
 
     /// Returns whether the output token limit must be sent as `max_completion_tokens` instead of `max_tokens`. OpenAI's
     /// reasoning models accept only the newer name, but older Azure API versions reject it.
-    pub(crate) fn needs_max_completion_tokens(self) -> bool {
+    pub fn needs_max_completion_tokens(self) -> bool {
         !self.origin.is_at_openai || self.thinking != ThinkingStyle::None
     }
 
     /// Returns the model's maximum number of output tokens, or the conservative default `SAFE_OUTPUT_TOKENS` if the
     /// maximum is unknown.
-    pub(crate) fn output_max(&self) -> u64 {
+    pub fn output_max(&self) -> u64 {
         self.output.unwrap_or(SAFE_OUTPUT_TOKENS)
     }
 
     /// Returns whether the model's reasoning can only be reduced, and not turned off.
-    pub(crate) fn always_reasons(&self) -> bool {
+    pub fn always_reasons(&self) -> bool {
         self.thinking == ThinkingStyle::Effort && self.off.0.is_none() || self.budget_min > 0
     }
 
-    /// Converts `raw`, the JSON value of a request's `thinking` field, to a value that this Claude model accepts.
-    /// Returns `None` if no change is needed.
-    ///
-    /// The conversion is needed because only some Claude models accept a thinking token budget, and the `type` that
-    /// disables thinking differs between models.
-    pub(crate) fn adapt_thinking(&self, raw: &str) -> Option<String> {
-        let mut fields = Fields::parse("", raw).ok()?;
-        let kind = fields.text("type").ok()??;
-        let display = fields.take("display");
-        let off = self.off.0.unwrap_or("adaptive");
-        // Budgets are accepted by all models older than the first one that dropped sampling parameters.
-        let sampling = self.origin.family.translated.sampling.unwrap_or(self.sampling);
-        let supported = match (kind.as_str(), self.thinking) {
-            ("enabled", ThinkingStyle::Effort) if sampling == SamplingSupport::None => "adaptive",
-            ("disabled" | "between_tools", ThinkingStyle::Effort) => off,
-            ("adaptive" | "between_tools", ThinkingStyle::Budget | ThinkingStyle::None) => "disabled",
-            _ => return None,
-        };
-        (supported != kind).then(|| {
-            object_text(|o| {
-                o.text("type", supported);
-                if let Some(display) = display.filter(|_| supported == "adaptive") {
-                    o.raw("display", display);
-                }
-            })
-        })
+    /// Returns the sampling parameters that the model is assumed to accept in translated requests.
+    pub fn translated_sampling(&self) -> SamplingSupport {
+        self.origin.family.translated.sampling.unwrap_or(self.sampling)
+    }
+
+    /// Returns the rules of the server's preset, if any apply.
+    pub fn provider_rules(&self) -> Option<&'static ProviderRules> {
+        self.origin.provider
     }
 
     /// Maps the requested reasoning setting `thinking` to the nearest effort level that this model supports, preferring
     /// the higher level on a tie. Returns `None` if the request leaves the effort to the model, or if the model does
     /// not support reasoning.
-    pub(crate) fn nearest_effort(&self, thinking: Thinking) -> Option<&'static str> {
+    pub fn nearest_effort(&self, thinking: Thinking) -> Option<&'static str> {
         if self.thinking == ThinkingStyle::None {
             return None;
         }
@@ -358,22 +339,6 @@ mod tests {
                 (Some(context), Some(output)),
                 "{model}"
             );
-        }
-    }
-
-    #[test]
-    fn claude_gets_thinking_settings_in_the_form_it_accepts() {
-        for (model, said, taken) in [
-            ("claude-sonnet-5-5", r#"{"type":"enabled","budget_tokens":2000}"#, Some(r#"{"type":"adaptive"}"#)),
-            ("claude-sonnet-5-5", r#"{"type":"disabled"}"#, Some(r#"{"type":"between_tools"}"#)),
-            ("claude-opus-5-5", r#"{"type":"disabled"}"#, Some(r#"{"type":"adaptive"}"#)),
-            ("claude-opus-5", r#"{"type":"disabled"}"#, None),
-            ("claude-opus-4-6", r#"{"type":"enabled","budget_tokens":2000}"#, None),
-            ("claude-haiku-4-5", r#"{"type":"adaptive","display":"summarized"}"#, Some(r#"{"type":"disabled"}"#)),
-            ("claude-haiku-4-5", r#"{"type":"enabled","budget_tokens":2000}"#, None),
-        ] {
-            let profile = Profile::lookup(Wire::Anthropic, None, model);
-            assert_eq!(profile.adapt_thinking(said).as_deref(), taken, "{model} {said}");
         }
     }
 

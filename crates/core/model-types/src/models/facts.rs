@@ -1,9 +1,9 @@
 //! The few capabilities that a public catalog or a model's own server can state. None of them changes a prompt.
 
+use super::Effort;
 use super::efforts::{Efforts, OffWord};
 use super::{Profile, SamplingSupport, ThinkingStyle};
 use crate::Wire;
-use crate::chat::Effort;
 
 /// The facts that one source states about one model. `None` means that the source is silent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

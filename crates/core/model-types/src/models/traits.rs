@@ -11,7 +11,7 @@ macro_rules! capabilities {
         #[derive(Clone, Copy, Debug, PartialEq)]
         pub struct Profile {
             pub(crate) origin: Origin,
-            $($(#[$doc])* pub(crate) $name: $type,)*
+            $($(#[$doc])* pub $name: $type,)*
         }
 
         /// The capabilities that one source states.
@@ -35,9 +35,13 @@ macro_rules! capabilities {
 }
 
 capabilities! {
+    /// Whether the API accepts `top_k`.
     top_k: bool = false,
+    /// Whether the API accepts `seed`.
     seed: bool = false,
+    /// Whether the API accepts the frequency and presence penalties.
     penalties: bool = false,
+    /// The highest temperature that the API accepts.
     temperature_max: f64 = 0.0,
     /// Whether the API has a mode that forces JSON output without a schema.
     json_mode: bool = false,
@@ -45,6 +49,7 @@ capabilities! {
     later_system: bool = false,
     /// Whether the API supports the `developer` role.
     developer: bool = false,
+    /// The maximum length of a tool name.
     tool_name_max: usize = 0,
     /// The maximum length of a tool call ID, or 0 if the API accepts any ID. APIs with a length limit also accept only
     /// ASCII letters, digits, `_` and `-` in IDs.
@@ -57,6 +62,7 @@ capabilities! {
     blanks: bool = false,
     /// The smallest output token limit that the API accepts.
     output_min: u64 = 0,
+    /// The way that the amount of reasoning is configured.
     thinking: ThinkingStyle = ThinkingStyle::None,
     /// The supported reasoning effort levels.
     efforts: Efforts = Efforts::NONE,
@@ -67,6 +73,7 @@ capabilities! {
     budget_min: u64 = 0,
     /// Whether the model generates images. If this is not set, the model's name decides.
     images: Option<bool> = None,
+    /// The sampling parameters that the model accepts.
     sampling: SamplingSupport = SamplingSupport::Both,
     /// Whether a request can force the model to call a tool, e.g. with `tool_choice: "required"`.
     forced_tools: bool = true,
@@ -107,7 +114,7 @@ capabilities! {
 /// The way that a model's amount of reasoning is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ThinkingStyle {
+pub enum ThinkingStyle {
     /// The model does not support reasoning.
     None,
     /// Reasoning is configured with a token budget.
@@ -119,7 +126,7 @@ pub(crate) enum ThinkingStyle {
 /// A model's support for `temperature` and `top_p`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum SamplingSupport {
+pub enum SamplingSupport {
     /// The model accepts both parameters.
     Both,
     /// The model accepts either `temperature` or `top_p`, but not both in the same request.

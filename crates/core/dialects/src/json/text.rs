@@ -3,7 +3,7 @@
 //! The text is a JSON string in both the source and the target format and is rarely inspected, so it is stored in its
 //! escaped form.
 
-use crate::json::unescape;
+use super::unescape;
 use crate::json_writer::quoted;
 use memchr::memmem::Finder;
 use std::borrow::Cow;

@@ -1,7 +1,9 @@
 //! The usage of a response in a representation that all providers and endpoints share. [`Usage::for_each_item`] splits
 //! it into billable items.
 
-use super::{ImageOptions, ToolKind};
+mod items;
+
+pub use items::{CacheState, ImageOption, ImageOptions, Item, ItemUnit, Modality};
 
 /// The most tokens that one request can plausibly use: ten model calls with a context of one million tokens each.
 const TOKENS_MAX: u64 = 10_000_000;
@@ -13,9 +15,6 @@ const HOSTED_CALLS_MAX: u32 = 10_000;
 /// The maximum number of separate entries in `Usage::sub_calls`, the list of additional model calls that a provider
 /// made for one response. The tokens of further calls are added to an existing entry.
 const SUB_CALLS_MAX: usize = 8;
-
-/// The longest model name that is accepted from a provider's response, in bytes.
-const MODEL_NAME_MAX: usize = 100;
 
 /// The billable usage of one model response: token counts, other units such as images, and the details that affect the
 /// price.
@@ -108,13 +107,6 @@ pub struct SubCall {
     pub usage: Usage,
 }
 
-/// Validates a model name from a provider's response so that it can be stored in a usage record. Returns `None` if the
-/// name is missing, empty or too long, or contains a comma or anything other than visible ASCII characters.
-pub(crate) fn valid_model_name(name: Option<&str>) -> Option<Box<str>> {
-    let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b',';
-    name.filter(|name| (1..=MODEL_NAME_MAX).contains(&name.len()) && name.bytes().all(is_plain)).map(Box::from)
-}
-
 /// The billable quantities other than tokens, used by endpoints other than chat and embeddings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Units {
@@ -146,6 +138,36 @@ pub enum UsageBasis {
     /// The upstream reported an implausibly large usage, which the gateway replaced with the most that the request
     /// could have used.
     Implausible,
+}
+
+/// A type of tool that the provider runs itself, such as web search. The provider charges for using the tool, in
+/// addition to the tokens of the tool's results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ToolKind {
+    /// Searches the web.
+    WebSearch,
+    /// Searches files that are stored at the provider.
+    FileSearch,
+    /// Runs code in a container.
+    CodeExecution,
+    /// Searches Google Maps.
+    MapsSearch,
+    /// Generates images with another model.
+    ImageGeneration,
+    /// Anthropic's advisor tool, with which the model consults another model.
+    Advisor,
+}
+
+impl ToolKind {
+    /// All tool kinds.
+    pub const ALL: [Self; 6] = [
+        Self::WebSearch,
+        Self::FileSearch,
+        Self::CodeExecution,
+        Self::MapsSearch,
+        Self::ImageGeneration,
+        Self::Advisor,
+    ];
 }
 
 /// The calls to provider-run tools in one response, which are billed per call.
@@ -218,7 +240,7 @@ pub enum BillingTier {
 impl BillingTier {
     /// Parses a provider's lowercase name for a service tier, e.g. `flex`. Returns `Unknown` for an unrecognized name,
     /// and `None` for prepaid capacity such as `provisioned`, which is priced separately.
-    fn parse(word: &str) -> Option<Self> {
+    pub fn parse(word: &str) -> Option<Self> {
         match word {
             "standard" | "default" | "auto" | "on_demand" | "unspecified" | "traffic_type_unspecified" => {
                 Some(Self::Standard)
@@ -304,39 +326,6 @@ impl Usage {
     }
 }
 
-/// The details that affect a response's cost apart from token counts: the service tier, the region and provider-run
-/// tool calls. They are collected while the response is parsed, and then merged into its [`Usage`].
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct BillingExtras {
-    pub(crate) hosted: HostedCalls,
-    pub(crate) in_region: bool,
-    /// Whether the provider also charges for something that the gateway cannot quantify, such as code execution time.
-    pub(crate) is_incomplete: bool,
-    billed_as: BillingTier,
-    is_unknown_tier: bool,
-}
-
-impl BillingExtras {
-    /// Sets the service tier from the provider's lowercase name for it, replacing any tier that was set earlier.
-    pub(crate) fn set_tier(&mut self, word: &str) {
-        let class = BillingTier::parse(word);
-        let is_known = class.is_some_and(|class| class != BillingTier::Unknown);
-        (self.billed_as, self.is_unknown_tier) = (class.unwrap_or_default(), !is_known);
-    }
-
-    /// Returns the token usage `tokens` combined with the service tier, region and provider-run tool calls recorded in
-    /// `self`.
-    pub(crate) fn with_tokens(self, tokens: Usage) -> Usage {
-        Usage {
-            hosted: self.hosted.max(tokens.hosted),
-            billed_as: self.billed_as,
-            in_region: self.in_region,
-            is_incomplete: tokens.is_incomplete || self.is_incomplete || self.is_unknown_tier,
-            ..tokens
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -352,14 +341,5 @@ mod tests {
         let expensive =
             Usage { completion: u64::MAX, billed_as: BillingTier::Priority, ..told }.clamp_to_plausible(200, 100);
         assert_eq!((expensive.prompt, expensive.completion, expensive.billed_as), (100, 0, BillingTier::Priority));
-    }
-
-    #[test]
-    fn an_unknown_tier_makes_the_bill_incomplete_until_a_known_one_is_reported() {
-        let mut extras = BillingExtras::default();
-        extras.set_tier("scale");
-        assert!(extras.with_tokens(Usage::default()).is_incomplete);
-        extras.set_tier("on_demand_flex");
-        assert_eq!(extras.with_tokens(Usage::default()), Usage { billed_as: BillingTier::Flex, ..Usage::default() });
     }
 }

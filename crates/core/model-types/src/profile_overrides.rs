@@ -18,9 +18,6 @@ pub struct OverrideError(String);
 impl ProfileOverrides {
     /// Parses the lines of `takes`, such as `forced_tools = false`. The special line `of = "openai"` or
     /// `of = "compatible"` selects which provider's defaults to start from.
-    ///
-    /// # Errors
-    /// Returns a description of the problem if a line is invalid.
     pub fn new(takes: &[String]) -> Result<Self, OverrideError> {
         if takes.is_empty() {
             return Ok(Self::default());
@@ -32,7 +29,7 @@ impl ProfileOverrides {
             Some(Some(of @ ("openai" | "compatible"))) => Some(of == "openai"),
             Some(_) => return Err(OverrideError("`of` must be `openai` or `compatible`".to_owned())),
         };
-        // Earlier releases accepted this line of a copied table row.
+        // A row that was copied from the catalog has this line, and stored models can contain such a row.
         lines.remove("names");
         let describe = |error: toml::de::Error| OverrideError(error.to_string().trim().replace('\n', " "));
         Ok(Self { is_openai, traits: lines.try_into().map_err(describe)? })
@@ -53,13 +50,6 @@ impl ProfileOverrides {
         profile.origin.has_unverified_output &= self.traits.output.is_none();
         profile.set(&self.traits);
     }
-}
-
-/// Returns whether `takes` sets a capability that was introduced with Converse support. Earlier releases reject these.
-pub fn has_converse_capability(takes: &[String]) -> bool {
-    let names = ["json_schema", "stop_sequences", "system", "mixed_turns", "cache_points"];
-    toml::from_str::<toml::Table>(&takes.join("\n"))
-        .is_ok_and(|lines| names.iter().any(|name| lines.contains_key(*name)))
 }
 
 #[cfg(test)]

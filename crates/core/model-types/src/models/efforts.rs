@@ -1,6 +1,6 @@
 //! The values that a model accepts for its reasoning effort.
 
-use crate::chat::Effort;
+use super::Effort;
 use serde::{Deserialize, Deserializer};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -29,12 +29,12 @@ impl Efforts {
     }
 
     /// Returns the efforts that are also in `allowed`, or all of them if there is no such effort.
-    pub(crate) fn within(self, allowed: Self) -> Self {
+    pub fn within(self, allowed: Self) -> Self {
         if self.0 & allowed.0 == 0 { self } else { Self(self.0 & allowed.0) }
     }
 
     /// Returns the level that is nearest to `wanted`. The higher level wins a tie, except for the unbounded `max`.
-    pub(crate) fn nearest(self, wanted: Effort) -> Option<&'static str> {
+    pub fn nearest(self, wanted: Effort) -> Option<&'static str> {
         let levels = self.words().filter_map(|word| Some((Effort::parse(word)?, word)));
         let rank = |level: Effort| ((level as u8).abs_diff(wanted as u8), level == Effort::Max, Reverse(level as u8));
         levels.min_by_key(|(level, _)| rank(*level)).map(|(_, word)| word)
@@ -49,7 +49,7 @@ impl From<Vec<String>> for Efforts {
 
 /// The word that turns a model's reasoning off, if there is one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OffWord(pub(crate) Option<&'static str>);
+pub struct OffWord(pub Option<&'static str>);
 
 impl<'de> Deserialize<'de> for OffWord {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
