@@ -13,13 +13,8 @@ pub struct Price {
     pub input_nano_usd_per_1k: u64,
     /// The price of 1,000 output tokens, in nanodollars.
     pub output_nano_usd_per_1k: u64,
-    /// The commission that the marketplace adds, in percent. Older marketplaces omit this field and charge 5%.
-    #[serde(default = "default_commission_percent")]
+    /// The commission that the marketplace adds, in percent.
     pub commission_percent: u64,
-}
-
-fn default_commission_percent() -> u64 {
-    COMMISSION_PERCENT
 }
 
 impl Default for Price {

@@ -112,9 +112,6 @@ pub fn decode_unverified(token: &str) -> Option<(String, u64)> {
 
 impl Request<'_> {
     /// Verifies that `buyer` signed this request, regardless of when.
-    ///
-    /// # Errors
-    /// Returns an error if the signature is invalid.
     pub fn verify_signature(&self, buyer: &PublicKey, signature: &str) -> Result<(), BadSignature> {
         buyer.verify("request", &[self.pass, self.id, self.body_hash, &self.at_s.to_string()], signature)
     }
