@@ -34,9 +34,6 @@ pub(super) const EVERY_POOL: &str = "*every*";
 
 /// Parses `text`, the contents of the configuration file at `path`, into settings. Problems with individual keys are
 /// appended to `faults`.
-///
-/// # Errors
-/// Returns an error if the file is not valid TOML.
 pub(super) fn read_file_settings(
     path: &Path,
     text: &str,

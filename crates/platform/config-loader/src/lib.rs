@@ -371,11 +371,7 @@ pub fn find_file(config: Option<&Path>, env: &str) -> Result<(PathBuf, String), 
         let advice = if config.is_none() { "; use --config to specify the configuration file" } else { "" };
         file_fault(format!("failed to read the file: {cause}{advice}"))
     })?;
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-        Fault { line: Some(line), ..file_fault("the file is not valid UTF-8; save it with UTF-8 encoding".to_owned()) }
-    })?;
+    let text = base::text_file::decode(&bytes).map_err(|cause| file_fault(cause.to_string()))?;
     Ok((path, text))
 }
 
