@@ -20,9 +20,6 @@ pub struct Concealer {
 impl Concealer {
     /// Creates a concealer for the redacted values in `all`, in each form in which a response can contain them. Returns
     /// `None` if nothing was redacted.
-    ///
-    /// # Errors
-    /// Returns an error if the search automaton cannot be built.
     pub fn new<'a>(all: impl IntoIterator<Item = &'a Placeholders>) -> Result<Option<Self>, ValuesTooLarge> {
         let mut spellings = BTreeMap::new();
         for (placeholder, value) in all.into_iter().flat_map(Placeholders::redacted_values) {

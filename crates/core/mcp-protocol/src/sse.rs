@@ -40,9 +40,6 @@ impl Decoder {
 
     /// Reads from `input` until a message is complete, and returns its data. `input` is advanced past the bytes that
     /// were read. Returns `None` once `input` is empty.
-    ///
-    /// # Errors
-    /// Returns an error if an event exceeds the size limit.
     pub fn read(&mut self, input: &mut &[u8]) -> Result<Option<Vec<u8>>, EventTooLarge> {
         while let Some((&first, rest)) = input.split_first() {
             if std::mem::take(&mut self.is_after_return) && first == b'\n' {

@@ -10,13 +10,10 @@ use tokio::task::{JoinError, JoinHandle};
 ///
 /// Tokio wakes idle threads in turn, and each task resets its thread's timeout. With the default of 10 s, a few
 /// tasks per second would keep all the threads of an earlier burst alive. Each thread has a stack and an
-/// allocator cache (decision 0071).
+/// allocator cache.
 const IDLE_THREAD_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Builds a runtime for a long-running process. It has I/O and timers, and its blocking pool shrinks after a burst.
-///
-/// # Errors
-/// Returns an error if the operating system cannot provide the runtime's resources.
 pub fn build_runtime(builder: &mut Builder) -> io::Result<Runtime> {
     builder.enable_all().thread_keep_alive(IDLE_THREAD_TIMEOUT).build()
 }
@@ -35,9 +32,6 @@ pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
 }
 
 /// Like [`run`], but returns a panic as an error. The work starts when this function is called.
-///
-/// # Errors
-/// Returns an error if `work` panics or the runtime is shutting down.
 pub fn try_run<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
     work: F,
 ) -> impl Future<Output = Result<T, JoinError>> + use<T, F> {

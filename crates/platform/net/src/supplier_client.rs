@@ -48,9 +48,6 @@ pub struct SupplierClient {
 impl SupplierClient {
     /// Creates a client that calls marketplace suppliers, for use by programs other than the gateway. Only public
     /// addresses are allowed, unless `is_private` is set, which also allows private networks.
-    ///
-    /// # Errors
-    /// Returns an error if the HTTP client cannot be built.
     pub fn new(is_private: bool) -> Result<Self, SupplierError> {
         let all = ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse::<IpNet>().ok());
         let tls = tls::config().map_err(|cause| SupplierError::Setup(cause.to_string()))?;

@@ -23,17 +23,11 @@ fn system_roots() -> Vec<CertificateDer<'static>> {
 }
 
 /// Returns the TLS configuration for an HTTP/1.1 client. To use HTTP/2, the caller must offer it through ALPN.
-///
-/// # Errors
-/// Returns an error if the cryptography provider does not support the default TLS versions.
 pub fn config() -> Result<ClientConfig, TlsConfigError> {
     config_with(&[])
 }
 
 /// Returns a TLS configuration like [`config`] that also trusts the CA certificates in `authorities`.
-///
-/// # Errors
-/// Returns an error if the cryptography provider does not support the default TLS versions.
 pub fn config_with(authorities: &[CertificateDer<'static>]) -> Result<ClientConfig, TlsConfigError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(authorities.iter().cloned());

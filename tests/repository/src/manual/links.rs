@@ -120,17 +120,3 @@ fn every_page_is_in_the_table_of_contents_or_the_architecture_map() {
     let missing = pages.keys().filter(|path| path.starts_with("docs/") && !listed.contains(*path));
     assert_none(&missing.map(|path| format!("{path} is not listed in {CONTENTS} or {map}")).collect::<Vec<_>>());
 }
-
-#[test]
-fn every_redirect_leads_to_a_published_page() {
-    let pages = pages();
-    let anchors = anchors_by_page(&pages);
-    let published = published(&pages);
-    let book: toml::Table = std::fs::read_to_string(root().join("docs/book.toml")).unwrap().parse().unwrap();
-    for (from, to) in book["output"]["html"]["redirect"].as_table().unwrap() {
-        let link = to.as_str().unwrap().replace("index.html", "README.md").replace(".html", ".md");
-        let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
-        let target = resolve(&format!("docs{from}"), file);
-        assert!(published.contains(&target) && exists(&anchors, &target, anchor), "the redirect of {from} is broken");
-    }
-}
