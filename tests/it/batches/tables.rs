@@ -34,9 +34,10 @@ fn read_responses(folder: &Path) -> String {
 async fn a_table_in_any_saved_format_gets_its_responses_and_is_charged_once() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(1).text("=yes")).start().await.unwrap();
     let expected = "prompt,answer,error\n\"Größe, bitte\",'=yes,\nb,'=yes,\n";
-    for content in
-        ["prompt\n\"Größe, bitte\"\nb\n".as_bytes(), b"Reviews of May\r\n\r\nPrompt\r\nGr\xf6\xdfe, bitte\r\n\r\nb\r\n"]
-    {
+    for content in [
+        "prompt\n\"Größe, bitte\"\nb\n".as_bytes(),
+        "Reviews of May\r\n\r\nPrompt\r\nGröße, bitte\r\n\r\nb\r\n".as_bytes(),
+    ] {
         let folder = folder_with_prompts(content);
         let output = run(&app, folder.path(), &[]).await;
         assert!(
@@ -46,6 +47,9 @@ async fn a_table_in_any_saved_format_gets_its_responses_and_is_charged_once() {
         );
         assert_eq!((read_responses(folder.path()).as_str(), app.upstream.stats().requests), (expected, 2));
     }
+    let output = run(&app, folder_with_prompts(b"prompt\nGr\xf6\xdfe\n").path(), &[]).await;
+    let text = output_text(&output);
+    assert!(output.status.code() == Some(2) && text.contains("line 2 is not valid UTF-8. Save the file"), "{text}");
     let folder = folder_with_prompts(b"id;Review Text\n7;a\n8;\n");
     let output = run(&app, folder.path(), &[]).await;
     assert!(output.status.code() == Some(2) && output_text(&output).contains("--column"), "{}", output_text(&output));

@@ -3,7 +3,6 @@
 use crate::Context;
 use crate::failure::{Failure, ensure_period};
 use crate::output::{table, text_cell, time_text};
-use crate::sheet::decode;
 use admin_api::models::catalog::{
     self as api, ApproveCatalogRequest, CatalogChange, CatalogStatus, RollBackCatalogRequest, UpdateCatalogRequest,
 };
@@ -71,8 +70,7 @@ fn read_source(file: &Path, sources: &mut Sources) -> Result<String, Failure> {
     // UTF-16 takes twice the space.
     let read =
         std::fs::File::open(file).and_then(|file| file.take(2 * SOURCE_BYTES_MAX as u64 + 4).read_to_end(&mut bytes));
-    read.map_err(|error| failure(error.to_string()))?;
-    let text = decode(&bytes).map_err(failure)?;
+    let text = read.and_then(|_| base::text_file::decode(&bytes)).map_err(|error| failure(error.to_string()))?;
     sources.add(&text).map_err(|error| failure(error.to_string()))?;
     Ok(text)
 }

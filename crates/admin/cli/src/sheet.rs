@@ -1,20 +1,17 @@
 //! Reads tables from CSV files and spreadsheets.
 //!
-//! Cells can be separated by commas, semicolons or tabs, and encoded in UTF-8, UTF-16 or Windows-1252. Native
-//! spreadsheet files are also supported. A table can have a title above the header, empty rows, and column names in any
-//! case.
+//! Cells can be separated by commas, semicolons or tabs, and encoded in UTF-8 or UTF-16. Native spreadsheet files
+//! are also supported. A table can have a title above the header, empty rows, and column names in any case.
 
 mod delimited;
 mod numbers;
-mod windows_1252;
 mod workbook;
 
-pub(super) use numbers::{Number, decimal_separator, parse_amount, parse_count, parse_number};
+pub(super) use numbers::{Number, parse_amount, parse_count, parse_number};
 
 use super::failure::Failure;
 use std::collections::HashSet;
 use std::path::Path;
-use windows_1252::decode_windows_1252;
 
 /// A table that was read from a CSV or spreadsheet file, with its header row.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,10 +24,6 @@ pub(super) struct Sheet {
 
 /// Reads a table from a CSV or spreadsheet file. The first row that contains the column name `column` is used as the
 /// header. `sheet_name` is the value of the command's `--sheet` option.
-///
-/// # Errors
-///
-/// Returns an error if the file is invalid. The error describes the problem and its location, and no rows are returned.
 pub(super) fn read(file: &Path, sheet_name: Option<&str>, column: &str) -> Result<Sheet, Failure> {
     read_with(file, sheet_name, Some(column), |text| {
         SEPARATORS.into_iter().find_map(|separator| delimited::parse(text, separator, column))
@@ -53,7 +46,7 @@ pub(super) fn read_list(file: &Path, sheet_name: Option<&str>) -> Result<Sheet, 
     read_with(file, sheet_name, None, |text| Some(delimited::parse_list(text)))
 }
 
-const SEPARATORS: [char; 3] = [',', ';', '\t'];
+const SEPARATORS: [u8; 3] = *b",;\t";
 
 fn read_with(
     file: &Path,
@@ -69,12 +62,12 @@ fn read_with(
     if sheet_name.is_some() {
         return Err(read_failure("a text file has no sheets. Remove the `--sheet` option".to_owned()));
     }
-    let is_wide = bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]);
-    let text =
-        if is_wide || std::str::from_utf8(&bytes).is_ok() { decode(&bytes) } else { decode_windows_1252(&bytes) };
-    let text =
-        text.and_then(|text| if text.contains('\0') { Err("it is not a text file".to_owned()) } else { Ok(text) });
-    let text = text.map_err(|cause| read_failure(format!("{cause}. Save the file as \"CSV UTF-8\"")))?;
+    let text = base::text_file::decode(&bytes).map_err(|error| read_failure(error.to_string()))?;
+    if text.contains('\0') {
+        return Err(read_failure("it is not a UTF-8 text file. Save the file as \"CSV UTF-8\"".to_owned()));
+    }
+    // The `csv` crate counts only line feeds in its line numbers.
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let no_header = || {
         // An unclosed quotation mark in the header row hides the column names.
         let unclosed = SEPARATORS.into_iter().find_map(|separator| delimited::find_unclosed_quote(&text, separator));
@@ -83,11 +76,6 @@ fn read_with(
         Err(format!("the file has no column named \"{column}\". The first row must contain the column names{unclosed}"))
     };
     parse(&text).unwrap_or_else(no_header).map_err(read_failure)
-}
-
-/// Decodes a file as UTF-8, or as UTF-16 if it starts with the corresponding byte order mark.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
-    base::text_file::decode(bytes).map_err(|error| error.to_string())
 }
 
 /// Returns the normalized column names if `cells` is the header row, which is recognized by containing `column`.
@@ -181,7 +169,10 @@ mod tests {
     #[test]
     fn parse_errors_include_the_line_number() {
         assert!(sheet(b"who,email\nKim,x\n").unwrap_err().contains("has no column named \"name\""));
-        assert!(sheet(b"name,rps\nKim,5,7\n").unwrap_err().contains("line 2 has more cells"));
+        for line_break in ["\n", "\r\n", "\r"] {
+            let text = ["name,rps", "", "Kim,5,7", ""].join(line_break);
+            assert!(sheet(text.as_bytes()).unwrap_err().contains("line 3 has more cells"));
+        }
         assert!(sheet(b"\n\"name,rps\nKim,5\n").unwrap_err().contains("on line 2 is not closed"));
     }
 

@@ -4,6 +4,7 @@ use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
 use crate::sheet::Sheet;
+use base::csv::CsvWriter;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -83,28 +84,20 @@ fn parse_result_line(line: &[u8]) -> Option<(usize, RowResult)> {
 
 /// Returns the input table as CSV, with added `answer` and `error` columns. The output starts with a byte order mark so
 /// that Excel detects UTF-8.
-pub(super) fn to_csv(sheet: &Sheet, results: &Results) -> Result<Vec<u8>, csv::Error> {
-    let mut table = csv::Writer::from_writer(b"\xef\xbb\xbf".to_vec());
+pub(super) fn to_csv(sheet: &Sheet, results: &Results) -> String {
+    let mut table = CsvWriter::default();
     let free = |name: &str| {
         let mut names = (1..).map(|number| if number == 1 { name.to_owned() } else { format!("{name}_{number}") });
         names.find(|name| !sheet.header.contains(name)).unwrap_or_default()
     };
-    table.write_record(sheet.header.iter().map(|name| escape_formula(name)).chain([free("answer"), free("error")]))?;
+    table.write_row(sheet.header.iter().chain(&[free("answer"), free("error")]));
     let without = RowResult { response: None, error: "this row has no prompt".to_owned() };
     for (index, (_, cells)) in sheet.rows.iter().enumerate() {
         let RowResult { response: answer, error } = results.get(&index).unwrap_or(&without);
         let input_cells = (0..sheet.header.len()).map(|column| cells.get(column).map_or("", String::as_str));
-        table.write_record(input_cells.chain([answer.as_deref().unwrap_or_default(), error]).map(escape_formula))?;
+        table.write_row(input_cells.chain([answer.as_deref().unwrap_or_default(), error]));
     }
-    table.into_inner().map_err(|error| error.into_error().into())
-}
-
-/// Escapes a cell so that spreadsheets do not evaluate it as a formula.
-fn escape_formula(cell: &str) -> String {
-    let is_number =
-        cell.get(1..).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte)));
-    let is_formula = cell.starts_with(['=', '@', '\t', '\r']) || cell.starts_with(['+', '-']) && !is_number;
-    format!("{}{cell}", if is_formula { "'" } else { "" })
+    format!("\u{feff}{}", table.finish())
 }
 
 #[cfg(test)]
@@ -125,6 +118,6 @@ mod tests {
         let results = lines.iter().filter_map(|line| parse_result_line(line.as_bytes())).collect();
         let expected =
             "\u{feff}prompt,answer,answer_2,error\n\"a, b\",-5,\"'=1+1\nno\",\nc,,,late\n,x,,this row has no prompt\n";
-        assert_eq!(String::from_utf8(to_csv(&sheet, &results).unwrap()).unwrap(), expected);
+        assert_eq!(to_csv(&sheet, &results), expected);
     }
 }

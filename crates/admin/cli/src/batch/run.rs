@@ -213,8 +213,7 @@ impl RunArgs {
                 self.out.display()
             ))
         };
-        let table = results::to_csv(sheet, results).map_err(|error| unwritten(&error))?;
-        std::fs::write(&self.out, table).map_err(|error| unwritten(&error))?;
+        std::fs::write(&self.out, results::to_csv(sheet, results)).map_err(|error| unwritten(&error))?;
         let completed = results.values().filter(|result| result.response.is_some()).count();
         let cost: i64 = batches.iter().filter_map(|batch| batch["tokligence"]["cost_nano_usd"].as_i64()).sum();
         let last = batches.last().unwrap_or(&Value::Null);

@@ -4,27 +4,18 @@ use crate::failure::Failure;
 use admin_api::JsonObject;
 use admin_api::models::settings_document::SettingsDocument;
 use serde_json::{Value, json};
-use std::io::Read;
 use std::path::Path;
 
 /// Reads the text of a settings file, or of standard input if `path` is `-`.
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    let unreadable = |cause: String| Failure::rejected(format!("Cannot read {}: {cause}.", path.display()));
-    let bytes = if path.as_os_str() == "-" {
-        let mut bytes = Vec::new();
-        std::io::stdin().read_to_end(&mut bytes).map_err(Failure::io)?;
-        bytes
-    } else {
-        std::fs::read(path).map_err(|error| unreadable(error.to_string()))?
-    };
-    crate::sheet::decode(&bytes).map_err(unreadable)
+    let text = if path.as_os_str() == "-" { crate::read_stdin() } else { base::text_file::read(path) };
+    text.map_err(|error| Failure::rejected(format!("Cannot read {}: {error}.", path.display())))
 }
 
 /// Parses a TOML file of cluster settings. Fails if the file has any section that is not cluster-wide, because such
 /// sections belong in a node's own configuration file.
 pub(super) fn parse(text: &str) -> Result<SettingsDocument, String> {
-    let table: toml::Table = toml::from_str(text.trim_start_matches('\u{feff}'))
-        .map_err(|error| gateway_config::redact::text(&error.to_string()))?;
+    let table: toml::Table = toml::from_str(text).map_err(|error| gateway_config::redact::text(&error.to_string()))?;
     let mut all = to_object(table);
     // Models have the same section as in a node's configuration file.
     let mut unknown = Vec::from_iter(all.remove("models").map(|_| "models".to_owned()));

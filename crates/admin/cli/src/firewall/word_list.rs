@@ -19,10 +19,6 @@ pub(super) struct WordList {
 }
 
 /// Reads a word list from a text or spreadsheet file. `sheet_name` is the value of the `--sheet` option.
-///
-/// # Errors
-///
-/// Returns an error if the file cannot be read or is invalid. The error describes the problem and its location.
 pub(super) fn read(file: &Path, sheet_name: Option<&str>) -> Result<WordList, Failure> {
     parse(sheet::read_list(file, sheet_name)?)
         .map_err(|cause| Failure::Usage(format!("Cannot read the word list {}: {cause}.", file.display())))
@@ -35,7 +31,7 @@ fn parse(list: Sheet) -> Result<WordList, String> {
         if cells.len() > 1 {
             return Err(format!("line {line} has several columns; keep only the column with the words"));
         }
-        if cells.iter().any(|cell| cell.contains(['\r', '\n'])) {
+        if cells.iter().any(|cell| cell.contains('\n')) {
             return Err(format!(
                 "the entry on line {line} contains a line break; check its quotation marks, and keep it on one line"
             ));
@@ -62,7 +58,6 @@ mod tests {
         let lines = "Falke\r\n\r\nProjekt Größe\r\n“Ostwind”\r\n";
         let wide =
             |order: fn(u16) -> [u8; 2]| format!("\u{feff}{lines}").encode_utf16().flat_map(order).collect::<Vec<u8>>();
-        let mut windows = b"Falke\r\n\r\nProjekt Gr\xf6\xdfe\r\n\x93Ostwind\x94\r\n".to_vec();
         let expected =
             WordList { words: ["Falke", "Projekt Größe", "“Ostwind”"].map(str::to_owned).to_vec(), header: None };
         let mut book = rust_xlsxwriter::Workbook::new();
@@ -77,12 +72,11 @@ mod tests {
             format!("\u{feff}{lines}").into_bytes(),
             wide(u16::to_le_bytes),
             wide(u16::to_be_bytes),
-            windows.clone(),
         ] {
             assert_eq!(list(&bytes), Ok(expected.clone()), "{bytes:?}");
         }
-        windows.push(0);
-        assert!(list(&windows).is_err());
+        assert!(list(b"Falke\r\nGr\xf6\xdfe").unwrap_err().contains("line 2 is not valid UTF-8. Save the file"));
+        assert!(list(b"F\0a\0").unwrap_err().contains("is not a UTF-8 text file"));
     }
 
     #[test]

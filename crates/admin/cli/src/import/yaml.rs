@@ -42,7 +42,7 @@ impl ConfigFile {
     }
 
     fn read_file(&mut self, path: &Path, size: &mut ExpandedSize) -> Result<Map<String, Value>, String> {
-        let text = crate::sheet::decode(&std::fs::read(path).map_err(|error| error.to_string())?)?;
+        let text = base::text_file::read(path).map_err(|error| error.to_string())?;
         size.add_file(&text)?;
         match parse(&text, &mut self.replaced_keys)? {
             Value::Object(settings) => Ok(settings),

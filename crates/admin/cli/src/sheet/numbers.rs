@@ -15,46 +15,25 @@ pub(crate) enum Number {
     Ambiguous { whole: String, separator: char, rest: String },
 }
 
-/// Parses a number, which can have a dollar sign. `decimal` is the file's [`decimal_separator`], which identifies the
-/// other separator as a thousands separator. Returns `None` if the cell is not a number.
-pub(crate) fn parse_number(cell: &str, decimal: Option<char>) -> Option<Number> {
-    // A dollar sign before the digits is the US format, unless the rest of the file contradicts that.
-    let decimal = decimal.or(cell.starts_with('$').then_some('.'));
-    Some(match scan(cell)?.0 {
-        Number::Ambiguous { whole, separator, rest } if decimal.is_some_and(|decimal| decimal != separator) => {
-            Number::Exact(whole + &rest)
-        }
-        number => number,
-    })
-}
-
-/// Infers the decimal separator from unambiguous cells such as `75,50` or `1.234,5`. Returns `None` if there are no
-/// such cells or they disagree.
-pub(crate) fn decimal_separator<'a>(cells: impl Iterator<Item = &'a str>) -> Option<char> {
-    let mut separators = cells.filter_map(|cell| scan(cell)?.1);
-    let first = separators.next()?;
-    separators.all(|other| other == first).then_some(first)
-}
-
-/// Parses a number without regard to other cells. Also returns the decimal separator, if the number reveals it.
-fn scan(cell: &str) -> Option<(Number, Option<char>)> {
+/// Parses a number, which can have a dollar sign. Returns `None` if the cell is not a number.
+pub(crate) fn parse_number(cell: &str) -> Option<Number> {
     let without_sign = |sign| cell.strip_prefix(sign).or_else(|| cell.strip_suffix(sign));
     let text = CURRENCY_SIGNS.into_iter().find_map(without_sign).unwrap_or(cell).trim();
     let Some((whole, rest)) = text.rsplit_once([',', '.']) else {
-        return Some((Number::Exact(join_groups(text, ' ')?), None));
+        return join_groups(text, ' ').map(Number::Exact);
     };
     let (separator, other) = if text[whole.len()..].starts_with(',') { (',', '.') } else { ('.', ',') };
     if whole.contains(separator) {
-        return Some((Number::Exact(join_groups(text, separator)?), Some(other)));
+        return join_groups(text, separator).map(Number::Exact);
     }
     if !is_digits(rest) {
         return None;
     }
     if rest.len() == 3 && is_leading_group(whole) {
-        return Some((Number::Ambiguous { whole: whole.to_owned(), separator, rest: rest.to_owned() }, None));
+        return Some(Number::Ambiguous { whole: whole.to_owned(), separator, rest: rest.to_owned() });
     }
     let whole = if whole.is_empty() { "0".to_owned() } else { join_groups(whole, other)? };
-    Some((Number::Exact(format!("{whole}.{rest}")), Some(separator)))
+    Some(Number::Exact(format!("{whole}.{rest}")))
 }
 
 /// Removes the thousands separators from a whole number. Returns `None` if the digits are not grouped correctly.
@@ -80,12 +59,8 @@ fn is_leading_group(text: &str) -> bool {
 }
 
 /// Parses an amount in US dollars into digits with an optional decimal point.
-///
-/// # Errors
-///
-/// Returns an error if the cell is not an amount, or if the amount is ambiguous.
-pub(crate) fn parse_amount(cell: &str, decimal: Option<char>) -> Result<String, String> {
-    match parse_number(cell, decimal) {
+pub(crate) fn parse_amount(cell: &str) -> Result<String, String> {
+    match parse_number(cell) {
         Some(Number::Exact(amount)) => Ok(amount),
         Some(Number::Ambiguous { whole, rest, .. }) => Err(format!(
             "\"{cell}\" could mean {whole}{rest} or {whole}.{rest}; write either {whole}{rest} or {whole}.{rest}0"
@@ -95,13 +70,9 @@ pub(crate) fn parse_amount(cell: &str, decimal: Option<char>) -> Result<String, 
 }
 
 /// Parses a whole number, including spreadsheet forms such as `5.0` and `10 000`.
-///
-/// # Errors
-///
-/// Returns an error if the cell is not a whole number, or if the number is ambiguous.
-pub(crate) fn parse_count(cell: &str, decimal: Option<char>) -> Result<u64, String> {
+pub(crate) fn parse_count(cell: &str) -> Result<u64, String> {
     let has_currency = CURRENCY_SIGNS.iter().any(|sign| cell.contains(sign));
-    let count = match parse_number(cell, decimal).filter(|_| !has_currency) {
+    let count = match parse_number(cell).filter(|_| !has_currency) {
         Some(Number::Ambiguous { .. }) => {
             return Err(format!("\"{cell}\" is ambiguous; write the number without commas or periods"));
         }
@@ -132,7 +103,7 @@ mod tests {
             "US$1,200.75",
             "1,200.75 USD",
         ] {
-            assert_eq!(parse_amount(cell, None).as_deref(), Ok("1200.75"), "{cell}");
+            assert_eq!(parse_amount(cell).as_deref(), Ok("1200.75"), "{cell}");
         }
         for (cell, expected) in [
             ("5", "5"),
@@ -142,28 +113,22 @@ mod tests {
             ("1200,750", "1200.750"),
             ("1.250.000", "1250000"),
             ("1,20,000.50", "120000.50"),
-            ("$1,200", "1200"),
         ] {
-            assert_eq!(parse_amount(cell, None).as_deref(), Ok(expected), "{cell}");
+            assert_eq!(parse_amount(cell).as_deref(), Ok(expected), "{cell}");
         }
     }
 
     #[test]
     fn other_currencies_and_misplaced_separators_are_rejected() {
         for cell in ["", "$", "€5", "5 EUR", "R$5", "-5", "5%", "1,2,3.5", "12 00", "1.200.75", "1,200.75,5", "5 5"] {
-            assert!(parse_amount(cell, None).unwrap_err().contains("is not an amount"), "{cell}");
+            assert!(parse_amount(cell).unwrap_err().contains("is not an amount"), "{cell}");
         }
     }
 
     #[test]
-    fn a_thousands_separator_is_inferred_from_other_values() {
-        let known = |cells: &[&str]| decimal_separator(cells.iter().copied());
-        assert_eq!((known(&["75,50", "1.000"]), known(&["1.000", "x.y", "v1.2"])), (Some(','), None));
-        assert_eq!((known(&["1.234,567"]), known(&["7.5", "7,5"])), (Some(','), None));
-        assert_eq!((known(&["$7.50"]), known(&["1,000,000"]), known(&["1 200,75"])), (Some('.'), Some('.'), Some(',')));
-        assert_eq!(parse_amount("1.250", Some(',')).as_deref(), Ok("1250"));
-        for (cell, decimal) in [("1,250", None), ("1.250", Some('.')), ("$1.250", None), ("$1,250", Some(','))] {
-            assert!(parse_amount(cell, decimal).unwrap_err().contains("could mean 1250 or 1.250"), "{cell}");
+    fn an_amount_with_two_meanings_is_rejected() {
+        for cell in ["1,250", "1.250", "$1.250", "$1,250"] {
+            assert!(parse_amount(cell).unwrap_err().contains("could mean 1250 or 1.250"), "{cell}");
         }
     }
 
@@ -171,6 +136,6 @@ mod tests {
     fn a_count_has_no_fraction_and_no_currency() {
         let counts = ["5", "5.0", "5,00", "10 000", "1,000.00", "1.000", "5.5", "5 5", "$5", "x"];
         let expected = [Some(5), Some(5), Some(5), Some(10_000), Some(1_000), None, None, None, None, None];
-        assert_eq!(counts.map(|cell| parse_count(cell, None).ok()), expected);
+        assert_eq!(counts.map(|cell| parse_count(cell).ok()), expected);
     }
 }

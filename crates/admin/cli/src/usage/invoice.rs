@@ -80,8 +80,9 @@ fn parse_lines(Sheet { header: head, rows }: &Sheet) -> Result<Vec<InvoiceLine>,
     }
     let column =
         |at: Option<usize>| rows.iter().filter_map(move |(_, row)| Some(row.get(at?)?.trim_matches(['$', '-', ' '])));
-    let numbers = || TOKEN_COLUMNS.into_iter().map(at).chain([cost_at]).flat_map(column);
-    let decimal = sheet::decimal_separator(column(cost_at)).or_else(|| sheet::decimal_separator(numbers()));
+    // Providers' own exports have decimal points, and a cost such as 1.250 is normal. Next to decimal commas, the
+    // same cost is ambiguous.
+    let is_point_decimal = column(cost_at).all(|cost| cost.rfind(',') <= cost.rfind('.'));
     let day_form = infer_date_format(column(Some(day_at)))?;
     let mut all: BTreeMap<(Date, String), InvoiceLine> = BTreeMap::new();
     for (line, row) in rows {
@@ -101,15 +102,15 @@ fn parse_lines(Sheet { header: head, rows }: &Sheet) -> Result<Vec<InvoiceLine>,
         if !["", "usd"].contains(&&*cell("amount_currency")) {
             return Err(line_error("the cost is not in US dollars, the only supported currency".to_owned()));
         }
-        let cost = text(cost_at).map(|cell| parse_number(cell, decimal)).transpose().map_err(line_error)?;
+        let cost = text(cost_at).map(|cell| parse_number(cell, is_point_decimal)).transpose().map_err(line_error)?;
         let is_token_unit = ["quantity_unit", "usage_unit"]
             .iter()
             .all(|unit| ["", "tokens", "count", THOUSANDS_UNIT].contains(&&*cell(unit)));
         let tokens =
             TOKEN_COLUMNS.into_iter().filter_map(|name| text(at(name))).filter(|_| is_token_unit).map(|amount| {
                 match cell("quantity_unit") == THOUSANDS_UNIT {
-                    true => parse_number(amount, decimal).map(|thousands| (thousands * 1e3).round() as u64),
-                    false => parse_token_count(amount, decimal),
+                    true => parse_number(amount, is_point_decimal).map(|thousands| (thousands * 1e3).round() as u64),
+                    false => parse_token_count(amount),
                 }
             });
         let tokens =
@@ -147,15 +148,12 @@ fn parse_lines(Sheet { header: head, rows }: &Sheet) -> Result<Vec<InvoiceLine>,
 }
 
 /// Parses a number from an invoice cell. It can be negative, as a credit is, and can have an exponent.
-fn parse_number(cell: &str, decimal: Option<char>) -> Result<f64, String> {
+fn parse_number(cell: &str, is_point_decimal: bool) -> Result<f64, String> {
     let negated = cell.strip_prefix('-').or_else(|| cell.strip_prefix("$-"));
     let unsigned = negated.unwrap_or(cell);
-    let plain = match sheet::parse_number(unsigned, decimal) {
-        // Providers' own exports use a decimal point, and their costs can have three decimal places.
-        Some(Number::Ambiguous { whole, separator, rest }) if separator == decimal.unwrap_or('.') => {
-            format!("{whole}.{rest}")
-        }
-        Some(_) => sheet::parse_amount(unsigned, decimal)?,
+    let plain = match sheet::parse_number(unsigned) {
+        Some(Number::Ambiguous { whole, separator: '.', rest }) if is_point_decimal => format!("{whole}.{rest}"),
+        Some(_) => sheet::parse_amount(unsigned)?,
         None if unsigned.contains(['e', 'E']) => unsigned.replace(',', "."),
         None => unsigned.to_owned(),
     };
@@ -166,10 +164,10 @@ fn parse_number(cell: &str, decimal: Option<char>) -> Result<f64, String> {
 
 /// Parses a token count from an invoice cell. A comma or period followed by three digits is treated as a thousands
 /// separator, because token counts are whole numbers.
-fn parse_token_count(cell: &str, decimal: Option<char>) -> Result<u64, String> {
-    let tokens = match sheet::parse_number(cell, decimal) {
-        Some(Number::Ambiguous { whole, rest, .. }) => parse_number(&(whole + &rest), None),
-        _ => parse_number(cell, decimal),
+fn parse_token_count(cell: &str) -> Result<u64, String> {
+    let tokens = match sheet::parse_number(cell) {
+        Some(Number::Ambiguous { whole, rest, .. }) => parse_number(&(whole + &rest), true),
+        _ => parse_number(cell, true),
     };
     tokens.map(|tokens| tokens as u64)
 }
@@ -190,7 +188,7 @@ fn infer_date_format<'a>(days: impl Iterator<Item = &'a str>) -> Result<&'static
 fn parse_day(cell: &str, with_slashes: &str) -> Option<Date> {
     let day = cell.split([' ', 'T']).next()?;
     let written = ["%Y-%m-%d", "%d.%m.%Y", with_slashes].into_iter().find_map(|form| Date::strptime(form, day).ok());
-    let from_unix_seconds = || store::usage::date_from_day(parse_token_count(cell, None).ok()? / 86_400);
+    let from_unix_seconds = || store::usage::date_from_day(parse_token_count(cell).ok()? / 86_400);
     written.or_else(from_unix_seconds).filter(|day| day.year() >= 2000)
 }
 
@@ -234,6 +232,19 @@ mod tests {
         );
         assert!(parse_invoice(Vendor::Google, &google.replace('$', "€")).unwrap_err().contains("not in US dollars"));
         assert!(parse_invoice(Vendor::Anthropic, google).unwrap_err().contains("of the Claude Console"));
+    }
+
+    #[test]
+    fn a_cost_with_two_meanings_is_rejected_with_its_line() {
+        let bill = |costs: [&str; 2]| {
+            let rows = costs.map(|cost| format!("2026-11-23;{cost}\n")).concat();
+            parse_invoice(Vendor::Anthropic, &format!("usage_date_utc;cost_usd\n{rows}"))
+        };
+        assert_eq!(bill(["0.5", "1.250"]).unwrap(), ["2026-11-23  Some(1750000000) None"]);
+        for costs in [["0,5", "1.250"], ["0,5", "1,250"], ["0.5", "1,250"]] {
+            let error = bill(costs).unwrap_err();
+            assert!(error.contains(&format!("line 3: \"{}\" could mean 1250 or 1.250", costs[1])), "{error}");
+        }
     }
 
     #[test]

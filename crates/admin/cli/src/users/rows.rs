@@ -62,9 +62,6 @@ pub(super) fn render_errors(errors: &[RowError]) -> String {
 pub(super) fn parse_rows(sheet: &Sheet, kind: RowKind) -> UserTable {
     let (columns, notes) = columns::recognize(sheet, kind);
     let mut table = UserTable { notes, ..UserTable::default() };
-    let cells = sheet.rows.iter().flat_map(|(_, row)| filled_cells(&columns, row));
-    let numbers = cells.filter(|(column, _)| matches!(column.content, ColumnType::Dollars | ColumnType::Count));
-    let decimal = sheet::decimal_separator(numbers.map(|(_, cell)| cell));
     let budgets: Vec<_> = LIMITS.iter().filter_map(|limit| Some((limit.usd_name()?, limit.name))).collect();
     let mut spellings: HashMap<String, (&str, u64)> = HashMap::new();
     for (line, row) in &sheet.rows {
@@ -81,7 +78,7 @@ pub(super) fn parse_rows(sheet: &Sheet, kind: RowKind) -> UserTable {
         } else if let Some((dollars, nano)) = budgets.iter().find(|(one, other)| text(one).and(text(other)).is_some()) {
             Err(format!("{dollars} and {nano} set the same budget; leave one of the cells empty"))
         } else {
-            filled_cells(&columns, row).map(|(column, cell)| parse_field(column, cell, decimal)).collect()
+            filled_cells(&columns, row).map(|(column, cell)| parse_field(column, cell)).collect()
         };
         match fields {
             Ok(fields) => table.users.push(UserRow { line: *line, fields }),
@@ -97,12 +94,12 @@ fn filled_cells<'a>(columns: &'a [Column], row: &'a [String]) -> impl Iterator<I
     cells.filter(|(_, cell)| !cell.is_empty())
 }
 
-fn parse_field(column: &Column, cell: &str, decimal: Option<char>) -> Result<(String, Value), String> {
-    let value = parse_cell(column.content, cell, decimal).map_err(|problem| format!("{}: {problem}", column.field))?;
+fn parse_field(column: &Column, cell: &str) -> Result<(String, Value), String> {
+    let value = parse_cell(column.content, cell).map_err(|problem| format!("{}: {problem}", column.field))?;
     Ok((column.field.clone(), value))
 }
 
-fn parse_cell(content: ColumnType, cell: &str, decimal: Option<char>) -> Result<Value, String> {
+fn parse_cell(content: ColumnType, cell: &str) -> Result<Value, String> {
     let is_none = cell.eq_ignore_ascii_case("none");
     let zero = || "0 is not a valid limit; leave the cell empty, or use `none` to remove the limit".to_owned();
     Ok(match content {
@@ -120,11 +117,11 @@ fn parse_cell(content: ColumnType, cell: &str, decimal: Option<char>) -> Result<
             cell.split([',', ';', ' ']).filter(|item| !is_none && !item.is_empty()).collect::<Vec<_>>().into()
         }
         ColumnType::Dollars | ColumnType::Count if is_none => 0.into(),
-        ColumnType::Dollars => match sheet::parse_amount(cell, decimal)? {
+        ColumnType::Dollars => match sheet::parse_amount(cell)? {
             amount if amount.trim_matches(['0', '.']).is_empty() => return Err(zero()),
             amount => amount.into(),
         },
-        ColumnType::Count => match sheet::parse_count(cell, decimal)? {
+        ColumnType::Count => match sheet::parse_count(cell)? {
             0 => return Err(zero()),
             count => count.into(),
         },
@@ -169,8 +166,6 @@ mod tests {
         for (header, row, expected) in [
             ("name|tokens_per_day", "a|70,000", "tokens_per_day: \"70,000\" is ambiguous"),
             ("name|budget_usd", "a|1,250", "budget_usd: \"1,250\" could mean"),
-            // An ignored column is no evidence of the decimal separator.
-            ("name|budget_usd|version", "a|1,250|2.5", "budget_usd: \"1,250\" could mean"),
             ("name|budget_usd", "a|0,00", "budget_usd: 0 is not a valid limit"),
             ("name|budget_usd", "a|$0.00", "budget_usd: 0 is not a valid limit"),
             ("name|rpm", "a|0", "rpm: 0 is not a valid limit"),
