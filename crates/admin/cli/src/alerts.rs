@@ -74,7 +74,7 @@ async fn test_configured_urls(context: &Context) -> Result<(), Failure> {
     if sent.alerts.state != "not_set" {
         return Ok(());
     }
-    // A node of an earlier release has no destinations.
+    // The list only improves the hint, and it needs the database.
     let list = context.client.call(alert_destinations::LIST.request()).await.ok();
     Err(Failure::Unhealthy(match list.as_ref().and_then(|list| list.destinations.first()) {
         Some(destination) => format!(

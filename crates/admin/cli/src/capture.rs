@@ -96,10 +96,10 @@ pub(super) struct Filters {
     team: Option<String>,
     /// Start of the time range, as a duration before now or as a time, e.g. 1h, 14:10, 'yesterday at 14:10' or
     /// 2026-12-24T14:10:00Z. If you omit the time zone, the `quotas.time_zone` setting is used.
-    #[arg(long, alias = "from", alias = "last", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     since: Option<PastTime>,
     /// End of the time range, in the same formats as --since.
-    #[arg(long, alias = "to", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     until: Option<PastTime>,
 }
 

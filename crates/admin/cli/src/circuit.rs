@@ -32,12 +32,6 @@ pub(super) enum CircuitCommand {
     },
 }
 
-#[derive(Debug, Subcommand)]
-pub(super) enum RouteCommand {
-    /// Explain how a request for a model would be routed right now.
-    Explain(ExplainArgs),
-}
-
 #[derive(Debug, Args)]
 pub(super) struct ExplainArgs {
     /// Model name or alias, as a client would request it.
@@ -73,13 +67,6 @@ impl CircuitCommand {
         };
         let circuit = context.client.call(request).await?;
         context.output.show(&circuit, |circuit| render_circuits(std::slice::from_ref(circuit)))
-    }
-}
-
-impl RouteCommand {
-    pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let RouteCommand::Explain(args) = self;
-        args.run(context).await
     }
 }
 

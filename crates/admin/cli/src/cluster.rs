@@ -13,7 +13,7 @@ mod warnings;
 
 use super::Context;
 use super::failure::Failure;
-use super::output::{number, table};
+use super::output::{number, sanitize, table};
 use admin_api::cluster::members::{self, AddClusterMemberRequest, ClusterNode, ClusterStatus, TransferLeaderRequest};
 use admin_api::{Request, Response};
 use clap::Subcommand;
@@ -233,6 +233,10 @@ pub(super) fn check_health(status: &ClusterStatus) -> Result<(), Failure> {
         (true, false) => Err(Failure::Unhealthy(format!(
             "The clock is off by more than 5 minutes on node {off}. Synchronize it with NTP."
         ))),
+        (true, true) if status.upgrade_blocker.is_some() => Err(Failure::Unhealthy(format!(
+            "Node {} cannot serve requests until the upgrade is complete.",
+            status.node_id
+        ))),
         (true, true) => Ok(()),
     }
 }
@@ -247,7 +251,8 @@ fn render_status(status: &ClusterStatus) -> String {
             format!("\n\nA membership change is in progress. Start node {} to complete it.", waits.join(" or node "))
         }
     };
-    let notes = [format_warnings(&status.nodes), status.file_differences.join("\n")];
+    let blocker = sanitize(status.upgrade_blocker.as_deref().unwrap_or_default());
+    let notes = [blocker, format_warnings(&status.nodes), status.file_differences.join("\n")];
     let notes = notes.into_iter().filter(|notes| !notes.is_empty()).collect::<Vec<_>>().join("\n");
     let notes = if notes.is_empty() { notes } else { format!("\n\n{notes}") };
     let newest = status.newest_version.as_deref().filter(|newest| is_newer(newest, env!("CARGO_PKG_VERSION")));
@@ -282,4 +287,19 @@ fn status_table(status: &ClusterStatus) -> String {
 fn members_table(nodes: &[ClusterNode]) -> String {
     let rows = nodes.iter().map(|node| [node.id.to_string(), node.addr.clone(), node.role.clone()]);
     table(&["NODE", "ADDRESS", "ROLE"], rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_that_waits_for_an_upgrade_is_unhealthy_and_shows_the_reason() {
+        let nodes = vec![ClusterNode { id: 1, role: "voter".to_owned(), alive: true, ..ClusterNode::default() }];
+        let mut status = ClusterStatus { node_id: 1, leader_id: Some(1), nodes, ..ClusterStatus::default() };
+        assert!(check_health(&status).is_ok());
+        status.upgrade_blocker = Some("Node 2 runs an older release.".to_owned());
+        assert!(render_status(&status).ends_with("\n\nNode 2 runs an older release."));
+        assert_eq!(check_health(&status).unwrap_err().exit_code(), 3);
+    }
 }

@@ -70,8 +70,8 @@ pub(super) enum ConfigCommand {
 
 impl ConfigCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let result = match self {
-            ConfigCommand::History => return history(context).await,
+        match self {
+            ConfigCommand::History => history(context).await,
             ConfigCommand::Export => export(context).await,
             ConfigCommand::Diff { file, prune } => {
                 let options =
@@ -86,26 +86,13 @@ impl ConfigCommand {
                 apply(context, &file, options).await.map(drop)
             }
             ConfigCommand::Rollback { version, dry_run } => roll_back(context, version, dry_run).await,
-        };
-        if matches!(result, Err(Failure::Rejected(_))) && is_earlier_release(context).await {
-            return Err(Failure::rejected(
-                "The node runs an earlier release, which does not support this command. Send it to an upgraded node \
-                 with `--endpoint`, or use the `gateway` program of the node's release."
-                    .to_owned(),
-            ));
         }
-        result
     }
-}
-
-/// Returns whether the node runs an earlier release, which lacks the endpoints for plans.
-pub(super) async fn is_earlier_release(context: &Context) -> bool {
-    matches!(context.client.call(plans::LIST.request()).await, Err(Failure::Rejected(_)))
 }
 
 async fn history(context: &Context) -> Result<(), Failure> {
     let history = context.client.call(config::HISTORY.request()).await?;
-    // The model history is also available without the database, and on nodes of earlier releases.
+    // The model history is also available without the database.
     let plans = match context.client.call(plans::LIST.request()).await {
         Ok(list) => list.into_inner().plans,
         Err(failure) => {
@@ -167,8 +154,8 @@ async fn roll_back(context: &Context, to: Option<u64>, dry_run: bool) -> Result<
         && let Err(Failure::Rejected(_) | Failure::Unhealthy(_)) = context.client.call(plans::LIST.request()).await
     {
         let models = context.client.call(config::ROLL_BACK.with_body(&RollBackConfigRequest { to, dry_run })).await?;
-        let note = "This rollback covers only models and aliases, because the database is unavailable or the node \
-                    runs an earlier release. Run it again later to undo the other changes of an apply.";
+        let note = "This rollback covers only models and aliases, because the database is unavailable. Run it \
+                    again later to undo the other changes of an apply.";
         let report = ChangeReport::from(PlanOutcome {
             previous_version: models.version.saturating_sub(u64::from(!dry_run && !models.changes.is_empty())),
             models: models.into_inner(),

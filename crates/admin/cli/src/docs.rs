@@ -1,8 +1,7 @@
 //! Tests that keep the manual and the examples in `--help` in step with the command tree.
 
-use crate::help::{self, GROUPS, MOVED_COMMANDS, child_path};
+use crate::help::{self, GROUPS, child_path};
 use clap::{Arg, Command};
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
@@ -55,8 +54,7 @@ fn first_command(line: &str) -> String {
     kept
 }
 
-/// Checks that the command line `words` uses only the commands and options that appear in the CLI's help, and no hidden
-/// aliases.
+/// Checks that the command line `words` uses only the commands and options that appear in the CLI's help.
 fn check_names(root: &Command, words: &[String]) -> Result<(), String> {
     let mut command = root;
     let mut words = words.iter().skip_while(|word| *word == "gateway");
@@ -174,6 +172,7 @@ fn add_sections(blocks: &mut Vec<String>, command: &Command, path: &str) {
     let level = if path.contains(' ') { "###" } else { "##" };
     blocks.push(format!("{level} gateway {path}"));
     blocks.extend(text(command.get_long_about().or(command.get_about())).split("\n\n").map(ensure_period));
+    blocks.extend(command.get_visible_aliases().map(|alias| format!("Alias: `{alias}`.")));
     if !command.has_subcommands() || !command.is_subcommand_required_set() {
         blocks.push(format!("```text\n{}\n```", command.clone().render_usage()));
     }
@@ -181,49 +180,6 @@ fn add_sections(blocks: &mut Vec<String>, command: &Command, path: &str) {
     blocks.extend(notes(command));
     for child in visible_subcommands(command) {
         add_sections(blocks, child, &child_path(path, child.get_name()));
-    }
-}
-
-/// The former names of CLI commands and options, which still work as aliases, mapped to their current names for the
-/// reference page.
-#[derive(Default)]
-struct OldNames {
-    commands: BTreeMap<String, String>,
-    /// Maps each renamed option, as `(old name, replacement)`, to the commands that have it.
-    options: BTreeMap<(String, String), Vec<String>>,
-}
-
-impl OldNames {
-    fn collect(&mut self, parent: &Command, path: &str, old_path: &str) {
-        for command in visible_subcommands(parent) {
-            let path = child_path(path, command.get_name());
-            let moved = MOVED_COMMANDS.iter().filter(|(_, new)| *new == path).map(|(old, _)| (*old).to_owned());
-            let old: Vec<String> =
-                moved.chain(command.get_all_aliases().map(|old| child_path(old_path, old))).collect();
-            self.commands.extend(old.iter().map(|old| (old.clone(), path.clone())));
-            for arg in command.get_arguments() {
-                let Some(long) = arg.get_long() else { continue };
-                let aliases = arg.get_all_aliases().unwrap_or_default();
-                let renamed = aliases.into_iter().map(|alias| (alias.to_owned(), format!("`--{long}`")));
-                let positional =
-                    (arg.is_hide_set() && long == "name").then(|| (long.to_owned(), "the `NAME` argument".to_owned()));
-                for names in renamed.chain(positional) {
-                    self.options.entry(names).or_default().push(format!("`{path}`"));
-                }
-            }
-            let old_path = old.first().cloned().unwrap_or_else(|| child_path(old_path, command.get_name()));
-            self.collect(command, &path, &old_path);
-        }
-    }
-
-    fn table(&self) -> String {
-        let commands = self.commands.iter().map(|(old, new)| format!("| `gateway {old}` | `gateway {new}` |"));
-        let options =
-            self.options.iter().map(|((old, new), paths)| format!("| `--{old}` in {} | {new} |", paths.join(", ")));
-        format!(
-            "| Old name (still accepted as an alias) | Current name |\n|---|---|\n{}",
-            commands.chain(options).collect::<Vec<_>>().join("\n")
-        )
     }
 }
 
@@ -250,15 +206,6 @@ fn reference_page() -> String {
     for command in GROUPS.iter().flat_map(|&(_, names)| group(names)) {
         add_sections(&mut blocks, command, command.get_name());
     }
-    let mut old_names = OldNames::default();
-    old_names.collect(&root, "", "");
-    blocks.push("## Old names".to_owned());
-    blocks.push(
-        "The following commands and options have been renamed. The old names still work as aliases, but they are not \
-         shown in `--help`."
-            .to_owned(),
-    );
-    blocks.push(old_names.table());
     blocks.join("\n\n") + "\n"
 }
 
@@ -306,7 +253,7 @@ fn the_manual_uses_only_current_commands_and_options() {
 }
 
 #[test]
-fn the_check_reads_shell_syntax_and_rejects_old_names() {
+fn the_check_reads_shell_syntax_and_rejects_unknown_names() {
     let root = command_tree();
     let check = |script: &str| check_names(&root, &command_lines(script)[0]);
     for script in [

@@ -71,7 +71,7 @@ pub(super) struct RejectionsArgs {
     #[arg(long, value_name = "CODE")]
     reason: Option<String>,
     /// Maximum number of rejections to show. The limit is 10,000.
-    #[arg(long = "limit", alias = "last", value_name = "N", default_value_t = 50)]
+    #[arg(long = "limit", value_name = "N", default_value_t = 50)]
     last: u64,
     /// Maximum age of the rejections, e.g. 1h.
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
@@ -81,7 +81,7 @@ pub(super) struct RejectionsArgs {
 #[derive(Debug, Args)]
 pub(super) struct AuditArgs {
     /// Number of most recent audit log entries to show.
-    #[arg(long = "limit", alias = "last", value_name = "N", default_value_t = 50)]
+    #[arg(long = "limit", value_name = "N", default_value_t = 50)]
     last: usize,
     /// Start of the time range, e.g. 24h, 'yesterday at 14:10' or 2026-12-24T14:10:00Z.
     #[arg(long, value_name = "TIME", value_parser = crate::time_range::parse_absolute)]
@@ -106,7 +106,7 @@ pub(super) async fn fetch_issues(context: &Context) -> Result<Vec<Issue>, Failur
         match response {
             Ok(report) => {
                 let DoctorReport { node_id, findings, .. } = report.into_inner();
-                running.extend(node_id);
+                running.insert(node_id);
                 all.extend(findings);
             }
             Err(failure) => all.push(Issue {

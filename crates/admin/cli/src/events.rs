@@ -34,7 +34,7 @@ pub(super) enum EventsCommand {
         #[arg(long, value_name = "INDEX")]
         from: Option<u64>,
         /// Number of past event log entries to show before streaming new events.
-        #[arg(long = "limit", alias = "last", value_name = "N", default_value_t = 10, conflicts_with = "from")]
+        #[arg(long = "limit", value_name = "N", default_value_t = 10, conflicts_with = "from")]
         last: u64,
         /// Comma-separated list of event types to show, e.g. `change_pool,revoke` for changes to model limits and
         /// revoked API keys. To see the available types, run the command without this option.

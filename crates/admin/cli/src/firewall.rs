@@ -14,7 +14,6 @@ use admin_api::guardrails::dry_run::{self, TestGuardrailsRequest, TrialGuardrail
 use admin_api::guardrails::rules;
 use admin_api::guardrails::stats::{self, GuardrailStatsQuery};
 use clap::{Args, Subcommand};
-use std::io::Read;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum FirewallCommand {
@@ -30,7 +29,6 @@ pub(super) enum FirewallCommand {
                             gateway guardrail set codenames enforce --words codenames.txt")]
     Set(Box<set::SetArgs>),
     /// Delete a custom rule, or reset a built-in rule to its default (disabled).
-    #[command(alias = "remove")]
     Delete {
         /// Rule name, or `all` for every rule.
         rule: String,
@@ -44,10 +42,10 @@ pub(super) enum FirewallCommand {
     /// Show match counts for each rule, with masked examples.
     Stats {
         /// Start of the period, e.g. 24h, 2026-11-23 or 2026-11-23T10:00:00Z. Defaults to 7 days before the end.
-        #[arg(long, alias = "from", value_parser = crate::time_range::parse_absolute, value_name = "TIME")]
+        #[arg(long, value_parser = crate::time_range::parse_absolute, value_name = "TIME")]
         since: Option<String>,
         /// End of the period, as a date or time. Defaults to now.
-        #[arg(long, alias = "to", value_parser = crate::time_range::parse_absolute, value_name = "TIME")]
+        #[arg(long, value_parser = crate::time_range::parse_absolute, value_name = "TIME")]
         until: Option<String>,
         /// Group the counts by API key or by team. To list blocked requests, run `gateway logs --errors`.
         #[arg(long, value_parser = ["key", "team"])]
@@ -192,8 +190,7 @@ async fn update_settings(context: &Context, body: &UpdateGuardrailSettingsReques
 }
 
 fn read_stdin() -> Result<String, Failure> {
-    let mut text = String::new();
-    std::io::stdin().lock().read_to_string(&mut text).map_err(Failure::io)?;
+    let text = crate::read_stdin().map_err(Failure::io)?;
     // Remove the trailing line break that a terminal or file adds.
     Ok(text.strip_suffix('\n').map(str::to_owned).unwrap_or(text))
 }

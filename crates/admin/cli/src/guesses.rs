@@ -3,8 +3,8 @@
 
 use clap::Command;
 
-/// The words of other tools, each with the commands that they can mean, in order of preference.
-const SYNONYMS: [(&[&str], &[&str]); 6] = [
+/// The verbs of other tools, each with the commands that they can mean, in order of preference.
+const VERBS: [(&[&str], &[&str]); 6] = [
     (&["ls", "list"], &["list", "status"]),
     (&["get", "view", "describe", "info"], &["show", "list", "status"]),
     (&["add", "new", "create"], &["create", "set"]),
@@ -12,6 +12,10 @@ const SYNONYMS: [(&[&str], &[&str]); 6] = [
     (&["rm", "remove", "del", "delete"], &["delete", "remove"]),
     (&["whoami"], &["me"]),
 ];
+
+/// The nouns of the admin API, each with its command.
+const NOUNS: [(&[&str], &[&str]); 3] =
+    [(&["quota", "quotas"], &["budget"]), (&["firewall"], &["guardrail"]), (&["pool", "pools"], &["limits"])];
 
 /// The guesses whose command has another structure.
 const PHRASES: [(&str, &str); 14] = [
@@ -52,10 +56,12 @@ pub(super) fn suggest(root: &Command, words: &[&str]) -> Option<String> {
     let is_typed = |(phrase, _): &&(&str, &str)| typed == *phrase || phrase.contains(' ') && typed.starts_with(phrase);
     let phrase = PHRASES.iter().find(is_typed).map(|(_, command)| (*command).to_owned());
     // kubectl puts the verb first.
-    if words.len() > 1 && SYNONYMS.iter().any(|(verbs, _)| verbs.contains(&words[0])) {
+    if words.len() > 1 && VERBS.iter().any(|(verbs, _)| verbs.contains(&words[0])) {
         words.swap(0, 1);
     }
-    phrase.or_else(|| resolve(root, &words))
+    // A user can omit `model` before a group such as `price`.
+    let in_model = || resolve(root.find_subcommand("model")?, &words).filter(|path| path.contains(' '));
+    phrase.or_else(|| resolve(root, &words)).or_else(|| Some(format!("model {}", in_model()?)))
 }
 
 fn resolve(command: &Command, words: &[&str]) -> Option<String> {
@@ -63,7 +69,8 @@ fn resolve(command: &Command, words: &[&str]) -> Option<String> {
         [] | ["get"] => "list",
         [word, ..] => word,
     };
-    let meanings = SYNONYMS.iter().filter(|(guesses, _)| guesses.contains(&word)).flat_map(|(_, names)| *names);
+    let synonyms = VERBS.iter().chain(&NOUNS);
+    let meanings = synonyms.filter(|(guesses, _)| guesses.contains(&word)).flat_map(|(_, names)| *names);
     let forms = [Some(word), word.strip_suffix('s'), word.strip_suffix("es")].into_iter().flatten();
     let (name, child) = forms.chain(meanings.copied()).find_map(|name| Some((name, command.find_subcommand(name)?)))?;
     if !child.is_subcommand_required_set() {
@@ -75,7 +82,7 @@ fn resolve(command: &Command, words: &[&str]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     /// Commands as a user of `gh` or `kubectl` would type them, each with its suggestion, or with none if it works.
-    const GUESSES: [(&str, &str); 32] = [
+    const GUESSES: [(&str, &str); 37] = [
         ("key ls", "gateway key list"),
         ("keys list", "gateway key list"),
         ("get keys", "gateway key list"),
@@ -86,6 +93,11 @@ mod tests {
         ("key create ci --quiet", ""),
         ("key create ci --budget 50", "'--budget-usd'"),
         ("key delete app", ""),
+        ("key revoke app", ""),
+        ("user remove ann", "gateway user delete"),
+        ("quota list", "gateway budget list"),
+        ("price set m --free", "gateway model price set"),
+        ("pool rm m", "gateway model limits delete"),
         ("key edit app --rpm 60", "gateway key update"),
         ("create team search", "gateway team create"),
         ("team view search", "gateway team show"),
@@ -121,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_wrong_option_of_a_real_command_gets_no_other_command() {
-        for words in [["key", "list", "--nope"], ["usage", "export", "--nope"], ["pool", "rm", "--nope"]] {
+        for words in [["key", "list", "--nope"], ["usage", "export", "--nope"], ["model", "delete", "--nope"]] {
             assert_eq!(super::suggest(&crate::help::command(), &words), None);
         }
     }

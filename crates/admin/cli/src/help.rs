@@ -25,18 +25,6 @@ const UNCOMMON_COMMANDS: &[&str] = &[
     "marketplace", "logout", "bench", "telemetry", "completions",
 ];
 
-/// The commands that moved, as (old path, new path). The old paths are hidden commands.
-pub(super) const MOVED_COMMANDS: &[(&str, &str)] = &[
-    ("alias", "model alias"),
-    ("circuit", "model circuit"),
-    ("model provider", "provider"),
-    ("pool", "model limits"),
-    ("price", "model price"),
-    ("replica", "model replica"),
-    ("route explain", "model explain"),
-    ("target", "model target"),
-];
-
 /// The commands that ask the user for confirmation through `Context::confirm`. The `--yes` and `--confirm` options are
 /// shown only in the help of these commands.
 const PROMPTING_COMMANDS: &[&str] = &[
@@ -111,11 +99,11 @@ pub(super) fn parse(arguments: &[OsString], version: &'static str) -> Result<Arg
     })
 }
 
-/// Applies `change` to every leaf command in the tree. `change` also receives the command's path under its current
-/// name, e.g. `model limits update`.
+/// Applies `change` to every leaf command in the tree. `change` also receives the command's path, e.g.
+/// `model limits update`.
 fn map_leaves(command: Command, path: &str, change: &dyn Fn(Command, &str) -> Command) -> Command {
     if !command.has_subcommands() {
-        return change(command, &current_path(path));
+        return change(command, path);
     }
     command.mut_subcommands(|child| {
         let path = child_path(path, child.get_name());
@@ -134,17 +122,7 @@ pub(super) fn is_within(path: &str, parent: &str) -> bool {
     path.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
 }
 
-/// Translates the former path of a command in `MOVED_COMMANDS` to its current path, e.g. `pool list` to `model limits
-/// list`. Other paths are returned unchanged.
-pub(super) fn current_path(path: &str) -> String {
-    match MOVED_COMMANDS.iter().find(|(old, _)| is_within(path, old)) {
-        Some((old, new)) => format!("{new}{}", &path[old.len()..]),
-        None => path.to_owned(),
-    }
-}
-
-/// Returns the path of the command that the arguments in `words` invoke, e.g. `model limits update`. Aliases and former
-/// command names are translated to the current names.
+/// Returns the path of the command that the arguments in `words` invoke, e.g. `model limits update`.
 pub(super) fn resolve(words: &[&str]) -> String {
     let root = crate::Command::command();
     let mut command = &root;
@@ -154,7 +132,7 @@ pub(super) fn resolve(words: &[&str]) -> String {
         path = child_path(&path, child.get_name());
         command = child;
     }
-    current_path(&path)
+    path
 }
 
 /// Returns the template of the top-level help. clap cannot group subcommands, so the template lists them.
@@ -203,10 +181,10 @@ mod tests {
     }
 
     #[test]
-    fn the_top_level_help_shows_groups_and_hides_old_names() {
+    fn the_top_level_help_shows_groups_and_only_common_commands() {
         let help = help_of("");
         assert!(help.contains("Models and access:\n  model ") && help.contains("--endpoint"), "{help}");
-        assert!(!help.contains("\n  pool ") && !help.contains("--confirm"), "{help}");
+        assert!(!help.contains("\n  bench ") && !help.contains("--confirm"), "{help}");
         let all = parse(&["gateway", "help", "all"].map(Into::into), "1").unwrap_err().to_string();
         let names = || GROUPS.iter().flat_map(|(_, names)| *names).map(|name| format!("\n  {name} "));
         assert!(names().filter(|name| help.contains(name)).count() <= 25 && names().all(|name| all.contains(&name)));
@@ -214,7 +192,7 @@ mod tests {
 
     #[test]
     fn confirmation_options_are_shown_only_on_commands_that_prompt() {
-        for path in PROMPTING_COMMANDS.iter().chain(&["pool rm"]) {
+        for path in PROMPTING_COMMANDS {
             assert!(help_of(path).contains("--confirm <VALUE>"), "{path}");
         }
         assert!(!help_of("key list").contains("--confirm"));
@@ -229,17 +207,11 @@ mod tests {
         for line in ["gateway --yes model delete m", "gateway model delete m --yes", "gateway key list --yes"] {
             assert!(global(line).yes, "{line}");
         }
-        for line in ["gateway --confirm m pool rm m", "gateway pool rm m --confirm m", "gateway status --confirm m"] {
+        for line in
+            ["gateway --confirm m model delete m", "gateway model delete m --confirm m", "gateway status --confirm m"]
+        {
             assert_eq!(global(line).confirm.as_deref(), Some("m"), "{line}");
         }
         assert!(!global("gateway model delete m").yes);
-    }
-
-    #[test]
-    fn old_names_resolve_to_current_paths() {
-        assert_eq!(resolve(&["pool", "set", "m", "--rpm", "5"]), "model limits update");
-        assert_eq!(resolve(&["model", "limits", "update", "m"]), "model limits update");
-        assert_eq!(resolve(&["time-rule", "remove", "night"]), "schedule delete");
-        assert_eq!(resolve(&["route", "explain", "m"]), "model explain");
     }
 }

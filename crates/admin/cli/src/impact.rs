@@ -19,11 +19,7 @@ const LINES_MAX: usize = 20;
 pub(super) struct ImpactArgs {
     /// Model, API key, user or team whose limits you want to analyze. Use the format MODEL, key:NAME, user:NAME or
     /// team:NAME. You must also set a time range with --since.
-    #[arg(required = true, conflicts_with = "limit")]
-    scope: Option<String>,
-    /// Deprecated form of SCOPE.
-    #[arg(long, hide = true)]
-    limit: Option<String>,
+    scope: String,
     #[command(flatten)]
     time: TimeRangeArgs,
     /// With --refund, refund only the requests made with this API key. The report still lists all keys.
@@ -32,17 +28,17 @@ pub(super) struct ImpactArgs {
     /// Credit the cost and tokens of the reported requests back to the budgets and quotas that they were charged to,
     /// e.g. after a retry loop. Budgets and quotas that have reset since then are skipped. Each request can be refunded
     /// only once. Usage reports do not change.
-    #[arg(long = "refund", alias = "repair")]
-    repair: bool,
+    #[arg(long)]
+    refund: bool,
 }
 
 impl ImpactArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let scope = self.scope.or(self.limit).unwrap_or_default();
+        let scope = self.scope;
         let selection = ImpactSelection { limit: Some(scope.clone()), key: self.key, time: self.time.to_time_range() };
         let report =
             call_with_spinner(context, impact::GET.with_query(&selection), "Analyzing recorded requests").await?;
-        if !self.repair || report.gives_back.is_empty() {
+        if !self.refund || report.gives_back.is_empty() {
             return context.output.show(&report, |report| render(report));
         }
         context.output.progress(&render(&report))?;

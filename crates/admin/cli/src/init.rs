@@ -229,7 +229,7 @@ impl InitArgs {
 /// `node_settings`.
 fn derive_config(other: &Path, node_settings: &str) -> Result<String, Failure> {
     let copy_failure = |error: &dyn std::fmt::Display| Failure::file("copy settings from", other, error);
-    let text = std::fs::read_to_string(other).map_err(|error| copy_failure(&error))?;
+    let text = base::text_file::read(other).map_err(|error| copy_failure(&error))?;
     let mut file: toml::Table = toml::from_str(&text).map_err(|error| copy_failure(&error))?;
     let node_settings: toml::Table = toml::from_str(node_settings).map_err(|error| copy_failure(&error))?;
     // The identity and the peers are specific to each node.
@@ -274,7 +274,7 @@ async fn unused_node_id(context: &Context) -> Result<u64, Failure> {
 /// If `file` exists, the key is read from it and `needs_saving` is `false`. Otherwise, `needs_saving` is `true`, and
 /// the key is the cluster's admin key if `join` is set, or a new random key.
 fn admin_key(context: &Context, file: &Path, join: bool) -> Result<(String, bool), Failure> {
-    if let Ok(text) = std::fs::read_to_string(file) {
+    if let Ok(text) = base::text_file::read(file) {
         return Ok((text.trim().to_owned(), false));
     }
     match context.client.admin_key() {

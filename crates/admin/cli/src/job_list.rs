@@ -17,17 +17,10 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     for client in context.client.per_endpoint() {
         match client.call(doctor::LIST_ISSUES.request()).await {
             // Keep each job's original JSON for `--output json`.
-            Ok(report) if report.jobs.is_some() => jobs.extend(
+            Ok(report) => jobs.extend(
                 Vec::<Response<_>>::deserialize(&report.json()["jobs"])
                     .map_err(|error| Failure::unexpected_response(&error))?,
             ),
-            Ok(_) => {
-                let message = format!(
-                    "The node at {} runs an older version that cannot list its jobs.",
-                    client.display_endpoints()
-                );
-                outcome = Err(Failure::Unhealthy(message));
-            }
             Err(failure) => outcome = Err(failure),
         }
     }

@@ -1,11 +1,6 @@
 //! `gateway key`: API keys.
 
-mod name;
 mod settings;
-#[cfg(test)]
-mod spelling_tests;
-
-pub(super) use name::NewName;
 
 use super::describe::render_fields;
 use super::failure::Failure;
@@ -42,7 +37,7 @@ pub(super) enum KeyCommand {
         #[arg(long)]
         revoked: bool,
         /// Show only keys imported from another gateway, along with the date each key was last used.
-        #[arg(long, alias = "taken-over")]
+        #[arg(long)]
         imported: bool,
         /// Show only keys whose name contains this text.
         #[arg(long, value_name = "TEXT")]
@@ -55,7 +50,6 @@ pub(super) enum KeyCommand {
     /// Set an expiration date on all API keys imported from another gateway.
     #[command(after_help = "Examples:\n  \
                             gateway key expire-imported --on 2027-03-31")]
-    #[command(alias = "end-taken-over")]
     ExpireImported {
         /// Last day on which the imported keys are valid, e.g. 2027-03-31.
         #[arg(long, value_name = "DAY", value_parser = parse_day)]
@@ -99,7 +93,7 @@ pub(super) enum KeyCommand {
     /// Permanently revoke an API key. Its usage records are kept.
     #[command(after_help = "Examples:\n  \
                             gateway key delete support-bot")]
-    #[command(name = "delete", alias = "revoke")]
+    #[command(name = "delete", visible_alias = "revoke")]
     Revoke {
         /// API key name, ID or prefix (the first 12 characters of the secret).
         key: String,
@@ -111,12 +105,10 @@ pub(super) fn parse_priority(text: &str) -> Result<u8, String> {
     priority_names::parse(text, 9).map(|priority| priority.0).map_err(|error| error.to_string())
 }
 
-/// Checks that `text` is a date in `YYYY-MM-DD` format, and returns it unchanged.
+/// Checks that `text` is a date, and returns it in `YYYY-MM-DD` format.
 fn parse_day(text: &str) -> Result<String, String> {
-    let format = time::macros::format_description!("[year]-[month]-[day]");
-    time::Date::parse(text, format)
-        .map(|_| text.to_owned())
-        .map_err(|_| "expected a date such as 2027-01-31".to_owned())
+    let day = jiff::civil::Date::strptime("%F", text);
+    day.map(|day| day.to_string()).map_err(|_| "expected a date such as 2027-01-31".to_owned())
 }
 
 /// The keyword that users pass to a CLI option to remove a restriction or limit, e.g. `--models none` or `--rpm none`.
@@ -304,7 +296,7 @@ mod tests {
 
     #[test]
     fn a_priority_may_be_given_by_its_name() {
-        let line = "key create --name app --priority Background --priority-ceiling above-normal";
+        let line = "key create app --priority Background --priority-ceiling above-normal";
         let KeyCommand::Create(new) = KeyTestCli::try_parse_from(line.split(' ')).unwrap().run else {
             panic!("not create")
         };
@@ -326,7 +318,7 @@ mod tests {
 
     #[test]
     fn a_zero_limit_is_rejected() {
-        let error = KeyTestCli::try_parse_from("key create --name app --rps 0".split(' ')).unwrap_err().to_string();
+        let error = KeyTestCli::try_parse_from("key create app --rps 0".split(' ')).unwrap_err().to_string();
         assert!(error.contains("must be greater than 0; use `none` for no limit"), "{error}");
     }
 

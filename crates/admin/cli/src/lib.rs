@@ -69,7 +69,7 @@ use client::{Client, Endpoints};
 use failure::Failure;
 use futures_util::future::LocalBoxFuture;
 use output::Output;
-use std::io::{BufRead, Write, stderr, stdin};
+use std::io::{BufRead, Read, Write, stderr, stdin};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -226,13 +226,12 @@ enum TopLevelCommand {
         run: config::ConfigCommand,
     },
     /// Manage budgets and quotas for API keys, users and teams.
-    #[command(name = "budget", alias = "quota")]
+    #[command(name = "budget")]
     Quota {
         #[command(subcommand)]
         run: quota::QuotaCommand,
     },
     /// Change limits, load balancing weights and priorities on a schedule.
-    #[command(alias = "time-rule")]
     Schedule {
         #[command(subcommand)]
         run: schedule::TimeRuleCommand,
@@ -255,7 +254,6 @@ enum TopLevelCommand {
     /// Run large sets of requests in the background, on spare capacity.
     Batch(batch::BatchArgs),
     /// Manage guardrails such as PII redaction and prompt injection detection.
-    #[command(alias = "firewall")]
     Guardrail {
         #[command(subcommand)]
         run: firewall::FirewallCommand,
@@ -283,7 +281,6 @@ enum TopLevelCommand {
     /// Shows when each issue started, what it affects and what to do next. Exits with code 3 if there are any issues.
     Doctor(doctor::DoctorArgs),
     /// Manage alert destinations and rules, and test alert delivery.
-    #[command(alias = "alerts")]
     Alert {
         #[command(subcommand)]
         run: alerts::AlertsCommand,
@@ -297,7 +294,7 @@ enum TopLevelCommand {
     /// Search and follow the request log, or show one request with its attempts.
     Logs(Box<logs::LogsArgs>),
     /// List recently rejected requests, even while the database is down. Otherwise, use `gateway logs --errors`.
-    #[command(alias = "refusals", hide = true)]
+    #[command(hide = true)]
     Rejections(doctor::RejectionsArgs),
     /// Show error rate, latency, throughput, spend and usage against limits over time.
     Stats(Box<stats::StatsArgs>),
@@ -311,7 +308,6 @@ enum TopLevelCommand {
     Advise(time_range::TimeRangeArgs),
     /// Show which API keys had requests rejected or delayed by a limit. You can also refund the usage that was charged
     /// to budgets and quotas.
-    #[command(alias = "damage")]
     Impact(impact::ImpactArgs),
     /// Show the audit log, newest first.
     Audit(doctor::AuditArgs),
@@ -351,48 +347,6 @@ enum TopLevelCommand {
     Man {
         /// Directory to write the pages to.
         dir: PathBuf,
-    },
-    /// Deprecated name for `gateway model alias`.
-    #[command(hide = true)]
-    Alias {
-        #[command(subcommand)]
-        run: model::AliasCommand,
-    },
-    /// Deprecated name for `gateway model circuit`.
-    #[command(hide = true)]
-    Circuit {
-        #[command(subcommand)]
-        run: circuit::CircuitCommand,
-    },
-    /// Deprecated name for `gateway model limits`.
-    #[command(hide = true)]
-    Pool {
-        #[command(subcommand)]
-        run: model_limits::PoolCommand,
-    },
-    /// Deprecated name for `gateway model price`.
-    #[command(hide = true)]
-    Price {
-        #[command(subcommand)]
-        run: price::PriceCommand,
-    },
-    /// Deprecated name for `gateway model replica`.
-    #[command(hide = true)]
-    Replica {
-        #[command(subcommand)]
-        run: replica::ReplicaCommand,
-    },
-    /// Deprecated name for `gateway model explain`.
-    #[command(hide = true)]
-    Route {
-        #[command(subcommand)]
-        run: circuit::RouteCommand,
-    },
-    /// Deprecated name for `gateway model target`.
-    #[command(hide = true)]
-    Target {
-        #[command(subcommand)]
-        run: target::TargetCommand,
     },
 }
 
@@ -444,6 +398,13 @@ impl Context {
     }
 }
 
+/// Reads all of standard input as a text file.
+fn read_stdin() -> std::io::Result<String> {
+    let mut bytes = Vec::new();
+    stdin().read_to_end(&mut bytes)?;
+    base::text_file::decode(&bytes)
+}
+
 /// Runs the command given by the process arguments. `version` is the text of `--version`.
 pub fn main(version: &'static str) -> ExitCode {
     let given = help::parse(&std::env::args_os().collect::<Vec<_>>(), version).unwrap_or_else(|error| error.exit());
@@ -493,15 +454,12 @@ async fn run(command: Command) -> Result<(), Failure> {
         TopLevelCommand::Team { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Model { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Provider { run } => run.run(&context(endpoints)?).await,
-        TopLevelCommand::Alias { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Profile { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Import { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Database { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Config { run } => run.run(&context(endpoints)?).await,
-        TopLevelCommand::Pool { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Quota { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Schedule { run } => run.run(&context(endpoints)?).await,
-        TopLevelCommand::Replica { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Cache { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Mcp { run } => run.run(&context(endpoints.clone())?, endpoints).await,
         TopLevelCommand::Capture { run } => run.run(&context(endpoints)?).await,
@@ -519,11 +477,7 @@ async fn run(command: Command) -> Result<(), Failure> {
             args.run(&Context { client, output: Output::new(output), yes, confirmation: confirm }).await
         }
         TopLevelCommand::Catalog { run } => run.run(&context(endpoints)?).await,
-        TopLevelCommand::Price { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Guardrail { run } => run.run(&context(endpoints)?).await,
-        TopLevelCommand::Circuit { run } => run.run(&context(endpoints)?).await,
-        TopLevelCommand::Target { run } => run.run(&context(endpoints)?).await,
-        TopLevelCommand::Route { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Usage { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Cluster { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Events { run } => run.run(&context(endpoints)?).await,

@@ -41,7 +41,7 @@ pub(super) struct LogsArgs {
     #[arg(long, short, conflicts_with = "until")]
     follow: bool,
     /// Maximum number of requests to show. With --follow, the number of past requests to show first (at most 1,000).
-    #[arg(long, short = 'n', alias = "last", value_name = "N", default_value_t = 50)]
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 50)]
     limit: u64,
     /// Your API key, which lets you see your own requests without admin access. We recommend using the environment
     /// variable instead of this option.
@@ -57,10 +57,10 @@ pub(super) struct LogsArgs {
 struct Filters {
     /// Start of the time range, as a duration before now or as a time, e.g. 1h, 14:10, 'yesterday at 14:10' or
     /// 2026-12-24T14:10:00Z. If you omit the time zone, the `quotas.time_zone` setting is used.
-    #[arg(long, alias = "from", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     since: Option<PastTime>,
     /// End of the time range, in the same formats as --since.
-    #[arg(long, alias = "to", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     until: Option<PastTime>,
     /// Show only requests that did not succeed.
     #[arg(long)]

@@ -46,7 +46,6 @@ pub(super) enum MarketplaceCommand {
         code: Option<String>,
     },
     /// Generate a new key for the marketplace account. The old key stops working immediately.
-    #[command(alias = "renew-key")]
     RotateKey,
     /// Stop buying and selling on the marketplace.
     Disable,
@@ -79,10 +78,10 @@ pub(super) enum MarketplaceCommand {
         #[arg(value_name = "MODEL")]
         pool: String,
         /// Price in US dollars per million input tokens.
-        #[arg(long = "input-price", alias = "input-usd-per-million", value_name = "USD")]
+        #[arg(long = "input-price", value_name = "USD")]
         input_usd_per_million: String,
         /// Price in US dollars per million output tokens.
-        #[arg(long = "output-price", alias = "output-usd-per-million", value_name = "USD")]
+        #[arg(long = "output-price", value_name = "USD")]
         output_usd_per_million: String,
         /// Maximum percentage of the model's rate and concurrency limits that all buyers combined can use.
         #[arg(long, value_name = "PERCENT", default_value_t = 50)]

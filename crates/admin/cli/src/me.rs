@@ -37,7 +37,6 @@ enum MeCommand {
     /// List your API keys.
     Keys,
     /// Create an API key for yourself. The secret is shown only once.
-    #[command(alias = "new-key")]
     CreateKey {
         /// Name for the new API key.
         name: String,
@@ -48,18 +47,16 @@ enum MeCommand {
         #[arg(long)]
         tag: Option<String>,
         /// Time until the key expires, e.g. 30d.
-        #[arg(long = "expires", alias = "expires-in", value_name = "DURATION")]
+        #[arg(long = "expires", value_name = "DURATION")]
         #[arg(value_parser = crate::duration::parse)]
         expires_in: Option<Duration>,
     },
     /// Generate a new secret for one of your API keys. The old secret remains valid for 24 hours.
-    #[command(alias = "renew-key")]
     RotateKey {
         /// API key name or ID.
         key: String,
     },
     /// Permanently revoke one of your API keys.
-    #[command(alias = "end-key")]
     RevokeKey {
         /// API key name or ID.
         key: String,

@@ -10,7 +10,6 @@ use super::failure::Failure;
 use super::limits::count_or_none;
 use super::model_limits::PoolCommand;
 use super::price::{self, PriceCommand, parse_token_price};
-use super::provider::ProviderCommand;
 use super::replica::ReplicaCommand;
 use super::target::{TargetCommand, read_key};
 use admin_api::models::aliases::{self, SetAliasRequest};
@@ -56,7 +55,7 @@ pub(super) enum ModelCommand {
         model: String,
     },
     /// Create a model. The gateway first tests the connection to the provider.
-    #[command(alias = "add", after_help = CREATE_EXAMPLES)]
+    #[command(visible_alias = "add", after_help = CREATE_EXAMPLES)]
     Create {
         /// Model name that clients will request, or a pattern with one `*` wildcard.
         model: String,
@@ -65,7 +64,7 @@ pub(super) enum ModelCommand {
     },
     /// Update a model. Only the settings that you specify are changed. However, if you specify any price, all of the
     /// model's previous prices are replaced.
-    #[command(alias = "set", after_help = UPDATE_EXAMPLES)]
+    #[command(after_help = UPDATE_EXAMPLES)]
     Update {
         /// Model name or wildcard pattern.
         model: String,
@@ -73,7 +72,6 @@ pub(super) enum ModelCommand {
         settings: ModelArgs,
     },
     /// Delete a model. If the model is also defined in the configuration file, the gateway reverts to that definition.
-    #[command(alias = "remove")]
     Delete {
         /// Model name or wildcard pattern.
         model: String,
@@ -96,12 +94,6 @@ pub(super) enum ModelCommand {
     Rule {
         #[command(subcommand)]
         run: rule::RuleCommand,
-    },
-    /// Deprecated name for `gateway provider`.
-    #[command(hide = true)]
-    Provider {
-        #[command(subcommand)]
-        run: ProviderCommand,
     },
     /// Manage a model's targets (the provider endpoints that serve it) and their API keys.
     Target {
@@ -160,7 +152,7 @@ pub(super) struct ModelArgs {
     #[arg(long, value_name = "MODEL", conflicts_with_all = ["key_file", "secret"], help_heading = PROVIDER_HEADING)]
     key_from: Option<String>,
     /// Save the change without first sending a test request to the provider.
-    #[arg(long = "skip-test", alias = "untested")]
+    #[arg(long = "skip-test")]
     untested: bool,
 }
 
@@ -173,11 +165,11 @@ pub(super) struct UpstreamArgs {
     provider: Option<String>,
     /// Base URL of the provider's API, including the version, e.g. `https://api.openai.com/v1`. Not required if you use
     /// a preset, `--auth` or a well-known model name such as gpt-6-sol.
-    #[arg(long, alias = "url", value_name = "URL", help_heading = PROVIDER_HEADING)]
+    #[arg(long, value_name = "URL", help_heading = PROVIDER_HEADING)]
     base_url: Option<String>,
     /// API format that the provider uses. `converse` is Amazon Bedrock's own format, and `loopback` is a built-in mock
     /// provider for testing.
-    #[arg(long, alias = "dialect", value_enum, value_name = "FORMAT", help_heading = PROVIDER_HEADING)]
+    #[arg(long, value_enum, value_name = "FORMAT", help_heading = PROVIDER_HEADING)]
     api_format: Option<DialectArg>,
     /// Model name to send to the provider, if it differs from the name that clients request.
     #[arg(long, value_name = "NAME", help_heading = PROVIDER_HEADING)]
@@ -217,14 +209,13 @@ pub(super) struct UpstreamArgs {
     /// Maximum tokens per minute, e.g. 500k or 2M. 0 means unlimited.
     #[arg(
         long,
-        alias = "tokens-per-min",
         value_name = "N",
         value_parser = count_or_none,
         help_heading = LIMITS_HEADING
     )]
     tpm: Option<u64>,
     /// Maximum concurrent requests. 0 means unlimited.
-    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count_or_none, help_heading = LIMITS_HEADING)]
+    #[arg(long, value_name = "N", value_parser = count_or_none, help_heading = LIMITS_HEADING)]
     concurrency: Option<u64>,
     /// Set a model setting that has no dedicated option, e.g. `max_context_length=200000`. Accepts the same settings as
     /// the `[provider.local.NAME]` section of the configuration file. Pass an empty value to reset the setting. Can be
@@ -314,7 +305,6 @@ impl ModelCommand {
             ModelCommand::Test { model, .. } => test(context, &model).await,
             ModelCommand::Explain(args) => args.run(context).await,
             ModelCommand::Rule { run } => run.run(context).await,
-            ModelCommand::Provider { run } => run.run(context).await,
             ModelCommand::Target { run } => run.run(context).await,
             ModelCommand::Limits { run } => run.run(context).await,
             ModelCommand::Price { run } => run.run(context).await,
@@ -495,7 +485,6 @@ pub(super) enum AliasCommand {
         over_file: bool,
     },
     /// Delete an alias.
-    #[command(alias = "remove")]
     Delete {
         /// Alias to delete.
         alias: String,

@@ -26,7 +26,7 @@ pub(super) enum PoolCommand {
         model: String,
     },
     /// Update a model's limits. Only the limits that you specify are changed. Set a limit to 0 to remove it.
-    #[command(alias = "set", after_help = UPDATE_EXAMPLES)]
+    #[command(after_help = UPDATE_EXAMPLES)]
     Update {
         /// Model name or wildcard pattern. For a single target (provider endpoint) of a model, use MODEL@TARGET.
         model: String,
@@ -34,7 +34,6 @@ pub(super) enum PoolCommand {
         limits: Limits,
     },
     /// Remove all limits from a model.
-    #[command(alias = "rm")]
     Delete {
         /// Model name or wildcard pattern. For a single target (provider endpoint) of a model, use MODEL@TARGET.
         model: String,
@@ -57,7 +56,7 @@ pub(super) struct Limits {
     )]
     rps: Option<u64>,
     /// Maximum concurrent requests.
-    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count_or_none, help_heading = REQUESTS_HEADING)]
+    #[arg(long, value_name = "N", value_parser = count_or_none, help_heading = REQUESTS_HEADING)]
     concurrency: Option<u64>,
     /// Burst size, which is the number of requests that clients can send back to back before the request rate limit
     /// slows them down. Use 0 for the default, which is one second's worth of requests (at least 5 with --rpm).
@@ -66,7 +65,6 @@ pub(super) struct Limits {
     /// Maximum tokens per minute, e.g. 500k or 2M.
     #[arg(
         long,
-        alias = "tokens-per-min",
         value_name = "N",
         value_parser = count_or_none,
         help_heading = TOKENS_HEADING
@@ -78,7 +76,6 @@ pub(super) struct Limits {
     /// Maximum input tokens per minute, for providers that limit input and output separately.
     #[arg(
         long,
-        alias = "input-tokens-per-min",
         value_name = "N",
         value_parser = count_or_none,
         help_heading = TOKENS_HEADING
@@ -87,15 +84,11 @@ pub(super) struct Limits {
     /// Maximum output tokens per minute, for providers that limit input and output separately.
     #[arg(
         long,
-        alias = "output-tokens-per-min",
         value_name = "N",
         value_parser = count_or_none,
         help_heading = TOKENS_HEADING
     )]
     output_tpm: Option<u64>,
-    // The flag was released, so it is still accepted. The gateway rejects it and names the setting to use instead.
-    #[arg(long, value_name = "N", value_parser = count_or_none, hide = true)]
-    context: Option<u64>,
     /// Burst size, which is the number of tokens that clients can use back to back before the token rate limit slows
     /// them down. Use 0 for the default, which is four seconds' worth of tokens.
     #[arg(long, value_name = "N", value_parser = count_or_none, help_heading = TOKENS_HEADING)]
@@ -126,7 +119,7 @@ impl From<Limits> for UpdateModelLimitsRequest {
             rps: limits.rps,
             rpm: limits.rpm,
             concurrent: limits.concurrency,
-            context: limits.context,
+            context: None,
             burst_tokens: limits.burst_tokens,
             burst_requests: limits.burst_requests,
             degraded_mode: limits.degraded_mode,
@@ -303,7 +296,7 @@ fn format_provider_limits(pool: &ModelLimits) -> String {
 }
 
 /// Formats a table cell that lists each model limit currently set by a schedule, along with the schedule's name. The
-/// admin API's older term "time rule" is displayed as "schedule".
+/// admin API's term "time rule" is displayed as "schedule".
 fn scheduled_limits(pool: &ModelLimits) -> String {
     let set_by =
         pool.set_by.iter().map(|(limit, from)| format!("{limit}: {}", from.replacen("time rule", "schedule", 1)));

@@ -17,8 +17,7 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of API keys listed in the preview table.
 const LINES_MAX: usize = 20;
 
-/// The commands that `gateway preview` supports. Only canonical names are listed, because aliases are resolved before
-/// the lookup.
+/// The commands that `gateway preview` supports.
 const SUPPORTED_COMMANDS: [&str; 9] = [
     "model limits update",
     "model limits delete",
@@ -93,7 +92,6 @@ async fn capture_change(context: &Context, typed: &str) -> Result<PreviewChange,
     let context = Context { client, output: Output::new(Format::Json), yes: true, confirmation: None };
     let result = match command.run {
         TopLevelCommand::Model { run } => run.run(&context).await,
-        TopLevelCommand::Pool { run } => run.run(&context).await,
         TopLevelCommand::Key { run } => run.run(&context).await,
         TopLevelCommand::User { run } => run.run(&context).await,
         TopLevelCommand::Team { run } => run.run(&context).await,

@@ -64,7 +64,6 @@ pub(super) enum PriceCommand {
     },
     /// Delete a model's stored prices. If the configuration file sets a price for the model, the gateway reverts to
     /// that price.
-    #[command(alias = "rm")]
     Delete {
         /// Model name or wildcard pattern.
         model: String,

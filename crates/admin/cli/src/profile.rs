@@ -28,7 +28,6 @@ pub(super) enum ProfileCommand {
     /// List limit profiles and the number of API keys, users and teams that use each one.
     List,
     /// Delete a limit profile that is no longer in use.
-    #[command(alias = "remove")]
     Delete {
         /// Profile name.
         profile: String,

@@ -33,7 +33,7 @@ pub(super) enum ProviderCommand {
         connection: ConnectionArgs,
     },
     /// Create several of a provider's models in one change. Models that already exist are skipped.
-    #[command(name = "create", alias = "add", after_help = ADD_EXAMPLES)]
+    #[command(name = "create", visible_alias = "add", after_help = ADD_EXAMPLES)]
     Add {
         #[command(flatten)]
         connection: ConnectionArgs,
@@ -44,7 +44,7 @@ pub(super) enum ProviderCommand {
         #[arg(long, conflicts_with_all = ["models", "untested"])]
         all: bool,
         /// Skip checking that the provider lists each model.
-        #[arg(long = "skip-test", alias = "untested")]
+        #[arg(long = "skip-test")]
         untested: bool,
     },
 }

@@ -32,9 +32,6 @@ pub(super) enum QuotaCommand {
     Show {
         #[command(flatten)]
         scope: Option<ScopeArgs<true>>,
-        /// Deprecated form of `gateway budget list --near`.
-        #[arg(long, hide = true, conflicts_with = "owner", value_parser = clap::value_parser!(u8).range(0..=100))]
-        near: Option<u8>,
     },
     /// Set budgets and quotas for an API key, user or team. Only the limits that you specify are changed.
     #[command(after_help = "Examples:\n  \
@@ -48,7 +45,7 @@ pub(super) enum QuotaCommand {
         quotas: Quotas,
         /// Apply the budget or quota only to the combined usage of these models. Each name can contain one `*`
         /// wildcard. Other budgets and quotas still apply.
-        #[arg(long, alias = "model", value_name = "PATTERN,..", value_delimiter = ',', conflicts_with = "keep")]
+        #[arg(long, value_name = "PATTERN,..", value_delimiter = ',', conflicts_with = "keep")]
         models: Vec<String>,
         /// Prevent schedules (see `gateway schedule`) from overriding these quotas. The values that you set stay in
         /// effect until you update them again. Without this option, a schedule can override your values the next time
@@ -64,11 +61,11 @@ pub(super) enum QuotaCommand {
         #[command(flatten)]
         scope: ScopeArgs<true>,
         /// Amount to add to the budget in US dollars, e.g. 50 or 0.5. Use `none` to cancel an existing increase.
-        #[arg(long = "extra-usd", alias = "usd", value_name = "USD", value_parser = nano_usd, required_unless_present = "tokens")]
+        #[arg(long = "extra-usd", value_name = "USD", value_parser = nano_usd, required_unless_present = "tokens")]
         usd: Option<u64>,
         /// Number of tokens to add temporarily to a token quota. Choose the quota with --quota. Use 0 to cancel an
         /// existing increase.
-        #[arg(long = "extra-tokens", alias = "tokens", value_name = "N", conflicts_with = "usd", requires = "quota")]
+        #[arg(long = "extra-tokens", value_name = "N", conflicts_with = "usd", requires = "quota")]
         tokens: Option<u64>,
         /// When the increase expires, e.g. monday, 2026-12-28 or 2026-12-28T12:00. A day without a time means the start
         /// of that day. Required unless you are canceling an increase.
@@ -110,14 +107,9 @@ pub(super) enum QuotaCommand {
 impl QuotaCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
-            QuotaCommand::List { near } | QuotaCommand::Show { scope: None, near } => {
-                let entries =
-                    context.client.list(quotas::LIST.with_query(&ListQuotasQuery { after: None, near })).await?;
-                context.output.show(&entries, |entries| render_rows(entries.iter().flat_map(|entry| entry_rows(entry))))
-            }
-            QuotaCommand::Show { scope: Some(scope), .. } => {
-                show(context, quotas::GET.request().at(scope.text())).await
-            }
+            QuotaCommand::List { near } => list(context, near).await,
+            QuotaCommand::Show { scope: None } => list(context, None).await,
+            QuotaCommand::Show { scope: Some(scope) } => show(context, quotas::GET.request().at(scope.text())).await,
             QuotaCommand::Set { scope, quotas: limits, models, keep } => {
                 let body = SetQuotasRequest { limits: (&limits).into(), models, version: None, keep };
                 show(context, quotas::SET.with_body(&body).at(scope.text())).await
@@ -136,6 +128,11 @@ impl QuotaCommand {
             }
         }
     }
+}
+
+async fn list(context: &Context, near: Option<u8>) -> Result<(), Failure> {
+    let entries = context.client.list(quotas::LIST.with_query(&ListQuotasQuery { after: None, near })).await?;
+    context.output.show(&entries, |entries| render_rows(entries.iter().flat_map(|entry| entry_rows(entry))))
 }
 
 /// Parses the signed amount of `--by` into the unit of `quota`: nano-USD for a budget, otherwise tokens or requests.

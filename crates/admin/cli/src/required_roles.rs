@@ -195,6 +195,5 @@ mod tests {
             "Allowed roles: gateway_admin, root_admin, team_lead (own team only)."
         );
         assert_eq!(line(find("user forget").unwrap()), "Allowed roles: root_admin.");
-        assert_eq!(line(find("pool list").unwrap()), line(find("model limits list").unwrap()));
     }
 }

@@ -21,7 +21,6 @@ pub(super) enum TimeRuleCommand {
                             gateway schedule set day --days mon-fri --from 09:00 --to 18:00 --set gpt-6-sol.max_rpm=60")]
     Set(Box<SetArgs>),
     /// Delete a schedule. Any settings that the schedule changed are reverted immediately.
-    #[command(alias = "remove")]
     Delete {
         /// Schedule name.
         #[arg(value_name = "SCHEDULE")]

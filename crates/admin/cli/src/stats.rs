@@ -19,10 +19,10 @@ pub(super) struct StatsArgs {
     /// Start of the time range, as a duration before now or as a time, e.g. 1h, 14:10, 'yesterday at 14:10' or
     /// 2026-12-24T14:10:00Z. If you omit the time zone, the `quotas.time_zone` setting is used. Defaults to one hour
     /// before the end.
-    #[arg(long, alias = "from", alias = "last", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     since: Option<PastTime>,
     /// End of the time range, in the same formats as --since. Defaults to now.
-    #[arg(long, alias = "to", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     until: Option<PastTime>,
     /// Interval between the rows of a time series, e.g. 1m, 1h or 1d.
     #[arg(long, value_name = "DURATION", value_parser = parse_step)]

@@ -11,7 +11,7 @@ use base::text_file;
 use clap::{Args, Subcommand};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use serde::Serialize;
-use std::io::{IsTerminal, Read, Write, stderr, stdin};
+use std::io::{IsTerminal, Write, stderr, stdin};
 use std::path::{Path, PathBuf};
 
 const CREATE_EXAMPLES: &str = r"Examples:
@@ -32,7 +32,7 @@ pub(super) enum TargetCommand {
     },
     /// Add a target (provider endpoint) to a model. The gateway tests the connection first. Requests are load balanced
     /// across the model's targets in proportion to their weights, which you set with `--set weight=N`.
-    #[command(alias = "add", after_help = CREATE_EXAMPLES)]
+    #[command(visible_alias = "add", after_help = CREATE_EXAMPLES)]
     Create {
         /// Model name.
         model: String,
@@ -41,7 +41,7 @@ pub(super) enum TargetCommand {
         #[command(flatten)]
         settings: UpstreamArgs,
         /// Save the change without first sending a test request to the provider.
-        #[arg(long = "skip-test", alias = "untested")]
+        #[arg(long = "skip-test")]
         untested: bool,
         /// Allow adding a target to a model that is defined in the configuration file. The file is not modified, but
         /// the new settings take precedence over it.
@@ -49,7 +49,7 @@ pub(super) enum TargetCommand {
         over_file: bool,
     },
     /// Update a target (provider endpoint). Only the settings that you specify are changed.
-    #[command(alias = "set", after_help = "Examples:\n  gateway model target update llama gpu-2 --concurrency 32")]
+    #[command(after_help = "Examples:\n  gateway model target update llama gpu-2 --concurrency 32")]
     Update {
         /// Model name.
         model: String,
@@ -58,11 +58,10 @@ pub(super) enum TargetCommand {
         #[command(flatten)]
         settings: UpstreamArgs,
         /// Save the change without first sending a test request to the provider.
-        #[arg(long = "skip-test", alias = "untested")]
+        #[arg(long = "skip-test")]
         untested: bool,
     },
     /// Delete a target (provider endpoint). Requests that are already in progress are not interrupted.
-    #[command(alias = "remove")]
     Delete {
         /// Model name.
         model: String,
@@ -108,7 +107,7 @@ pub(super) struct TargetSelector {
     #[arg(long)]
     only: bool,
     /// Skip testing the key with the provider.
-    #[arg(long = "skip-test", alias = "untested")]
+    #[arg(long = "skip-test")]
     untested: bool,
 }
 
@@ -236,10 +235,7 @@ pub(super) fn read_secret(file: Option<&Path>, prompt: &str, noun: &str) -> Resu
             let _silence = EchoGuard::disable_echo();
             prompted.and_then(|()| stdin().read_line(&mut text)).map_err(Failure::io)?;
         }
-        None => {
-            let mut bytes = Vec::new();
-            text = stdin().read_to_end(&mut bytes).and_then(|_| text_file::decode(&bytes)).map_err(Failure::io)?;
-        }
+        None => text = crate::read_stdin().map_err(Failure::io)?,
     }
     let key = text.trim();
     if key.is_empty() {

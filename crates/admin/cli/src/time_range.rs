@@ -12,20 +12,16 @@ use std::time::Duration;
 pub(super) struct TimeRangeArgs {
     /// Start of the time range, as a duration before now or as a time, e.g. 7d, 14:10, 'yesterday at 14:10' or
     /// 2026-12-24T14:10:00Z. If you omit the time zone, the `quotas.time_zone` setting is used.
-    #[arg(long, alias = "from", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     since: Option<PastTime>,
     /// End of the time range, in the same formats as --since.
-    #[arg(long, alias = "to", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     until: Option<PastTime>,
-    /// Deprecated form of --since, which sets the length of the range.
-    #[arg(long, hide = true, value_parser = crate::duration::parse, conflicts_with = "since")]
-    last: Option<Duration>,
 }
 
 impl TimeRangeArgs {
     pub(super) fn to_time_range(&self) -> admin_api::TimeRange {
-        let last_s = self.last.map(|last| last.as_secs());
-        admin_api::TimeRange { last_s, ..range_between(self.since.clone(), self.until.clone()) }
+        range_between(self.since.clone(), self.until.clone())
     }
 }
 

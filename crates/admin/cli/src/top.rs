@@ -86,7 +86,7 @@ impl Overview {
         let scraped = context.client.scrape_metrics().await;
         let clients: Vec<Client> = context.client.per_endpoint().collect();
         let requests = clients.iter().map(|client| client.call(activity::GET.request()));
-        // Ignore failures, because earlier releases do not report activity and a node may be down.
+        // Ignore failures, because a node may be down.
         let activity = futures_util::future::join_all(requests).await.into_iter().flatten().collect();
         Ok(Self { activity, ..Self::new(cluster, &scraped) })
     }

@@ -35,7 +35,7 @@ pub(super) async fn warn(given: &ArgMatches, global: &GlobalArgs) {
     let is_tool_filter = |name: &&str| store::tool_limits::is_mcp_name(name) && !help::is_within(&path, "model");
     models.extend(values(arguments, &["model"]).into_iter().filter(|name| !is_tool_filter(name)));
     let regions = values(arguments, &["regions"]);
-    if models.is_empty() && regions.is_empty() || !is_checked(&help::current_path(&path), global.output) {
+    if models.is_empty() && regions.is_empty() || !is_checked(&path, global.output) {
         return;
     }
     let Some(list) = fetch_models(global).await else { return };

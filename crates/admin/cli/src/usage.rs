@@ -47,12 +47,12 @@ pub(super) enum UsageCommand {
                             gateway usage export --month 2026-12 --format xlsx --out december.xlsx")]
     Export {
         /// Start of the period, e.g. 7d, 2026-11-23 or 2026-11-23T10:00:00Z. Dates use the time zone in `quotas.time_zone`.
-        #[arg(long = "since", alias = "from", value_name = "TIME")]
+        #[arg(long = "since", value_name = "TIME")]
         #[arg(value_parser = crate::time_range::parse_absolute)]
         from: Option<String>,
         /// End of the period, as a date or time. The end itself is not included, so `--until 2026-12-01` covers usage
         /// through November 30.
-        #[arg(long = "until", alias = "to", value_name = "TIME", conflicts_with = "through")]
+        #[arg(long = "until", value_name = "TIME", conflicts_with = "through")]
         #[arg(value_parser = crate::time_range::parse_absolute)]
         to: Option<String>,
         /// Last day or month to include, e.g. 2026-12-31 or 2026-12. Use this instead of --until for an inclusive end.
@@ -89,12 +89,12 @@ pub(super) enum UsageCommand {
         #[arg(long)]
         model: Option<String>,
         /// Start of the period, e.g. 7d, 2026-11-23 or 2026-11-23T10:00:00Z.
-        #[arg(long = "since", alias = "from", value_name = "TIME")]
+        #[arg(long = "since", value_name = "TIME")]
         #[arg(value_parser = crate::time_range::parse_absolute)]
         from: Option<String>,
         /// End of the period, as a date or time. The end itself is not included, so `--until 2026-12-01` covers usage
         /// through November 30.
-        #[arg(long = "until", alias = "to", value_name = "TIME")]
+        #[arg(long = "until", value_name = "TIME")]
         #[arg(value_parser = crate::time_range::parse_absolute)]
         to: Option<String>,
         /// Maximum number of records to show, up to 1,000.

@@ -14,7 +14,7 @@ pub(super) use team::TeamCommand;
 
 use super::describe::render_fields;
 use super::failure::Failure;
-use super::key::{NewName, clearable_field, send_suspension};
+use super::key::{clearable_field, send_suspension};
 use super::limits::Limits;
 use super::output::{is_sorted_by, table, text_cell};
 use super::{Context, spend};
@@ -100,7 +100,6 @@ pub(super) enum UserCommand {
         user: String,
     },
     /// Permanently delete a user and revoke their API keys.
-    #[command(alias = "remove")]
     Delete {
         /// User name, ID or email address.
         user: String,
@@ -110,8 +109,8 @@ pub(super) enum UserCommand {
 /// The arguments of `gateway user create`.
 #[derive(Debug, Args)]
 pub(super) struct NewUser {
-    #[command(flatten)]
-    name: NewName,
+    /// Name to assign. You use this name in other commands, and it appears in usage reports.
+    name: String,
     /// Email address of the user.
     #[arg(long)]
     email: Option<String>,
@@ -214,7 +213,7 @@ impl NewUser {
             team: Patch::set_if_some(team),
             owner,
         };
-        CreateUserRequest { name: name.as_str().to_owned(), settings }
+        CreateUserRequest { name, settings }
     }
 }
 

@@ -60,7 +60,7 @@ pub(crate) struct BenchArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["model", "trace", "prompt_bytes", "max_tokens", "stream"], help_heading = REQUEST_HEADING)]
     pub(crate) body: Option<PathBuf>,
     /// API format of the requests.
-    #[arg(long = "api-format", alias = "dialect", value_name = "FORMAT", value_enum, default_value_t = Dialect::Openai)]
+    #[arg(long = "api-format", value_name = "FORMAT", value_enum, default_value_t = Dialect::Openai)]
     #[arg(conflicts_with = "trace", help_heading = REQUEST_HEADING)]
     pub(crate) dialect: Dialect,
     /// Maximum output tokens per request. Defaults to 16, or to each request's recorded output length if you use

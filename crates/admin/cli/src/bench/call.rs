@@ -122,9 +122,6 @@ impl Sample {
 impl Caller {
     /// Creates a `Caller` for `endpoint`, which is one URL or a comma-separated list of URLs that are used in
     /// round-robin order.
-    ///
-    /// # Errors
-    /// Returns an error if an endpoint is not a URL, the key file cannot be read, or a key is not a valid header value.
     pub(crate) fn new(endpoint: &str, api_key: &str, args: &BenchArgs) -> anyhow::Result<Self> {
         // `main` may have installed the provider already, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();

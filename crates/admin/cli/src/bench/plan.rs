@@ -73,10 +73,6 @@ pub(crate) struct PlannedRequest {
 
 impl Plan {
     /// Builds a plan from the arguments.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the arguments are inconsistent or the trace cannot be read.
     pub(crate) fn new(args: &BenchArgs) -> anyhow::Result<Self> {
         if args.concurrency == 0 {
             bail!("`--concurrency` must be at least 1");
@@ -128,13 +124,11 @@ impl Plan {
             model: String,
             stream: Option<bool>,
         }
-        let text =
-            std::fs::read_to_string(path).with_context(|| format!("Cannot read {} as UTF-8 text", path.display()))?;
-        let text = text.trim_start_matches('\u{feff}');
+        let text = base::text_file::read(path).with_context(|| format!("Cannot read {}", path.display()))?;
         let no_request = || format!("{} must contain a single JSON request body with a `model` field", path.display());
-        let BodyFields { model, stream } = serde_json::from_str(text).with_context(no_request)?;
+        let BodyFields { model, stream } = serde_json::from_str(&text).with_context(no_request)?;
         (self.model, self.stream) = (model, stream == Some(true));
-        self.prompts = Prompts::Same { body: Bytes::copy_from_slice(text.as_bytes()) };
+        self.prompts = Prompts::Same { body: Bytes::from(text) };
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest duration that a latency histogram can record, in microseconds (two hours).
-const HISTOGRAM_US_MAX: u64 = 2 * 3_600 * 1_000_000;
+const HISTOGRAM_US_MAX: u64 = 2 * base::clock::HOUR_US;
 
 /// The summary of a run, which `--output json` writes.
 #[derive(Debug, Serialize)]

@@ -5,15 +5,10 @@
 //! in the 2024 traces.
 
 use anyhow::{Context, bail};
+use jiff::civil::DateTime;
 use serde::Deserialize;
 use std::path::Path;
 use std::time::Duration;
-use time::PrimitiveDateTime;
-use time::format_description::BorrowedFormatItem;
-use time::macros::format_description;
-
-const TIMESTAMP_FORMAT: &[BorrowedFormatItem<'_>] =
-    format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");
 
 /// One request in a recorded traffic trace, with its arrival time and token counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,13 +33,13 @@ struct Row {
 
 /// Reads at most `limit` requests from a trace, in file order. A timestamp that goes backward is treated as equal to
 /// the previous one.
-///
-/// # Errors
-///
-/// Returns an error if the file cannot be read or a line is malformed.
 pub(crate) fn read(path: &Path, limit: Option<usize>) -> anyhow::Result<Vec<Arrival>> {
+    // A published trace can have gigabytes, so it is streamed instead of being read as a sheet.
     let reader = csv::Reader::from_path(path).with_context(|| format!("Cannot read {}", path.display()))?;
-    let arrivals = parse(reader, limit).with_context(|| format!("Invalid trace file {}", path.display()))?;
+    let arrivals = parse(reader, limit).with_context(|| {
+        let columns = "TIMESTAMP, ContextTokens and GeneratedTokens";
+        format!("Trace file {} must be comma-separated UTF-8 text with the columns {columns}", path.display())
+    })?;
     if arrivals.is_empty() {
         bail!("Trace file {} contains no requests", path.display());
     }
@@ -56,8 +51,9 @@ fn parse<R: std::io::Read>(mut reader: csv::Reader<R>, limit: Option<usize>) -> 
     let mut first = None;
     for row in reader.deserialize().take(limit.unwrap_or(usize::MAX)) {
         let row: Row = row?;
-        let at = parse_timestamp(&row.at).with_context(|| format!("\"{}\" is not a valid timestamp", row.at))?;
-        let since_first = (at - *first.get_or_insert(at)).try_into().unwrap_or(Duration::ZERO);
+        let at: DateTime =
+            row.at.trim_end_matches('Z').parse().with_context(|| format!("\"{}\" is not a valid timestamp", row.at))?;
+        let since_first = at.duration_since(*first.get_or_insert(at)).try_into().unwrap_or(Duration::ZERO);
         let before = arrivals.last().map_or(Duration::ZERO, |last| last.at);
         arrivals.push(Arrival {
             at: since_first.max(before),
@@ -66,15 +62,6 @@ fn parse<R: std::io::Read>(mut reader: csv::Reader<R>, limit: Option<usize>) -> 
         });
     }
     Ok(arrivals)
-}
-
-fn parse_timestamp(text: &str) -> Option<PrimitiveDateTime> {
-    let whole = text.get(..19)?.replace('T', " ");
-    let at = PrimitiveDateTime::parse(&whole, TIMESTAMP_FORMAT).ok()?;
-    let Some(fraction) = text[19..].strip_prefix('.') else { return Some(at) };
-    let digits: String = fraction.chars().take_while(char::is_ascii_digit).take(9).collect();
-    let nanos: u64 = format!("{digits:0<9}").parse().ok()?;
-    Some(at + Duration::from_nanos(nanos))
 }
 
 #[cfg(test)]

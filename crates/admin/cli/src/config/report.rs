@@ -120,7 +120,7 @@ impl ReportedChange {
         let (label, before, after) = match self {
             Self::ModelOrAlias(change) => (model_label(change), &change.before, &change.after),
             Self::Entry { kind, name, before, after, .. } => {
-                // These types keep their former names in JSON.
+                // These types have other names in JSON.
                 let kind = match kind.as_str() {
                     "rule by time" => "schedule",
                     "firewall" => "guardrail",

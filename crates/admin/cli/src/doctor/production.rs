@@ -15,7 +15,7 @@ const SKIPPED: &str = "skipped";
 /// Prints every check, and fails with exit code 3 unless each one has passed or is listed in `skipped`.
 pub(crate) async fn run(context: &Context, skipped: &[String]) -> Result<(), Failure> {
     let client = context.client.with_min_timeout(CHECK_TIMEOUT);
-    let report = client.call(production::CHECK.request()).await.map_err(explain_missing_route)?;
+    let report = client.call(production::CHECK.request()).await?;
     let mut checks = report.into_inner().checks;
     if let Some(unknown) = skipped.iter().find(|id| checks.iter().all(|check| check.id != **id)) {
         let known = sanitize(&checks.iter().map(|check| check.id.as_str()).collect::<Vec<_>>().join(", "));
@@ -38,15 +38,6 @@ pub(crate) async fn run(context: &Context, skipped: &[String]) -> Result<(), Fai
     }))
 }
 
-/// The request has no parameters, so a node rejects it only if its release lacks the route.
-fn explain_missing_route(failure: Failure) -> Failure {
-    let Failure::Rejected(_) = failure else { return failure };
-    Failure::Unhealthy(format!(
-        "Nothing was checked, because this node does not support the production checklist ({failure}). Upgrade the node, \
-         or pass an upgraded node in `--endpoint`."
-    ))
-}
-
 /// Returns whether a check causes exit code 3. A status from a later release does too.
 fn needs_action(check: &ProductionCheck) -> bool {
     ![PASSED, SKIPPED].contains(&check.status.as_str())
@@ -63,17 +54,4 @@ fn render(checks: &[ProductionCheck]) -> String {
         format!("{status}  {}\n  {}\n  Fix: {fix}", sanitize(&check.id), sanitize(&check.detail))
     });
     summary.into_iter().chain(details).collect::<Vec<_>>().join("\n\n")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_of_an_earlier_release_counts_as_not_checked() {
-        let failure = explain_missing_route(Failure::from_response(404, "route not found"));
-        assert_eq!(failure.exit_code(), 3);
-        assert!(failure.to_string().starts_with("Nothing was checked"), "{failure}");
-        assert_eq!(explain_missing_route(Failure::from_response(403, "")).exit_code(), 7);
-    }
 }

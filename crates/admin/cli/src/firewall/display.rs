@@ -36,7 +36,7 @@ fn format_exceptions(rule: &Guardrail) -> String {
 pub(super) fn render_list(list: &GuardrailList) -> String {
     let rows = list.rules.iter().map(|rule| {
         let near = if rule.near.is_empty() { String::new() } else { format!(", near {}", list_cell(&rule.near)) };
-        let title = format!("{}{near}", description(rule));
+        let title = format!("{}{near}", text_cell(&*rule.description));
         [
             text_cell(&*rule.name),
             format_modes(rule),
@@ -130,7 +130,10 @@ pub(super) fn render_update(name: &str, list: &GuardrailList) -> String {
         ALL_RULES => {
             vec![table(&["RULE", "MODE"], rules.iter().map(|rule| [text_cell(&*rule.name), format_modes(rule)]))]
         }
-        _ => rules.iter().map(|rule| format!("{name}: {} ({})", format_modes(rule), description(rule))).collect(),
+        _ => rules
+            .iter()
+            .map(|rule| format!("{name}: {} ({})", format_modes(rule), text_cell(&*rule.description)))
+            .collect(),
     };
     lines.push(format_node_status(list));
     lines.extend(
@@ -237,11 +240,6 @@ fn format_examples(stats: &GuardrailStats) -> String {
     text
 }
 
-/// Returns a guardrail rule's description, or its title if the gateway runs an older version that sends no description.
-fn description(rule: &Guardrail) -> String {
-    text_cell(rule.description.as_deref().unwrap_or(&rule.title))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -254,7 +252,7 @@ mod tests {
 
     fn rules(mode: &str) -> GuardrailList {
         parse(
-            json!({ "version": 3, "rules": [{ "name": "email", "title": "e-mail address", "looks_at": "both", "longest": 254, "near": [],
+            json!({ "version": 3, "rules": [{ "name": "email", "description": "e-mail address", "looks_at": "both", "longest": 254, "near": [],
             "modes": [{ "for": "cluster", "mode": mode }, { "for": "team:0a", "name": "research", "mode": mode }] }],
             "nodes": [{ "id": 1, "has_rules": true }, { "id": 2, "has_rules": false, "why": "it does not answer in time" }] }),
         )

@@ -52,34 +52,23 @@ impl ImportResult {
 pub(super) struct Import<'a> {
     client: &'a Client,
     dry_run: bool,
-    /// The baseline that the gateway stores. `None` if the gateway runs a release that cannot store one.
-    stored: Option<ImportBaseline>,
+    /// The baseline that the gateway stores.
+    stored: ImportBaseline,
     baseline: Baseline,
     pub(super) report: ImportReport,
 }
 
 impl<'a> Import<'a> {
     pub(super) async fn start(client: &'a Client, dry_run: bool) -> Result<Self, Failure> {
-        let mut report = ImportReport::default();
-        let stored = match client.call(external_usage::GET_BASELINE.request().at(ORIGIN)).await {
-            Ok(stored) => Some(stored.into_inner()),
-            // The previous release does not have the route.
-            Err(Failure::Rejected(_)) => {
-                let note = "The gateway cannot record this import, so the next one can undo your deletions. Upgrade \
-                            the gateway, and import again";
-                report.add_manual("the proxy", "all settings", note);
-                None
-            }
-            Err(error) => return Err(error),
-        };
-        let settings = stored.as_ref().map(|stored| stored.settings.clone()).unwrap_or_default();
-        let baseline = serde_json::from_value(settings.into()).map_err(|error| Failure::unexpected_response(&error))?;
-        Ok(Self { client, dry_run, stored, baseline, report })
+        let stored = client.call(external_usage::GET_BASELINE.request().at(ORIGIN)).await?.into_inner();
+        let baseline = serde_json::from_value(stored.settings.clone().into());
+        let baseline = baseline.map_err(|error| Failure::unexpected_response(&error))?;
+        Ok(Self { client, dry_run, stored, baseline, report: ImportReport::default() })
     }
 
     /// Returns the time zone in which the gateway resets budgets by default.
     pub(super) fn time_zone(&self) -> String {
-        self.stored.as_ref().map_or("UTC", |stored| &stored.time_zone).to_owned()
+        self.stored.time_zone.clone()
     }
 
     /// Applies the import. `tenants` is `None` if LiteLLM's database was not read.
@@ -95,7 +84,7 @@ impl<'a> Import<'a> {
             users: tenants.users.iter().cloned().map(Row::from).collect(),
             keys: tenants.keys.iter().map(|key| inline_profile(key, &pending_profiles).into()).collect(),
             suspend_missing: false,
-            merge: self.stored.is_some(),
+            merge: true,
             dry_run: true,
         };
         let mut outcome = self.plan_sync(&request).await?;
@@ -199,7 +188,8 @@ impl<'a> Import<'a> {
 
     async fn save_baseline(&mut self) -> Result<(), Failure> {
         let Value::Object(settings) = json!(self.baseline) else { return Ok(()) };
-        if let Some(stored) = self.stored.as_mut().filter(|stored| !self.dry_run && stored.settings != settings) {
+        let stored = &mut self.stored;
+        if !self.dry_run && stored.settings != settings {
             let request = SetImportBaselineRequest { settings };
             *stored = self.client.call(external_usage::SET_BASELINE.with_body(&request).at(ORIGIN)).await?.into_inner();
         }

@@ -5,6 +5,7 @@
 
 use super::input::Input;
 use super::models::Models;
+use gateway_config::ModelPattern;
 use std::collections::BTreeSet;
 
 /// The entries of a list of models that remove its restriction.
@@ -46,7 +47,7 @@ impl ModelAccess {
     }
 
     pub(super) fn allows(&self, model: &str) -> bool {
-        self.0.as_ref().is_none_or(|names| names.iter().any(|name| is_match(name, model)))
+        self.0.as_ref().is_none_or(|names| names.iter().any(|name| ModelPattern::new(name).matches(model)))
     }
 
     /// Returns the models that both lists allow.
@@ -61,12 +62,7 @@ impl ModelAccess {
 /// Returns the entries of `names` that an entry of `allowed` covers.
 fn covered<'a>(names: &'a [String], allowed: &'a [String]) -> impl Iterator<Item = &'a String> {
     let (patterns, exact): (BTreeSet<&String>, BTreeSet<&String>) = allowed.iter().partition(|name| name.contains('*'));
-    names.iter().filter(move |name| exact.contains(name) || patterns.iter().any(|pattern| is_match(pattern, name)))
-}
-
-fn is_match(pattern: &str, name: &str) -> bool {
-    match pattern.split_once('*') {
-        Some((start, end)) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
-        None => pattern == name,
-    }
+    names.iter().filter(move |name| {
+        exact.contains(name) || patterns.iter().any(|pattern| ModelPattern::new(pattern).matches(name))
+    })
 }

@@ -1,6 +1,6 @@
 //! The options of `gateway key create` and `gateway key update`, and the requests that they produce.
 
-use super::{ACCESS_HEADING, NONE, NewName, clearable_field, parse_day, parse_priority};
+use super::{ACCESS_HEADING, NONE, clearable_field, parse_day, parse_priority};
 use crate::limits::Limits;
 use admin_api::access::keys::{self, CreateKeyRequest, KeySettings, UpdateKeyRequest};
 use admin_api::{LimitsUpdate, Patch};
@@ -13,8 +13,8 @@ const END_USERS_HEADING: &str = "End user options";
 /// The arguments of `gateway key create`. Omitted settings get the gateway's defaults.
 #[derive(Debug, Args)]
 pub(crate) struct NewKey {
-    #[command(flatten)]
-    name: NewName,
+    /// Name to assign. You use this name in other commands, and it appears in usage reports.
+    name: String,
     /// Print only the secret, for scripts.
     #[arg(long, short)]
     pub(super) quiet: bool,
@@ -138,11 +138,11 @@ struct EndUserArgs {
     /// Request header that identifies the end user when many people share this key through one app, e.g.
     /// X-OpenWebUI-User-Email. To use the `user` field of the request body instead of a header, pass
     /// `--end-user-from user`. Use `none` to stop tracking end users.
-    #[arg(long = "end-user-from", alias = "people-by", value_name = "HEADER|user", help_heading = END_USERS_HEADING)]
+    #[arg(long = "end-user-from", value_name = "HEADER|user", help_heading = END_USERS_HEADING)]
     people_by: Option<String>,
     /// Limit profile to apply to each new end user of the app that uses this key (see --end-user-from).
     /// Use `none` to stop applying a profile.
-    #[arg(long = "end-user-profile", alias = "people-profile", value_name = "PROFILE", help_heading = END_USERS_HEADING)]
+    #[arg(long = "end-user-profile", value_name = "PROFILE", help_heading = END_USERS_HEADING)]
     people_profile: Option<String>,
 }
 
@@ -251,7 +251,7 @@ impl NewKey {
             allowed_ips: list_field(allowed_ips),
             limits: LimitsUpdate::from(&limits),
         };
-        CreateKeyRequest { name: name.as_str().to_owned(), settings }
+        CreateKeyRequest { name, settings }
     }
 }
 

@@ -54,13 +54,13 @@ pub(crate) struct SetArgs {
     #[arg(long)]
     over_file: bool,
     /// Comma-separated list of the teams whose requests match.
-    #[arg(long, alias = "team", value_name = "TEAMS", value_delimiter = ',', help_heading = CONDITIONS_HEADING)]
+    #[arg(long, value_name = "TEAMS", value_delimiter = ',', help_heading = CONDITIONS_HEADING)]
     teams: Vec<String>,
     /// Comma-separated list of the names of the API keys whose requests match.
     #[arg(long, value_name = "KEYS", value_delimiter = ',', help_heading = CONDITIONS_HEADING)]
     keys: Vec<String>,
     /// Comma-separated list of the request tags that match.
-    #[arg(long, alias = "tag", value_name = "TAGS", value_delimiter = ',', help_heading = CONDITIONS_HEADING)]
+    #[arg(long, value_name = "TAGS", value_delimiter = ',', help_heading = CONDITIONS_HEADING)]
     tags: Vec<String>,
     /// Comma-separated list of the endpoint types that match, e.g. chat,embeddings.
     #[arg(long, value_name = "TYPES", value_delimiter = ',', help_heading = CONDITIONS_HEADING)]

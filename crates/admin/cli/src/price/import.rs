@@ -4,7 +4,6 @@ use super::display::{extra_prices, standard_prices};
 use crate::Context;
 use crate::failure::{Failure, ensure_period};
 use crate::output::table;
-use crate::sheet::decode;
 use admin_api::Response;
 use admin_api::spend::price_imports::{
     CatalogPrice, IMPORT, ImportPricesRequest, PriceChange, PriceImport, UPDATE, UpdatePricesRequest,
@@ -45,18 +44,14 @@ struct ImportOutput<'a> {
 pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOptions) -> Result<(), Failure> {
     let import_failure =
         |cause: String| Failure::Usage(ensure_period(&format!("Could not import \"{}\": {cause}", file.display())));
-    let bytes = std::fs::read(file).map_err(|error| import_failure(error.to_string()))?;
-    let text = decode(&bytes).map_err(import_failure)?;
+    let text = base::text_file::read(file).map_err(|error| import_failure(error.to_string()))?;
     let catalogue = Catalogue::parse(&text).map_err(|error| import_failure(error.to_string()))?;
     let selection = if options.all {
         Selection::for_all(&catalogue).map_err(|error| import_failure(error.to_string()))?
     } else {
         let list = context.client.call(prices::LIST.request()).await?;
-        let Ok(ServedModelsReport { served, without_price }) = ServedModelsReport::deserialize(list.json()) else {
-            return Err(Failure::rejected(
-                "This gateway version does not support price imports. Upgrade the gateway and try again.".to_owned(),
-            ));
-        };
+        let ServedModelsReport { served, without_price } =
+            ServedModelsReport::deserialize(list.json()).map_err(|error| Failure::unexpected_response(&error))?;
         let mut selection =
             Selection::for_served(&catalogue, &served).map_err(|error| import_failure(error.to_string()))?;
         // Do not report models that already have a price.

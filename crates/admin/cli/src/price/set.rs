@@ -27,7 +27,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million input tokens, e.g. 2.5.
     #[arg(
         long = "input-price",
-        alias = "input-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         required_unless_present_any = NON_TOKEN_OPTIONS,
@@ -37,7 +36,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million output tokens, e.g. 10.
     #[arg(
         long = "output-price",
-        alias = "output-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         required_unless_present_any = NON_TOKEN_OPTIONS,
@@ -47,7 +45,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million input tokens read from the provider's prompt cache. Defaults to the input price.
     #[arg(
         long = "cached-input-price",
-        alias = "cached-input-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = TEXT_HEADING
@@ -57,7 +54,6 @@ pub(crate) struct SetArgs {
     /// usual surcharge for cache writes.
     #[arg(
         long = "cache-write-price",
-        alias = "cache-write-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = TEXT_HEADING
@@ -66,7 +62,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million tokens written to the prompt cache with a TTL of one hour or longer.
     #[arg(
         long = "cache-write-1h-price",
-        alias = "cache-write-1h-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = TEXT_HEADING
@@ -98,7 +93,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million audio input tokens.
     #[arg(
         long = "audio-input-price",
-        alias = "audio-input-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -107,7 +101,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million audio output tokens.
     #[arg(
         long = "audio-output-price",
-        alias = "audio-output-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -116,7 +109,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million cached audio input tokens.
     #[arg(
         long = "cached-audio-input-price",
-        alias = "cached-audio-input-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -125,7 +117,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million image input tokens.
     #[arg(
         long = "image-input-price",
-        alias = "image-input-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -134,7 +125,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million image output tokens.
     #[arg(
         long = "image-output-price",
-        alias = "image-output-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -143,7 +133,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million cached image input tokens.
     #[arg(
         long = "cached-image-input-price",
-        alias = "cached-image-input-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -152,7 +141,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million video input tokens.
     #[arg(
         long = "video-input-price",
-        alias = "video-input-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -161,7 +149,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million video output tokens.
     #[arg(
         long = "video-output-price",
-        alias = "video-output-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -170,7 +157,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million audio or image input tokens, unless that media type has its own price.
     #[arg(
         long = "media-input-price",
-        alias = "media-input-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -179,7 +165,6 @@ pub(crate) struct SetArgs {
     /// Price in USD per million audio, image or video output tokens, unless that media type has its own price.
     #[arg(
         long = "media-output-price",
-        alias = "media-output-usd-per-million",
         value_name = "USD",
         value_parser = parse_token_price,
         help_heading = MEDIA_HEADING
@@ -218,8 +203,7 @@ pub(crate) struct SetArgs {
 }
 
 impl SetArgs {
-    /// Builds the admin API request body that sets the price. Options that the user did not pass are omitted, so that
-    /// older gateway versions that lack those fields still accept the request.
+    /// Builds the admin API request body that sets the price.
     pub(super) fn body(&self) -> SetPriceRequest {
         let optional = OptionalPrices {
             region_percent: self.region_percent,

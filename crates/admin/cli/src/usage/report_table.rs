@@ -21,11 +21,9 @@ pub(super) fn as_table(rows: &[u8]) -> Result<String, Failure> {
     // A report with one grouping has an ID column, followed by a name column if the group has names.
     let named = place("name").ok();
     let group_columns = named.unwrap_or(place("calls")?);
-    // A node of the previous release does not separate outcomes, and its `ok` includes provider errors.
-    let columns = if place("provider_errors").is_ok() { &TOTAL_COLUMNS[..] } else { &TOTAL_COLUMNS[..3] };
-    let numbers = columns.iter().map(|(_, field)| place(field)).collect::<Result<Vec<_>, _>>()?;
+    let numbers = TOTAL_COLUMNS.iter().map(|(_, field)| place(field)).collect::<Result<Vec<_>, _>>()?;
     let line = |mut of: Vec<String>, sums: &[i64]| {
-        of.extend(columns.iter().zip(sums).map(|((_, field), sum)| match *field {
+        of.extend(TOTAL_COLUMNS.iter().zip(sums).map(|((_, field), sum)| match *field {
             "cost_nano_usd" => signed_money(*sum),
             _ => u64::try_from(*sum).map_or_else(|_| sum.to_string(), count),
         }));
@@ -46,7 +44,8 @@ pub(super) fn as_table(rows: &[u8]) -> Result<String, Failure> {
     lines
         .push(line((0..group_columns).map(|place| if place == 0 { "Total" } else { "" }.to_owned()).collect(), &total));
     let titles: Vec<String> = head.iter().take(group_columns).map(str::to_uppercase).collect();
-    let titles: Vec<&str> = titles.iter().map(String::as_str).chain(columns.iter().map(|(title, _)| *title)).collect();
+    let titles: Vec<&str> =
+        titles.iter().map(String::as_str).chain(TOTAL_COLUMNS.iter().map(|(title, _)| *title)).collect();
     Ok(table(&titles, lines))
 }
 
@@ -60,12 +59,20 @@ mod tests {
             let shown = as_table(rows.as_bytes()).unwrap();
             shown.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect::<Vec<_>>()
         };
-        let by_team = "team,name,calls,charged_tokens,cost_nano_usd\n0a,search,3,900,12500000000\n,,1,50,1500000\n";
+        let totals = "calls,charged_tokens,cost_nano_usd,ok,provider_errors,interrupted,rejected,unreachable";
+        let titles = "REQUESTS TOKENS COST SUCCEEDED UPSTREAM ERRORS INTERRUPTED REJECTED UNREACHABLE";
         assert_eq!(
-            words(by_team),
-            ["TEAM REQUESTS TOKENS COST", "search 3 900 $12.50", "- 1 50 $0.0015", "Total 4 950 $12.50"]
+            words(&format!("team,name,{totals}\n0a,search,3,900,12500000000,2,1,0,0,0\n,,1,50,1500000,1,0,0,0,0\n")),
+            [
+                &*format!("TEAM {titles}"),
+                "search 3 900 $12.50 2 1 0 0 0",
+                "- 1 50 $0.0015 1 0 0 0 0",
+                "Total 4 950 $12.50 3 1 0 0 0"
+            ]
         );
-        let by_two = "month,model,calls,charged_tokens,cost_nano_usd\n2026-12,m,0,0,-2500000000\n";
-        assert_eq!(words(by_two), ["MONTH MODEL REQUESTS TOKENS COST", "2026-12 m 0 0 -$2.50", "Total 0 0 -$2.50"]);
+        assert_eq!(
+            words(&format!("month,model,{totals}\n2026-12,m,0,0,-2500000000,0,0,0,0,0\n")),
+            [&*format!("MONTH MODEL {titles}"), "2026-12 m 0 0 -$2.50 0 0 0 0 0", "Total 0 0 -$2.50 0 0 0 0 0"]
+        );
     }
 }

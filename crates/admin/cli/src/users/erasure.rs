@@ -2,31 +2,18 @@
 
 use super::print_affected_keys;
 use crate::Context;
-use crate::config::is_earlier_release;
 use crate::failure::Failure;
 use crate::output::{list_cell, sanitize};
 use admin_api::Response;
 use admin_api::access::users::{self, AccountSummary, UserErasure};
 use std::io::Write;
 
-const EARLIER_RELEASE: &str = "The node runs an earlier release, which erases only part of this user's data. It does \
-                               not erase batches, or end users and deleted users with the same email address. To erase \
-                               them, run the command with the email address on an upgraded node.";
-
 pub(super) async fn run(context: &Context, user: &str) -> Result<(), Failure> {
-    let accounts = match context.client.call(users::LIST_ACCOUNTS.request().at(user)).await {
-        Ok(found) => Some(found.into_inner().accounts),
-        Err(Failure::Rejected(_)) if is_earlier_release(context).await => None,
-        Err(failure) => return Err(failure),
-    };
+    let accounts = context.client.call(users::LIST_ACCOUNTS.request().at(user)).await?.into_inner().accounts;
     print_affected_keys(context, user).await?;
-    let subject = match accounts.as_deref() {
-        None => {
-            warn(EARLIER_RELEASE)?;
-            format!("user \"{user}\"")
-        }
-        Some([account]) => sanitize(&account.describe()),
-        Some(accounts) => {
+    let subject = match accounts.as_slice() {
+        [account] => sanitize(&account.describe()),
+        accounts => {
             warn(&list_accounts(accounts))?;
             format!("these {} accounts", accounts.len())
         }
@@ -34,10 +21,6 @@ pub(super) async fn run(context: &Context, user: &str) -> Result<(), Failure> {
     context.confirm(&format!("This permanently removes {subject} and erases their personal data"), user)?;
     let erasure = context.client.call(users::FORGET.request().at(user)).await?;
     context.output.show(&erasure, render)?;
-    // A load balancer can send the two requests to different nodes. An upgraded node always lists remaining data.
-    if accounts.is_some() && erasure.remaining.is_empty() {
-        warn(EARLIER_RELEASE)?;
-    }
     context.output.print_notes(&erasure.user.notes)
 }
 

@@ -3,7 +3,7 @@
 use super::print_details;
 use super::sync::{SyncArgs, TeamSyncArgs};
 use crate::failure::Failure;
-use crate::key::{self, ACCESS_HEADING, NewName, send_suspension};
+use crate::key::{self, ACCESS_HEADING, send_suspension};
 use crate::limits::Limits;
 use crate::output::{is_sorted_by, table, text_cell};
 use crate::{Context, spend};
@@ -120,7 +120,6 @@ pub(crate) enum TeamCommand {
     /// Create and update teams from a CSV or spreadsheet file. Shows a preview first and is safe to run again.
     Sync(TeamSyncArgs),
     /// Permanently delete a team and revoke all of its API keys.
-    #[command(alias = "remove")]
     Delete {
         /// Team name or ID.
         team: String,
@@ -130,8 +129,8 @@ pub(crate) enum TeamCommand {
 /// The arguments of `gateway team create`.
 #[derive(Debug, Args)]
 pub(crate) struct NewTeam {
-    #[command(flatten)]
-    name: NewName,
+    /// Name to assign. You use this name in other commands, and it appears in usage reports.
+    name: String,
     /// Name or ID of the parent team, such as a department. The parent's limits and rules also apply to this team.
     #[arg(long, value_name = "TEAM")]
     parent: Option<String>,
@@ -151,10 +150,7 @@ pub(crate) struct NewTeam {
 impl NewTeam {
     pub(crate) fn into_request(self) -> CreateTeamRequest {
         let Self { name, parent, tag, profile, members, limits } = self;
-        CreateTeamRequest {
-            name: name.as_str().to_owned(),
-            settings: members.into_settings(parent, tag, profile, &limits),
-        }
+        CreateTeamRequest { name, settings: members.into_settings(parent, tag, profile, &limits) }
     }
 }
 
