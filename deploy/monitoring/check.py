@@ -162,12 +162,12 @@ def check(programs: pathlib.Path, folder: pathlib.Path, running: list[processes.
     running[-1].wait_for(lambda: client.responds(f"127.0.0.1:{prometheus}", "/-/ready"))
 
     command = [str(programs / "gateway"), "--endpoint", f"http://127.0.0.1:{nodes[0]}", "--admin-key", ADMIN]
-    for words in (["firewall", "set", "all", "monitor"], ["firewall", "set", "api_key", "enforce", "--unreadable", "pass"]):
+    for words in (["guardrail", "set", "all", "monitor"], ["guardrail", "set", "api_key", "enforce", "--unreadable", "pass"]):
         subprocess.run(command + words, check=True, capture_output=True)
     for words in (["team", "create", "search", "--budget-usd", "500"],
-                  ["quota", "set", "team:search", "--models", "small", "--budget-usd", "100"]):
+                  ["budget", "set", "team:search", "--models", "small", "--budget-usd", "100"]):
         subprocess.run(command + words, check=True, capture_output=True)
-    create = ["key", "create", "--name", "check", "--team", "search", "--output", "json"]
+    create = ["key", "create", "check", "--team", "search", "--output", "json"]
     made = subprocess.run(command + create, check=True, capture_output=True)
     stop = threading.Event()
     busy = threading.Thread(target=load, args=(nodes, json.loads(made.stdout)["key"], stop))

@@ -90,7 +90,7 @@ done
 replay() {
     local scale=$1 rate
     rate=$(awk -v tokens="$TRACE_TOKENS" -v seconds="$TRACE_SECONDS" -v scale="$scale" 'BEGIN {printf "%d", tokens * scale / seconds / 2}')
-    TOKLIGENCE_ADMIN_KEY=$ADMIN "$BIN/gateway" --endpoint "${THREE%%,*}" pool set trace --tokens-per-sec "$rate" --burst-tokens $((4 * rate)) >/dev/null
+    TOKLIGENCE_ADMIN_KEY=$ADMIN "$BIN/gateway" --endpoint "${THREE%%,*}" model limits update trace --tokens-per-sec "$rate" --burst-tokens $((4 * rate)) >/dev/null
     cell "trace-$scale" "$THREE" "$THREE_PIDS" "$three_urgent" --model trace --trace "$BENCH_TRACE" --time-scale "$scale" \
         --max-tokens 1000 --priority-mix 0:5,5:95
     awk -v scale="$scale" -v rate="$rate" -v ok="$(number "$OUT" ok)" -v requests="$(number "$OUT" requests)" -v seconds="$(number "$OUT" seconds)" \

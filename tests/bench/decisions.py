@@ -1,4 +1,4 @@
-"""`make bench-preview ONLY=decisions`: `why`, `preview`, `damage` and `advise` over BENCH_RECORDS (100000000) decisions of 14 days at one node.
+"""`make bench-preview ONLY=decisions`: `why`, `preview`, `impact` and `advise` over BENCH_RECORDS (100000000) decisions of 14 days at one node.
 
 A trace is sent by 1,000 keys as quickly as makes that many, under a limit that binds now and then. Its pages say nothing of the slot that they
 stand in, so they are then repeated over all the days. Needs 90 bytes of disk in TMPDIR for each decision."""
@@ -54,7 +54,7 @@ async def main() -> None:
     async with gateway(await start_model(speed), 30_000) as node:
         subprocess.run([sys.executable, pathlib.Path(__file__).with_name("keys.py"), node.data / "identity.db", str(KEYS), node.data / "keys", "1000000000000"], check=True)
         keys = (node.data / "keys").read_text().split()
-        node.run(f"pool set m --tokens-per-min {tokens * 11 // 10}")
+        node.run(f"model limits update m --tpm {tokens * 11 // 10}")
         print(f"sending {len(trace)} requests in {trace[-1].at_s / speed:.0f} s", flush=True)
         # A hundred keys make two thirds of all requests.
         rows = [(keys[chance.randrange(100 if chance.random() < 0.63 else KEYS)], row) for row in trace]
@@ -70,9 +70,9 @@ async def main() -> None:
         print("  ", *timed(node, f"why req_{int(longest.id[4:16], 16) - earlier_ms:012x}{longest.id[16:]}")["sentences"])
         timed(node, "why 'bench 7' yesterday at 14:10")
         for part in (1.3, 1.0, 0.7):
-            print("  ", timed(node, f"preview 'pool set m --tokens-per-min {round(part * tokens)}' --last 1d")["summary"])
-        timed(node, "damage --limit m --last 1d")
-        timed(node, "advise --last 1d")
+            print("  ", timed(node, f"preview 'model limits update m --tpm {round(part * tokens)}' --since 1d")["summary"])
+        timed(node, "impact m --since 1d")
+        timed(node, "advise --since 1d")
         memory = pathlib.Path(f"/proc/{node.pid}/status").read_text().split("VmHWM:")[1].split()[0]
         print(f"the node had {int(memory) // 1_024} MB at the most")
 

@@ -26,9 +26,9 @@ def disk_mb(pattern: str) -> int:
 
 
 def main() -> None:
-    run("price set bench --input-usd-per-million 3 --output-usd-per-million 15")
+    run("model price set bench --input-price 3 --output-price 15")
     run("profile set chat --budget-usd-per-day 2 --budget-usd 20")
-    key = told("key create --name chat --people-by user --people-profile chat")["key"]
+    key = told("key create chat --end-user-from user --end-user-profile chat")["key"]
     print(f"at the start: {memory_mb()} MB of memory")
     for which in ("first", "second"):
         began = time.monotonic()

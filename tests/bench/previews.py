@@ -34,15 +34,15 @@ def limits_of(day: int, rows: list[Row]) -> tuple[list[str], list[str]]:
     def of_callers(rpm: float, budget: float, concurrent: float) -> list[str]:
         return [
             f"key update chat --rpm {rpm * 0.3 * len(rows) / minutes:.0f}",
-            f"quota set team:data --budget-usd {budget * 0.6 * dollars:.2f}",
-            f"time-rule set noon --from {begins} --to {ends} --set m.max_concurrent={concurrent * running:.0f}",
+            f"budget set team:data --budget-usd {budget * 0.6 * dollars:.2f}",
+            f"schedule set noon --from {begins} --to {ends} --set m.max_concurrent={concurrent * running:.0f}",
         ]
 
     return [
-        ([f"pool set m --tokens-per-min {tokens:.0f}"], [f"pool set m --tokens-per-min {0.7 * tokens:.0f}"]),
+        ([f"model limits update m --tpm {tokens:.0f}"], [f"model limits update m --tpm {0.7 * tokens:.0f}"]),
         (
-            [f"pool set m --concurrent {0.95 * running:.0f}", "key update batch --tier external"],
-            [f"pool set m --concurrent {0.75 * running:.0f}", "key update batch --tier partner"],
+            [f"model limits update m --concurrency {0.95 * running:.0f}", "key update batch --tier external"],
+            [f"model limits update m --concurrency {0.75 * running:.0f}", "key update batch --tier partner"],
         ),
         (of_callers(1.5, 0.9, 1.5), of_callers(0.7, 0.6, 0.7)),
     ][day]
@@ -50,8 +50,8 @@ def limits_of(day: int, rows: list[Row]) -> tuple[list[str], list[str]]:
 
 def prepare(node: Gateway, limits: list[str]) -> dict[str, str]:
     for team in sorted({team for _, _, team, _ in KEYS}):
-        node.run(f"team create --name {team}")
-    keys = {name: node.run(f"key create --name {name} --tier {tier} --team {team}")["key"] for name, tier, team, _ in KEYS}
+        node.run(f"team create {team}")
+    keys = {name: node.run(f"key create {name} --tier {tier} --team {team}")["key"] for name, tier, team, _ in KEYS}
     for command in limits:
         node.run(command)
     return keys

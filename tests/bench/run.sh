@@ -76,7 +76,7 @@ round() {
     done
     for kb in 100 400; do
         for way in $WAYS; do
-            beside_bare "$1" "${kb}k-$way" "$GATEWAY" "$GATEWAY_PID" $((REQUESTS * 20 / kb)) -c 32 --dialect "${way%:*}" \
+            beside_bare "$1" "${kb}k-$way" "$GATEWAY" "$GATEWAY_PID" $((REQUESTS * 20 / kb)) -c 32 --api-format "${way%:*}" \
                 --body "$DIR/${kb}k-$way.body"
         done
     done

@@ -37,7 +37,7 @@ if command -v python3 >/dev/null; then
     for dialect in openai anthropic; do
         for model in bench claude-sonnet-4-5; do
             python3 "$HERE/agent.py" "$dialect" "$model" 100000 >"$DIR/agent.body"
-            load "$ADDRESS" "$DIR/out.json" -c 16 -n 300 --dialect "$dialect" --body "$DIR/agent.body"
+            load "$ADDRESS" "$DIR/out.json" -c 16 -n 300 --api-format "$dialect" --body "$DIR/agent.body"
         done
     done
 fi

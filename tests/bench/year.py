@@ -21,8 +21,8 @@ YEAR_US = 365 * 86_400_000_000
 BY = ("month", "day", "team", "key", "model", "tag", "month,team,model")
 NARROWED = ("by=key&team=team-7", "by=month&model=model-3", "by=day&model=model-3")
 PAGES = (
-    *("", "people", "people?find=99", "people/team:team-7", "find?q=99", "models", "models/model-3", "requests", "requests?model=model-3"),
-    *("changes", "money", *(f"money?by={by}" for by in BY[1:-1]), *(f"money?{query}" for query in NARROWED)),
+    *("", "keys", "keys?find=99", "teams/team-7", "search?q=99", "models", "models/model-3", "logs", "logs?model=model-3"),
+    *("audit", "usage", *(f"usage?by={by}" for by in BY[1:-1]), *(f"usage?{query}" for query in NARROWED)),
 )
 # A hundred keys make two thirds of all calls; each key asks two models.
 CALLS = f"""
@@ -37,7 +37,7 @@ FROM n CROSS JOIN callers ON k = i * 104729 % iif(i % 3 > 0, 100, {KEYS})
 
 def fill(database: sqlite3.Connection) -> None:
     for team in range(TEAMS):
-        run(f"team create --name team-{team}")
+        run(f"team create team-{team}")
     subprocess.run([sys.executable, pathlib.Path(__file__).with_name("keys.py"), DATA / "identity.db", str(KEYS), DATA / "keys", "0"], check=True)
     teams, keys = ([id for (id,) in database.execute(f"SELECT id FROM {table}")] for table in ("teams", "api_keys"))
     database.executescript("PRAGMA cache_size = -500000; CREATE TEMP TABLE callers (k INTEGER PRIMARY KEY, key, team)")
@@ -94,7 +94,7 @@ def main() -> None:
             timed(f"usage export {report.split(' --out')[0]}", functools.partial(run, f"usage export {report}"))
         pages()
         run(f"usage close {closed} --yes")
-        price = "price set model-3 --input-usd-per-million 2.5 --output-usd-per-million 11 --from 2020-01-01"
+        price = "model price set model-3 --input-price 2.5 --output-price 11 --from 2020-01-01"
         timed("a preview of a price for an eighth of the rows", lambda: run(f"{price} --dry-run"), 1)
         timed("its correction", lambda: run(price), 1)
         (cost,) = database.execute("SELECT sum(cost_nano_usd) FROM usage_entries").fetchone()

@@ -290,7 +290,7 @@ async fn settings_files_carry_rules_and_destinations_without_their_secrets() {
     let (first, second) = tokio::try_join!(app().start(), app().start()).unwrap();
     let admin = &first.client;
     send(admin, Method::POST, "/teams", json!({ "name": "legal" })).await;
-    succeed(admin, &format!("model create chat --url {}", first.upstream.base_url())).await;
+    succeed(admin, &format!("model create chat --base-url {}", first.upstream.base_url())).await;
     add_destination(admin, "ops", "slack", &[]).await;
     succeed(admin, "alert rule set legal --to ops --events quota_reached,finding --team legal").await;
     succeed(admin, "alert rule set health --to ops --error-rate 2.5% --ttft 2s --models chat --window 10m").await;

@@ -16,7 +16,7 @@ async fn webhooks_receive_alerts_resolutions_and_heartbeats() {
     let app = app().pool("m", |pool| pool).script(Reply::default());
     let app = app.set("quotas.alert_url", hook.url()).set("quotas.heartbeat_url", heart.url()).start().await.unwrap();
     tokio::time::timeout(TEST_TIMEOUT, heart.wait_calls(1)).await.expect("a heartbeat soon after the start");
-    assert_eq!(gateway(&app.client, "circuit open m").await.0, 0);
+    assert_eq!(gateway(&app.client, "model circuit open m").await.0, 0);
     let nth_alert = |call: usize| {
         let hook = hook.clone();
         async move {
@@ -32,11 +32,11 @@ async fn webhooks_receive_alerts_resolutions_and_heartbeats() {
         "{firing}"
     );
     assert!(firing["next"].as_str().unwrap().contains("gateway model circuit close"), "{firing}");
-    assert_eq!(gateway(&app.client, "circuit close m").await.0, 0);
+    assert_eq!(gateway(&app.client, "model circuit close m").await.0, 0);
     let resolved = nth_alert(2).await;
     assert_eq!((&resolved["id"], &resolved["state"]), (&firing["id"], &json!("over")), "{resolved}");
     // The command tests both the alert URL and the heartbeat URL.
-    let (code, shown) = gateway(&app.client, "alerts test").await;
+    let (code, shown) = gateway(&app.client, "alert test").await;
     assert_eq!((code, shown.as_str()), (0, "alerts: delivered\nheartbeat: delivered\n"));
     assert_eq!(nth_alert(3).await["type"], "test");
 }
@@ -45,7 +45,7 @@ async fn webhooks_receive_alerts_resolutions_and_heartbeats() {
 async fn an_alert_test_reports_a_failing_url_without_revealing_it() {
     let hook = WebhookReceiver::start(&[404]).await.unwrap();
     let app = app().set("quotas.alert_url", hook.url()).start().await.unwrap();
-    let (code, shown) = gateway(&app.client, "alerts test").await;
+    let (code, shown) = gateway(&app.client, "alert test").await;
     assert_eq!(code, 3, "{shown}");
     assert!(
         shown.starts_with(

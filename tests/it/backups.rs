@@ -57,8 +57,8 @@ async fn start_restored(backup: &Path, config: Config, key: &str) -> (GatewayPro
 async fn start_and_back_up(dir: &Path) -> (TestApp, GatewayClient, String) {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let key = app.client.create_key(&json!({ "name": "app", "tokens_per_day": 1_000 })).await.unwrap();
-    cli_json(&app.gateway, &["firewall", "set", "card", "enforce", "--unreadable", "pass"]).await;
-    cli_json(&app.gateway, &["price", "set", "m", "--free"]).await;
+    cli_json(&app.gateway, &["guardrail", "set", "card", "enforce", "--unreadable", "pass"]).await;
+    cli_json(&app.gateway, &["model", "price", "set", "m", "--free"]).await;
     let client = app.client.with_key(&key);
     let first = client.chat(&sized_body("m", "x", 30)).await.unwrap();
     assert_eq!(first.status, 200);

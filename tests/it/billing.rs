@@ -64,7 +64,7 @@ async fn tools_are_capped_to_what_a_budget_can_pay_and_charged_at_their_models_p
     assert_eq!(post_and_get_cost(&large, "/v1/responses", &search).await, (40.0, Value::Null));
 
     // A small budget lowers the cap, also through an alias, and rejects once it cannot pay for one more image.
-    run_line_json(&app, &["alias", "set", "best", "responder"]).await;
+    run_line_json(&app, &["model", "alias", "set", "best", "responder"]).await;
     let small = client_with(&app, json!({"name": "small", "budget_nano_usd": 100 * CENT})).await;
     let images = with_tools("best", &greedy, &image_tool);
     for _ in 0..2 {
@@ -77,8 +77,9 @@ async fn tools_are_capped_to_what_a_budget_can_pay_and_charged_at_their_models_p
     let rows = usage_rows(&app.client, 6).await;
     assert_eq!(rows[0]["billing_details"], "sub_call=painter-v2,0,12000,480000000");
     let total = |rows: &[Value]| rows.iter().map(|row| cost_of(row).0).sum::<f64>();
-    let doubled = ["--input-usd-per-million", "2", "--output-usd-per-million", "10", "--web-search-usd", "0.02"];
-    run_line_json(&app, &[&["price", "set", "responder", "--from", "2020-01-01"], &doubled[..]].concat()).await;
+    let doubled = ["--input-price", "2", "--output-price", "10", "--web-search-usd", "0.02"];
+    run_line_json(&app, &[&["model", "price", "set", "responder", "--from", "2020-01-01"], &doubled[..]].concat())
+        .await;
     assert_eq!((total(&rows), total(&usage_rows(&app.client, 6).await)), (156.0, 216.0));
 }
 
@@ -109,7 +110,11 @@ async fn items_without_a_price_cost_the_conservative_rates_under_a_budget() {
 
     // The size and quality select an image's price. `auto` could be any, so it costs the highest.
     let prices = ["quality=hd,usd=0.08", "quality=hd,size=1792x1024,usd=0.12"].map(|price| ["--image-price", price]);
-    run_line_json(&app, &[&["price", "set", "painter", "--image-usd", "0.04"], prices.as_flattened()].concat()).await;
+    run_line_json(
+        &app,
+        &[&["model", "price", "set", "painter", "--image-usd", "0.04"], prices.as_flattened()].concat(),
+    )
+    .await;
     for (options, cents, mark) in [
         (json!({}), 4.0, Value::Null),
         (json!({"quality": "hd"}), 8.0, Value::Null),

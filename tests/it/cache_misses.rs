@@ -187,10 +187,10 @@ async fn reports_follow_roles_renames_and_erasure() {
     let app = start_node(&provider).await;
     let run = async |line: &str| cli_json(&app.gateway, &line.split(' ').collect::<Vec<_>>()).await;
     for team in ["red", "blue", "pink --parent red"] {
-        run(&format!("team create --name {team}")).await;
+        run(&format!("team create {team}")).await;
     }
-    run("user create --name lee --team red --role team_lead").await;
-    run("user create --name zelda --team pink").await;
+    run("user create lee --team red --role team_lead").await;
+    run("user create zelda --team pink").await;
     let lead = client_with(&app, json!({ "name": "lead", "user": "lee", "scopes": ["admin"] })).await;
     let member = client_with(&app, json!({ "name": "zelda-laptop", "user": "zelda", "session_budget_usd": 5 })).await;
     let other = client_with(&app, json!({ "name": "bot", "team": "blue" })).await;

@@ -231,16 +231,16 @@ pub(crate) async fn gateway(client: &GatewayClient, line: &str) -> (i32, String)
 #[tokio::test]
 async fn an_operator_opens_and_closes_a_circuit_manually() {
     let app = app().pool("m", |pool| pool.concurrent(4)).script(Reply::tokens(1)).start().await.unwrap();
-    let (code, shown) = gateway(&app.client, "circuit open m").await;
+    let (code, shown) = gateway(&app.client, "model circuit open m").await;
     assert!(code == 0 && shown.contains("open (manual)"), "{code}: {shown}");
     let rejected = app.client.chat(&hello()).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (503, "circuit_open"));
-    let (code, shown) = gateway(&app.client, "circuit list --output json").await;
+    let (code, shown) = gateway(&app.client, "model circuit list --output json").await;
     let listed: Json = serde_json::from_str(&shown).unwrap();
     assert_eq!((code, &listed["circuits"][0]["state"]), (0, &json!("open")), "{shown}");
-    assert_eq!(gateway(&app.client, "circuit close m").await.0, 0);
+    assert_eq!(gateway(&app.client, "model circuit close m").await.0, 0);
     assert_eq!(app.client.chat(&hello()).await.unwrap().status, 200);
     assert_eq!(app.upstream.stats().requests, 1);
-    let (code, output) = gateway(&app.client, "circuit show nobody").await;
+    let (code, output) = gateway(&app.client, "model circuit show nobody").await;
     assert!(code == 1 && output.contains("not found"), "{code}: {output}");
 }

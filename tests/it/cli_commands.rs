@@ -61,28 +61,3 @@ async fn one_command_creates_a_model_with_its_price_limits_and_fallback() {
     assert_eq!(priced["from"], "file");
     assert_eq!(priced["price"]["input_nano_usd_per_1k"], 1_000_000);
 }
-
-#[tokio::test]
-async fn old_commands_and_options_still_work() {
-    let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let json_of = async |line: &str| cli_json(&app.gateway, &line.split(' ').collect::<Vec<_>>()).await;
-    let added = json_of("model add old --dialect loopback --tokens-per-min 6000 --concurrent 4").await;
-    assert_eq!(added["set"]["max_tokens_per_min"], 6_000);
-    assert_eq!(json_of("pool set old --concurrent 5").await["limits"]["concurrent"], 5);
-    json_of("price set old --input-usd-per-million 1 --output-usd-per-million 2").await;
-    json_of("alias set best old").await;
-    for (old, new) in [
-        ("price list", "model price list"),
-        ("circuit list", "model circuit list"),
-        ("route explain best", "model explain best"),
-        ("refusals", "rejections"),
-    ] {
-        assert_eq!(json_of(old).await, json_of(new).await, "{old}");
-    }
-    for command in ["pool set old --tokens-per-min 1M", "model limits update old --tpm 1M"] {
-        assert_eq!(cli_json(&app.gateway, &["preview", command]).await["commands"], json!([command]));
-    }
-    for line in ["alias remove best", "price rm old", "pool rm old --confirm old", "--yes model remove old"] {
-        json_of(line).await;
-    }
-}

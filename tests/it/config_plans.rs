@@ -65,11 +65,11 @@ async fn apply(node: &GatewayProcess, flags: &[&str], text: &str) -> String {
 #[tokio::test]
 async fn deleting_every_model_needs_a_flag() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    cli_json(&app.gateway, &["model", "add", "chat", "--dialect", "loopback"]).await;
-    let (code, output) = run_on_file(&app.gateway, &["apply"], "").await;
+    cli_json(&app.gateway, &["model", "add", "chat", "--api-format", "loopback"]).await;
+    let (code, output) = run_on_file(&app.gateway, &["apply"], "format = 2").await;
     assert!(code != 0 && output.contains("--delete-all-models"), "{output}");
     assert_eq!(get(&app.client, "/config").await["models"], json!({ "chat": { "dialect": "loopback" } }));
-    assert!(apply(&app.gateway, &["--delete-all-models"], "").await.contains("chat removed"));
+    assert!(apply(&app.gateway, &["--delete-all-models"], "format = 2").await.contains("chat removed"));
     assert_eq!(get(&app.client, "/config").await["models"], json!({}));
 }
 
@@ -152,14 +152,13 @@ async fn a_handwritten_file_has_no_differences_after_it_is_applied() {
 }
 
 #[tokio::test]
-async fn a_file_of_an_earlier_release_keeps_the_prices_that_it_could_not_contain() {
+async fn a_file_without_a_format_is_rejected() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let price = json!({ "input_nano_usd_per_1k": 1, "output_nano_usd_per_1k": 2, "image_nano_usd": 40 });
     send(&app.client, Method::PUT, "/prices/m", price).await;
     let file = "[prices.m]\ninput_nano_usd_per_1k = 5\noutput_nano_usd_per_1k = 2\n";
-    apply(&app.gateway, &[], file).await;
-    let expected = json!({ "input_nano_usd_per_1k": 5, "output_nano_usd_per_1k": 2, "image_nano_usd": 40 });
-    assert_eq!(get(&app.client, "/config/settings").await["settings"]["prices"]["m"], expected);
+    let (code, output) = run_on_file(&app.gateway, &["apply"], file).await;
+    assert!(code != 0 && output.contains("Run `gateway config export` to get a current file"), "{output}");
     let output = apply(&app.gateway, &[], &format!("format = 2\n{file}")).await;
     assert!(output.contains("- image_nano_usd = 40"), "{output}");
 }
@@ -195,14 +194,14 @@ async fn a_diff_names_the_sso_users_that_prune_deletes() {
 #[tokio::test]
 async fn a_model_is_deleted_only_together_with_the_settings_that_refer_to_it() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let kept = "[provider.local.kept]\ndialect = \"loopback\"\n";
+    let kept = "format = 2\n[provider.local.kept]\ndialect = \"loopback\"\n";
     let schedule = "[time_rules.night]\nfrom = \"22:00\"\nto = \"06:00\"\nset = [{ of = \"chat\", max_rpm = 5 }]\n";
-    apply(&app.gateway, &[], &format!("{kept}{}{schedule}", kept.replace("kept", "chat"))).await;
+    apply(&app.gateway, &[], &format!("{kept}[provider.local.chat]\ndialect = \"loopback\"\n{schedule}")).await;
     let (code, output) = run_on_file(&app.gateway, &["apply"], kept).await;
     assert!(code != 0 && output.contains("refers to model \"chat\""), "{output}");
     let (status, error) = app.client.admin(Method::POST, "/config/rollback", Some(&json!({ "to": 0 }))).await.unwrap();
     assert!(status == 400 && error.to_string().contains("night"), "{error}");
-    // The CLI of the previous release deletes the model first, and its schedule in a later call.
+    // A client can delete the model first, and its schedule in a later call.
     let no_models = json!({ "models": {}, "dry_run": true });
     let (status, outcome) = app.client.admin(Method::PUT, "/config", Some(&no_models)).await.unwrap();
     assert!(status == 200 && outcome["notes"][0].as_str().unwrap().contains("night"), "{outcome}");

@@ -56,8 +56,8 @@ async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads
     let mut cluster =
         cluster.set("identity.database_url", database.create_database("why").unwrap()).start().await.unwrap();
     let admin = cluster.clients[0].clone();
-    cli_json(&cluster.nodes[0], &["team", "create", "--name", "core", "--budget-usd-per-day", "4"]).await;
-    cli_json(&cluster.nodes[0], &["team", "create", "--name", "sales"]).await;
+    cli_json(&cluster.nodes[0], &["team", "create", "core", "--budget-usd-per-day", "4"]).await;
+    cli_json(&cluster.nodes[0], &["team", "create", "sales"]).await;
     let mut keys = Vec::new();
     for (name, team) in [("looper", "core"), ("search", "core"), ("stranger", "sales")] {
         keys.push(admin.create_key(&json!({ "name": name, "team": team })).await.unwrap());
@@ -125,10 +125,9 @@ async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads
             .contains(&format!("Request {} was not found among your requests", id(&rejected)))
     );
     for (team, sees) in [("core", true), ("sales", false)] {
-        cli_json(node, &["user", "create", "--name", team, "--team", team, "--role", "team_lead"]).await;
+        cli_json(node, &["user", "create", team, "--team", team, "--role", "team_lead"]).await;
         let lead =
-            cli_json(node, &["key", "create", "--name", &format!("lead-{team}"), "--user", team, "--scope", "admin"])
-                .await;
+            cli_json(node, &["key", "create", &format!("lead-{team}"), "--user", team, "--scope", "admin"]).await;
         let args = ["why", id(&rejected), "--endpoint", &node.base_url(), "--admin-key", lead["key"].as_str().unwrap()];
         assert_eq!(output_text(&run(&args).await).contains("looper"), sees, "{team}");
     }
@@ -298,7 +297,7 @@ async fn a_non_limit_outcome_is_explained_with_every_target_and_without_the_prom
 #[tokio::test]
 async fn a_preview_changes_nothing_and_predicts_the_outcome() {
     let app = start_with_prices(hundred_token_reply().head_delay(Duration::from_millis(100))).await;
-    cli_json(&app.gateway, &["team", "create", "--name", "core"]).await;
+    cli_json(&app.gateway, &["team", "create", "core"]).await;
     let client = client_with(&app, json!({ "name": "search", "team": "core" })).await;
     let other = client_with(&app, json!({ "name": "other", "rpm": 6_000 })).await;
     let day = async || {
@@ -313,12 +312,12 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
     usage_rows(&app.client, 24).await;
     let preview = async |commands: &[&str]| cli_json(&app.gateway, &[&["preview"], commands].concat()).await;
     for (command, rejected) in [
-        ("quota set team:core --budget-usd-per-day 5", 7),
-        ("gateway quota set key:search --models 'm*' --tokens-per-month 0.9k", 3),
+        ("budget set team:core --budget-usd-per-day 5", 7),
+        ("gateway budget set key:search --models 'm*' --tokens-per-month 0.9k", 3),
         ("key update search --rpm 1 --burst-requests 2", 10),
         ("team update core --requests-per-hour 4", 8),
-        ("time-rule set always --from 00:00 --to 24:00 --set key:search.requests_per_day=1", 11),
-        ("pool set m --tokens-per-min 2M", 0),
+        ("schedule set always --from 00:00 --to 24:00 --set key:search.requests_per_day=1", 11),
+        ("model limits update m --tpm 2M", 0),
     ] {
         let previewed = preview(&[command]).await;
         assert_eq!(
@@ -331,26 +330,26 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
             (&json!(true), &json!((24 - rejected) * 1_000_000_000_u64))
         );
     }
-    let slow = preview(&["pool set m --rpm 120 --burst-requests 1", "key update other --models m"]).await;
+    let slow = preview(&["model limits update m --rpm 120 --burst-requests 1", "key update other --models m"]).await;
     assert!(
         slow["all"]["changed"]["wait_median_ms"].as_u64().unwrap() > 500 && slow["all"]["today"]["waited"] == 0,
         "{slow}"
     );
     assert_eq!(slow["notes"][0], "The preview ignores changes to models, because it cannot simulate them.");
     let for_people = output_text(
-        &gateway(&app.gateway, &["preview", "quota set team:core --budget-usd-per-day 5", "--last", "7d"]).await,
+        &gateway(&app.gateway, &["preview", "budget set team:core --budget-usd-per-day 5", "--since", "7d"]).await,
     );
     let summary = "Out of 24 recorded requests, this change would have rejected 7 more requests (7 from key \"search\"). \
                    Queue times would not change. The cost would have been $17.00 instead of $24.00.";
     assert!(for_people.contains(summary) && for_people.contains("0 -> 7"), "{for_people}");
     for (command, problem) in [
         ("key revoke search", "does not change a limit"),
-        ("pool set n --rpm 1", "Model \"n\" was not found"),
-        ("pool set m --rpm x", "2M"),
+        ("model limits update n --rpm 1", "Model \"n\" was not found"),
+        ("model limits update m --rpm x", "2M"),
     ] {
         assert!(output_text(&gateway(&app.gateway, &["preview", command]).await).contains(problem), "{command}");
     }
-    assert_eq!(cli_json(&app.gateway, &["time-rule", "list"]).await, json!([]));
+    assert_eq!(cli_json(&app.gateway, &["schedule", "list"]).await, json!([]));
     let never = &cli_json(&app.gateway, &["advise"]).await["never_binds"];
     assert_eq!(
         never[0]["sentence"],
@@ -358,11 +357,11 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
     );
 
     let from = store::format::rfc3339(support::clock::wall_us());
-    cli_json(&app.gateway, &["quota", "set", "team:core", "--budget-usd-per-day", "5"]).await;
+    cli_json(&app.gateway, &["budget", "set", "team:core", "--budget-usd-per-day", "5"]).await;
     assert_eq!(day().await, 7);
     usage_rows(&app.client, 24 + 17).await;
     // Preview the reverse change, under which the rejected requests would have been served.
-    let back = preview(&["quota set team:core --budget-usd-per-day none", "--from", &from]).await;
+    let back = preview(&["budget set team:core --budget-usd-per-day none", "--since", &from]).await;
     assert_eq!(
         (&back["all"]["served_after_all"], &back["all"]["changed"]["cost_nano_usd"]),
         (&json!(7), &json!(24_000_000_000_u64)),
@@ -370,7 +369,7 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
     );
     assert_eq!((&back["is_close"], &back["all"]["range"]["refused"]), (&json!(true), &json!([0, 0])), "{back}");
     // Over the two days, the limits differed from the current limits.
-    let both = preview(&["pool set m --concurrent 9"]).await;
+    let both = preview(&["model limits update m --concurrency 9"]).await;
     assert!(
         both["notes"][0].as_str().unwrap().starts_with("The results for search may be unreliable")
             && both["is_confirmed"] == false,
@@ -383,8 +382,8 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
 async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
     let app = start_with_prices(hundred_token_reply()).await;
     let node = &app.gateway;
-    cli_json(node, &["team", "create", "--name", "core", "--budget-usd", "6"]).await;
-    cli_json(node, &["quota", "set", "team:core", "--models", "m", "--tokens-per-day", "9000"]).await;
+    cli_json(node, &["team", "create", "core", "--budget-usd", "6"]).await;
+    cli_json(node, &["budget", "set", "team:core", "--models", "m", "--tokens-per-day", "9000"]).await;
     let search = client_with(&app, json!({ "name": "search", "team": "core" })).await;
     let looper = client_with(&app, json!({ "name": "looper", "team": "core" })).await;
     for (client, times) in [(&search, 1), (&looper, 9), (&search, 2)] {
@@ -392,7 +391,7 @@ async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
             send_chat(client).await;
         }
     }
-    let damage = ["damage", "--limit", "team:core", "--last", "1h", "--key", "looper"];
+    let damage = ["impact", "team:core", "--since", "1h", "--key", "looper"];
     wait_until(async || {
         field_by_key(&cli_json(node, &damage).await["keys"], "refused") == json!({ "looper": 4, "search": 2 })
     })
@@ -403,11 +402,11 @@ async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
         found["gives_back"].as_array().unwrap().iter().map(|one| one["in_words"].as_str().unwrap()).collect();
     back.sort_unstable();
     assert_eq!(back, ["$5.00", "500 tokens"]);
-    assert!(output_text(&gateway(node, &[&damage[..], &["--repair"]].concat()).await).contains("not confirmed"));
+    assert!(output_text(&gateway(node, &[&damage[..], &["--refund"]].concat()).await).contains("not confirmed"));
     assert_eq!(send_chat(&search).await.status, 429);
 
-    assert_eq!(cli_json(node, &[&damage[..], &["--repair", "--yes"]].concat()).await["is_repaired"], true);
-    let used = async || cli_json(node, &["quota", "show", "team:core"]).await["quotas"][0]["used"].clone();
+    assert_eq!(cli_json(node, &[&damage[..], &["--refund", "--yes"]].concat()).await["is_repaired"], true);
+    let used = async || cli_json(node, &["budget", "show", "team:core"]).await["quotas"][0]["used"].clone();
     assert_eq!(used().await, 1_000_000_000);
     // Select the same requests in a different way.
     let again = json!({ "limit": "key:looper", "last_s": 7_200 });
@@ -425,7 +424,7 @@ async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
     );
     wait_until(async || cli_json(node, &["usage", "verify"]).await["agree"] == true).await;
     assert_eq!(
-        cli_json(node, &["damage", "--limit", "m", "--from", "1h ago"]).await["keys"][0]["cost_nano_usd"],
+        cli_json(node, &["impact", "m", "--since", "1h ago"]).await["keys"][0]["cost_nano_usd"],
         5_000_000_000_u64
     );
 }

@@ -50,7 +50,7 @@ async fn enabling_creates_the_account_and_the_first_request_is_served_on_every_n
     }
 
     // The key is stored only on the nodes' disks. Rotating the key replaces it on all nodes.
-    let renewed = gateway(&cluster.nodes[2], &["marketplace", "renew-key"]).await;
+    let renewed = gateway(&cluster.nodes[2], &["marketplace", "rotate-key"]).await;
     assert!(renewed.status.success() && !output_text(&renewed).contains("mkt_"), "{}", output_text(&renewed));
     cluster.restart(1).await.unwrap();
     let first = cluster.clients[1].chat(&llama_body("x")).await.unwrap().json().to_string();
@@ -58,7 +58,7 @@ async fn enabling_creates_the_account_and_the_first_request_is_served_on_every_n
     for client in &cluster.clients {
         chat_until_served(client, "after another key").await;
     }
-    assert_eq!(cli_json(&cluster.nodes[0], &["target", "key", "list"]).await["target_keys"], json!([]));
+    assert_eq!(cli_json(&cluster.nodes[0], &["model", "target", "key", "list"]).await["target_keys"], json!([]));
 }
 
 #[tokio::test]
@@ -66,17 +66,7 @@ async fn enabling_creates_the_account_and_the_first_request_is_served_on_every_n
 async fn only_suppliers_of_the_buyers_region_serve_unless_it_allows_more() {
     let market = start_market().await;
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
-    let publish = [
-        "marketplace",
-        "publish",
-        "llama",
-        "--input-usd-per-million",
-        "8",
-        "--output-usd-per-million",
-        "8",
-        "--region",
-        "us",
-    ];
+    let publish = ["marketplace", "publish", "llama", "--input-price", "8", "--output-price", "8", "--region", "us"];
     cli_json(&seller.gateway, &publish).await;
     let listed =
         async || market.request("GET", "/services", None, Value::Null).await.unwrap()["services"][0]["region"].clone();
@@ -109,7 +99,7 @@ async fn a_cheaper_supplier_in_another_region_does_not_take_the_buyers_credit() 
     let mut sellers = Vec::new();
     for (region, price) in [("us", "0.6"), ("eu", "8")] {
         let seller = Seller::start(&market, region, 8.0, 8).await;
-        let prices = ["--input-usd-per-million", price, "--output-usd-per-million", price];
+        let prices = ["--input-price", price, "--output-price", price];
         cli_json(&seller.gateway, &[&["marketplace", "publish", "llama", "--region", region][..], &prices].concat())
             .await;
         let listed = async || market.request("GET", "/services", None, Value::Null).await.unwrap()["services"].take();

@@ -81,7 +81,7 @@ async fn a_failed_provider_is_an_outage_only_when_no_fallback_serves_and_bench_a
     let tested = output_text(&gateway(&app.gateway, &["model", "test", "a"]).await);
     assert!(tested.contains("500"), "{tested}");
 
-    cli_json(&app.gateway, &["circuit", "open", "backup"]).await;
+    cli_json(&app.gateway, &["model", "circuit", "open", "backup"]).await;
     assert_eq!(app.client.chat(&sized_body("a", "x", 50)).await.unwrap().status, 503);
     let found = primary(&app.gateway).await;
     let hits = "All requests for \"a\" fail, because no other target or fallback is available";
@@ -99,7 +99,7 @@ async fn a_provider_of_several_models_is_an_outage_if_one_of_them_has_no_other_t
     let single = vec![target("shared", &shared, 1)];
     let app = app().pool("a", move |pool| pool.set("targets", both)).pool("b", move |pool| pool.set("targets", single));
     let app = app.start().await.unwrap();
-    cli_json(&app.gateway, &["circuit", "open", "shared"]).await;
+    cli_json(&app.gateway, &["model", "circuit", "open", "shared"]).await;
     let found = wait_for_first_issue(&app.gateway, "provider_down").await;
     let hits =
         "All requests for \"b\" fail, because no other target is available; requests for \"a\" go to other targets";

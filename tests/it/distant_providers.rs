@@ -219,7 +219,7 @@ async fn the_previous_api_key_is_used_when_the_new_one_is_rejected_slowly() {
     let app = app.start().await.unwrap();
     let endpoint = app.gateway.base_url();
     let admin_key = app.gateway.admin_key().unwrap();
-    let mut set = command(&["target", "key", "set", "m", "--endpoint", &endpoint, "--admin-key", &admin_key]);
+    let mut set = command(&["model", "target", "key", "set", "m", "--endpoint", &endpoint, "--admin-key", &admin_key]);
     let mut set = set.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     set.stdin.take().unwrap().write_all(b"sk-new\n").await.unwrap();
     assert!(set.wait().await.unwrap().success());

@@ -104,7 +104,7 @@ async fn an_unusually_slow_provider_is_reported() {
     let slow: Vec<_> = (0..12).map(|_| spawn_chat(&app.client, sized_body("m", "x", 50), &[])).collect();
     crate::rig::join_replies(slow).await;
     let found = wait_for_first_issue(&app.gateway, "provider_slow").await.to_string();
-    assert!(!found.contains("circuit open"), "this would leave the model without a target: {found}");
+    assert!(!found.contains("model circuit open"), "this would leave the model without a target: {found}");
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(metrics.sum("tokligence_upstream_first_byte_seconds_count", &[]), 112.0);
 }
@@ -141,7 +141,7 @@ async fn a_full_redis_is_reported_even_though_it_responds() {
 #[ignore = "long"]
 async fn a_team_at_its_limit_and_a_looping_client_are_reported() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    crate::user_management::run_line_json(&app, &["team", "create", "--name", "core", "--rpm", "1"]).await;
+    crate::user_management::run_line_json(&app, &["team", "create", "core", "--rpm", "1"]).await;
     let client = client_with(&app, json!({ "name": "of core", "team": "core" })).await;
     assert_eq!([chat_status(&client).await, chat_status(&client).await], [200, 429]);
     let found = wait_for_first_issue(&app.gateway, "limit_reached").await.to_string();
@@ -160,11 +160,12 @@ async fn a_team_at_its_limit_and_a_looping_client_are_reported() {
         "{}",
         output_text(&all)
     );
-    let of_key = crate::user_management::run_line_json(&app, &["refusals", "--key", "looping", "--last", "100"]).await;
+    let of_key =
+        crate::user_management::run_line_json(&app, &["rejections", "--key", "looping", "--limit", "100"]).await;
     assert_eq!((of_key.as_array().unwrap().len(), &of_key[0]["reason"]), (25, &json!("model_not_allowed")));
     let id = of_key[0]["id"].as_str().unwrap();
-    assert_eq!(crate::user_management::run_line_json(&app, &["refusals", id]).await.as_array().unwrap().len(), 1);
-    let of_team = crate::user_management::run_line_json(&app, &["refusals", "--reason", "rate_limit_exceeded"]).await;
+    assert_eq!(crate::user_management::run_line_json(&app, &["rejections", id]).await.as_array().unwrap().len(), 1);
+    let of_team = crate::user_management::run_line_json(&app, &["rejections", "--reason", "rate_limit_exceeded"]).await;
     assert_eq!(of_team[0]["limit_of"], "team:core");
     let log = || app.gateway.log();
     wait_until(async || log().contains("requests were rejected")).await;
@@ -227,7 +228,7 @@ async fn every_node_reports_why_a_provider_is_unavailable() {
         let found = wait_for_first_issue(node, "provider_down").await.to_string();
         assert!(found.contains("HTTP status 503") && !found.contains("operator"), "{found}");
     }
-    crate::command::cli_json(&cluster.nodes[0], &["circuit", "open", "m"]).await;
+    crate::command::cli_json(&cluster.nodes[0], &["model", "circuit", "open", "m"]).await;
     let found = wait_for_first_issue(&cluster.nodes[2], "provider_down").await.to_string();
     assert!(
         found.contains("an operator opened its circuit breaker") && found.contains("gateway model circuit close m"),

@@ -47,8 +47,9 @@ async fn no_secret_is_stored_in_plaintext_and_the_encryption_key_can_be_rotated(
     let url = app.upstream.base_url();
     let key = app.gateway.data_dir().with_extension("sk");
     std::fs::write(&key, "sk-hunter2").unwrap();
-    cli_json(&app.gateway, &["model", "add", "own", "--url", &url, "--key-file", key.to_str().unwrap()]).await;
-    cli_json(&app.gateway, &["target", "key", "set", "m", "--untested", "--key-file", key.to_str().unwrap()]).await;
+    cli_json(&app.gateway, &["model", "add", "own", "--base-url", &url, "--key-file", key.to_str().unwrap()]).await;
+    cli_json(&app.gateway, &["model", "target", "key", "set", "m", "--skip-test", "--key-file", key.to_str().unwrap()])
+        .await;
     let (replayed, first) = idempotent_response(&app.client).await;
     assert_eq!(replayed, "");
     let body = json!({ "model": "m", "input": "hello", "store": true });
@@ -90,7 +91,7 @@ async fn an_empty_machine_is_restored_from_a_backup_and_its_passphrase() {
     let at = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     std::fs::write(at("sk"), "sk-hunter2").unwrap();
     std::fs::write(at("passphrase"), "correct horse battery staple\n").unwrap();
-    cli_json(&app.gateway, &["model", "add", "own", "--url", &url, "--key-file", &at("sk")]).await;
+    cli_json(&app.gateway, &["model", "add", "own", "--base-url", &url, "--key-file", &at("sk")]).await;
     let seals = ["--passphrase-file", &at("passphrase")];
     cli_json(&app.gateway, &[&["cluster", "backup", &at("a.backup")], &seals[..]].concat()).await;
     assert_eq!(files_containing(dir.path(), "hunter2"), [at("sk")]);

@@ -22,7 +22,7 @@ async fn each_end_user_has_a_quota_across_nodes_even_without_the_database() {
     let node = &cluster.nodes[0];
     cli_json(node, &["profile", "set", "chat", "--requests-per-day", "4"]).await;
     let key =
-        cli_json(node, &["key", "create", "--name", "webui", "--people-by", HEADER, "--people-profile", "chat"]).await;
+        cli_json(node, &["key", "create", "webui", "--end-user-from", HEADER, "--end-user-profile", "chat"]).await;
     let clients: Vec<_> = cluster.clients.iter().map(|client| client.with_key(key["key"].as_str().unwrap())).collect();
     let served = async |person: &str| {
         let all = futures_util::future::join_all((0..9).map(|turn| chat_as(&clients[turn % 3], person))).await;
@@ -109,26 +109,15 @@ async fn an_erased_user_appears_nowhere_in_the_database_and_totals_are_kept() {
     for (app, is_server) in [(stores.app(), true), (app().pool("m", |pool| pool), false)] {
         let app = app.start().await.unwrap();
         let node = &app.gateway;
-        cli_json(node, &["team", "create", "--name", "core"]).await;
-        cli_json(node, &["key", "create", "--name", "shop", "--team", "core"]).await;
+        cli_json(node, &["team", "create", "core"]).await;
+        cli_json(node, &["key", "create", "shop", "--team", "core"]).await;
         cli_json(
             node,
-            &[
-                "user",
-                "create",
-                "--name",
-                "Quixote",
-                "--email",
-                "quixote@old.example",
-                "--team",
-                "core",
-                "--role",
-                "team_lead",
-            ],
+            &["user", "create", "Quixote", "--email", "quixote@old.example", "--team", "core", "--role", "team_lead"],
         )
         .await;
         cli_json(node, &["user", "update", "Quixote", "--name", "Don Quixote", "--email", "quixote@new.example"]).await;
-        cli_json(node, &["quota", "set", "user:Don Quixote", "--models", "m", "--budget-usd", "5"]).await;
+        cli_json(node, &["budget", "set", "user:Don Quixote", "--models", "m", "--budget-usd", "5"]).await;
         let user_client =
             client_with(&app, json!({ "name": "quixotes-laptop", "user": "Don Quixote", "scopes": ["chat", "admin"] }))
                 .await;
@@ -143,7 +132,7 @@ async fn an_erased_user_appears_nowhere_in_the_database_and_totals_are_kept() {
         usage_rows(&app.client, 3).await;
         let before = cli_json(node, &["usage", "export", "--by", "team,model"]).await;
 
-        let unconfirmed = output_text(&gateway(node, &["user", "remove", "Don Quixote"]).await);
+        let unconfirmed = output_text(&gateway(node, &["user", "delete", "Don Quixote"]).await);
         assert!(
             unconfirmed.contains("will be revoked: quixotes-laptop")
                 && unconfirmed.contains("has seen): shop, made-by-the-lead"),

@@ -285,7 +285,7 @@ async fn scopes_rate_limits_and_unsupporting_providers_reject_an_endpoint_type()
     assert_eq!(speak(&app.client, "claude").await.error_code(), "kind_not_supported");
 
     // A model that does not support chat is tested with an endpoint that it does support.
-    let added = run_line_json(&app, &["model", "add", "new", "--url", &provider.url]).await;
+    let added = run_line_json(&app, &["model", "add", "new", "--base-url", &provider.url]).await;
     assert_eq!(added["tried"][0]["calls"][0]["call"], "completions", "{added}");
 }
 
@@ -293,7 +293,7 @@ async fn scopes_rate_limits_and_unsupporting_providers_reject_an_endpoint_type()
 async fn the_firewall_scans_their_text_and_a_retry_with_the_same_file_is_charged_once() {
     let provider = Provider::start().await;
     let app = gateway_builder(&provider).start().await.unwrap();
-    run_line_json(&app, &["firewall", "set", "email", "redact"]).await;
+    run_line_json(&app, &["guardrail", "set", "email", "redact"]).await;
     let prompt = "write to ann@example.com";
     let texts = |reply: &ChatReply, pointer: &str| -> String {
         let events = String::from_utf8_lossy(&reply.body).into_owned();
@@ -324,7 +324,7 @@ async fn the_firewall_scans_their_text_and_a_retry_with_the_same_file_is_charged
     assert_eq!((again(b"one").await.status, again(b"one").await.status, provider.received().len()), (200, 200, 6));
     assert_eq!(again(b"two").await.error_code(), "idempotency_key_reused");
 
-    run_line_json(&app, &["firewall", "set", "email", "enforce", "--unreadable", "refuse"]).await;
+    run_line_json(&app, &["guardrail", "set", "email", "enforce", "--unreadable", "refuse"]).await;
     let speak = async |input: &str| {
         post(&app.client, "/v1/audio/speech", &json!({"model": "voice", "input": input})).await.status
     };

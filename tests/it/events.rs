@@ -40,7 +40,7 @@ async fn every_node_reports_the_same_events_and_a_tail_resumes_where_another_end
     let cluster = start_cluster().await;
     let endpoints = cluster.nodes.iter().map(support::GatewayProcess::base_url).collect::<Vec<_>>();
     let key = cluster.nodes[0].admin_key().unwrap();
-    let args = ["events", "tail", "--only", "change_pool", "--output", "json", "--last", "0", "--admin-key", &key];
+    let args = ["events", "tail", "--only", "change_pool", "--output", "json", "--limit", "0", "--admin-key", &key];
     let mut tail = command(&[&args[..], &["--endpoint", &endpoints[1]]].concat());
     let mut tail = tail.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(tail.stdout.take().unwrap()).lines();
@@ -48,7 +48,7 @@ async fn every_node_reports_the_same_events_and_a_tail_resumes_where_another_end
     // event arrives.
     let first = async {
         for rps in 1_001.. {
-            cli_json(&cluster.nodes[2], &["pool", "set", "m", "--rps", &rps.to_string()]).await;
+            cli_json(&cluster.nodes[2], &["model", "limits", "update", "m", "--rps", &rps.to_string()]).await;
             let next_line = tokio::time::timeout(Duration::from_millis(500), lines.next_line()).await;
             if let Ok(line) = next_line {
                 return serde_json::from_str::<Value>(&line.unwrap().unwrap()).unwrap();
@@ -88,7 +88,7 @@ async fn replaying_to_an_index_gives_every_node_the_ledger_it_had_at_that_index(
     grow_log(&cluster, 150).await;
     let verified = cli_json(&cluster.nodes[0], &["cluster", "verify"]).await;
     let index = verified["nodes"][0]["digest_index"].as_u64().unwrap();
-    cli_json(&cluster.nodes[1], &["pool", "set", "m", "--rps", "77"]).await;
+    cli_json(&cluster.nodes[1], &["model", "limits", "update", "m", "--rps", "77"]).await;
     for node in &cluster.nodes {
         let was = cli_json(node, &["events", "at", &index.to_string()]).await;
         assert_eq!(was["digest"], verified["nodes"][0]["digest"]);

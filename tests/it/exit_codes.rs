@@ -28,17 +28,18 @@ async fn every_exit_code_corresponds_to_one_command_outcome() {
 
     // Exit code 0: a write reaches the leader from any endpoint, and moves on to the next endpoint if one is down.
     for url in &urls {
-        ends_at(&["pool", "set", "m", "--rps", "90"], &format!("{closed_port},{url}"), 0, "90/s").await;
+        ends_at(&["model", "limits", "update", "m", "--rps", "90"], &format!("{closed_port},{url}"), 0, "90/s").await;
     }
-    ends_at(&["pool", "set", "n", "--rps", "90"], &urls[0], 1, "Model \"n\" was not found").await;
-    ends_at(&["pool", "rm", "m"], &urls[0], 1, "not confirmed, so nothing was changed").await;
-    ends_at(&["pool", "set", "m"], &urls[0], 2, "--rps").await;
-    ends_at(&["pool", "list"], "127.0.0.1:8081", 2, "must be an http:// or https:// URL").await;
-    ends_at(&["pool", "list"], closed_port, 4, "Could not connect to the gateway at http://127.0.0.1:1").await;
-    ends_at(&["key", "create", "--name", "twice"], &urls[1], 0, "twice").await;
-    ends_at(&["key", "create", "--name", "twice"], &urls[2], 6, "name").await;
+    ends_at(&["model", "limits", "update", "n", "--rps", "90"], &urls[0], 1, "Model \"n\" was not found").await;
+    ends_at(&["model", "limits", "delete", "m"], &urls[0], 1, "not confirmed, so nothing was changed").await;
+    ends_at(&["model", "limits", "update", "m"], &urls[0], 2, "--rps").await;
+    ends_at(&["model", "limits", "list"], "127.0.0.1:8081", 2, "must be an http:// or https:// URL").await;
+    ends_at(&["model", "limits", "list"], closed_port, 4, "Could not connect to the gateway at http://127.0.0.1:1")
+        .await;
+    ends_at(&["key", "create", "twice"], &urls[1], 0, "twice").await;
+    ends_at(&["key", "create", "twice"], &urls[2], 6, "name").await;
     assert_exit(
-        &["pool", "list", "--endpoint", &urls[0], "--admin-key", "adm_wrong"],
+        &["model", "limits", "list", "--endpoint", &urls[0], "--admin-key", "adm_wrong"],
         7,
         "The gateway rejected the key as invalid",
     )
@@ -46,12 +47,12 @@ async fn every_exit_code_corresponds_to_one_command_outcome() {
 
     // Exit code 8: the node accepted the request but did not respond in time.
     cluster.nodes[1].pause().unwrap();
-    let late = ["pool", "set", "m", "--rps", "80", "--timeout", "300ms"];
+    let late = ["model", "limits", "update", "m", "--rps", "80", "--timeout", "300ms"];
     let unknown = "The change may or may not have been applied. The request timed out after 300 ms. Check the current \
                    state before you try again.";
     ends_at(&late, &urls[1], 8, unknown).await;
     // A read-only command reports the node as unreachable instead.
-    ends_at(&["pool", "list", "--timeout", "300ms"], &urls[1], 4, "timed out after 300 ms").await;
+    ends_at(&["model", "limits", "list", "--timeout", "300ms"], &urls[1], 4, "timed out after 300 ms").await;
     cluster.nodes[1].resume().unwrap();
 
     // Exit code 3: one of three nodes is down. Exit code 5: two nodes are down, so there is no majority.
@@ -63,7 +64,7 @@ async fn every_exit_code_corresponds_to_one_command_outcome() {
     let status = async |code| gateway(&cluster.nodes[0], &["cluster", "status"]).await.status.code() == Some(code);
     wait_until(async || status(5).await).await;
     ends_at(
-        &["pool", "set", "m", "--rps", "70"],
+        &["model", "limits", "update", "m", "--rps", "70"],
         &urls[0],
         5,
         "Run `gateway cluster status` to see which nodes are up",

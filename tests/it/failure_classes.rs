@@ -146,7 +146,7 @@ async fn an_unclassified_error_is_shown_without_the_prompt_until_a_rule_classifi
     let app = app().pool("backup", |pool| pool).start().await.unwrap();
     let url = app.upstream.base_url();
     let run = async |line: &[&str]| assert!(gateway(&app.gateway, line).await.status.success(), "{line:?}");
-    run(&["model", "create", "m", "--base-url", &url, "--fallback", "backup", "--untested"]).await;
+    run(&["model", "create", "m", "--base-url", &url, "--fallback", "backup", "--skip-test"]).await;
     let refusal = error(400, "", "The wallet has run dry for 'project bluebird launch'");
     app.upstream.set(Script::from(Reply::tokens(1)).on_model("m", refusal));
     assert_eq!(ask(&app.client, CHAT, "m", "project bluebird launch", false).await.0, 400);

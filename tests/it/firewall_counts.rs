@@ -13,9 +13,9 @@ async fn rule_findings_and_rejections_are_counted_and_reported() {
     let hook = WebhookReceiver::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).set("quotas.alert_url", hook.url()).start().await.unwrap();
     let chat = async || app.client.chat(&chat_body("m", "write to ann@example.com", 20)).await.unwrap().status;
-    cli_json(&app.gateway, &["firewall", "set", "email", "monitor"]).await;
+    cli_json(&app.gateway, &["guardrail", "set", "email", "monitor"]).await;
     assert_eq!((chat().await, chat().await), (200, 200));
-    cli_json(&app.gateway, &["firewall", "set", "email", "enforce", "--unreadable", "pass"]).await;
+    cli_json(&app.gateway, &["guardrail", "set", "email", "enforce", "--unreadable", "pass"]).await;
     assert_eq!(chat().await, 400);
 
     let get = async |path: &str| app.client.admin(Method::GET, path, None).await.unwrap().1;
@@ -36,7 +36,7 @@ async fn rule_findings_and_rejections_are_counted_and_reported() {
 async fn findings_are_reported_by_key_and_team() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "core" }))).await.unwrap();
-    let output = crate::command::gateway(&app.gateway, &["firewall", "set", "email", "monitor"]).await;
+    let output = crate::command::gateway(&app.gateway, &["guardrail", "set", "email", "monitor"]).await;
     assert!(output.status.success());
     let client = client_with(&app, json!({ "name": "app", "team": "core" })).await;
     for _ in 0..2 {
@@ -44,7 +44,7 @@ async fn findings_are_reported_by_key_and_team() {
     }
     usage_rows(&app.client, 2).await;
     for (by, name) in [("team", "core"), ("key", "app")] {
-        let output = crate::command::gateway(&app.gateway, &["firewall", "stats", "--by", by]).await;
+        let output = crate::command::gateway(&app.gateway, &["guardrail", "stats", "--by", by]).await;
         let shown = crate::command::output_text(&output);
         assert!(shown.contains(&format!("{name:<5}  email  monitor  2         4")), "{shown}");
         assert!(shown.contains("These counts omit blocked requests."), "{shown}");

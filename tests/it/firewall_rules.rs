@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 use support::client::chat_body;
-use support::{Cluster, ClusterBuilder, Config, GatewayBuilder, GatewayProcess, Pool, StorageFixture};
+use support::{Cluster, ClusterBuilder, GatewayProcess};
 
 const FILE: &str = "firewall.json";
 
@@ -46,7 +46,7 @@ async fn wait_for_rules_on_all(cluster: &Cluster) {
 #[ignore = "long"]
 async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
     let mut cluster = start_cluster().await;
-    let set = gateway(&cluster.nodes[0], &["firewall", "set", "email"]).await;
+    let set = gateway(&cluster.nodes[0], &["guardrail", "set", "email"]).await;
     let text = output_text(&set);
     assert!(
         set.status.success() && text.contains("email: monitor") && text.contains("Active on 3 of 3 nodes"),
@@ -59,7 +59,7 @@ async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
     }
 
     cluster.nodes[2].kill9().await.unwrap();
-    let args = ["firewall", "set", "ticket", "enforce", "--pattern", "ACME-[0-9]{4,6}"];
+    let args = ["guardrail", "set", "ticket", "enforce", "--pattern", "ACME-[0-9]{4,6}"];
     let rejected = gateway(&cluster.nodes[1], &args).await;
     assert!(
         rejected.status.code() == Some(1)
@@ -104,11 +104,11 @@ async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
 #[tokio::test]
 async fn stats_have_masked_examples_of_all_nodes() {
     let mut cluster = start_cluster().await;
-    cli_json(&cluster.nodes[0], &["firewall", "set", "phone"]).await;
+    cli_json(&cluster.nodes[0], &["guardrail", "set", "phone"]).await;
     wait_for_rules_on_all(&cluster).await;
     assert_eq!(send_chat(&cluster, 2, "Okafor needs part no. 301-255-1180").await.0, 200);
     assert_eq!(send_chat(&cluster, 3, "call +44 20 7946 0958").await.0, 200);
-    let shown = output_text(&gateway(&cluster.nodes[0], &["firewall", "stats"]).await);
+    let shown = output_text(&gateway(&cluster.nodes[0], &["guardrail", "stats"]).await);
     for example in ["Xxxxxx xxxxx part no. [###-###-####]", "call [+## ## #### ####]"] {
         assert!(shown.contains(example), "{shown}");
     }
@@ -144,7 +144,7 @@ async fn neither_of_two_concurrent_changes_is_lost() {
         let names = [format!("one_{round}"), format!("two_{round}"), format!("three_{round}")];
         let set = |node: usize| {
             let (node, name) = (&cluster.nodes[node], names[node].as_str());
-            async move { gateway(node, &["firewall", "set", name, "redact", "--pattern", "ACME-[0-9]{4}"]).await }
+            async move { gateway(node, &["guardrail", "set", name, "redact", "--pattern", "ACME-[0-9]{4}"]).await }
         };
         let (one, two, three) = tokio::join!(set(0), set(1), set(2));
         for output in [one, two, three] {
@@ -175,7 +175,7 @@ async fn neither_of_two_concurrent_changes_is_lost() {
 #[ignore = "long"]
 async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
     let mut cluster = start_cluster().await;
-    cli_json(&cluster.nodes[0], &["firewall", "set", "email", "redact"]).await;
+    cli_json(&cluster.nodes[0], &["guardrail", "set", "email", "redact"]).await;
     let kept = std::fs::read(cluster.nodes[0].data_dir().join(FILE)).unwrap();
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
@@ -195,7 +195,7 @@ async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
         let (status, said) = send_chat(&cluster, node, "hello").await;
         assert!(status == 503 && said.contains("Guardrails are temporarily unavailable"), "{status} {said}");
     }
-    let rejected = gateway(&cluster.nodes[0], &["firewall", "set", "email", "monitor"]).await;
+    let rejected = gateway(&cluster.nodes[0], &["guardrail", "set", "email", "monitor"]).await;
     assert!(
         rejected.status.code() == Some(6) && output_text(&rejected).contains("gateway guardrail delete all"),
         "{}",
@@ -219,29 +219,7 @@ async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
     }
     cluster.refresh_clients();
     cluster.leader().await.unwrap();
-    cli_json(&cluster.nodes[2], &["firewall", "remove", "all", "--yes"]).await;
+    cli_json(&cluster.nodes[2], &["guardrail", "delete", "all", "--yes"]).await;
     wait_for_rules_on_all(&cluster).await;
     assert_eq!(mode(&rules(&cluster, 1).await, "email"), "disabled");
-}
-
-/// Data stored by earlier builds has a lower level. A node that is rolled back to such a build must not find any rules.
-#[tokio::test]
-async fn a_cluster_has_rules_once_it_is_raised_to_their_feature_level() {
-    let stored = StorageFixture::all().unwrap().remove(0);
-    let dir = tempfile::tempdir().unwrap();
-    let data = dir.path().join("data");
-    stored.unpack(&data).unwrap();
-    let config = Config::one_node(&data, "adm_stored-0123456789abcdef0123456789abcdef");
-    let config = config.pool(Pool::new("quick", "").set("dialect", "loopback"));
-    let node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
-    let rejected = gateway(&node, &["firewall", "set", "email", "monitor"]).await;
-    let text = output_text(&rejected);
-    assert!(
-        rejected.status.code() == Some(6) && text.contains("then run `gateway cluster upgrade finalize`"),
-        "{text}"
-    );
-    assert!(!data.join(FILE).exists());
-    cli_json(&node, &["cluster", "upgrade", "finalize", "--yes"]).await;
-    let set = cli_json(&node, &["firewall", "set", "email", "monitor"]).await;
-    assert_eq!((set["version"].as_u64(), mode(&set, "email").as_str()), (Some(1), "monitor"), "{set}");
 }

@@ -1,7 +1,7 @@
 //! Tests that forgetting a user covers every store that can hold their data.
 
 use crate::batches::{create, lines, wait_for_end};
-use crate::command::{cli_json, gateway, output_text, run};
+use crate::command::{cli_json, gateway, output_text};
 use crate::rig::{app, client_with, sized_body, usage_rows, wait_until};
 use crate::stores::Stores;
 use gateway_config::encryption;
@@ -57,7 +57,7 @@ async fn decrypted_values(database: &Database, table: &str) -> String {
             let value = row.text("value").unwrap();
             let decrypted = match hex::decode(&value) {
                 Ok(bytes) => encryption::decrypt(&context, bytes).ok(),
-                Err(_) => store::encrypted_columns::decrypt_text(&context, value).map(String::into_bytes),
+                Err(_) => store::db::encrypted_text::decrypt_text(&context, value).map(String::into_bytes),
             };
             all += &String::from_utf8_lossy(&decrypted.expect("the node's keys are loaded"));
         }
@@ -130,8 +130,8 @@ async fn count_logged(app: &TestApp, start: &str) -> usize {
 #[tokio::test]
 async fn every_table_and_data_directory_entry_is_classified_once() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    cli_json(&app.gateway, &["firewall", "set", "email", "monitor"]).await;
-    let prices = ["price", "set", "m", "--input-usd-per-million", "1", "--output-usd-per-million", "1"];
+    cli_json(&app.gateway, &["guardrail", "set", "email", "monitor"]).await;
+    let prices = ["model", "price", "set", "m", "--input-price", "1", "--output-price", "1"];
     cli_json(&app.gateway, &prices).await;
     let body = sized_body("m", "x", 30);
     assert_eq!(app.client.chat_with(&body, &[("idempotency-key", "1")]).await.unwrap().status, 200);
@@ -161,13 +161,13 @@ async fn every_table_and_data_directory_entry_is_classified_once() {
 /// Creates a user who has left traces in every store that the erasure covers, and returns the user's client.
 async fn create_active_user(app: &TestApp) -> GatewayClient {
     let node = &app.gateway;
-    cli_json(node, &["user", "create", "--name", "Zenobia Voss", "--email", EMAIL, "--role", "gateway_admin"]).await;
+    cli_json(node, &["user", "create", "Zenobia Voss", "--email", EMAIL, "--role", "gateway_admin"]).await;
     let key = json!({ "name": "zenobias-laptop", "user": "Zenobia Voss", "scopes": ["chat", "admin"] });
     let client = client_with(app, key).await;
     cli_json(node, &["key", "update", "zenobias-laptop", "--allowed-ips", "127.0.0.1,203.0.113.77"]).await;
     cli_json(node, &["cache", "on", "key:zenobias-laptop"]).await;
     cli_json(node, &["cache", "off", "key:zenobias-laptop"]).await;
-    let schedule = ["time-rule", "set", "night", "--from", "22:00", "--to", "06:00", "--set"];
+    let schedule = ["schedule", "set", "night", "--from", "22:00", "--to", "06:00", "--set"];
     cli_json(node, &[&schedule[..], &["user:Zenobia Voss.rpm=600"]].concat()).await;
     // Applying the export stores a plan that creates the schedule and changes the user and the key.
     let export = node.data_dir().with_extension("settings");
@@ -221,7 +221,7 @@ async fn check_erasure(app: &TestApp, database: &Database) {
         assert!(!store.entries.iter().any(|entry| has_text(&node.data_dir().join(entry), "zenobia")));
     }
 
-    assert!(!cli_json(node, &["time-rule", "list"]).await.to_string().contains("Zenobia"));
+    assert!(!cli_json(node, &["schedule", "list"]).await.to_string().contains("Zenobia"));
 
     // The other end user of the same key keeps everything.
     assert!(has_text(&files, "bobsleigh"));
@@ -252,12 +252,12 @@ async fn an_address_finds_deleted_users_and_end_users_but_a_matching_name_is_onl
     let chat = client_with(&app, json!({ "name": "webui" })).await;
     let body = json!({ "model": "m", "input": "hi" });
     assert_eq!(post(&chat, "/v1/responses", &[], &body).await.status, 200);
-    cli_json(node, &["key", "update", "webui", "--people-by", "x-person"]).await;
+    cli_json(node, &["key", "update", "webui", "--end-user-from", "x-person"]).await;
     // The responses span more than one page.
     for end_user in [EMAIL; 17].into_iter().chain(["zenobia", "cleo@example.com"]) {
         assert_eq!(post(&chat, "/v1/responses", &[("x-person", end_user)], &body).await.status, 200);
     }
-    let user = cli_json(node, &["user", "create", "--name", "Zenobia", "--email", EMAIL]).await;
+    let user = cli_json(node, &["user", "create", "Zenobia", "--email", EMAIL]).await;
     cli_json(node, &["user", "delete", "Zenobia", "--yes"]).await;
     let namesake = cli_json(node, &["user", "show", "zenobia (webui)"]).await;
 
@@ -273,9 +273,9 @@ async fn an_address_finds_deleted_users_and_end_users_but_a_matching_name_is_onl
     assert!(!gateway(node, &["user", "forget", "unknown@example.com", "--yes"]).await.status.success());
 
     // An address that has passed to another user no longer identifies the deleted user.
-    cli_json(node, &["user", "create", "--name", "first", "--email", "cleo@example.com"]).await;
+    cli_json(node, &["user", "create", "first", "--email", "cleo@example.com"]).await;
     cli_json(node, &["user", "delete", "first", "--yes"]).await;
-    cli_json(node, &["user", "create", "--name", "second", "--email", "cleo@example.com"]).await;
+    cli_json(node, &["user", "create", "second", "--email", "cleo@example.com"]).await;
     assert_eq!(cli_json(node, &["user", "forget", "first", "--yes"]).await["also_erased"], json!([]));
     let active =
         database.fetch_all(sql("SELECT name FROM users WHERE disabled_at IS NULL ORDER BY name")).await.unwrap();
@@ -300,7 +300,7 @@ async fn check_shared_names(app: &TestApp, database: &Database) {
         create_team(client.key(), team).await;
     };
     for user in ["sam", "lee"] {
-        cli_json(node, &["user", "create", "--name", user, "--role", "gateway_admin"]).await;
+        cli_json(node, &["user", "create", user, "--role", "gateway_admin"]).await;
     }
     act_with_new_key("sam", "lee", "a").await;
     act_with_new_key("ci (old)", "lee", "b").await;
@@ -323,7 +323,7 @@ async fn check_shared_names(app: &TestApp, database: &Database) {
 
     // An address passes to another user, who also uses it as a tag.
     for (rows, user) in [(1, "j1"), (2, "j2")] {
-        cli_json(node, &["user", "create", "--name", user, "--email", EMAIL]).await;
+        cli_json(node, &["user", "create", user, "--email", EMAIL]).await;
         let client = client_with(app, json!({ "name": format!("{user}-key"), "user": user })).await;
         let reply = client.chat_with(&sized_body("m", "x", 30), &[("x-tokligence-tag", EMAIL)]).await.unwrap();
         assert_eq!(reply.status, 200);
@@ -359,9 +359,9 @@ async fn all_affected_accounts_are_listed_before_the_confirmation() {
     let node = &app.gateway;
     let chat = client_with(&app, json!({ "name": "webui", "people_by": "x-person" })).await;
     assert_eq!(chat.chat_with(&sized_body("m", "x", 30), &[("x-person", EMAIL)]).await.unwrap().status, 200);
-    cli_json(node, &["user", "create", "--name", "old", "--email", EMAIL]).await;
+    cli_json(node, &["user", "create", "old", "--email", EMAIL]).await;
     cli_json(node, &["user", "delete", "old", "--yes"]).await;
-    cli_json(node, &["user", "create", "--name", "new", "--email", EMAIL]).await;
+    cli_json(node, &["user", "create", "new", "--email", EMAIL]).await;
 
     let output = output_text(&gateway(node, &["user", "forget", "new", "--output", "json"]).await);
     let (listed, _) = output.split_once("This permanently removes these 3 accounts").expect(&output);
@@ -370,25 +370,5 @@ async fn all_affected_accounts_are_listed_before_the_confirmation() {
     }
     assert_eq!(cli_json(node, &["user", "show", "new"]).await["email"], EMAIL);
     let unknown = output_text(&gateway(node, &["user", "forget", "unknown"]).await);
-    assert!(!unknown.contains("to confirm") && !unknown.contains("earlier release"), "{unknown}");
-}
-
-#[tokio::test]
-async fn the_command_warns_that_the_previous_release_erases_less() {
-    // The previous release lacks the list of accounts, and responds to an erasure with only the user.
-    let forget = axum::routing::post(async || axum::Json(json!({ "id": "01", "name": "forgotten 01" })));
-    let previous = axum::Router::new().route("/api/v1/admin/users/ann/forget", forget);
-    // Behind a load balancer, an upgraded node can return the list.
-    let accounts = axum::routing::get(async || axum::Json(json!({ "accounts": [{ "id": "01", "name": "ann" }] })));
-    let mixed = previous.clone().route("/api/v1/admin/users/ann/accounts", accounts);
-    for (router, flags, code) in [(previous.clone(), &[][..], 1), (previous, &["--yes"], 0), (mixed, &["--yes"], 0)] {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let endpoint = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move { axum::serve(listener, router).await });
-        let output =
-            run(&[&["user", "forget", "ann", "--endpoint", &endpoint, "--admin-key", "k"], flags].concat()).await;
-        let text = output_text(&output);
-        let warnings = text.matches("Warning: The node runs an earlier release").count();
-        assert_eq!((output.status.code(), warnings), (Some(code), 1), "{text}");
-    }
+    assert!(!unknown.contains("to confirm"), "{unknown}");
 }

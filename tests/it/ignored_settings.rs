@@ -153,13 +153,13 @@ async fn commands_warn_about_an_unknown_model_or_region_and_succeed() {
     let personal = format!("me --api-key {} create-key laptop --models NAME", own["key"].as_str().unwrap());
     for line in [
         personal.as_str(),
-        "quota set team:core --requests-per-day 5 --models NAME",
-        "price set NAME --free",
+        "budget set team:core --requests-per-day 5 --models NAME",
+        "model price set NAME --free",
         "cache on team:core --models NAME",
         "key update app --models NAME",
         "key update app --models NAME --output json",
         "team update core --member-models NAME",
-        "route explain NAME",
+        "model explain NAME",
         "model explain NAME --output json",
         "usage export --by month --model NAME",
         "usage list --model NAME",

@@ -231,7 +231,7 @@ async fn database_rows_keep_their_access_limits_and_spend() {
     // An import without the database leaves the keys and the imported usage alone.
     import(&app, CHAT, &[]).await;
     assert_eq!(status(&app, "sk-open", "chat").await, 200);
-    let export = ["usage", "export", "--format", "focus", "--from", "2026-11-03", "--to", "2026-11-04"];
+    let export = ["usage", "export", "--format", "focus", "--since", "2026-11-03", "--until", "2026-11-04"];
     let focus = output_text(&gateway(&app.gateway, &export).await);
     let charge = focus.lines().find(|line| line.contains("7 calls to chat")).unwrap_or_else(|| panic!("{focus}"));
     let period: Vec<&str> = charge.split(',').skip(10).take(2).map(|time| &time[..13]).collect();

@@ -62,7 +62,7 @@ async fn requests_over_a_limit_are_rejected_and_large_real_requests_are_served()
     let reply = post(client, "/v1/embeddings", token_ids).await;
     assert_eq!(reply.status, 200, "{}", reply.json());
 
-    run_line_json(&app, &["firewall", "set", "email", "redact"]).await;
+    run_line_json(&app, &["guardrail", "set", "email", "redact"]).await;
     let addresses = |count: usize| support::client::chat_body("m", &"a@corp.de ".repeat(count), 5).to_string();
     assert_rejected(&post(client, "/v1/chat/completions", addresses(100_001)).await, 400, "100,000 matches");
     assert_eq!(post(client, "/v1/chat/completions", addresses(100)).await.status, 200);

@@ -101,12 +101,14 @@ async fn imported_litellm_keys_work_unchanged_on_every_node() {
     let upstream_models: Vec<String> =
         cluster.upstream.calls().iter().map(|call| call.json()["model"].to_string()).collect();
     assert!(upstream_models.contains(&"\"gpt-9\"".to_owned()), "a pattern drops its prefix: {upstream_models:?}");
-    let quota = cli_json(&cluster.nodes[0], &["quota", "show", "key:maps-backend"]).await;
+    let quota = cli_json(&cluster.nodes[0], &["budget", "show", "key:maps-backend"]).await;
     let used = quota["quotas"][0]["used"].as_u64().unwrap();
     assert!((3_000_000_000..3_100_000_000).contains(&used), "what was spent there counts here: {quota}");
-    let report =
-        cli_json(&cluster.nodes[0], &["usage", "export", "--by", "key", "--from", "2026-11-01", "--to", "2026-11-30"])
-            .await;
+    let report = cli_json(
+        &cluster.nodes[0],
+        &["usage", "export", "--by", "key", "--since", "2026-11-01", "--until", "2026-11-30"],
+    )
+    .await;
     let ida = report["sums"].as_array().unwrap().iter().find(|row| row["name"] == "ida").unwrap().clone();
     assert_eq!((&ida["calls"], &ida["cost_nano_usd"]), (&json!(7), &json!(4_000_000_000_u64)), "{report}");
 
@@ -130,9 +132,9 @@ async fn imported_litellm_keys_work_unchanged_on_every_node() {
         wait_until(async || gone.chat(&sized_body("chat", "x", 60)).await.unwrap().status == 401).await;
     }
     // The imported keys get an expiration date.
-    let listed = output_text(&gateway(&cluster.nodes[0], &["key", "list", "--taken-over"]).await);
+    let listed = output_text(&gateway(&cluster.nodes[0], &["key", "list", "--imported"]).await);
     assert!(listed.contains("maps-backend") && !listed.contains("test"), "{listed}");
-    cli_json(&cluster.nodes[0], &["key", "end-taken-over", "--on", "2036-01-31"]).await;
+    cli_json(&cluster.nodes[0], &["key", "expire-imported", "--on", "2036-01-31"]).await;
     let ends = cli_json(&cluster.nodes[0], &["key", "show", "ida"]).await["expires_at"].to_string();
     assert!(ends.contains("2036-02-01T00:00:00"), "{ends}");
 }
@@ -196,7 +198,7 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
     }
     usage_rows(&cluster.clients[0], 3).await;
     if let Some((users, rows)) = many {
-        cli_json(&cluster.nodes[0], &["user", "create", "--name", "ann", "--email", "ann@example.com"]).await;
+        cli_json(&cluster.nodes[0], &["user", "create", "ann", "--email", "ann@example.com"]).await;
         fill(&server, users, rows);
     }
     let stop = Arc::new(AtomicBool::new(false));
@@ -271,7 +273,7 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
 #[tokio::test]
 async fn a_spreadsheet_stays_the_source_of_truth_across_monthly_imports() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    cli_json(&app.gateway, &["team", "create", "--name", "Süd"]).await;
+    cli_json(&app.gateway, &["team", "create", "Süd"]).await;
     let file = app.gateway.data_dir().with_extension("csv");
     let keys = app.gateway.data_dir().with_extension("keys");
     let sync = async |text: &str, more: &[&str]| {
@@ -374,6 +376,6 @@ async fn a_profile_and_a_suspension_apply_on_all_nodes_within_a_second() {
         let took = support::clock::elapsed_since(since);
         speed_aim(took < Duration::from_secs(2), (args, took));
     }
-    let rejected = run(&["key", "create", "--name", "x", "--expires", "tomorrow"]).await;
+    let rejected = run(&["key", "create", "x", "--expires", "tomorrow"]).await;
     assert!(output_text(&rejected).contains("a date such as 2027-01-31"));
 }

@@ -43,7 +43,7 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
     let app = app().pool("filed", |pool| pool.set("max_rpm", 60)).start().await.unwrap();
     let node = &app.gateway;
     let client = &app.client;
-    run(node, "model add m --dialect loopback").await;
+    run(node, "model add m --api-format loopback").await;
     for (field, name) in [
         ("tokens_per_min", "tokens"),
         ("input_tokens_per_min", "input_tokens"),
@@ -51,7 +51,7 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
         ("concurrent", "concurrent"),
         ("rpm", "requests"),
     ] {
-        let set = format!("model set m --set max_{field}=2000");
+        let set = format!("model update m --set max_{field}=2000");
         run(node, &set).await;
         client.set_pool("m", &json!({ field: 100 })).await.unwrap();
         assert_eq!(limit(client, "m", field, name).await, json!([100, "override"]));
@@ -60,14 +60,14 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
     }
 
     // Changing or rolling back another setting keeps the limit. Rolling back a limit restores the value that was in effect.
-    run(node, "pool set m --rpm 100").await;
+    run(node, "model limits update m --rpm 100").await;
     let version = get(client, "/config").await["version"].clone();
-    run(node, "model set m --concurrent 7 --fallback filed").await;
+    run(node, "model update m --concurrency 7 --fallback filed").await;
     assert_eq!(rpm(client, "m").await, json!([100, "override"]));
     run(node, &format!("config rollback {version}")).await;
     assert_eq!(rpm(client, "m").await, json!([100, "override"]));
     assert_eq!(limit(client, "m", "concurrent", "concurrent").await, json!([2000, "model"]));
-    for line in ["model show m", "model list", "pool show m", "pool list", "config export"] {
+    for line in ["model show m", "model list", "model limits show m", "model limits list", "config export"] {
         let text = cli_output(node, line).await;
         assert!(text.contains("100/min") && text.contains("override") && !text.contains("differs"), "{line}: {text}");
     }
@@ -76,12 +76,12 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
     browser.wait_for_text("Requests\t100 per minute\tOverride").await;
     browser.close().await;
     let version = get(client, "/config").await["version"].clone();
-    run(node, "model set m --rpm 2000").await;
+    run(node, "model update m --rpm 2000").await;
     run(node, &format!("config rollback {version}")).await;
     assert_eq!(rpm(client, "m").await[0], 100);
 
     // An export has the value in effect, and applying it later restores that value.
-    run(node, "pool set m --rps 5").await;
+    run(node, "model limits update m --rps 5").await;
     let file = node.data_dir().with_extension("export");
     let export = cli_output(node, "config export").await;
     assert!(export.contains("max_rps = 5") && !export.contains("max_rpm"), "{export}");
@@ -90,51 +90,51 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
     let apply = format!("config apply {}", file.display());
     assert_eq!(cli_output(node, &diff).await.trim(), "No changes.");
     for _ in 0..2 {
-        run(node, "pool set m --rpm 7").await;
+        run(node, "model limits update m --rpm 7").await;
         assert!(cli_output(node, &diff).await.contains("- max_rpm = 7"));
         run(node, &apply).await;
         assert_eq!(limit(client, "m", "rps", "requests").await, json!([5, "model"]));
     }
-    run(node, "model set m --rpm 0").await;
+    run(node, "model update m --rpm 0").await;
     assert_eq!(rpm(client, "m").await, json!([null, "model"]));
-    run(node, "pool rm m --yes").await;
+    run(node, "model limits delete m --yes").await;
     assert_eq!(limit(client, "m", "concurrent", "concurrent").await, json!([null, "override"]));
 
     // A file that never declared a limit does not remove it. A model that is added again starts without it.
-    std::fs::write(&file, "[provider.local.m]\ndialect = \"loopback\"\n").unwrap();
+    std::fs::write(&file, "format = 2\n[provider.local.m]\ndialect = \"loopback\"\n").unwrap();
     run(node, &apply).await;
-    run(node, "pool set m --rpm 9").await;
+    run(node, "model limits update m --rpm 9").await;
     assert_eq!(run(node, &apply).await["changes"], json!([]));
     assert_eq!(rpm(client, "m").await, json!([9, "override"]));
-    run(node, "model remove m --yes").await;
-    run(node, "model add m --dialect loopback").await;
+    run(node, "model delete m --yes").await;
+    run(node, "model add m --api-format loopback").await;
     assert_eq!(rpm(client, "m").await, json!([null, null]));
 
     // The same applies to a target's limits, and to a model from the file.
     let url = app.upstream.base_url();
-    run(node, &format!("target add m east --url {url} --rpm 50 --untested")).await;
-    run(node, "pool set m@east --rpm 5").await;
+    run(node, &format!("model target create m east --base-url {url} --rpm 50 --skip-test")).await;
+    run(node, "model limits update m@east --rpm 5").await;
     let shown = get(client, "/models/m").await;
     assert_eq!(shown["set"]["targets"][1]["max_rpm"], 5, "{shown}");
     assert_eq!(shown["targets"][1]["sources"]["requests"], "override", "{shown}");
-    run(node, &format!("target add m east --url {url} --rpm 50 --untested")).await;
+    run(node, &format!("model target create m east --base-url {url} --rpm 50 --skip-test")).await;
     assert_eq!(get(client, "/pools/m@east").await["limits"]["rpm"], 50);
-    assert_eq!(run(node, "pool set filed --rpm 5").await["in_file"]["rpm"], 60);
-    run(node, "model set filed --over-file --rpm 60").await;
+    assert_eq!(run(node, "model limits update filed --rpm 5").await["in_file"]["rpm"], 60);
+    run(node, "model update filed --over-file --rpm 60").await;
     assert_eq!(rpm(client, "filed").await, json!([60, "model"]));
 
     // A limit that is declared while a time rule is active outlasts the rule.
     let hour = clock::wall_us() / 3_600_000_000;
     run(
         node,
-        &format!("time-rule set now --from {:02}:00 --to {:02}:00 --set filed.max_rpm=600", hour % 24, (hour + 2) % 24),
+        &format!("schedule set now --from {:02}:00 --to {:02}:00 --set filed.max_rpm=600", hour % 24, (hour + 2) % 24),
     )
     .await;
     wait_until(async || get(client, "/pools/filed").await["limits"]["rpm"] == 600).await;
     assert_eq!(rpm(client, "filed").await, json!([600, "time_rule"]));
-    run(node, "model set filed --rpm 30").await;
+    run(node, "model update filed --rpm 30").await;
     assert_eq!(rpm(client, "filed").await, json!([30, "model"]));
-    run(node, "time-rule remove now").await;
+    run(node, "schedule delete now").await;
     assert_eq!(rpm(client, "filed").await, json!([30, "model"]));
 }
 

@@ -121,7 +121,7 @@ async fn a_queued_request_starts_under_the_current_policy() {
         .pool("in-eu", |pool| pool.set("region", "eu"))
         .set("scheduling.queue_timeout_ms", 60_000);
     let app = app.start().await.unwrap();
-    run_line_json(&app, &["team", "create", "--name", "legal"]).await;
+    run_line_json(&app, &["team", "create", "legal"]).await;
     let blocker = spawn_chat(&app.client, sized_body("m", "blocker", 50), &[]);
     app.upstream.wait_in_flight(1).await;
     let mut queued = Vec::new();
@@ -178,7 +178,7 @@ async fn stored_responses_and_request_details_belong_to_the_end_user() {
 
     // This row has no end user, like those of earlier releases.
     let older = create("ann", &Value::Null).await.json()["id"].take();
-    run_line_json(&app, &["key", "update", "webui", "--people-by", "x-user"]).await;
+    run_line_json(&app, &["key", "update", "webui", "--end-user-from", "x-user"]).await;
     let created = create("ann", &older).await;
     let id = created.json()["id"].take();
     let path = path_of(&id);

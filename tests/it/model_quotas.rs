@@ -17,9 +17,9 @@ async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models(
     }
     let cluster = cluster.start().await.unwrap();
     let node = &cluster.nodes[0];
-    cli_json(node, &["team", "create", "--name", "core", "--budget-usd-per-day", "100"]).await;
-    cli_json(node, &["quota", "set", "team:core", "--models", "costly-*", "--budget-usd", "5"]).await;
-    let key = cli_json(node, &["key", "create", "--name", "app", "--team", "core"]).await;
+    cli_json(node, &["team", "create", "core", "--budget-usd-per-day", "100"]).await;
+    cli_json(node, &["budget", "set", "team:core", "--models", "costly-*", "--budget-usd", "5"]).await;
+    let key = cli_json(node, &["key", "create", "app", "--team", "core"]).await;
     let key = key["key"].as_str().unwrap();
     let ask = async |node: usize, model: &str| {
         cluster.clients[node % 3].with_key(key).chat(&sized_body(model, "x", 100)).await.unwrap()
@@ -35,7 +35,7 @@ async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models(
     );
     assert_eq!(ask(2, "cheap").await.status, 200);
     assert_eq!(cli_json(node, &["usage", "verify"]).await["agree"], true);
-    for args in [&["quota", "show", "team:core"][..], &["quota", "show"], &["me", "--api-key", key]] {
+    for args in [&["budget", "show", "team:core"][..], &["budget", "show"], &["me", "--api-key", key]] {
         let shown = output_text(&gateway(node, args).await);
         assert!(
             shown.lines().any(|line| line.contains("core") && line.contains("budget_usd for costly-*  $5.00")),
@@ -44,10 +44,10 @@ async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models(
     }
 
     // A raised budget keeps the existing spend. Once the budget is removed, no limit applies.
-    cli_json(node, &["quota", "set", "team:core", "--models", "costly-*", "--budget-usd", "6"]).await;
+    cli_json(node, &["budget", "set", "team:core", "--models", "costly-*", "--budget-usd", "6"]).await;
     wait_until(async || ask(2, "costly-2").await.status == 200).await;
     assert_eq!(ask(1, "costly-1").await.status, 429);
-    cli_json(node, &["quota", "set", "team:core", "--models", "costly-*", "--budget-usd", "none"]).await;
+    cli_json(node, &["budget", "set", "team:core", "--models", "costly-*", "--budget-usd", "none"]).await;
     wait_until(async || ask(1, "costly-1").await.status == 200).await;
-    assert!(!output_text(&gateway(node, &["quota", "show"]).await).contains("costly"));
+    assert!(!output_text(&gateway(node, &["budget", "show"]).await).contains("costly"));
 }

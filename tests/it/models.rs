@@ -25,7 +25,7 @@ async fn one_command_adds_a_model_that_serves_its_first_response() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     assert_eq!(chat_status(&app.client, "new").await, 404);
     let url = app.upstream.base_url();
-    let add = ["model", "add", "new", "--url", &url, "--upstream-model", "behind", "--fallback", "m"];
+    let add = ["model", "add", "new", "--base-url", &url, "--upstream-model", "behind", "--fallback", "m"];
     let added = output_text(&gateway(&app.gateway, &add).await);
     assert!(added.contains("plain") && added.contains("passed"), "{added}");
     let before = app.upstream.calls().len();
@@ -39,29 +39,35 @@ async fn one_command_adds_a_model_that_serves_its_first_response() {
         output_text(&output)
     };
     assert!(rejection_of(&add).await.contains("already exists"));
-    assert!(rejection_of(&["model", "add", "m", "--url", &url]).await.contains("is defined in a configuration file"));
-    let unreachable = rejection_of(&["model", "add", "other", "--url", "http://127.0.0.1:9/v1"]).await;
+    assert!(
+        rejection_of(&["model", "add", "m", "--base-url", &url]).await.contains("is defined in a configuration file")
+    );
+    let unreachable = rejection_of(&["model", "add", "other", "--base-url", "http://127.0.0.1:9/v1"]).await;
     assert!(unreachable.contains("cannot connect to the provider"), "{unreachable}");
-    let typo = rejection_of(&["model", "set", "new", "--set", "max_rsp=5"]).await;
+    let typo = rejection_of(&["model", "update", "new", "--set", "max_rsp=5"]).await;
     assert!(typo.contains("did you mean `max_rps`?"), "{typo}");
-    assert!(rejection_of(&["model", "set", "nwe", "--rpm", "5"]).await.contains("Did you mean \"new\"?"));
+    assert!(rejection_of(&["model", "update", "nwe", "--rpm", "5"]).await.contains("Did you mean \"new\"?"));
 
     // The model's limit is stored in the ledger, and more targets can be added.
-    cli_json(&app.gateway, &["model", "set", "new", "--set", "max_rps=1", "--set", "burst_requests=1"]).await;
-    let pools = cli_json(&app.gateway, &["pool", "list"]).await;
+    cli_json(&app.gateway, &["model", "update", "new", "--set", "max_rps=1", "--set", "burst_requests=1"]).await;
+    let pools = cli_json(&app.gateway, &["model", "limits", "list"]).await;
     let pool = pools["pools"].as_array().unwrap().iter().find(|pool| pool["model"] == "new").unwrap().clone();
     assert_eq!((&pool["limits"]["rps"], &pool["in_file"]), (&json!(1), &Value::Null), "{pool}");
-    cli_json(&app.gateway, &["target", "add", "new", "east", "--url", &url, "--upstream-model", "eastern"]).await;
+    cli_json(
+        &app.gateway,
+        &["model", "target", "create", "new", "east", "--base-url", &url, "--upstream-model", "eastern"],
+    )
+    .await;
     let shown = cli_json(&app.gateway, &["model", "show", "new"]).await;
     let names: Vec<_> = shown["targets"].as_array().unwrap().iter().map(|target| target["name"].clone()).collect();
     assert_eq!(names, ["new", "east"], "{shown}");
 
     // A model cannot be removed while an alias refers to it, but an unreferenced model can.
-    cli_json(&app.gateway, &["alias", "set", "best", "new"]).await;
-    let message = rejection_of(&["model", "remove", "new", "--yes"]).await;
+    cli_json(&app.gateway, &["model", "alias", "set", "best", "new"]).await;
+    let message = rejection_of(&["model", "delete", "new", "--yes"]).await;
     assert!(message.contains("Cannot delete model \"new\", because alias \"best\" refers to it."), "{message}");
-    cli_json(&app.gateway, &["alias", "remove", "best"]).await;
-    cli_json(&app.gateway, &["model", "remove", "new", "--yes"]).await;
+    cli_json(&app.gateway, &["model", "alias", "delete", "best"]).await;
+    cli_json(&app.gateway, &["model", "delete", "new", "--yes"]).await;
     assert_eq!(chat_status(&app.client, "new").await, 404);
     let audit = output_text(&gateway(&app.gateway, &["audit"]).await);
     assert!(audit.contains("model.set") && audit.contains("model.remove"), "{audit}");
@@ -73,9 +79,9 @@ async fn a_provider_api_key_is_sent_only_to_that_provider() {
     let url = app.upstream.base_url();
     let key = app.gateway.data_dir().with_extension("sk");
     std::fs::write(&key, "sk-hunter2\n").unwrap();
-    let add = ["model", "add", "own", "--url", &url, "--key-file", key.to_str().unwrap()];
+    let add = ["model", "add", "own", "--base-url", &url, "--key-file", key.to_str().unwrap()];
     let added = output_text(&gateway(&app.gateway, &add).await);
-    cli_json(&app.gateway, &["model", "add", "named", "--url", &url, "--secret", "shared"]).await;
+    cli_json(&app.gateway, &["model", "add", "named", "--base-url", &url, "--secret", "shared"]).await;
     let sent = async |model: &str| {
         assert_eq!(chat_status(&app.client, model).await, 200);
         app.upstream.calls().last().unwrap().header("authorization").unwrap_or_default().to_owned()
@@ -109,17 +115,16 @@ async fn a_provider_api_key_is_sent_only_to_that_provider() {
 async fn a_change_is_undone_in_one_step_and_a_file_is_applied_atomically() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for model in ["a", "b"] {
-        cli_json(&app.gateway, &["model", "add", model, "--dialect", "loopback"]).await;
+        cli_json(&app.gateway, &["model", "add", model, "--api-format", "loopback"]).await;
     }
-    cli_json(&app.gateway, &["model", "remove", "a", "--yes"]).await;
+    cli_json(&app.gateway, &["model", "delete", "a", "--yes"]).await;
     let back = cli_json(&app.gateway, &["config", "rollback", "2"]).await;
     assert_eq!((&back["version"], back["changes"].as_array().unwrap().len()), (&json!(4), 1), "{back}");
     assert_eq!([chat_status(&app.client, "a").await, chat_status(&app.client, "b").await], [200, 200]);
 
     let file = app.gateway.data_dir().with_extension("apply");
     let path = file.to_str().unwrap();
-    let text =
-        "[provider.local.b]\ndialect = \"loopback\"\nmax_rps = 7\n\n[provider.local.c]\ndialect = \"loopback\"\n";
+    let text = "format = 2\n[provider.local.b]\ndialect = \"loopback\"\nmax_rps = 7\n\n[provider.local.c]\ndialect = \"loopback\"\n";
     // PowerShell saves redirected output as UTF-16.
     let utf16 = "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes);
     std::fs::write(&file, utf16.collect::<Vec<u8>>()).unwrap();
@@ -146,12 +151,12 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for args in [
         &["profile", "set", "small", "--tokens-per-day", "1000"][..],
-        &["user", "create", "--name", "ann", "--profile", "small", "--email", "ann@example.com"],
-        &["team", "create", "--name", "search", "--rps", "5"],
-        &["key", "create", "--name", "app", "--team", "search", "--rpm", "30"],
-        &["firewall", "set", "email", "redact"],
-        &["price", "set", "m", "--input-usd-per-million", "3", "--output-usd-per-million", "15"],
-        &["time-rule", "set", "night", "--from", "20:00", "--to", "06:00", "--set", "team:search.rps=50"],
+        &["user", "create", "ann", "--profile", "small", "--email", "ann@example.com"],
+        &["team", "create", "search", "--rps", "5"],
+        &["key", "create", "app", "--team", "search", "--rpm", "30"],
+        &["guardrail", "set", "email", "redact"],
+        &["model", "price", "set", "m", "--input-price", "3", "--output-price", "15"],
+        &["schedule", "set", "night", "--from", "20:00", "--to", "06:00", "--set", "team:search.rps=50"],
     ] {
         let output = gateway(&app.gateway, args).await;
         assert!(output.status.success(), "{args:?}: {}", output_text(&output));
@@ -380,7 +385,7 @@ async fn dev_mode_serves_providers_with_keys_in_the_environment_and_shows_no_key
 #[tokio::test]
 async fn commands_cannot_change_file_managed_models() {
     let app = app().pool("m", |pool| pool).set("node.models", "file").start().await.unwrap();
-    let add = ["model", "add", "new", "--url", &app.upstream.base_url()];
+    let add = ["model", "add", "new", "--base-url", &app.upstream.base_url()];
     let rejected = gateway(&app.gateway, &add).await;
     assert_ne!(rejected.status.code(), Some(0));
     assert!(
@@ -395,7 +400,7 @@ async fn commands_cannot_change_file_managed_models() {
 async fn a_key_command_runs_from_the_node_config_but_never_from_a_request() {
     let app = app().pool("m", |pool| pool).set("secrets.vault", "command:echo sk-of-vault").start().await.unwrap();
     let url = app.upstream.base_url();
-    cli_json(&app.gateway, &["model", "add", "new", "--url", &url, "--secret", "vault"]).await;
+    cli_json(&app.gateway, &["model", "add", "new", "--base-url", &url, "--secret", "vault"]).await;
     assert_eq!(chat_status(&app.client, "new").await, 200);
     assert_eq!(app.upstream.calls().last().unwrap().header("authorization"), Some("Bearer sk-of-vault"));
 

@@ -86,7 +86,7 @@ async fn every_view_agrees_with_the_usage_records() {
     let mut app = app.set("quotas.time_zone", zone).set("circuit.failures", 0).script(script).start().await.unwrap();
     let mut keys = Vec::new();
     for (team, times) in TEAMS {
-        cli_json(&app.gateway, &["team", "create", "--name", team]).await;
+        cli_json(&app.gateway, &["team", "create", team]).await;
         let fields =
             json!({ "name": team, "team": team, "tag": team, "models": ["m", "down"], "tokens_per_day": 9_000 });
         let client = client_with(&app, fields).await;
@@ -127,14 +127,13 @@ async fn every_view_agrees_with_the_usage_records() {
         check_own_views(&app, &app.client.with_key(key), expected[team], &today).await;
         assert_eq!(cli_json(&app.gateway, &["key", "show", team]).await["last_used_on"], *today);
     }
-    let page = signed_in(&app).await.get("/console/money?by=team&tab=requests").await.1;
+    let page = signed_in(&app).await.get("/console/usage?by=team&tab=requests").await.1;
     assert!(page.contains(&format!("Time zone: {zone}")), "{page}");
     for (team, numbers) in &expected {
         assert_eq!(console_row(&page, team)[2..], numbers.map(|number| number.to_string())[3..], "{page}");
     }
 
-    let price =
-        ["price", "set", "m", "--input-usd-per-million", "2", "--output-usd-per-million", "8", "--from", "2099-02-01"];
+    let price = ["model", "price", "set", "m", "--input-price", "2", "--output-price", "8", "--from", "2099-02-01"];
     let midnight = if zone == "Etc/GMT+12" { "2099-02-01T12:00:00Z" } else { "2099-01-31T10:00:00Z" };
     assert_eq!(cli_json(&app.gateway, &price).await["from"], midnight);
 }

@@ -167,7 +167,7 @@ fn destination(call: &Call) -> [&str; 3] {
 async fn every_preset_is_called_at_its_url_with_its_authentication() {
     let (providers, builder) = Providers::start().await;
     let app = builder.start().await.unwrap();
-    let listed = cli(&app, "model provider list").await;
+    let listed = cli(&app, "provider list").await;
     let listed = listed["providers"].as_array().unwrap();
     let ids = HOSTED.iter().map(|row| row.0).chain(LOCAL.map(|row| row.0));
     assert_eq!(listed.iter().map(|preset| preset["id"].as_str().unwrap()).collect::<Vec<_>>(), ids.collect::<Vec<_>>());
@@ -285,7 +285,7 @@ async fn a_providers_models_are_listed_and_several_are_added_in_one_change() {
     let models = ["openai/gpt-oss-20b", "b", "<i>c", "wild*"].map(str::to_owned).to_vec();
     providers.upstream.set(Script { models, ..Script::default() });
     let app = builder.start().await.unwrap();
-    let listed = cli(&app, "model provider models groq").await;
+    let listed = cli(&app, "provider models groq").await;
     assert_eq!(listed["models"][1], json!({ "id": "b", "name": "groq/b", "exists": false }));
     assert_eq!(listed["notes"], json!(["Skipped 1 of the provider's models, whose names are invalid."]));
     providers.take_sent().await;
@@ -298,17 +298,17 @@ async fn a_providers_models_are_listed_and_several_are_added_in_one_change() {
         let sent = providers.take_sent().await;
         assert!(sent.starts_with(request) && sent.contains(credential), "{sent}");
     }
-    cli(&app, "model provider models groq --base-url https://relay.test/v1").await;
+    cli(&app, "provider models groq --base-url https://relay.test/v1").await;
     assert!(!providers.take_sent().await.contains("key-of-"));
-    assert_rejected(&app, "model provider models databricks", "HTTP status 404").await;
+    assert_rejected(&app, "provider models databricks", "HTTP status 404").await;
     assert!(providers.take_sent().await.starts_with("GET /api/2.0/serving-endpoints "));
-    assert_rejected(&app, "model provider models zai", "cannot list the models of Z.ai").await;
-    assert_rejected(&app, "model provider add groq b openai/gpt-oss-20", "Did you mean \"openai/gpt-oss-20b\"?").await;
-    assert_rejected(&app, "model provider add groq wild* --untested", "cannot be used in a model name").await;
+    assert_rejected(&app, "provider models zai", "cannot list the models of Z.ai").await;
+    assert_rejected(&app, "provider add groq b openai/gpt-oss-20", "Did you mean \"openai/gpt-oss-20b\"?").await;
+    assert_rejected(&app, "provider add groq wild* --skip-test", "cannot be used in a model name").await;
 
     let version = async || admin(&app, Method::GET, "/models", Value::Null).await["version"].as_u64().unwrap();
     assert_eq!(version().await, 0);
-    let added = cli(&app, "model provider add groq b openai/gpt-oss-20b").await;
+    let added = cli(&app, "provider add groq b openai/gpt-oss-20b").await;
     assert_eq!(
         added,
         json!({ "created": ["groq/b", "groq/openai/gpt-oss-20b"], "existing": [], "unpriced": ["groq/b"] })
@@ -316,7 +316,7 @@ async fn a_providers_models_are_listed_and_several_are_added_in_one_change() {
     assert_eq!(version().await, 1);
     let call = providers.call(&app, "groq/openai/gpt-oss-20b").await;
     assert_eq!(destination(&call), ["api.groq.com", "openai/gpt-oss-20b", "Bearer key-of-groq"]);
-    let added = cli(&app, "model provider add groq --all").await;
+    let added = cli(&app, "provider add groq --all").await;
     assert_eq!((&added["created"], &added["existing"][0]), (&json!(["groq/<i>c"]), &json!("groq/b")));
 
     let console = signed_in(&app).await;

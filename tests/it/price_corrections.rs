@@ -17,21 +17,10 @@ async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and
     let node = &app.gateway;
     cli_json(
         node,
-        &[
-            "team",
-            "create",
-            "--name",
-            "core",
-            "--budget-usd",
-            "100",
-            "--budget-usd-per-hour",
-            "50",
-            "--time-zone",
-            "Asia/Tokyo",
-        ],
+        &["team", "create", "core", "--budget-usd", "100", "--budget-usd-per-hour", "50", "--time-zone", "Asia/Tokyo"],
     )
     .await;
-    cli_json(node, &["quota", "set", "team:core", "--models", "m", "--budget-usd", "7"]).await;
+    cli_json(node, &["budget", "set", "team:core", "--models", "m", "--budget-usd", "7"]).await;
     let client = client_with(&app, json!({ "name": "app", "team": "core", "budget_usd": 30 })).await;
     for _ in 0..4 {
         assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
@@ -53,7 +42,7 @@ async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and
     );
 
     let set = |usd: &'static str| {
-        vec!["price", "set", "m", "--input-usd-per-million", usd, "--output-usd-per-million", usd, "--from", &day]
+        vec!["model", "price", "set", "m", "--input-price", usd, "--output-price", usd, "--from", &day]
     };
     let preview = output_text(&gateway(node, &[set("20000"), vec!["--dry-run"]].concat()).await);
     assert!(
@@ -67,7 +56,7 @@ async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and
         assert_eq!(cli_json(node, &set(usd)).await["corrected"]["months"][0]["after_nano_usd"], expected);
         assert_eq!(cost().await, expected);
         assert_eq!(cli_json(node, &["usage", "verify"]).await["agree"], true);
-        let team = cli_json(node, &["quota", "show", "team:core"]).await;
+        let team = cli_json(node, &["budget", "show", "team:core"]).await;
         assert_eq!([&team["quotas"][0]["used"], &team["model_quotas"][0]["used"]], [expected; 2], "{team}");
         if usd == "20000" {
             assert!(
@@ -122,17 +111,7 @@ async fn the_monthly_report_is_sent_automatically_and_closes_the_month() {
     let month = month.to_string();
     cli_json(
         node,
-        &[
-            "price",
-            "set",
-            "m",
-            "--input-usd-per-million",
-            "10",
-            "--output-usd-per-million",
-            "10",
-            "--from",
-            "2020-01-01",
-        ],
+        &["model", "price", "set", "m", "--input-price", "10", "--output-price", "10", "--from", "2020-01-01"],
     )
     .await;
     assert_eq!(
@@ -156,7 +135,7 @@ async fn a_price_starts_at_local_midnight_and_key_info_includes_corrections_of_c
     let month = Month::from_wall_us(base::clock::wall_us(), &calendar).unwrap().add_months(-2, &calendar).unwrap();
     let app = app().pool("m", |pool| pool).set("quotas.time_zone", zone).start().await.unwrap();
     let node = &app.gateway;
-    let key = cli_json(node, &["key", "create", "--name", "app"]).await;
+    let key = cli_json(node, &["key", "create", "app"]).await;
     let url = format!("sqlite:{}", node.data_dir().join("identity.db").display());
     let database = store::db::Database::open(&url).await.unwrap();
     // Two requests cost $12.50 each. The first is on the evening before the month, which is already the 1st in UTC.
@@ -174,8 +153,8 @@ async fn a_price_starts_at_local_midnight_and_key_info_includes_corrections_of_c
     database.close().await;
     cli_json(node, &["usage", "close", &month.to_string(), "--yes"]).await;
     let from = format!("{month}-01");
-    let prices = ["--input-usd-per-million", "10", "--output-usd-per-million", "10"];
-    let price = cli_json(node, &[&["price", "set", "m", "--from", &from][..], &prices].concat()).await;
+    let prices = ["--input-price", "10", "--output-price", "10"];
+    let price = cli_json(node, &[&["model", "price", "set", "m", "--from", &from][..], &prices].concat()).await;
     assert_eq!(price["from"], store::format::rfc3339(month.period.from.wall_us));
 
     let client = app.client.with_key(key["key"].as_str().unwrap());

@@ -49,14 +49,14 @@ async fn catalog_prices_are_charged_exactly() {
     let text = format!("\u{feff}{{{HAIKU}}}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let file = app.gateway.data_dir().join("catalogue.json");
     std::fs::write(&file, text).unwrap();
-    let import = ["price", "import", file.to_str().unwrap()];
+    let import = ["model", "price", "import", file.to_str().unwrap()];
     let dry_run = run_line_json(&app, &[&import[..], &["--dry-run"]].concat()).await;
     assert_eq!((changes(&dry_run), without_price().await), (vec![("claude-haiku-5-5", "new")], Some(2.0)));
     let imported = run_line_json(&app, &import).await;
     assert_eq!((changes(&imported), &imported["not_found"]), (vec![("claude-haiku-5-5", "new")], &json!(["llama"])));
     assert_eq!(changes(&run_line_json(&app, &import).await), [("claude-haiku-5-5", "unchanged")]);
     assert_eq!(without_price().await, Some(1.0));
-    let listed = run_line_json(&app, &["price", "list"]).await;
+    let listed = run_line_json(&app, &["model", "price", "list"]).await;
     let listed: Vec<_> = listed.as_array().unwrap().iter().map(|row| json!([row["model"], row["source"]])).collect();
     assert_eq!(
         listed,
@@ -80,14 +80,14 @@ async fn an_invalid_catalog_changes_nothing_and_reports_why() {
     let file = app.gateway.data_dir().join("prices.txt");
     for (text, expected_text) in [("<html>", "is not valid JSON"), ("{}", "contains no model"), ("", "is empty")] {
         std::fs::write(&file, text).unwrap();
-        let output = gateway(&app, &["price", "import", file.to_str().unwrap()]).await;
+        let output = gateway(&app, &["model", "price", "import", file.to_str().unwrap()]).await;
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(
             output.status.code() == Some(2) && error.contains(expected_text) && error.contains("prices.txt"),
             "{error}"
         );
     }
-    assert_eq!(run_line_json(&app, &["price", "list"]).await[0]["source"], Value::Null);
+    assert_eq!(run_line_json(&app, &["model", "price", "list"]).await[0]["source"], Value::Null);
 }
 
 /// Serves the current value of `text` over HTTP, and returns the URL.
@@ -118,16 +118,12 @@ async fn prices_follow_a_catalog_and_a_tenfold_change_waits_for_an_admin() {
     let text = Arc::new(Mutex::new(catalogue("1e-07", "1e-06")));
     let claude = |pool: support::Pool| pool.set("dialect", "anthropic");
     let app = app().pool("claude-*", claude).set("price_catalogue.url", serve_catalog(&text)).start().await.unwrap();
-    let first = run_line_json(&app, &["price", "update"]).await;
+    let first = run_line_json(&app, &["model", "price", "update"]).await;
     assert_eq!(changes(&first), [("claude-haiku-5-5", "new"), ("claude-opus-5", "new")], "each by its own name");
-    run_line_json(
-        &app,
-        &["price", "set", "claude-opus-5", "--input-usd-per-million", "2", "--output-usd-per-million", "9"],
-    )
-    .await;
+    run_line_json(&app, &["model", "price", "set", "claude-opus-5", "--input-price", "2", "--output-price", "9"]).await;
 
     *text.lock().unwrap() = catalogue("1e-06", "1.2e-06");
-    let second = run_line_json(&app, &["price", "update"]).await;
+    let second = run_line_json(&app, &["model", "price", "update"]).await;
     assert_eq!(changes(&second), [("claude-haiku-5-5", "held"), ("claude-opus-5", "kept")]);
     let doctor = String::from_utf8(gateway(&app, &["doctor"]).await.stdout).unwrap();
     assert!(
@@ -135,10 +131,10 @@ async fn prices_follow_a_catalog_and_a_tenfold_change_waits_for_an_admin() {
             && doctor.contains(r#"\"claude-haiku-5-5\" changed to $1.00 input and $0.50 output"#),
         "{doctor}"
     );
-    let accepted = run_line_json(&app, &["price", "update", "--accept"]).await;
+    let accepted = run_line_json(&app, &["model", "price", "update", "--accept"]).await;
     assert_eq!(changes(&accepted), [("claude-haiku-5-5", "changed"), ("claude-opus-5", "kept")]);
     assert!(gateway(&app, &["doctor"]).await.status.success());
     *text.lock().unwrap() = "<html>".to_owned();
-    let broken = gateway(&app, &["price", "update"]).await;
+    let broken = gateway(&app, &["model", "price", "update"]).await;
     assert!(String::from_utf8(broken.stderr).unwrap().contains("is not valid JSON"), "and nothing changed");
 }

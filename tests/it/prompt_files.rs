@@ -202,7 +202,7 @@ async fn guardrails_and_regions_apply_to_the_content_of_a_file() {
         assert_eq!(chat(&app.client, "m", &[id]).await.error_code(), code);
     }
 
-    run_line_json(&app, &["team", "create", "--name", "legal", "--regions", "eu"]).await;
+    run_line_json(&app, &["team", "create", "legal", "--regions", "eu"]).await;
     let legal = client_with(&app, json!({"name": "desk", "team": "legal"})).await;
     assert_eq!(chat(&legal, "m", &[&upload(&legal, b"contract").await]).await.status, 403);
     assert_eq!(app.upstream.stats().requests, 2);

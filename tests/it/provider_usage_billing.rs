@@ -263,8 +263,8 @@ async fn a_daily_report_uses_the_budget_day() {
         let days = report(&[]).await;
         if before == day_at(hours) {
             assert_eq!(days, [(before.clone(), 2)], "{zone}");
-            assert_eq!(report(&["--from", &before]).await, days, "{zone}");
-            assert_eq!(report(&["--to", &before]).await, [], "{zone}");
+            assert_eq!(report(&["--since", &before]).await, days, "{zone}");
+            assert_eq!(report(&["--until", &before]).await, [], "{zone}");
         }
     }
 }

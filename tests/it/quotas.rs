@@ -12,10 +12,10 @@ const SECRET: &str = "whsec_0123456789";
 async fn quotas_are_set_shown_and_adjusted_by_the_command_line() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app = app.start().await.unwrap();
-    let key = run_line_json(&app, &["key", "create", "--name", "app", "--tokens-per-day", "1000"]).await;
+    let key = run_line_json(&app, &["key", "create", "app", "--tokens-per-day", "1000"]).await;
     let client = app.client.with_key(key["key"].as_str().unwrap());
     let set = [
-        "quota",
+        "budget",
         "set",
         "key:app",
         "--tokens-per-month",
@@ -28,7 +28,7 @@ async fn quotas_are_set_shown_and_adjusted_by_the_command_line() {
     run_line_json(&app, &set).await;
     assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
     let used = async || -> Vec<Value> {
-        let shown = run_line_json(&app, &["quota", "show", "key:app"]).await;
+        let shown = run_line_json(&app, &["budget", "show", "key:app"]).await;
         shown["quotas"]
             .as_array()
             .unwrap()
@@ -42,14 +42,14 @@ async fn quotas_are_set_shown_and_adjusted_by_the_command_line() {
     // The monthly quota is now the tightest. It admits 200 more tokens once its usage is reduced by 50.
     let rejected = client.chat(&sized_body("m", "x", 200)).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "insufficient_quota"));
-    run_line_json(&app, &["quota", "adjust", "key:app", "--quota", "tokens-per-month", "--by", "-50"]).await;
+    run_line_json(&app, &["budget", "adjust", "key:app", "--quota", "tokens-per-month", "--by", "-50"]).await;
     assert_eq!(client.chat(&sized_body("m", "x", 200)).await.unwrap().status, 200);
     let audit = app.client.admin(reqwest::Method::GET, "/audit", None).await.unwrap().1;
     assert_eq!(
         (&audit["events"][0]["action"], &audit["events"][0]["detail"]["delta"]),
         (&json!("quota.adjust"), &json!(-50))
     );
-    let all = run_line_json(&app, &["quota", "show"]).await;
+    let all = run_line_json(&app, &["budget", "show"]).await;
     assert_eq!(all.as_array().unwrap().len(), 1, "{all}");
 }
 
@@ -72,7 +72,7 @@ async fn a_lifetime_request_quota_is_exact_across_three_nodes_until_it_is_raised
         rejected[0].json()
     );
 
-    let set = ["quota", "set", "key:prepaid", "--requests-total", "8"];
+    let set = ["budget", "set", "key:prepaid", "--requests-total", "8"];
     let shown = crate::command::cli_json(&cluster.nodes[1], &set).await;
     let quota = |name: &str| shown["quotas"].as_array().unwrap().iter().find(|quota| quota["quota"] == name).unwrap();
     assert_eq!((&quota("requests_total")["left"], &quota("requests_total")["resets_at"]), (&json!(1), &Value::Null));
@@ -97,7 +97,7 @@ async fn a_time_zone_change_is_not_a_usage_discrepancy() {
     assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
     crate::rig::usage_rows(&app.client, 2).await;
     // Monday starts in Tokyo at 15:00 UTC.
-    let show = async || run_line_json(&app, &["quota", "show", "team:core"]).await.to_string();
+    let show = async || run_line_json(&app, &["budget", "show", "team:core"]).await.to_string();
     wait_until(async || show().await.contains("T15:00:00")).await;
     let verify = async || app.client.admin(reqwest::Method::GET, "/usage/verify", None).await.unwrap().1;
     wait_until(async || verify().await["agree"] == true).await;
@@ -199,9 +199,9 @@ async fn a_price_set_by_the_command_line_is_charged_and_outlives_a_restart() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let mut app = app.start().await.unwrap();
     // A million tokens cost $200,000, so 100 tokens cost $20.
-    let price = ["price", "set", "m", "--input-usd-per-million", "200000", "--output-usd-per-million", "200000"];
+    let price = ["model", "price", "set", "m", "--input-price", "200000", "--output-price", "200000"];
     run_line_json(&app, &price).await;
-    let key = run_line_json(&app, &["key", "create", "--name", "rich", "--budget-usd", "60"]).await;
+    let key = run_line_json(&app, &["key", "create", "rich", "--budget-usd", "60"]).await;
     let key = key["key"].as_str().unwrap().to_owned();
     for _ in 0..2 {
         assert_eq!(app.client.with_key(&key).chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
@@ -210,7 +210,7 @@ async fn a_price_set_by_the_command_line_is_charged_and_outlives_a_restart() {
     assert_eq!(app.client.with_key(&key).chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
     let rejected = app.client.with_key(&key).chat(&sized_body("m", "x", 20)).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "insufficient_quota"));
-    let listed = run_line_json(&app, &["price", "list"]).await;
+    let listed = run_line_json(&app, &["model", "price", "list"]).await;
     assert_eq!((&listed[0]["model"], &listed[0]["source"]), (&json!("m"), &json!("database")));
 }
 
@@ -224,7 +224,7 @@ async fn a_temporary_increase_expires_and_never_undoes_later_changes() {
     wait_until(async || ask().await == 429).await;
     let soon = |seconds: u64| store::format::rfc3339(base::clock::wall_us() + seconds * 1_000_000);
     let give = async |amount: &str, until: &str| {
-        run_line_json(&app, &["quota", "extra", "key:app", "--extra-usd", amount, "--until", until]).await
+        run_line_json(&app, &["budget", "extra", "key:app", "--extra-usd", amount, "--until", until]).await
     };
     let given = give("50", &soon(4)).await;
     let quota = &given["quotas"][0];
@@ -233,19 +233,19 @@ async fn a_temporary_increase_expires_and_never_undoes_later_changes() {
     wait_until(async || ask().await == 200).await;
     let export = crate::command::output_text(&crate::command::gateway(&app.gateway, &["config", "export"]).await);
     assert!(export.contains("budget_nano_usd = 100000000\n"), "temporary budgets are not exported: {export}");
-    let limit = async || run_line_json(&app, &["quota", "show", "key:app"]).await["quotas"][0]["limit"].clone();
+    let limit = async || run_line_json(&app, &["budget", "show", "key:app"]).await["quotas"][0]["limit"].clone();
     wait_until(async || limit().await == 100_000_000).await;
     wait_until(async || ask().await == 429).await;
     // A limit that was set while the extra budget was active is kept.
     give("50", &soon(2)).await;
-    run_line_json(&app, &["quota", "set", "key:app", "--budget-usd", "7"]).await;
+    run_line_json(&app, &["budget", "set", "key:app", "--budget-usd", "7"]).await;
     // Let the extra budget expire, to check that the limit does not change.
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;
     assert_eq!(limit().await, 7_000_000_000_u64);
     let rejected = crate::command::output_text(
         &crate::command::gateway(
             &app.gateway,
-            &["quota", "extra", "key:app", "--extra-usd", "5", "--until", "someday"],
+            &["budget", "extra", "key:app", "--extra-usd", "5", "--until", "someday"],
         )
         .await,
     );

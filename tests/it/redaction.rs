@@ -46,15 +46,15 @@ async fn url_secrets_are_never_displayed_and_survive_export_and_apply() {
     let node = &app.gateway;
     let mut shown = String::new();
     for args in [
-        &["model", "add", "one", "--url", &secret_url(&app, "one"), "--set", "api_key=sk-hunter2-key"][..],
-        &["model", "add", "two", "--url", &secret_url(&app, "two"), "--untested"],
-        &["target", "add", "two", "east", "--url", &secret_url(&app, "east"), "--untested"],
-        &["firewall", "set", "outside", "disabled", "--guardrail", &secret_url(&app, "guardrail")],
+        &["model", "add", "one", "--base-url", &secret_url(&app, "one"), "--set", "api_key=sk-hunter2-key"][..],
+        &["model", "add", "two", "--base-url", &secret_url(&app, "two"), "--skip-test"],
+        &["model", "target", "create", "two", "east", "--base-url", &secret_url(&app, "east"), "--skip-test"],
+        &["guardrail", "set", "outside", "disabled", "--guardrail", &secret_url(&app, "guardrail")],
     ] {
         shown += &cli_json(node, args).await.to_string();
     }
     for invalid in [format!("https://ann:{SECRET}/x@a.example/v1"), format!("a.example/v1?key={SECRET}")] {
-        let rejected = gateway(node, &["model", "add", "bad", "--url", &invalid, "--untested"]).await;
+        let rejected = gateway(node, &["model", "add", "bad", "--base-url", &invalid, "--skip-test"]).await;
         assert!(output_text(&rejected).contains("a.example/v1"), "{}", output_text(&rejected));
         shown += &output_text(&rejected);
     }
@@ -96,11 +96,11 @@ async fn url_secrets_are_never_displayed_and_survive_export_and_apply() {
     let (status, sent_back) = app.client.admin(Method::PUT, "/config", Some(&config)).await.unwrap();
     assert_eq!((status, &sent_back["changes"]), (200, &json!([])), "{sent_back}");
     let displayed = get(&app, "/models/one").await["set"]["base_url"].as_str().unwrap().to_owned();
-    cli_json(node, &["model", "set", "one", "--url", &displayed]).await;
+    cli_json(node, &["model", "update", "one", "--base-url", &displayed]).await;
     assert!(upstream_path(&app, "one").await.ends_with("?code=hunter2-one&api-version=2"));
     assert_eq!(app.upstream.calls().last().unwrap().header("api-key"), Some("sk-hunter2-key"));
     let elsewhere = format!("{}?code=***", other_host.url());
-    let moved = gateway(node, &["model", "set", "one", "--untested", "--url", &elsewhere]).await;
+    let moved = gateway(node, &["model", "update", "one", "--skip-test", "--base-url", &elsewhere]).await;
     assert!(
         output_text(&moved).contains("is missing the value of the query parameter `code`"),
         "{}",
@@ -109,7 +109,7 @@ async fn url_secrets_are_never_displayed_and_survive_export_and_apply() {
 
     // A cluster without these models names every secret that it lacks.
     for model in ["one", "two"] {
-        cli_json(node, &["model", "remove", model, "--yes"]).await;
+        cli_json(node, &["model", "delete", model, "--yes"]).await;
     }
     let rejected = gateway(node, &["config", "apply", file]).await;
     assert!(!rejected.status.success());
@@ -134,7 +134,7 @@ async fn model_tests_are_audited_and_provider_errors_contain_no_secrets() {
     let app = app.pool("strict", move |pool| pool.set("base_url", rejecting)).start().await.unwrap();
     let node = &app.gateway;
     let url = secret_url(&app, "query");
-    let add = ["model", "add", "new", "--url", &url, "--set", "api_key=sk-hunter2/key"];
+    let add = ["model", "add", "new", "--base-url", &url, "--set", "api_key=sk-hunter2/key"];
     let respond = |status: u16, message: &str| {
         let body = format!(r#"{{"error":{{"message":"{message}"}}}}"#);
         app.upstream.set(Reply { act: ReplyAction::Status { status, body: Some(body) }, ..Reply::default() });
@@ -148,7 +148,7 @@ async fn model_tests_are_audited_and_provider_errors_contain_no_secrets() {
     respond(400, r"bad key sk-hunter2\/key for ?code=hunter2-query");
     let rejected = output_text(&gateway(node, &add).await);
     assert!(rejected.contains("bad key *** for ?code=***"), "{rejected}");
-    cli_json(node, &[&add[..], &["--untested"]].concat()).await;
+    cli_json(node, &[&add[..], &["--skip-test"]].concat()).await;
     let reply = app.client.chat(&chat_body("new", "x", 5)).await.unwrap();
     assert_eq!(reply.json()["error"]["message"], "bad key *** for ?code=***");
 

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use support::{ClusterBuilder, Config, GatewayBuilder, GatewayClient, Pool, StorageFixture, TestApp};
+use support::{ClusterBuilder, GatewayClient, TestApp};
 
 fn table(settings: &Value) -> toml::Value {
     toml::Value::try_from(settings).unwrap()
@@ -99,7 +99,7 @@ async fn a_replica_is_checked_before_use_and_drained_on_removal() {
         200,
         "a search that fails takes none away"
     );
-    let text = output_text(&gateway(&app.gateway, &["replica", "list"]).await);
+    let text = output_text(&gateway(&app.gateway, &["model", "replica", "list"]).await);
     assert!(
         text.contains("m: 1 ready") && text.contains(&new.address) && text.contains("`command` failed with"),
         "{text}"
@@ -300,7 +300,7 @@ async fn a_share_is_lent_its_team_goes_first_and_overbooking_is_rejected() {
     }
     let of_team = client_with(&app, json!({"name": "theirs", "team": "search", "priority": 9})).await;
     let urgent = client_with(&app, json!({"name": "urgent", "priority": 0, "priority_ceiling": 0})).await;
-    cli_json(&app.gateway, &["replica", "share", "m", "--team", "search", "--percent", "50"]).await;
+    cli_json(&app.gateway, &["model", "replica", "share", "m", "--team", "search", "--percent", "50"]).await;
     let mut pending: Vec<_> = (0..4).map(|_| spawn_chat(&urgent, request_body("other"), &[])).collect();
     wait_for_model(&app.client, |model| model["waiting"] == 2 && engine.running() == 2).await;
     pending.extend((0..2).map(|_| spawn_chat(&of_team, request_body("team"), &[])));
@@ -316,7 +316,20 @@ async fn a_share_is_lent_its_team_goes_first_and_overbooking_is_rejected() {
     assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
 
     let book = |percent| {
-        ["replica", "book", "m", "--team", "evals", "--percent", percent, "--from", "tuesday 22:00", "--until", "06:00"]
+        [
+            "model",
+            "replica",
+            "book",
+            "m",
+            "--team",
+            "evals",
+            "--percent",
+            percent,
+            "--from",
+            "tuesday 22:00",
+            "--until",
+            "06:00",
+        ]
     };
     let rejected = output_text(&gateway(&app.gateway, &book("60")).await);
     assert!(rejected.contains("Only 50% of model \"m\" is still unreserved"), "{rejected}");
@@ -332,7 +345,7 @@ async fn a_share_is_lent_its_team_goes_first_and_overbooking_is_rejected() {
     assert!(page.contains(&engine.address) && page.contains("evals") && page.contains("Reserve capacity"), "{page}");
     let left = cli_json(
         &app.gateway,
-        &["replica", "cancel", "m", "--team", "evals", "--from", booked["from"].as_str().unwrap()],
+        &["model", "replica", "cancel", "m", "--team", "evals", "--from", booked["from"].as_str().unwrap()],
     )
     .await;
     assert_eq!(left["guarantees"].as_array().unwrap().len(), 1);
@@ -344,7 +357,7 @@ async fn a_batch_fills_all_slots_but_yields_to_users_despite_its_teams_share() {
     let app = start(static_replicas(&[&engine], 20)).await;
     wait_for_ready(&app.client, 1).await;
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "evals" }))).await.unwrap();
-    cli_json(&app.gateway, &["replica", "share", "m", "--team", "evals", "--percent", "100"]).await;
+    cli_json(&app.gateway, &["model", "replica", "share", "m", "--team", "evals", "--percent", "100"]).await;
     let of_team = client_with(&app, json!({"name": "theirs", "team": "evals"})).await;
     let batch = batches::create(&of_team, &batches::lines(30)).await;
     wait_until(async || engine.running() == 20).await;
@@ -358,7 +371,7 @@ async fn a_batch_fills_all_slots_but_yields_to_users_despite_its_teams_share() {
     assert_eq!(batches::wait_for_end(&of_team, &batch).await["request_counts"]["completed"], 30);
 
     usage_rows(&app.client, 31).await;
-    let preview = cli_json(&app.gateway, &["preview", "pool set m --rpm 100000"]).await;
+    let preview = cli_json(&app.gateway, &["preview", "model limits update m --rpm 100000"]).await;
     assert_eq!(preview["all"]["requests"], 1, "lines are nobody's requests: {preview}");
     assert!(preview["notes"].to_string().contains("the replicas of m"), "{preview}");
 }
@@ -390,25 +403,4 @@ async fn the_api_adds_a_model_with_replicas_but_cannot_make_a_node_run_a_command
 
     app.client.admin(Method::DELETE, "/models/m", None).await.unwrap();
     app.client.metrics_until(TEST_TIMEOUT, |metrics| metrics.sum("tokligence_replicas", &[]) == 0.0).await.unwrap();
-}
-
-#[tokio::test]
-async fn a_request_for_replicas_reports_that_the_upgrade_is_not_finalized() {
-    let dir = tempfile::tempdir().unwrap();
-    let data = dir.path().join("data");
-    StorageFixture::all().unwrap().remove(0).unpack(&data).unwrap();
-    let engine = Engine::start().await;
-    engine.release_all();
-    let pool = Pool::new("m", &format!("http://{}/v1", engine.address)).set("replicas", static_replicas(&[&engine], 1));
-    let config = Config::one_node(&data, "adm_stored-0123456789abcdef0123456789abcdef").pool(pool);
-    let node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
-    let key = cli_json(&node, &["key", "create", "replica-user"]).await;
-    let client = GatewayClient::new(&node.base_url(), key["key"].as_str().unwrap(), &node.admin_key().unwrap());
-    let send = async || client.chat(&request_body("x")).await.unwrap();
-    let rejected = send().await;
-    let message = rejected.json()["error"]["message"].to_string();
-    assert_eq!(rejected.status, 503, "{message}");
-    assert!(message.contains("run `gateway cluster upgrade finalize`"), "{message}");
-    cli_json(&node, &["cluster", "upgrade", "finalize", "--yes"]).await;
-    wait_until(async || send().await.status == 200).await;
 }

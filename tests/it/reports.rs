@@ -39,7 +39,7 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
     // The rows add up to the total.
     let whole = read(&["--by", "month"]).await[0]["cost_nano_usd"].as_u64().unwrap();
     assert_eq!(rows.iter().map(|row| row["cost_nano_usd"].as_u64().unwrap()).sum::<u64>(), whole);
-    let core = read(&["--by", "model", "--team", "core", "--from", &today, "--through", &today]).await;
+    let core = read(&["--by", "model", "--team", "core", "--since", &today, "--through", &today]).await;
     assert_eq!((core.len(), &core[0]["of"], &core[0]["calls"]), (2, &json!("a"), &json!(2)), "{core:?}");
 
     let teams = read(&["--by", "team"]).await;

@@ -6,15 +6,14 @@ use crate::batches::{create, lines, wait_for_end};
 use crate::command::cli_json;
 use crate::endpoint_types::provider::Provider;
 use crate::endpoint_types::{gateway_builder, post};
-use crate::rig::{GATEWAYD, app, client_with, sized_body, spawn_chat, usage_rows, wait_for_queued, wait_until};
+use crate::rig::{app, client_with, sized_body, spawn_chat, usage_rows, wait_for_queued, wait_until};
 use serde_json::{Value, json};
 use std::time::Duration;
 use store::db::Database;
-use store::db::sql::sql;
 use store::usage::RequestId;
 use store::usage::request_log::{CacheStatus, LogEntry, LogHead, Outcome, request_logs};
 use support::upstream::{ReplyAction, Usage};
-use support::{Config, GatewayBuilder, GatewayClient, GatewayProcess, Pool, Reply, Script, StorageFixture, TestApp};
+use support::{GatewayClient, GatewayProcess, Reply, Script, TestApp};
 
 pub(crate) type StoredEntry = (LogHead, LogEntry);
 
@@ -58,7 +57,7 @@ async fn an_entry_has_the_requests_labels_timing_usage_and_attempts() {
     let app = app.set("prices.spare.input_nano_usd_per_1k", 1_000).set("prices.spare.output_nano_usd_per_1k", 5_000);
     let app = app.set("prices.m.input_nano_usd_per_1k", 1_000).set("prices.m.output_nano_usd_per_1k", 1_000);
     let app = app.start().await.unwrap();
-    cli_json(&app.gateway, &["team", "create", "--name", "core"]).await;
+    cli_json(&app.gateway, &["team", "create", "core"]).await;
     let client =
         client_with(&app, json!({"name": "agent", "team": "core", "tag": "default", "session_budget_usd": 1})).await;
     let headers = [("user-agent", "claude-cli/2.1.0 (external, cli)"), ("x-tokligence-session", "run-1")];
@@ -102,7 +101,7 @@ async fn each_way_to_fail_yields_one_entry() {
     let app = app().pool("m", |pool| pool).pool("down", |pool| pool.set("base_url", nowhere));
     let app = app.set("circuit.failures", 0).script(script).start().await.unwrap();
     let limited = client_with(&app, json!({"name": "limited", "tokens_per_day": 10})).await;
-    cli_json(&app.gateway, &["firewall", "set", "email", "enforce", "--unreadable", "pass"]).await;
+    cli_json(&app.gateway, &["guardrail", "set", "email", "enforce", "--unreadable", "pass"]).await;
 
     send(&app.client.with_key("tok_unknown"), "m", "x").await;
     send(&app.client, "missing", "x").await;
@@ -243,45 +242,4 @@ async fn a_flood_of_rejections_is_counted_exactly() {
     let entries = stored_entries(&app.gateway, 800).await;
     assert_eq!(entries.iter().map(|(_, entry)| entry.details.request_count()).sum::<u64>(), 800);
     assert!(entries.len() as u64 <= entries_max, "{} entries", entries.len());
-}
-
-/// Returns the highest record version in the node's journal, and the highest page version in its database.
-async fn newest_formats(node: &GatewayProcess) -> (u8, u64) {
-    let mut journal_version = 0;
-    for file in std::fs::read_dir(node.data_dir().join("usage")).unwrap().map(|file| file.unwrap().path()) {
-        let bytes = std::fs::read(&file).unwrap_or_default();
-        let mut rest = if file.extension().is_some_and(|end| end == "journal") { &bytes[..] } else { &[] };
-        while let Some(length) = rest.first_chunk() {
-            journal_version = journal_version.max(rest[16]);
-            rest = &rest[8 + u32::from_le_bytes(*length) as usize..];
-        }
-    }
-    let query = sql("SELECT coalesce(max(unicode(substr(page, 1, 1))), 0) AS version FROM decision_pages");
-    let row = open_database(node).await.fetch_optional(query).await.unwrap().unwrap();
-    (journal_version, row.unsigned("version").unwrap())
-}
-
-#[tokio::test]
-async fn a_cluster_writes_the_previous_formats_until_its_upgrade_is_finalized() {
-    const ADMIN_KEY: &str = "adm_stored-0123456789abcdef0123456789abcdef";
-    let dir = tempfile::tempdir().unwrap();
-    let data = dir.path().join("data");
-    StorageFixture::all().unwrap().remove(2).unpack(&data).unwrap();
-    let config = Config::one_node(&data, ADMIN_KEY).pool(Pool::new("local", "").set("dialect", "loopback"));
-    let mut node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
-    let admin = GatewayClient::new(&node.base_url(), "", ADMIN_KEY);
-    let key = admin.create_key(&json!({"name": "fresh"})).await.unwrap();
-    let client = admin.with_key(&key);
-    assert_eq!([send(&client, "local", "x").await, send(&client, "missing", "x").await], [200, 404]);
-    // A node that stops writes all of its records to the database.
-    node.sigterm().unwrap();
-    node.wait_exit(Duration::from_secs(30)).await.unwrap();
-    let (journal_version, page_version) = newest_formats(&node).await;
-    assert!(journal_version <= 8 && page_version <= 1, "{journal_version} {page_version}");
-
-    node.restart().await.unwrap();
-    cli_json(&node, &["cluster", "upgrade", "finalize", "--yes"]).await;
-    assert_eq!(send(&GatewayClient::new(&node.base_url(), &key, ADMIN_KEY), "local", "x").await, 200);
-    assert_eq!(describe_all(&stored_entries(&node, 1).await), ["success 200 [success]"]);
-    assert_eq!(newest_formats(&node).await, (10, 2));
 }

@@ -40,8 +40,8 @@ async fn filters_select_requests_and_an_entry_shows_the_providers_error() {
     let script = Script::from(Reply::tokens(2)).on_body("broken", Reply::status(400)).on_body("slow", slow);
     let app = app().pool("m", |pool| pool).script(script).set("prices.m.input_nano_usd_per_1k", 1_000_000_000);
     let app = app.set("prices.m.output_nano_usd_per_1k", 0).start().await.unwrap();
-    cli_json(&app.gateway, &words("team create --name core")).await;
-    cli_json(&app.gateway, &words("user create --name ada --team core")).await;
+    cli_json(&app.gateway, &words("team create core")).await;
+    cli_json(&app.gateway, &words("user create ada --team core")).await;
     let ada = client_with(&app, json!({ "name": "laptop", "user": "ada" })).await;
     let headers = [("user-agent", "claude-cli/2.1.0 (external)"), ("x-tokligence-tag", "nightly")];
     let slow = ada.chat_with(&chat_body("m", "slow", 8), &headers).await.unwrap().header("x-request-id").to_owned();
@@ -157,7 +157,7 @@ async fn the_remaining_filters_select_the_requests_that_match() {
         assert_eq!(ids(&logs(node, &format!("--min-queue-time {us}us")).await).contains(&&*queued), is_found);
     }
     // Statistics also accept a duration or a time, under the same names.
-    for (range, requests) in [("--since 1h", 7), ("--since yesterday --until now", 7), ("--from 2h --to 1h", 0)] {
+    for (range, requests) in [("--since 1h", 7), ("--since yesterday --until now", 7), ("--since 2h --until 1h", 0)] {
         assert_eq!(ids(&logs(node, range).await).len(), requests, "{range}");
         assert_eq!(cli_json(node, &words(&format!("stats {range}"))).await["total"]["requests"], requests, "{range}");
     }
@@ -169,20 +169,18 @@ async fn leads_see_their_team_and_members_see_their_own_requests() {
     let node = &app.gateway;
     let mut keys = Vec::new();
     let mut sent = Vec::new();
-    for line in
-        ["team create --name red", "team create --name blue", "user create --name lead --team red --role team_lead"]
-    {
+    for line in ["team create red", "team create blue", "user create lead --team red --role team_lead"] {
         cli_json(node, &words(line)).await;
     }
     for (name, team) in [("ada", "red"), ("bob", "red"), ("eve", "blue")] {
-        cli_json(node, &["user", "create", "--name", name, "--team", team]).await;
+        cli_json(node, &["user", "create", name, "--team", team]).await;
         let client = client_with(&app, json!({ "name": name, "user": name, "session_tokens": 100_000 })).await;
         // Bob's session has the same name as a session in the other team.
         let session = [("x-tokligence-session", if name == "ada" { "ada" } else { "run" })];
         sent.push(client.chat_with(&chat_body("m", "x", 8), &session).await.unwrap().header("x-request-id").to_owned());
         keys.push(client.key().to_owned());
     }
-    let lead = cli_json(node, &words("key create --name lead --user lead --scope admin")).await;
+    let lead = cli_json(node, &words("key create lead --user lead --scope admin")).await;
     wait_for_entry(&app.client, &sent[2]).await;
     let endpoint = node.base_url();
     let run_as = async |credential: &str, filters: &str| {
@@ -254,10 +252,10 @@ async fn own_history(client: &GatewayClient, end_user: &str) -> Value {
 #[tokio::test]
 async fn an_application_key_and_an_end_user_see_only_their_own_logs_and_statistics() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    cli_json(&app.gateway, &words("user create --name ada")).await;
+    cli_json(&app.gateway, &words("user create ada")).await;
     let plugin = client_with(&app, json!({ "name": "plugin", "user": "ada" })).await;
     let laptop = client_with(&app, json!({ "name": "laptop", "user": "ada", "scopes": ["chat", "own"] })).await;
-    let shared = cli_json(&app.gateway, &words("key create --name webui --end-user-from x-user")).await;
+    let shared = cli_json(&app.gateway, &words("key create webui --end-user-from x-user")).await;
     let shared = app.client.with_key(shared["key"].as_str().unwrap());
     let mut sent = vec![send(&plugin, "m", "x").await, send(&laptop, "m", "x").await];
     for end_user in ["ann", "bob"] {
@@ -313,7 +311,7 @@ async fn following_rejections_and_statistics_cover_three_nodes_across_a_restart(
     cluster.restart(3).await.unwrap();
     assert_eq!(next_id().await, rejected);
 
-    let found = cli_json(&cluster.nodes[0], &words("refusals --key app")).await;
+    let found = cli_json(&cluster.nodes[0], &words("rejections --key app")).await;
     let fields = ["id", "node", "status", "key", "limit_of", "model", "client"].map(|name| found[0][name].clone());
     assert_eq!(Value::from_iter(fields), json!([rejected, 3, 429, "app", "key:app", "m", null]));
     let text = output_text(&gateway(&cluster.nodes[0], &["logs", "--errors"]).await);
@@ -321,7 +319,7 @@ async fn following_rejections_and_statistics_cover_three_nodes_across_a_restart(
     // A rejection that is both in a node's memory and in the log is listed once, with the client's address.
     let again = send(&clients[0], "m", "x").await;
     assert_eq!(next_id().await, again);
-    let found = cli_json(&cluster.nodes[1], &["refusals", "--reason", found[0]["reason"].as_str().unwrap()]).await;
+    let found = cli_json(&cluster.nodes[1], &["rejections", "--reason", found[0]["reason"].as_str().unwrap()]).await;
     assert_eq!((ids(&found), &found[0]["client"]), (vec![&*again, &*rejected], &json!("127.0.0.1")));
     let (_, local) = cluster.clients[0].admin(Method::GET, "/refusals", None).await.unwrap();
     assert_eq!((ids(&local["refusals"]), local["refusals"][0].get("node")), (vec![&*again], None));

@@ -13,8 +13,7 @@ use support::{GatewayClient, Reply, TestApp};
 /// Starts a gateway whose model costs $1 per 100,000 tokens, and returns it with a client for a new key.
 async fn start_with_prices(reply: Reply, key: Value) -> (TestApp, GatewayClient) {
     let app = app().pool("m", |pool| pool).script(reply.prompt_tokens(prompt_tokens("x"))).start().await.unwrap();
-    run_line_json(&app, &["price", "set", "m", "--input-usd-per-million", "10", "--output-usd-per-million", "10"])
-        .await;
+    run_line_json(&app, &["model", "price", "set", "m", "--input-price", "10", "--output-price", "10"]).await;
     let client = client_with(&app, key).await;
     (app, client)
 }

@@ -25,7 +25,7 @@ async fn a_teams_repeated_request_gets_the_cached_response_at_a_reduced_price() 
     let provider = Provider::start().await;
     let app = gateway_builder(&provider).start().await.unwrap();
     for team in ["search", "other"] {
-        run_line_json(&app, &["team", "create", "--name", team]).await;
+        run_line_json(&app, &["team", "create", team]).await;
     }
     let key = async |name: &str, team: &str| client_with(&app, json!({"name": name, "team": team})).await;
     let ann = key("ann", "search").await;
@@ -81,7 +81,7 @@ async fn a_teams_repeated_request_gets_the_cached_response_at_a_reduced_price() 
 #[tokio::test]
 async fn inputs_that_affect_a_response_change_the_cache_key_and_failures_are_not_cached() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(3)).start().await.unwrap();
-    run_line_json(&app, &["model", "add", "added", "--url", &app.upstream.base_url(), "--untested"]).await;
+    run_line_json(&app, &["model", "add", "added", "--base-url", &app.upstream.base_url(), "--skip-test"]).await;
     run_line_json(&app, &["cache", "on", "key:test"]).await;
     let client = &app.client;
     let hello = chat_body("m", "hello", 9);
@@ -110,7 +110,7 @@ async fn inputs_that_affect_a_response_change_the_cache_key_and_failures_are_not
     assert_eq!([respond(true).await, respond(false).await, respond(false).await], ["bypass", "miss", "hit"]);
 
     assert_eq!(chat_cache_outcome(client, &hello).await, "hit");
-    run_line_json(&app, &["firewall", "set", "email", "redact"]).await;
+    run_line_json(&app, &["guardrail", "set", "email", "redact"]).await;
     assert_eq!(
         [chat_cache_outcome(client, &hello).await, chat_cache_outcome(client, &hello).await],
         ["miss", "hit"],
@@ -118,7 +118,7 @@ async fn inputs_that_affect_a_response_change_the_cache_key_and_failures_are_not
     );
     let added = changed("model", json!("added"));
     assert_eq!([chat_cache_outcome(client, &added).await, chat_cache_outcome(client, &added).await], ["miss", "hit"]);
-    run_line_json(&app, &["model", "set", "added", "--upstream-model", "newer", "--untested"]).await;
+    run_line_json(&app, &["model", "update", "added", "--upstream-model", "newer", "--skip-test"]).await;
     assert_eq!(chat_cache_outcome(client, &added).await, "miss", "another model behind the name");
 
     let streamed = chat_body("m", "stream", 9);

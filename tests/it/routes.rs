@@ -1,5 +1,5 @@
 //! Tests which pool and target receive a model's requests: aliases that change at runtime, work modes, and the output
-//! of `gateway route explain`.
+//! of `gateway model explain`.
 
 use crate::command::GATEWAY;
 use crate::rig::{TEST_TIMEOUT, app};
@@ -12,7 +12,7 @@ async fn explain_route(client: &GatewayClient, model: &str) -> (Json, String) {
     let line = |format: &'static str| {
         let mut command = tokio::process::Command::new(GATEWAY);
         command.args(["--endpoint", &client.url(""), "--admin-key", client.admin_key(), "--output", format]);
-        command.args(["route", "explain", model]);
+        command.args(["model", "explain", model]);
         command
     };
     let json = line("json").output().await.unwrap();

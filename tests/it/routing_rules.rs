@@ -148,7 +148,7 @@ async fn rules_match_their_conditions_and_never_bypass_policy() {
     assert_eq!(chat_route(&app.client, &chat_body("m", &"word ".repeat(400), 10)).await, "long long");
     let embedding = app.client.request(Method::POST, "/v1/embeddings").json(&json!({ "model": "m", "input": "a" }));
     assert_eq!(app.client.send(embedding).await.unwrap().header("x-tokligence-rule"), "vectors");
-    cli(&app, "team create --name interns").await;
+    cli(&app, "team create interns").await;
     let intern = client_with(&app, json!({ "name": "intern", "team": "interns" })).await;
     assert_eq!(chat_route(&intern, &body("m")).await, "small interns,own");
 
@@ -246,7 +246,7 @@ async fn spend_limits_hold_behind_a_preference_and_at_target_prices() {
     let check = admin(&app.client, Method::POST, "/model-checks/small", json!({ "max_cost_nano_usd": CENT })).await;
     assert_eq!(json!([check["cap_reached"], check["cost_nano_usd"]]), json!([true, 0]), "{check}");
 
-    let create = ["model", "create", "new", "--base-url", &app.upstream.base_url(), "--untested"];
+    let create = ["model", "create", "new", "--base-url", &app.upstream.base_url(), "--skip-test"];
     let created = crate::command::output_text(&crate::command::gateway(&app.gateway, &create).await);
     assert!(created.contains("Model \"new\" has no price"), "{created}");
 }

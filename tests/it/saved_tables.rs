@@ -113,7 +113,7 @@ async fn a_sync_keeps_a_temporary_increase_unless_the_budget_changes() {
     let budget = async || office.json("user show ann").await["budget_nano_usd"].as_u64().unwrap() / 1_000_000_000;
     office.sync_json("name,budget_usd\nann,10\n").await;
     let next_week = store::format::rfc3339(base::clock::wall_us() + 7 * 86_400_000_000);
-    office.json(&format!("quota extra user:ann --extra-usd 5 --until {}", &next_week[..10])).await;
+    office.json(&format!("budget extra user:ann --extra-usd 5 --until {}", &next_week[..10])).await;
     let report = office.sync_json("name,budget_usd\nann,10\n").await;
     assert_eq!((&report["changes"], budget().await), (&json!([]), 15));
     let report = office.sync_json("name,budget_usd,rpm\nann,10,60\n").await;

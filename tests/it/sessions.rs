@@ -10,7 +10,7 @@ use support::{ChatReply, Reply, TestApp};
 /// Starts a gateway whose model costs one dollar per token, and creates a key with the session budget given in `key`.
 async fn start_with_prices(reply: Reply, key: Value) -> (TestApp, support::GatewayClient) {
     let app = app().pool("m", |pool| pool).script(reply).start().await.unwrap();
-    let price = ["price", "set", "m", "--input-usd-per-million", "1000000", "--output-usd-per-million", "1000000"];
+    let price = ["model", "price", "set", "m", "--input-price", "1000000", "--output-price", "1000000"];
     run_line_json(&app, &price).await;
     let client = app.client.with_key(&app.client.create_key(&key).await.unwrap());
     (app, client)
@@ -221,7 +221,7 @@ async fn unnamed_requests_and_those_over_the_daily_session_cap_share_one_session
 #[tokio::test]
 async fn unpriced_or_unbounded_requests_are_rejected_in_a_session_with_a_budget() {
     let app = app().pool("m", |pool| pool).pool("free", |pool| pool).script(Reply::default()).start().await.unwrap();
-    run_line_json(&app, &["price", "set", "m", "--input-usd-per-million", "3", "--output-usd-per-million", "15"]).await;
+    run_line_json(&app, &["model", "price", "set", "m", "--input-price", "3", "--output-price", "15"]).await;
     let key = app.client.create_key(&json!({ "name": "agents", "session_budget_usd": "0.5" })).await.unwrap();
     let client = app.client.with_key(&key);
     let unpriced = client.chat(&sized_body("free", "x", 100)).await.unwrap();

@@ -31,7 +31,7 @@ async fn send_chat(client: &GatewayClient) -> anyhow::Result<ChatReply> {
 
 /// Returns the key's used and reserved tokens, as the CLI shows them.
 async fn quota_usage(cluster: &Cluster, node: usize) -> Value {
-    let shown = cli_json(&cluster.nodes[node], &["quota", "show", "key:daily"]).await;
+    let shown = cli_json(&cluster.nodes[node], &["budget", "show", "key:daily"]).await;
     json!([shown["quotas"][0]["used"], shown["quotas"][0]["pending"]])
 }
 

@@ -199,7 +199,7 @@ async fn outbound_features_run_on_a_machine_without_ca_certificates() {
     let app = none.iter().fold(app, |app, (name, value)| app.env(name, value)).start().await.unwrap();
     let endpoint = app.gateway.base_url();
     let key = app.gateway.admin_key().unwrap();
-    let listed = crate::command::command(&["pool", "list", "--endpoint", &endpoint, "--admin-key", &key]);
+    let listed = crate::command::command(&["model", "limits", "list", "--endpoint", &endpoint, "--admin-key", &key]);
     let listed = { listed }.envs(none).output().await.unwrap();
     assert_eq!(listed.status.code(), Some(0), "{}", crate::command::output_text(&listed));
 }

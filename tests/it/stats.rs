@@ -70,7 +70,7 @@ async fn outcomes_are_counted_and_totals_equal_usage_reports_after_repricing_and
     // Statistics do not depend on the stored request log.
     let app = app.set("usage.decisions_days", 0).set("circuit.failures", 0);
     let mut app = app.script(script).start().await.unwrap();
-    cli_json(&app.gateway, &["team", "create", "--name", "red"]).await;
+    cli_json(&app.gateway, &["team", "create", "red"]).await;
     let red = client_with(&app, json!({ "name": "red", "team": "red", "tag": "search" })).await;
     for (model, text, status) in
         [("m", "a", 200), ("m", "say400", 400), ("flaky", "a", 200), ("flaky", "b", 200), ("unknown", "a", 404)]
@@ -107,7 +107,7 @@ async fn outcomes_are_counted_and_totals_equal_usage_reports_after_repricing_and
     app.restart().await.unwrap();
     assert_equals_usage_reports(&app.client, true).await;
     let yesterday = store::format::rfc3339(base::clock::wall_us() - 86_400_000_000);
-    let price = ["--input-usd-per-million", "7", "--output-usd-per-million", "11", "--from", &yesterday[..10]];
+    let price = ["--input-price", "7", "--output-price", "11", "--from", &yesterday[..10]];
     cli_json(&app.gateway, &[&["model", "price", "set", "m"][..], &price[..]].concat()).await;
     assert_equals_usage_reports(&app.client, true).await;
     let after = stats(&app, "").await;
@@ -130,8 +130,8 @@ async fn limits_show_their_usage_and_rejections_to_those_who_may_see_them() {
     let app = app.pool("tiny", |pool| pool.tokens_per_sec(5).burst_tokens(5)).script(Reply::tokens(5));
     let app = app.start().await.unwrap();
     let node = &app.gateway;
-    cli_json(node, &["team", "create", "--name", "red", "--requests-total", "3"]).await;
-    cli_json(node, &["team", "create", "--name", "blue"]).await;
+    cli_json(node, &["team", "create", "red", "--requests-total", "3"]).await;
+    cli_json(node, &["team", "create", "blue"]).await;
     let red = client_with(&app, json!({ "name": "red-app", "team": "red" })).await;
     let blue = client_with(&app, json!({ "name": "blue-app", "team": "blue", "rpm": 1, "burst_requests": 2 })).await;
     assert_eq!(blue.chat(&sized_body("tiny", &"x".repeat(400), 1_000)).await.unwrap().status, 400);
@@ -160,8 +160,8 @@ async fn limits_show_their_usage_and_rejections_to_those_who_may_see_them() {
     let text = output_text(&gateway(node, &["stats", "--limits", "team:red"]).await);
     assert!(text.contains("3 requests in total") && text.contains("3 (100%)"), "{text}");
 
-    cli_json(node, &["user", "create", "--name", "lea", "--team", "blue", "--role", "team_lead"]).await;
-    let lead = cli_json(node, &["key", "create", "--name", "lead", "--user", "lea", "--scope", "admin"]).await;
+    cli_json(node, &["user", "create", "lea", "--team", "blue", "--role", "team_lead"]).await;
+    let lead = cli_json(node, &["key", "create", "lead", "--user", "lea", "--scope", "admin"]).await;
     let url = node.base_url();
     let as_key = async |key: &str, args: &[&str]| {
         run(&[&["stats", "--output", "json", "--endpoint", &url, "--admin-key", key][..], args].concat()).await

@@ -95,11 +95,12 @@ async fn chat_status(client: &GatewayClient) -> u16 {
     client.chat(&chat_body("m", "hello", 20)).await.unwrap().status
 }
 
-/// Runs `gateway target key set` with `key` on its standard input.
+/// Runs `gateway model target key set` with `key` on its standard input.
 async fn set_key(node: &GatewayProcess, key: &str, args: &[&str]) -> Output {
     let endpoint = node.base_url();
     let admin_key = node.admin_key().unwrap();
-    let args = [&["target", "key", "set", "m", "--endpoint", &endpoint, "--admin-key", &admin_key], args].concat();
+    let args =
+        [&["model", "target", "key", "set", "m", "--endpoint", &endpoint, "--admin-key", &admin_key], args].concat();
     let mut running =
         command(&args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     running.stdin.take().unwrap().write_all(format!("{key}\n").as_bytes()).await.unwrap();
@@ -135,7 +136,10 @@ async fn a_new_key_is_tested_then_applied_on_all_nodes_including_returning_ones(
         "{}",
         output_text(&rejected)
     );
-    assert_eq!(cli_json(&cluster.nodes[0], &["target", "key", "list"]).await["target_keys"], Value::Array(Vec::new()));
+    assert_eq!(
+        cli_json(&cluster.nodes[0], &["model", "target", "key", "list"]).await["target_keys"],
+        Value::Array(Vec::new())
+    );
 
     cluster.nodes[2].kill9().await.unwrap();
     let took = set_key(&cluster.nodes[0], TWO, &["--output", "json"]).await;
@@ -154,10 +158,10 @@ async fn a_new_key_is_tested_then_applied_on_all_nodes_including_returning_ones(
         assert_eq!(chat_status(client).await, 200);
     }
     assert_eq!(provider.take_received_keys(), [TWO; 2]);
-    let listed = cli_json(&cluster.nodes[2], &["target", "key", "list"]).await;
+    let listed = cli_json(&cluster.nodes[2], &["model", "target", "key", "list"]).await;
     assert_eq!(nodes(&listed), [1, 2, 3], "{listed}");
 
-    let unset = cli_json(&cluster.nodes[1], &["target", "key", "unset", "m"]).await;
+    let unset = cli_json(&cluster.nodes[1], &["model", "target", "key", "unset", "m"]).await;
     assert_eq!(
         (&unset["target_keys"][0]["source"], nodes(&unset)),
         (&"configuration".into(), vec![1, 2, 3]),
@@ -240,7 +244,7 @@ async fn a_valid_key_closes_the_circuit_and_a_newly_configured_key_takes_effect(
     app.restart().await.unwrap();
     assert_eq!(chat_status(&app.client).await, 200);
     assert_eq!(provider.take_received_keys(), [BAD]);
-    let listed = gateway(&app.gateway, &["target", "key", "list"]).await;
+    let listed = gateway(&app.gateway, &["model", "target", "key", "list"]).await;
     assert!(output_text(&listed).contains("uses a newer key from its configuration file"), "{}", output_text(&listed));
 }
 
@@ -250,7 +254,7 @@ async fn an_untestable_key_is_accepted_when_requested() {
     let rejected = set_key(&app.gateway, TWO, &[]).await;
     assert_eq!(rejected.status.code(), Some(1));
     assert!(output_text(&rejected).contains("the provider is unreachable"), "{}", output_text(&rejected));
-    let taken = set_key(&app.gateway, TWO, &["--untested"]).await;
+    let taken = set_key(&app.gateway, TWO, &["--skip-test"]).await;
     assert!(
         taken.status.success() && output_text(&taken).contains("the test was skipped on request"),
         "{}",

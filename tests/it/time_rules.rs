@@ -47,7 +47,7 @@ async fn a_configured_schedule_changes_limits_during_its_hours_and_across_a_rest
         .set("time_rules.night.to", in_hours(4))
         .set("time_rules.night.set", set["lines"].clone());
     let mut app = app.clock(&wall).start().await.unwrap();
-    let listed = async |app: &support::TestApp| cli_json(&app.gateway, &["time-rule", "list"]).await;
+    let listed = async |app: &support::TestApp| cli_json(&app.gateway, &["schedule", "list"]).await;
     wait_until(async || listed(&app).await.as_array().unwrap().len() == 1).await;
     let rule = &listed(&app).await[0];
     let shown = [&rule["in_force"], &rule["next"], &rule["in_file"], &rule["time_zone"]];
@@ -56,7 +56,7 @@ async fn a_configured_schedule_changes_limits_during_its_hours_and_across_a_rest
         assert_eq!(chat_status(&app.client).await, 200, "the key has no limits by day");
     }
     let share = async |app: &support::TestApp| {
-        cli_json(&app.gateway, &["route", "explain", "m"]).await["targets"][0]["share_percent"].clone()
+        cli_json(&app.gateway, &["model", "explain", "m"]).await["targets"][0]["share_percent"].clone()
     };
     assert_eq!((rpm(&app.client).await, share(&app).await), (60, json!(50.0)));
 
@@ -64,7 +64,7 @@ async fn a_configured_schedule_changes_limits_during_its_hours_and_across_a_rest
     wait_until(async || rpm(&app.client).await == 600).await;
     wait_until(async || share(&app).await == json!(75.0)).await;
     wait_until(async || chat_status(&app.client).await == 429).await;
-    let pool = &cli_json(&app.gateway, &["pool", "list"]).await["pools"][0];
+    let pool = &cli_json(&app.gateway, &["model", "limits", "list"]).await["pools"][0];
     assert_eq!((&pool["set_by"], &pool["in_file"]), (&json!({"requests": "time rule night"}), &Value::Null));
     // The node restarts in the middle of the night, and again after the night is over.
     app.restart().await.unwrap();
@@ -86,22 +86,22 @@ async fn a_manual_override_lasts_until_the_next_transition_unless_kept() {
     let set = |from: u64, to: u64, rpm: &'static str| async move {
         let from = in_hours(from);
         let to = in_hours(to);
-        cli_json(node, &["time-rule", "set", "now", "--from", &from, "--to", &to, "--set", rpm]).await
+        cli_json(node, &["schedule", "set", "now", "--from", &from, "--to", &to, "--set", rpm]).await
     };
     let rule = set(0, 2, "m.max_rpm=600").await;
     assert_eq!((&rule["in_force"], rpm(&app.client).await), (&json!(true), 600), "the command waits for the clocks");
-    cli_json(node, &["pool", "set", "m", "--rpm", "100"]).await;
-    let from = async || cli_json(node, &["pool", "list"]).await["pools"][0]["set_by"]["requests"].clone();
+    cli_json(node, &["model", "limits", "update", "m", "--rpm", "100"]).await;
+    let from = async || cli_json(node, &["model", "limits", "list"]).await["pools"][0]["set_by"]["requests"].clone();
     assert_eq!((rpm(&app.client).await, from().await), (100, json!("command, until time rule now changes it")));
     wall.set_ahead(3 * HOUR).unwrap();
     wait_until(async || rpm(&app.client).await == 60).await;
-    cli_json(node, &["pool", "set", "m", "--rpm", "200", "--keep"]).await;
+    cli_json(node, &["model", "limits", "update", "m", "--rpm", "200", "--keep"]).await;
     wall.set_ahead(Duration::ZERO).unwrap();
-    wait_until(async || cli_json(node, &["time-rule", "list"]).await[0]["in_force"] == true).await;
+    wait_until(async || cli_json(node, &["schedule", "list"]).await[0]["in_force"] == true).await;
     assert_eq!((rpm(&app.client).await, from().await), (200, json!("command, kept")));
 
     // A key limit that is set manually also applies immediately.
-    cli_json(node, &["time-rule", "set", "now", "--set", "key:test.rpm=1", "--set", "key:test.burst_requests=1"]).await;
+    cli_json(node, &["schedule", "set", "now", "--set", "key:test.rpm=1", "--set", "key:test.burst_requests=1"]).await;
     wait_until(async || chat_status(&app.client).await == 429).await;
     cli_json(node, &["key", "update", "test", "--rpm", "6000"]).await;
     for _ in 0..5 {
@@ -112,17 +112,17 @@ async fn a_manual_override_lasts_until_the_next_transition_unless_kept() {
     assert!(audit["events"].as_array().unwrap().iter().any(|event| event["action"] == "time_rule.set"), "{audit}");
 
     for (args, code, expected_text) in [
-        (&["time-rule", "set", "now", "--set", "n.max_rpm=5"][..], 1, "model \"n\" is not configured"),
-        (&["time-rule", "set", "now", "--set", "key:nobody.rpm=5"], 1, "There is no key named \"nobody\". Create it"),
-        (&["time-rule", "set", "new", "--set", "m.max_rpm=5"], 1, "`from`"),
-        (&["time-rule", "remove", "old"], 1, "Schedule \"old\" was not found"),
+        (&["schedule", "set", "now", "--set", "n.max_rpm=5"][..], 1, "model \"n\" is not configured"),
+        (&["schedule", "set", "now", "--set", "key:nobody.rpm=5"], 1, "There is no key named \"nobody\". Create it"),
+        (&["schedule", "set", "new", "--set", "m.max_rpm=5"], 1, "`from`"),
+        (&["schedule", "delete", "old"], 1, "Schedule \"old\" was not found"),
     ] {
         let output = gateway(node, args).await;
         assert_eq!(output.status.code(), Some(code), "{args:?}: {}", output_text(&output));
         assert!(output_text(&output).contains(expected_text), "{args:?}: {}", output_text(&output));
     }
-    cli_json(node, &["time-rule", "remove", "now"]).await;
-    assert_eq!(cli_json(node, &["time-rule", "list"]).await, json!([]));
+    cli_json(node, &["schedule", "delete", "now"]).await;
+    assert_eq!(cli_json(node, &["schedule", "list"]).await, json!([]));
 }
 
 async fn start_cluster(clocks: [&WallClock; 3]) -> Cluster {
@@ -145,7 +145,7 @@ async fn three_nodes_switch_at_one_index_when_two_clocks_agree_even_after_leader
     let wall = WallClock::new().unwrap();
     let wrong_clock = WallClock::new().unwrap();
     let mut cluster = start_cluster([&wall, &wall, &wrong_clock]).await;
-    let night = ["time-rule", "set", "night", "--from", &in_hours(2), "--to", &in_hours(4), "--set", "m.max_rpm=600"];
+    let night = ["schedule", "set", "night", "--from", &in_hours(2), "--to", &in_hours(4), "--set", "m.max_rpm=600"];
     cli_json(&cluster.nodes[0], &night).await;
     wrong_clock.set_ahead(3 * HOUR).unwrap();
     let shown = async |cluster: &Cluster| -> Vec<(u64, Value)> {

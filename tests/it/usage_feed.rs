@@ -99,8 +99,8 @@ async fn delivered(app: &TestApp, folder: &Path, count: usize) -> Records {
 }
 
 async fn correct_price(app: &TestApp, usd: &str) {
-    let prices = ["--input-usd-per-million", usd, "--output-usd-per-million", usd];
-    cli_json(&app.gateway, &[&["price", "set", "m", "--from", "2020-01-01"][..], &prices].concat()).await;
+    let prices = ["--input-price", usd, "--output-price", usd];
+    cli_json(&app.gateway, &[&["model", "price", "set", "m", "--from", "2020-01-01"][..], &prices].concat()).await;
 }
 
 async fn feed_findings(app: &TestApp) -> Vec<String> {
@@ -128,7 +128,7 @@ async fn the_feed_follows_fallback_refunds_corrections_and_erasures() {
     // Only a hosted model has a fallback price.
     let hosted = app().pool("m", |pool| pool.set("on_disconnect", "stops"));
     let app = with_folder(hosted, folder).start().await.unwrap();
-    cli_json(&app.gateway, &["user", "create", "--name", "zoe"]).await;
+    cli_json(&app.gateway, &["user", "create", "zoe"]).await;
     let client = client_with(&app, json!({ "name": "app", "user": "zoe", "budget_usd": 30 })).await;
     let reply = client.chat_with(&sized_body("m", "walrus", 30), &[("x-tokligence-tag", "zoe")]).await.unwrap();
     assert_eq!(reply.status, 200);
@@ -140,8 +140,7 @@ async fn the_feed_follows_fallback_refunds_corrections_and_erasures() {
         assert!(reference.contains(&format!("`{field}`")), "the reference lacks the field {field}");
     }
 
-    cli_json(&app.gateway, &["price", "set", "m", "--input-usd-per-million", "1", "--output-usd-per-million", "1"])
-        .await;
+    cli_json(&app.gateway, &["model", "price", "set", "m", "--input-price", "1", "--output-price", "1"]).await;
     wait_until(async || load(&read_folder(folder))[&id]["cost_nano_usd"] != first["cost_nano_usd"]).await;
 
     let calendar = Calendar::utc();

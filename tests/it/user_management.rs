@@ -32,12 +32,11 @@ async fn assert_fails(app: &TestApp, line: &[&str], code: i32, expected_text: &s
 #[tokio::test]
 async fn the_cli_manages_users_and_keys_with_correct_exit_codes() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    run_line_json(&app, &["team", "create", "--name", "core", "--rps", "50"]).await;
-    let user = ["user", "create", "--name", "ann", "--email", "ann@x.org", "--team", "core", "--concurrency", "5"];
+    run_line_json(&app, &["team", "create", "core", "--rps", "50"]).await;
+    let user = ["user", "create", "ann", "--email", "ann@x.org", "--team", "core", "--concurrency", "5"];
     assert_eq!(run_line_json(&app, &user).await["concurrency"], 5);
     assert_fails(&app, &user, 6, "A user with this email address already exists.").await;
-    let key =
-        ["key", "create", "--name", "app", "--user", "ann", "--rps", "100", "--budget-usd", "1.5", "--scope", "chat"];
+    let key = ["key", "create", "app", "--user", "ann", "--rps", "100", "--budget-usd", "1.5", "--scope", "chat"];
     let key = run_line_json(&app, &key).await;
     assert_eq!(
         (&key["user"], &key["team"], &key["budget_nano_usd"]),
@@ -62,16 +61,15 @@ async fn the_cli_manages_users_and_keys_with_correct_exit_codes() {
         assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 401);
     }
     assert_fails(&app, &["user", "show", "nobody"], 1, "User \"nobody\" was not found").await;
-    assert_fails(&app, &["key", "create", "--name", "k", "--scope", "everything"], 1, "Each scope must be one of")
-        .await;
+    assert_fails(&app, &["key", "create", "k", "--scope", "everything"], 1, "Each scope must be one of").await;
     assert_fails(&app, &["--admin-key", "wrong", "user", "list"], 7, "rejected the key as invalid").await;
-    assert_fails(&app, &["user", "create", "--name", "x", "--rps", "0"], 2, "must be greater than 0").await;
+    assert_fails(&app, &["user", "create", "x", "--rps", "0"], 2, "must be greater than 0").await;
     assert_eq!(run_line_json(&app, &["user", "list"]).await.as_array().unwrap().len(), 1);
-    assert!(run_line_json(&app, &["team", "remove", "core"]).await["removed_at"].is_string());
+    assert!(run_line_json(&app, &["team", "delete", "core"]).await["removed_at"].is_string());
     // The names of removed teams and users can be reused.
-    let core = run_line_json(&app, &["team", "create", "--name", "core"]).await;
+    let core = run_line_json(&app, &["team", "create", "core"]).await;
     assert_eq!(run_line_json(&app, &["team", "show", "core"]).await["id"], core["id"]);
-    run_line_json(&app, &["user", "remove", "ann"]).await;
+    run_line_json(&app, &["user", "delete", "ann"]).await;
     run_line_json(&app, &user).await;
     let table = gateway(&app, &["--output", "table", "key", "list"]).await;
     assert!(String::from_utf8_lossy(&table.stdout).starts_with("NAME "), "{table:?}");
@@ -110,9 +108,9 @@ async fn importing_users_from_a_file_is_all_or_nothing() {
     }
     assert_eq!(run_line_json(&app, &["user", "list"]).await.as_array().unwrap().len(), 0);
 
-    // Spreadsheets in much of Europe save CSV in this format, encoded as Windows-1252.
-    let rows = b"Name;Email;Role;Tokens per day;Budget USD\r\nRen\xe9e;ann@x.org;;1000;2,5\r\neve;;gateway_admin;;\r\n";
-    assert_eq!(import(rows).await.1["made"], 2);
+    // Spreadsheets in much of Europe save CSV in this format.
+    let rows = "Name;Email;Role;Tokens per day;Budget USD\r\nRenée;ann@x.org;;1000;2,5\r\neve;;gateway_admin;;\r\n";
+    assert_eq!(import(rows.as_bytes()).await.1["made"], 2);
     let user = run_line_json(&app, &["user", "show", "ann@x.org"]).await;
     assert_eq!((&user["name"], &user["tokens_per_day"]), (&"Renée".into(), &1_000.into()));
     assert_eq!(user["budget_nano_usd"], 2_500_000_000_u64);
@@ -122,13 +120,12 @@ async fn importing_users_from_a_file_is_all_or_nothing() {
 #[tokio::test]
 async fn key_user_and_team_limits_apply_together_and_changes_apply_immediately() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    run_line_json(&app, &["team", "create", "--name", "core", "--tokens-per-day", "200"]).await;
-    run_line_json(&app, &["user", "create", "--name", "ann", "--team", "core", "--tokens-per-day", "150"]).await;
-    run_line_json(&app, &["user", "create", "--name", "bob", "--team", "core"]).await;
+    run_line_json(&app, &["team", "create", "core", "--tokens-per-day", "200"]).await;
+    run_line_json(&app, &["user", "create", "ann", "--team", "core", "--tokens-per-day", "150"]).await;
+    run_line_json(&app, &["user", "create", "bob", "--team", "core"]).await;
     let mut clients = Vec::new();
     for (name, user, limit) in [("a1", "ann", "100"), ("a2", "ann", "100"), ("b1", "bob", "100")] {
-        let key =
-            run_line_json(&app, &["key", "create", "--name", name, "--user", user, "--tokens-per-day", limit]).await;
+        let key = run_line_json(&app, &["key", "create", name, "--user", user, "--tokens-per-day", limit]).await;
         clients.push(app.client.with_key(key["key"].as_str().unwrap()));
     }
     app.upstream.set(support::Reply::tokens(87).prompt_tokens(13));

@@ -129,7 +129,7 @@ def gateway_results(binaries: pathlib.Path, file: pathlib.Path, mock: str) -> di
             results[f"{name}: request"] = received[0] if received else f"nothing was sent to {settings['base_url']}"
             results[f"{name}: limits"] = [settings.get(setting) for setting in LIMITS.values()]
         for name in DURATIONS:
-            resets_at = command("quota", "show", f"key:{name}")["quotas"][0]["resets_at"]
+            resets_at = command("budget", "show", f"key:{name}")["quotas"][0]["resets_at"]
             results[f"{name}: reset time"] = datetime.datetime.fromisoformat(resets_at).replace(microsecond=0)
     return results
 

@@ -53,7 +53,7 @@ def objects(s3: Any, bucket: str) -> list[str]:
 
 def spend_budget(programs: Path, node: nodes.Node) -> tuple[str, int]:
     """Returns a key that has spent a part of its budget, and that amount."""
-    price = ["price", "set", "m", "--input-price", "1000", "--output-price", "1000"]
+    price = ["model", "price", "set", "m", "--input-price", "1000", "--output-price", "1000"]
     command = [programs / "gateway", "--endpoint", node.url, "--admin-key", nodes.ADMIN_KEY, *price]
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     key = node.create_key("budgeted", budget_nano_usd=BUDGET_NANO_USD)

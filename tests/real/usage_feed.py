@@ -80,7 +80,7 @@ class Cluster:
         return subprocess.run([*command, "--yes", *line.split()], check=True, stdout=subprocess.PIPE, text=True).stdout
 
     def set_price(self, usd: int) -> None:
-        self.cli(f"price set m --input-usd-per-million {usd} --output-usd-per-million {usd} --from 2020-01-01")
+        self.cli(f"model price set m --input-price {usd} --output-price {usd} --from 2020-01-01")
 
     def export(self) -> list[Any]:
         return list(json.loads(self.cli("usage export --format json")))

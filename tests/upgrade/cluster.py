@@ -116,4 +116,4 @@ class Cluster(Deployment):
         return result.stdout
 
     def create_key(self, name: str, options: str = "", node: int = 1, build: Build | None = None) -> None:
-        self.keys[name] = json.loads(self.cli(f"key create --name {name} {options} --output json", node, build))["key"]
+        self.keys[name] = json.loads(self.cli(f"key create {name} {options} --output json", node, build))["key"]

@@ -127,13 +127,13 @@ class Load:
         budget = self.budgeted.budget_nano_usd or 0
         self.budgets.append((time.monotonic(), budget))
         self.budgeted.budget_nano_usd = budget + BUDGET_STEP_NANO_USD
-        self.cluster.cli(f"quota set key:budgeted --budget-usd-total {self.budget_usd()}", node)
+        self.cluster.cli(f"budget set key:budgeted --budget-usd-total {self.budget_usd()}", node)
         self.exhaust_budget()
 
     def start_batch(self) -> None:
         cluster = self.cluster
         cluster.create_key("batch")
-        cluster.cli("pool set bulk --rpm 8")
+        cluster.cli("model limits update bulk --rpm 8")
         url = "/v1/chat/completions"
         bodies = [chat_body("bulk", f"batch line {line}") for line in range(BATCH_LINES)]
         lines = [{"custom_id": str(n), "method": "POST", "url": url, "body": body} for n, body in enumerate(bodies)]
@@ -148,7 +148,7 @@ class Load:
     def finish_batch(self) -> list[Any]:
         """Lifts the limit that slows the batch down, and returns the batch's results."""
         assert self.batch()["status"] == "in_progress", "the batch did not run throughout the upgrade"
-        self.cluster.cli("pool set bulk --rpm 1800")
+        self.cluster.cli("model limits update bulk --rpm 1800")
         wait_for("the batch", lambda: self.batch()["status"] == "completed", 600)
         output = self.cluster.request(2, "batch", f"/v1/files/{self.batch()['output_file_id']}/content")
         return [json.loads(line) for line in output.expect(200).text.splitlines()]

@@ -10,22 +10,23 @@ from harness.waiting import wait_for
 from node_config import DISTANT_WEEKDAY
 
 READS = """
-advise; audit; batch list --all-keys; cache list; circuit list; cluster members; cluster status; cluster verify;
-cluster upgrade status; config history; damage --limit key:exhausted --last 1h; database status; events tail --once;
-firewall list; firewall stats; firewall test ACME-1; key list; key show idle; marketplace status; model list;
-model show media; pool list; price list; profile list; quota show team:lab; refusals; replica list; route explain chat;
-session list; target key list; team list; team show lab; telemetry show; time-rule list; time-rule next; top --once;
-usage corrections; usage export --by team,model; usage export --format focus; usage list; user list; user show ann;
-why exhausted; logs; mcp list; mcp show wiki; alert destination list; model price builtin; config export
+advise; audit; batch list --all-keys; cache list; model circuit list; cluster members; cluster status; cluster verify;
+cluster upgrade status; config history; impact key:exhausted --since 1h; database status; events tail --once;
+guardrail list; guardrail stats; guardrail test ACME-1; key list; key show idle; marketplace status; model list;
+model show media; model limits list; model price list; profile list; budget show team:lab; rejections;
+model replica list; model explain chat; session list; model target key list; team list; team show lab; telemetry show;
+schedule list; schedule next; top --once; usage corrections; usage export --by team,model; usage export --format focus;
+usage list; user list; user show ann; why exhausted; logs; mcp list; mcp show wiki; alert destination list;
+model price builtin; config export
 """
 WRITES = """
-team create --name {name} --budget-usd 5; user create --name {name} --email {name}@example.com --team {name};
-model add {name} --url {url}/v1 --rpm 600 --untested; model set {name} --concurrent 5 --untested;
-alias set {name}-alias {name}; pool set {name} --rpm 900;
-price set {name} --input-usd-per-million 1 --output-usd-per-million 2; profile set {name} --rpm 600;
-team update {name} --profile {name}; quota set user:{name} --tokens-per-day 90000; cache on team:{name};
-firewall set phone monitor --team {name}; target key set {name} --key-file provider.key --untested --only;
-time-rule set {name} --from 03:00 --to 03:15 --days {day} --set {name}.max_rpm=1200
+team create {name} --budget-usd 5; user create {name} --email {name}@example.com --team {name};
+model create {name} --base-url {url}/v1 --rpm 600 --skip-test; model update {name} --concurrency 5 --skip-test;
+model alias set {name}-alias {name}; model limits update {name} --rpm 900;
+model price set {name} --input-price 1 --output-price 2; profile set {name} --rpm 600;
+team update {name} --profile {name}; budget set user:{name} --tokens-per-day 90000; cache on team:{name};
+guardrail set phone monitor --team {name}; model target key set {name} --key-file provider.key --skip-test --only;
+schedule set {name} --from 03:00 --to 03:15 --days {day} --set {name}.max_rpm=1200
 """
 NUMBERS = itertools.count(1)
 

@@ -41,23 +41,23 @@ scim_token = "{scim_token}"
 OBJECTS = """
 team create core --tokens-per-month 900000000 --budget-usd 500 --rpm 100000
 user create ann --email ann@example.com --team core --budget-usd-per-day 20 --role gateway_admin
-price set quick --input-usd-per-million 3 --output-usd-per-million 15
-pool set quick --tokens-per-sec 777777 --concurrent 77 --burst-tokens 900000
-pool set shared --input-tokens-per-min 9000000
+model price set quick --input-price 3 --output-price 15
+model limits update quick --tokens-per-sec 777777 --concurrency 77 --burst-tokens 900000
+model limits update shared --input-tpm 9000000
 key create bare
-quota set key:bare --tokens-per-day 1000000 --soft tokens-per-day
-quota adjust key:bare --quota tokens-per-day --by 1234
-firewall set email monitor
-time-rule set night --from 22:00 --to 06:00 --set quick.max_rpm=600
+budget set key:bare --tokens-per-day 1000000 --soft tokens-per-day
+budget adjust key:bare --quota tokens-per-day --by 1234
+guardrail set email monitor
+schedule set night --from 22:00 --to 06:00 --set quick.max_rpm=600
 profile set basic --rpm 6000 --budget-usd-total 40
 team create lab --tag cc-7 --member-profile basic
-firewall set projects monitor --team lab --words words.txt
+guardrail set projects monitor --team lab --words words.txt
 cache on team:lab --ttl 12h --price-percent 10
 team create science --requests-total 2
 team update science --name research
 team create vision --parent research --member-keys 3
-model create keyed --api-format loopback --key-file model.key --untested
-target key set slow --key-file target.key --untested
+model create keyed --api-format loopback --key-file model.key --skip-test
+model target key set slow --key-file target.key --skip-test
 alert destination set ops --type webhook --url-file alerts.url
 alert rule set lab --to ops --events quota_reached --team lab
 catalog update catalog.json
@@ -101,7 +101,7 @@ def fill(node: RecordedNode) -> None:
         node.create_key(name, options)
     node.cli("key revoke old --yes")
     node.keys["revoked"] = node.keys.pop("old")
-    node.cli("quota set key:grouped --models quick --budget-usd 9")
+    node.cli("budget set key:grouped --models quick --budget-usd 9")
 
 
 def serve(node: RecordedNode, key: str, count: int) -> None:
@@ -127,8 +127,8 @@ def create_results(node: RecordedNode) -> dict[str, Any]:
 
 def run_batch(node: RecordedNode) -> dict[str, str]:
     """Adds a model with an alias, and runs a batch of two requests on the alias."""
-    node.cli("model add added --dialect loopback")
-    node.cli("alias set short added")
+    node.cli("model create added --api-format loopback")
+    node.cli("model alias set short added")
     requests = [{"custom_id": name, "params": chat_body("short", name)} for name in ("first", "second")]
     batch_id = node.request("lent", "/v1/messages/batches", {"requests": requests}).json()["id"]
     path = f"/v1/messages/batches/{batch_id}/results"
@@ -198,7 +198,7 @@ def record_data_directory(node: RecordedNode, to: Path) -> None:
         serve_more(node)
         record_killed.wait_for_snapshot(node)
     with node.running(signal.SIGTERM, tables(node)):
-        node.cli("circuit open slow")
+        node.cli("model circuit open slow")
         serve(node, "app", 10)
         again = create_results(node)
         batch = run_batch(node)
@@ -224,7 +224,7 @@ def record_stores(node: RecordedNode, to: Path) -> None:
         stores = f'database_url = "{database}"\nredis_url = "redis://127.0.0.1:{port}"'
         with node.running(signal.SIGTERM, stores + tables(node)):
             fill(node)
-            node.cli("circuit open slow")
+            node.cli("model circuit open slow")
             serve(node, "app", 5)
             serve_more(node)
             names = query_redis("keys", "tokligence:key:*").decode().split()

@@ -1,7 +1,6 @@
 """Records a node that was killed with open reservations, and with usage records that are only in its journal.
 
-tests/it/storage_compat/killed.rs calculates the right totals from the numbers in this file. The script uses only
-commands that every release has.
+tests/it/storage_compat/killed.rs calculates the right totals from the numbers in this file.
 """
 
 import json
@@ -22,15 +21,15 @@ def wait_for_snapshot(node: RecordedNode) -> None:
     """Appends log entries until the node has written a new snapshot."""
     earlier = node.snapshots()
     while node.snapshots() <= earlier:
-        node.cli("circuit open quick")
-        node.cli("circuit close quick")
+        node.cli("model circuit open quick")
+        node.cli("model circuit close quick")
 
 
 def record(node: RecordedNode, to: Path) -> None:
     with node.running(signal.SIGKILL):
-        node.cli("team create --name core --tokens-per-month 900000 --budget-usd 500")
-        node.cli("user create --name ann --email ann@example.com --team core --budget-usd-per-day 20")
-        node.cli("price set slow --input-usd-per-million 3 --output-usd-per-million 15")
+        node.cli("team create core --tokens-per-month 900000 --budget-usd 500")
+        node.cli("user create ann --email ann@example.com --team core --budget-usd-per-day 20")
+        node.cli("model price set slow --input-price 3 --output-price 15")
         node.create_key("app", "--user ann --tokens-per-day 50000 --budget-usd 25")
         for _ in range(SHIPPED):
             node.chat("app", "slow").expect(200)

@@ -110,7 +110,7 @@ class RecordedNode:
         return json.loads(result.stdout)
 
     def create_key(self, name: str, options: str = "") -> None:
-        self.keys[name] = self.cli(f"key create --name {name} {options}")["key"]
+        self.keys[name] = self.cli(f"key create {name} {options}")["key"]
 
     def admin(self, path: str) -> Response:
         return send(f"{self.url}/api/v1/admin{path}", ADMIN_KEY).expect(200)

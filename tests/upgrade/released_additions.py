@@ -8,20 +8,20 @@ COMMANDS = [
     "mcp create wiki --url {url}/mcp",
     "model rule set listed cheaper --budget-percent 50 --budget-of key --use-model chat",
     "model rule set media prefer-second --prefer-targets second",
-    "model create preset --provider groq --base-url {url}/v1 --key-file provider.key --untested",
+    "model create preset --provider groq --base-url {url}/v1 --key-file provider.key --skip-test",
     (
         "model create nova --auth aws --region us-east-1 --api-format converse --base-url {url} "
-        "--key-file provider.key --untested"
+        "--key-file provider.key --skip-test"
     ),
     "key update office --allowed-ips 192.0.2.0/24",
     "capture on key:newcomer",
     "alert destination set ops --type webhook --url-file alerts.url",
     "model price builtin enable",
     "model price fallback enable",
-    "model create hosted --base-url {url}/v1 --set on_disconnect=continues --untested",
-    "model create hourly --base-url {url}/v1 --api-format anthropic --set cache=1h --untested",
+    "model create hosted --base-url {url}/v1 --set on_disconnect=continues --skip-test",
+    "model create hourly --base-url {url}/v1 --api-format anthropic --set cache=1h --skip-test",
     "mcp grant wiki key:newcomer",
-    "quota adjust key:newcomer --quota budget-usd-total --by 60",
+    "budget adjust key:newcomer --quota budget-usd-total --by 60",
 ]
 ALERTS_PATH = "/ops/hooks/alerts"
 

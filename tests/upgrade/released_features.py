@@ -17,40 +17,40 @@ from node_config import DISTANT_WEEKDAY
 
 # Every cloud model has an API key and a loopback URL, so no node requests a machine identity.
 MODELS = """
-model add bulk --url {url}/v1 --rpm 60 --untested
-model add claude --url {url}/v1 --dialect anthropic --secret shared --untested
-model add gemini --url {url}/v1beta --dialect gemini --key-file provider.key --untested
-model add azure --auth azure --url {url}/openai/v1 --key-file provider.key --untested
-model add flaky --url {url}/broken/v1 --fallback chat --untested
-model add media --url {url}/v1 --concurrent 9 --tokens-per-min 900000 --untested
-target add media second --url {url}/second/v1 --rpm 900 --untested
-model add listed --url {url}/v1 --untested
-model add closed --url {url}/v1 --untested
+model create bulk --base-url {url}/v1 --rpm 60 --skip-test
+model create claude --base-url {url}/v1 --api-format anthropic --secret shared --skip-test
+model create gemini --base-url {url}/v1beta --api-format gemini --key-file provider.key --skip-test
+model create azure --auth azure --base-url {url}/openai/v1 --key-file provider.key --skip-test
+model create flaky --base-url {url}/broken/v1 --fallback chat --skip-test
+model create media --base-url {url}/v1 --concurrency 9 --tpm 900000 --skip-test
+model target create media second --base-url {url}/second/v1 --rpm 900 --skip-test
+model create listed --base-url {url}/v1 --skip-test
+model create closed --base-url {url}/v1 --skip-test
 import litellm litellm.yaml
-alias set best claude
-circuit open closed
-target key set keyed --key-file provider.key
-pool set loop-* --tokens-per-sec 777777 --concurrent 77
-price set bulk --input-usd-per-million 1 --output-usd-per-million 1
-price set claude --input-usd-per-million 3 --output-usd-per-million 15 --cached-input-usd-per-million 0.3
-price set media --input-usd-per-million 1 --output-usd-per-million 1 --image-usd 0.04 --minute-usd 0.006 \
+model alias set best claude
+model circuit open closed
+model target key set keyed --key-file provider.key
+model limits update loop-* --tokens-per-sec 777777 --concurrency 77
+model price set bulk --input-price 1 --output-price 1
+model price set claude --input-price 3 --output-price 15 --cached-input-price 0.3
+model price set media --input-price 1 --output-price 1 --image-usd 0.04 --minute-usd 0.006 \
     --characters-usd-per-million 15 --request-usd 0.001
-price set llama --free
-price update
+model price set llama --free
+model price update
 """
 ACCESS = """
 profile set basic --rpm 6000 --budget-usd-total 40
-team create --name apps --tag cc-1 --member-keys 3 --member-profile basic
-team create --name lab --budget-usd 500 --budget-usd-total 900 --tokens-total 9000000 --time-zone Asia/Tokyo
-team create --name europe --regions eu
-team create --name guarded
-team create --name cached
-user create --name ann --email ann@example.com --team lab --budget-usd-total 20 --role team_lead
-user create --name fay --email fay@example.com --role finance
-user create --name gone --email gone@example.com --team apps
-user create --name paused --email paused@example.com --team apps
+team create apps --tag cc-1 --member-keys 3 --member-profile basic
+team create lab --budget-usd 500 --budget-usd-total 900 --tokens-total 9000000 --time-zone Asia/Tokyo
+team create europe --regions eu
+team create guarded
+team create cached
+user create ann --email ann@example.com --team lab --budget-usd-total 20 --role team_lead
+user create fay --email fay@example.com --role finance
+user create gone --email gone@example.com --team apps
+user create paused --email paused@example.com --team apps
 user sync users.csv
-user remove gone
+user delete gone
 user forget gone
 """
 KEYS = {
@@ -61,7 +61,7 @@ KEYS = {
     "europe": "--team europe",
     "guarded": "--team guarded",
     "cached": "--team cached",
-    "chat-server": "--team apps --people-by X-User-Email --people-profile basic",
+    "chat-server": "--team apps --end-user-from X-User-Email --end-user-profile basic",
     "agent": "--session-budget-usd 5",
     "narrow": "--models claude --scope chat",
     "exhausted": "--requests-total 1",
@@ -72,19 +72,19 @@ KEYS = {
 POLICIES = """
 key revoke revoked
 user suspend paused
-quota set team:lab --models claude --budget-usd 100
-quota adjust key:idle --quota tokens-total --by 1234
-quota extra team:lab --quota budget-usd --extra-usd 50 --until {later}
-time-rule set night --from 03:00 --to 03:15 --days {day} --time-zone Europe/Berlin --set media.max_rpm=1200
-firewall set email redact --team guarded --allow *@partner.example
-firewall set projects enforce --team guarded --words words.txt --unreadable pass
-firewall set ticket monitor --pattern ACME-[0-9]+
-firewall set policy enforce --team guarded --guardrail {url} --deadline 20s --unreadable pass
-firewall coding-agent --key agent
-firewall settings --trust-tool charge_card
+budget set team:lab --models claude --budget-usd 100
+budget adjust key:idle --quota tokens-total --by 1234
+budget extra team:lab --quota budget-usd --extra-usd 50 --until {later}
+schedule set night --from 03:00 --to 03:15 --days {day} --time-zone Europe/Berlin --set media.max_rpm=1200
+guardrail set email redact --team guarded --allow *@partner.example
+guardrail set projects enforce --team guarded --words words.txt --unreadable pass
+guardrail set ticket monitor --pattern ACME-[0-9]+
+guardrail set policy enforce --team guarded --guardrail {url} --deadline 20s --unreadable pass
+guardrail coding-agent --key agent
+guardrail settings --trust-tool charge_card
 cache on team:cached --ttl 12h --price-percent 10
-replica share llama --team apps --percent 50
-replica book llama --team lab --percent 25 --from "{later} 10:00" --until "{later} 12:00"
+model replica share llama --team apps --percent 50
+model replica book llama --team lab --percent 25 --from "{later} 10:00" --until "{later} 12:00"
 """
 RESPONSES = "/v1/responses"
 
@@ -165,7 +165,7 @@ class ReleasedFeatures:
         cluster = self.cluster
         wait_for("usage records", lambda: cluster.read(1, "/usage?latest=true&model=claude")["usage"])
         yesterday = (datetime.now(UTC) - timedelta(days=1)).date()
-        cluster.cli(f"price set claude --input-usd-per-million 4 --output-usd-per-million 16 --from {yesterday}")
+        cluster.cli(f"model price set claude --input-price 4 --output-price 16 --from {yesterday}")
         cluster.cli(f"usage close {datetime.now(UTC) - timedelta(days=62):%Y-%m}")
 
     def check(self, node: int) -> Iterator[str]:

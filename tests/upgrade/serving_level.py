@@ -1,7 +1,7 @@
 """Upgrades three-node clusters of release 0.2.0, whose feature level is below the level at which nodes serve.
 
-Each scenario starts a new cluster with PostgreSQL, and spends part of a key's quota. The quota must still be exact after
-the upgrade.
+Each scenario starts a new cluster with PostgreSQL, and spends part of a key's quota. The quota must still be exact
+after the upgrade.
 """
 
 import argparse
@@ -68,7 +68,7 @@ def expect_blocked(cluster: Cluster, node: int, reason: str) -> None:
     wait_for(reason, lambda: reason in send(f"{cluster.url(node)}/health/ready", "").text)
     send(f"{cluster.url(node)}/health/ready", "").expect(503)
     cluster.chat(node, "app", "chat").expect(503)
-    assert cluster.try_cli("key create --name late", node).returncode != 0, "an unready node created a key"
+    assert reason in cluster.try_cli("key create late", node).stderr, "`key create` does not fail with the reason"
     assert reason in cluster.try_cli("cluster status", node).stdout, "`cluster status` does not show the reason"
     assert (level(cluster, node), schema(cluster)) == (OLDER_LEVEL, OLDER_SCHEMA), "the node changed shared data"
 

@@ -33,8 +33,7 @@ async fn every_allow_list_of_a_key_applies() {
     .await;
     let root = &company.root;
     let node = &company.app.gateway;
-    let created =
-        cli_json(node, &["key", "create", "--name", "app", "--allowed-ips", "10.0.0.0/8,2001:db8::/32"]).await;
+    let created = cli_json(node, &["key", "create", "app", "--allowed-ips", "10.0.0.0/8,2001:db8::/32"]).await;
     let key = root.with_secret(created["key"].as_str().unwrap());
     assert_eq!(statuses_from_office_and_home(&key).await, [200, 403]);
     for route in ["GET /v1/models", "GET /v1/files", "GET /v1/responses/resp_1", "GET /me", "GET /key/info"] {

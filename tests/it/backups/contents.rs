@@ -26,8 +26,9 @@ async fn start_with_budget(dir: &Path) -> (TestApp, GatewayClient) {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let key_file = dir.join("provider-key").display().to_string();
     std::fs::write(&key_file, "sk-hunter2").unwrap();
-    cli_json(&app.gateway, &["model", "add", "own", "--url", &app.upstream.base_url(), "--key-file", &key_file]).await;
-    cli_json(&app.gateway, &["price", "set", "own", "--input-price", "1000", "--output-price", "1000"]).await;
+    cli_json(&app.gateway, &["model", "add", "own", "--base-url", &app.upstream.base_url(), "--key-file", &key_file])
+        .await;
+    cli_json(&app.gateway, &["model", "price", "set", "own", "--input-price", "1000", "--output-price", "1000"]).await;
     let client = client_with(&app, json!({ "name": "app", "budget_nano_usd": BUDGET_NANO_USD })).await;
     (app, client)
 }

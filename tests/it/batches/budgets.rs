@@ -19,11 +19,7 @@ pub(super) async fn start_with_prices() -> TestApp {
 async fn start_priced(app: TestAppBuilder) -> TestApp {
     let app =
         app.pool("m", |pool| pool.concurrent(50)).script(Reply::tokens(5).prompt_tokens(5)).start().await.unwrap();
-    run_line_json(
-        &app,
-        &["price", "set", "m", "--input-usd-per-million", "10000", "--output-usd-per-million", "10000"],
-    )
-    .await;
+    run_line_json(&app, &["model", "price", "set", "m", "--input-price", "10000", "--output-price", "10000"]).await;
     app
 }
 
@@ -109,7 +105,7 @@ async fn a_batch_waits_for_its_key_and_the_keys_budget_even_after_rotation() {
     let paused = wait_for_batch(&client, &batch, is_paused).await;
     assert!(paused["tokligence"]["paused"].as_str().unwrap().contains("monthly budget of $2.00"), "{paused}");
     run_line_json(&app, &["key", "suspend", "evals"]).await;
-    run_line_json(&app, &["quota", "set", "key:evals", "--budget-usd", "10"]).await;
+    run_line_json(&app, &["budget", "set", "key:evals", "--budget-usd", "10"]).await;
     let says_so = async || {
         run_line_json(&app, &["batch", "list", "--all-keys"]).await[0]["tokligence"]["paused"]
             .to_string()

@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 async fn queued_lines_are_not_sent_while_the_key_is_suspended_or_after_the_regions_change() {
     let app = app().pool("m", |pool| pool.concurrent(1).set("region", "us")).script(Reply::tokens(2).held());
     let app = app.start().await.unwrap();
-    run_line_json(&app, &["team", "create", "--name", "legal"]).await;
+    run_line_json(&app, &["team", "create", "legal"]).await;
     let client = client_with(&app, json!({"name": "desk", "team": "legal"})).await;
     let batch = create(&client, &lines(3)).await;
     app.upstream.wait_in_flight(1).await;
@@ -43,9 +43,9 @@ async fn queued_lines_are_not_sent_after_a_revocation_or_a_deletion() {
     futures_util::future::join_all(commands.map(async |command| {
         let app = app().pool("other", |pool| pool).script(Reply::tokens(2).held()).start().await.unwrap();
         let url = app.upstream.base_url();
-        run_line_json(&app, &["model", "create", "m", "--base-url", &url, "--concurrency", "1", "--untested"]).await;
-        run_line_json(&app, &["team", "create", "--name", "legal"]).await;
-        run_line_json(&app, &["user", "create", "--name", "ann", "--team", "legal"]).await;
+        run_line_json(&app, &["model", "create", "m", "--base-url", &url, "--concurrency", "1", "--skip-test"]).await;
+        run_line_json(&app, &["team", "create", "legal"]).await;
+        run_line_json(&app, &["user", "create", "ann", "--team", "legal"]).await;
         create(&client_with(&app, json!({"name": "desk", "user": "ann"})).await, &lines(4)).await;
         app.upstream.wait_in_flight(1).await;
         // State 1 means that the worker has claimed the line.
@@ -68,12 +68,12 @@ async fn queued_lines_are_not_sent_after_a_revocation_or_a_deletion() {
 async fn a_line_is_not_submitted_to_a_batch_service_after_the_regions_change() {
     let provider = start_provider(Reply::tokens(5)).await;
     let app = start_in_front_of(&provider, "openai").await;
-    run_line_json(&app, &["team", "create", "--name", "legal"]).await;
+    run_line_json(&app, &["team", "create", "legal"]).await;
     let client = client_with(&app, json!({"name": "desk", "team": "legal"})).await;
     // An external guardrail that does not respond pauses the line after its caller was looked up.
     let guardrail = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", guardrail.local_addr().unwrap());
-    run_line_json(&app, &["firewall", "set", "slow", "monitor", "--guardrail", &url, "--deadline", "60s"]).await;
+    run_line_json(&app, &["guardrail", "set", "slow", "monitor", "--guardrail", &url, "--deadline", "60s"]).await;
     let batch = create(&client, &lines(1)).await;
     let connection = tokio::time::timeout(TEST_TIMEOUT, guardrail.accept()).await.unwrap().unwrap();
     run_line_json(&app, &["team", "update", "legal", "--regions", "eu"]).await;

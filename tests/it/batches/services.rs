@@ -14,13 +14,14 @@ use serde_json::{Value, json};
 use support::{Reply, Script, TestApp};
 
 /// The command that sets the price: ten cents per line, or five cents through the batch service.
-const PRICE: [&str; 9] = [
+const PRICE: [&str; 10] = [
+    "model",
     "price",
     "set",
     "m",
-    "--input-usd-per-million",
+    "--input-price",
     "10000",
-    "--output-usd-per-million",
+    "--output-price",
     "10000",
     "--rate",
     "class=batch,input=5000,output=5000",
@@ -75,7 +76,7 @@ async fn lines_use_the_batch_service_at_half_price_in_both_dialects_unless_time_
             "{explanation}"
         );
         let preview = async || {
-            run_line_json(&app, &["preview", "pool set m --concurrent 2"]).await["all"]["happened"]["cost_nano_usd"]
+            run_line_json(&app, &["preview", "model limits update m --concurrency 2"]).await["all"]["happened"]["cost_nano_usd"]
                 .clone()
         };
         wait_until(async || preview().await == cost).await;
@@ -114,7 +115,7 @@ async fn submitted_lines_reserve_budget_not_capacity_and_are_billed_once_despite
     let batch = create(&app.client.with_key(&key), &lines(3)).await;
     provider.upstream.wait_in_flight(3).await;
     let quota = async |app: &TestApp, field: &str| {
-        run_line_json(app, &["quota", "show", "key:evals"]).await["quotas"][0][field].clone()
+        run_line_json(app, &["budget", "show", "key:evals"]).await["quotas"][0][field].clone()
     };
     assert_eq!(quota(&app, "pending").await, 300 * CENT);
     assert_eq!(app.client.chat(&sized_body("m", "person", 50)).await.unwrap().status, 200);

@@ -103,7 +103,7 @@ async fn a_self_hosted_server_is_freed_at_once_and_charged_the_count() {
     let (app, provider) = start().await;
     let url = provider.settings()[0]["unknown"]["base_url"].as_str().unwrap().to_owned();
     let create =
-        ["model", "create", "own-setting", "--base-url", &url, "--untested", "--set", "on_disconnect=self_hosted"];
+        ["model", "create", "own-setting", "--base-url", &url, "--skip-test", "--set", "on_disconnect=self_hosted"];
     run_line_json(&app, &[&create[..], &["--input-price", "2", "--output-price", "100"]].concat()).await;
     let client = budgeted(&app, "app").await;
     for (index, model) in ["own-preset", "own-setting", "own-unpriced"].into_iter().enumerate() {

@@ -89,12 +89,12 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
 
     // Only a key that can reach the self-hosted model causes warnings.
     assert_eq!(findings(&app).await, [""; 0]);
-    let note = run_line_json(&app, &["key", "create", "--name", "open", "--budget-usd", "5"]).await["notes"][0].clone();
+    let note = run_line_json(&app, &["key", "create", "open", "--budget-usd", "5"]).await["notes"][0].clone();
     assert!(
         note.as_str().unwrap().contains("no price: gpt-4o. Set a price with `gateway model price set gpt-4o "),
         "{note}"
     );
-    assert_eq!(run_line_json(&app, &["quota", "show", "key:open"]).await["notes"], json!([note]));
+    assert_eq!(run_line_json(&app, &["budget", "show", "key:open"]).await["notes"], json!([note]));
     // The fallback price limits the hosted model until it is disabled.
     assert_eq!(findings(&app).await, ["Keys with a budget can use models that have no price: gpt-4o"]);
     run_line_json(&app, &["model", "price", "fallback", "disable"]).await;
@@ -104,13 +104,13 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
     );
     run_line_json(&app, &["key", "revoke", "open"]).await;
 
-    run_line_json(&app, &["price", "set", "chat", "--input-usd-per-million", "1", "--output-usd-per-million", "2"])
-        .await;
+    run_line_json(&app, &["model", "price", "set", "chat", "--input-price", "1", "--output-price", "2"]).await;
     assert_eq!(cost(&app, "best").await.0, 1.0);
-    run_line_json(&app, &["price", "rm", "chat"]).await;
+    run_line_json(&app, &["model", "price", "delete", "chat"]).await;
 
-    // Keys without a creator's role are the mark of an earlier release.
-    postgres.sql("gateway", "UPDATE api_keys SET creator_role = NULL").unwrap();
+    // Migration 38 turns list prices off if there are keys without a creator's role, which predate list prices.
+    let downgrade = "UPDATE api_keys SET creator_role = NULL; DELETE FROM _sqlx_migrations WHERE version = 38";
+    postgres.sql("gateway", downgrade).unwrap();
     app.restart().await.unwrap();
     assert_eq!(cost(&app, "chat").await, (0.0, json!("unpriced")));
     assert_eq!(
@@ -122,10 +122,10 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
         json!({"list": {"enabled": false, "fallback": false}})
     );
     let file = dir.path().join("settings.toml");
-    std::fs::write(&file, "[builtin_prices.list]\nenabled = true\n").unwrap();
+    std::fs::write(&file, "format = 2\n[builtin_prices.list]\nenabled = true\n").unwrap();
     run_line_json(&app, &["config", "apply", file.to_str().unwrap()]).await;
     app.restart().await.unwrap();
     assert_eq!((cost(&app, "chat").await.0, findings(&app).await), (2.4, Vec::new()));
-    assert_eq!(run_line_json(&app, &["price", "builtin", "disable"]).await["enabled"], false);
+    assert_eq!(run_line_json(&app, &["model", "price", "builtin", "disable"]).await["enabled"], false);
     assert_eq!(cost(&app, "chat").await.0, 0.0);
 }

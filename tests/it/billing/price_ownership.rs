@@ -91,7 +91,7 @@ async fn aliases_and_deletions_never_move_a_request_to_another_models_price() {
     // A price can be set before its model exists.
     price("old", 1, "").await;
     for name in ["old", "large", "small"] {
-        run(&app, &format!("model create {name} --base-url {} --untested", app.upstream.base_url())).await;
+        run(&app, &format!("model create {name} --base-url {} --skip-test", app.upstream.base_url())).await;
     }
     price("large", 20, "--from 2020-01-01 --yes").await;
     price("small", 2, "--from 2020-01-01 --yes").await;
@@ -123,7 +123,7 @@ async fn a_refund_ignores_the_price_of_another_model_with_the_same_name() {
     let client = budgeted(&app, "app").await;
     let create = async |name: &str, upstream: &str| {
         let url = app.upstream.base_url();
-        let options = "--set on_disconnect=stops --untested";
+        let options = "--set on_disconnect=stops --skip-test";
         run(&app, &format!("model create {name} --upstream-model {upstream} --base-url {url} {options}")).await
     };
     let price = async |name: &str, usd: u64| {

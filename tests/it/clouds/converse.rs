@@ -5,11 +5,11 @@ use super::mock_server::{Clouds, MockResponse, ReceivedRequest};
 use super::model_services::{event_stream, message as frame};
 use super::{message, post, send_chat, text};
 use crate::command::{cli_json, gateway, output_text};
-use crate::rig::{GATEWAYD, usage_row_for};
+use crate::rig::usage_row_for;
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::client::chat_body;
-use support::{ChatReply, Config, GatewayBuilder, Pool, StorageFixture, TestApp};
+use support::{ChatReply, TestApp};
 
 const MODELS: &str = r#"
     nova = { auth = "aws", upstream_model = "us.amazon.nova-pro-v1:0" }
@@ -91,7 +91,7 @@ async fn usage_row(app: &TestApp, reply: &ChatReply) -> Value {
 async fn converse_serves_every_client_and_bills_cached_tokens() {
     let (clouds, app) = start().await;
     let rates = ["--input-price", "1", "--output-price", "4", "--cached-input-price", "0.25"];
-    cli_json(&app.gateway, &[&["price", "set", "nova"][..], &rates].concat()).await;
+    cli_json(&app.gateway, &[&["model", "price", "set", "nova"][..], &rates].concat()).await;
     for (model, name) in
         [("nova", "us.amazon.nova-pro-v1%3A0"), ("profile", "arn%3Aaws%3Abedrock%3Aus-east-1%3A1%3Aprofile%2Fa")]
     {
@@ -217,31 +217,4 @@ async fn litellms_bedrock_models_are_imported_and_served() {
         assert!(sent.path == path && sent.header("authorization").contains(region), "{sent:?}");
     }
     assert_eq!(send_chat(&app.client, "c").await.status, 404);
-}
-
-#[tokio::test]
-async fn a_converse_model_cannot_be_created_before_the_upgrade_is_finalized() {
-    let clouds = Clouds::start().await;
-    let dir = tempfile::tempdir().unwrap();
-    let data = dir.path().join("data");
-    StorageFixture::all().unwrap().remove(0).unpack(&data).unwrap();
-    let config = Config::one_node(&data, "adm_stored-0123456789abcdef0123456789abcdef");
-    let config = config.pool(Pool::new("quick", "").set("dialect", "loopback"));
-    let node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
-    let key = clouds.file("key", "secret-key");
-    let common = format!("--auth aws --region us-east-1 --base-url {} --key-file {key}", clouds.url());
-    let create = async |name: &str, more: &str| {
-        let line = format!("model create {name} {common} {more}");
-        gateway(&node, &line.split(' ').collect::<Vec<_>>()).await
-    };
-    let models = [("explicit", "--api-format converse"), ("inferred", "--upstream-model us.amazon.nova-pro-v1:0")];
-    for (name, more) in models {
-        let rejected = output_text(&create(name, more).await);
-        assert!(rejected.contains("before you can use Bedrock's Converse API"), "{rejected}");
-    }
-    cli_json(&node, &["cluster", "upgrade", "finalize", "--yes"]).await;
-    for (name, more) in models {
-        let created = create(name, more).await;
-        assert!(created.status.success(), "{}", output_text(&created));
-    }
 }

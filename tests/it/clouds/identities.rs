@@ -246,7 +246,7 @@ async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
     assert_eq!(cli_json(&app.gateway, &add).await["tried"][0]["calls"][1]["works"], true);
     cli_json(
         &app.gateway,
-        &["target", "add", "claude", "vertex", "--auth", "google", "--upstream-model", "claude-opus-5"],
+        &["model", "target", "create", "claude", "vertex", "--auth", "google", "--upstream-model", "claude-opus-5"],
     )
     .await;
     let one = send_chat(&app.client, "claude").await;
@@ -255,9 +255,9 @@ async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
 
     let url = stranger.url();
     for args in [
-        &["model", "add", "other", "--auth", "google", "--url", &url][..],
-        &["model", "add", "other", "--auth", "azure", "--url", &url, "--untested"],
-        &["target", "set", "claude", "vertex", "--url", &url, "--untested"],
+        &["model", "add", "other", "--auth", "google", "--base-url", &url][..],
+        &["model", "add", "other", "--auth", "azure", "--base-url", &url, "--skip-test"],
+        &["model", "target", "update", "claude", "vertex", "--base-url", &url, "--skip-test"],
     ] {
         let output = gateway(&app.gateway, args).await;
         assert!(

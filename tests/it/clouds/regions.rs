@@ -29,7 +29,7 @@ const MODELS: &str = r#"
 async fn a_team_is_served_only_in_its_regions_even_by_fallbacks() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(MODELS, &[]).await;
-    cli_json(&app.gateway, &["team", "create", "--name", "legal"]).await;
+    cli_json(&app.gateway, &["team", "create", "legal"]).await;
     let bound = client_with(&app, json!({ "name": "bound", "team": "legal" })).await;
     assert_eq!(send_chat(&bound, "global").await.status, 200);
     assert_eq!(cli_json(&app.gateway, &["team", "update", "legal", "--regions", "EU"]).await["regions"], json!(["eu"]));
@@ -65,7 +65,7 @@ async fn a_team_is_served_only_in_its_regions_even_by_fallbacks() {
         "who is not bound falls back"
     );
 
-    let explained = cli_json(&app.gateway, &["route", "explain", "claude"]).await;
+    let explained = cli_json(&app.gateway, &["model", "explain", "claude"]).await;
     assert_eq!([0, 1].map(|at| explained["targets"][at]["computes_in"].clone()), [json!([]), json!(["eu"])]);
     let invalid = gateway(&app.gateway, &["team", "update", "legal", "--regions", "the eu"]).await;
     assert!(invalid.status.code() == Some(1) && output_text(&invalid).contains("regions"), "{}", output_text(&invalid));
@@ -88,7 +88,7 @@ async fn the_marketplace_never_routes_a_team_to_a_supplier_outside_its_regions()
             .set("provider.marketplace.max_price_usd_per_million", 20.0)
             .set("provider.marketplace.allowed_networks", vec![toml::Value::from("127.0.0.0/8")]);
         let app = app.start().await.unwrap();
-        cli_json(&app.gateway, &["team", "create", "--name", "legal", "--regions", "eu"]).await;
+        cli_json(&app.gateway, &["team", "create", "legal", "--regions", "eu"]).await;
         let bound = client_with(&app, json!({ "name": "bound", "team": "legal" })).await;
         for allowed in ["team:legal", "key:test"] {
             cli_json(&app.gateway, &["marketplace", "allow", allowed]).await;
@@ -119,7 +119,7 @@ async fn a_request_is_priced_by_its_region_and_profile() {
     });
     catalogue["vertex_ai/claude-opus-5"]["regional_endpoint_uplift_multiplier"] = 1.1.into();
     let catalogue = clouds.file("catalogue.json", catalogue);
-    cli_json(&app.gateway, &["price", "import", &catalogue]).await;
+    cli_json(&app.gateway, &["model", "price", "import", &catalogue]).await;
     let mut calls = 0;
     let mut costs = async || {
         let earlier_calls = calls;
@@ -143,8 +143,7 @@ async fn a_request_is_priced_by_its_region_and_profile() {
     let expected = [("anywhere", 20), ("frankfurt", 12), ("global", 10), ("standard", 2), ("vertex", 22), ("zone", 3)];
     assert_eq!(costs().await, expected.map(|(name, usd)| (name.to_owned(), usd)).into());
 
-    let set_price =
-        ["price", "set", "claude@frankfurt", "--input-usd-per-million", "7", "--output-usd-per-million", "0"];
+    let set_price = ["model", "price", "set", "claude@frankfurt", "--input-price", "7", "--output-price", "0"];
     assert_eq!(cli_json(&app.gateway, &set_price).await.get("notes"), None);
     assert_eq!(costs().await["frankfurt"], 7);
 }
@@ -156,11 +155,7 @@ async fn a_session_with_a_budget_needs_a_price_at_every_target() {
     let agent = client_with(&app, json!({ "name": "agent", "session_budget_nano_usd": 1_000_000_000 })).await;
     let body = support::client::chat_body("claude", "hello", 50);
     for (priced, status) in [("claude@frankfurt", 400), ("claude", 200)] {
-        cli_json(
-            &app.gateway,
-            &["price", "set", priced, "--input-usd-per-million", "1", "--output-usd-per-million", "1"],
-        )
-        .await;
+        cli_json(&app.gateway, &["model", "price", "set", priced, "--input-price", "1", "--output-price", "1"]).await;
         let reply = agent.chat_with(&body, &[("x-tokligence-session", "run")]).await.unwrap();
         assert!(reply.status == status && (status == 200 || text(&reply).contains("has no price")), "{}", text(&reply));
     }
@@ -170,14 +165,10 @@ async fn a_session_with_a_budget_needs_a_price_at_every_target() {
 async fn a_catalog_target_price_does_not_override_a_manually_set_model_price() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(MODELS, &[]).await;
-    cli_json(
-        &app.gateway,
-        &["price", "set", "claude", "--input-usd-per-million", "1", "--output-usd-per-million", "0"],
-    )
-    .await;
+    cli_json(&app.gateway, &["model", "price", "set", "claude", "--input-price", "1", "--output-price", "0"]).await;
     let catalogue =
         json!({ "eu.anthropic.claude-opus-5": { "input_cost_per_token": 1e-5, "output_cost_per_token": 0.0 } });
-    cli_json(&app.gateway, &["price", "import", &clouds.file("catalogue.json", catalogue)]).await;
+    cli_json(&app.gateway, &["model", "price", "import", &clouds.file("catalogue.json", catalogue)]).await;
     for _ in 0..4 {
         send_chat(&app.client, "claude").await;
     }

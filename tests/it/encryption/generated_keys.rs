@@ -99,9 +99,13 @@ impl Stored {
         let export = String::from_utf8(gateway(node, &["config", "export"]).await.stdout).unwrap();
         cli_json(node, &["config", "apply", &file("plan.toml", &format!("{export}\n[teams.{PLANNED_TEAM}]\n"))]).await;
         let url = upstream.base_url();
-        cli_json(node, &["model", "create", "own", "--url", &url, "--key-file", &file("model", MODEL_KEY)]).await;
-        cli_json(node, &["target", "key", "set", "m", "--untested", "--key-file", &file("target", TARGET_KEY)]).await;
-        cli_json(node, &["firewall", "set", "names", "monitor", "--words", &file("words", WORD)]).await;
+        cli_json(node, &["model", "create", "own", "--base-url", &url, "--key-file", &file("model", MODEL_KEY)]).await;
+        cli_json(
+            node,
+            &["model", "target", "key", "set", "m", "--skip-test", "--key-file", &file("target", TARGET_KEY)],
+        )
+        .await;
+        cli_json(node, &["guardrail", "set", "names", "monitor", "--words", &file("words", WORD)]).await;
         let headers = json!({ "headers": { "x-shared": MCP_SECRET } });
         let mcp_server = add_server(&admin, "wiki", Generation::Modern, headers).await;
         grant(&admin, "wiki", "key:writer", &[]).await;

@@ -68,7 +68,7 @@ async fn the_images_endpoint_serves_gemini_image_models_and_charges_their_tokens
 async fn openai_clients_receive_an_image_and_can_ask_for_an_edit() {
     let provider = Provider::start().await;
     let app = start_gateway(&provider).await;
-    run_line_json(&app, &["firewall", "set", "email", "redact"]).await;
+    run_line_json(&app, &["guardrail", "set", "email", "redact"]).await;
     let url = json!(format!("data:image/png;base64,{GEMINI_IMAGE}"));
     let chat = |stream| json!({"model": "banana", "messages": [{"role": "user", "content": "cat"}], "stream": stream});
 

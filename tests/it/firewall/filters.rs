@@ -17,16 +17,16 @@ async fn name_detection_runs_only_where_it_is_enabled() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     // This server responds, but not in the format of the real program.
     let other = WebhookReceiver::start(&[]).await.unwrap();
-    cli_json(&app.gateway, &["team", "create", "--name", "clinic"]).await;
+    cli_json(&app.gateway, &["team", "create", "clinic"]).await;
     let clinic = client_with(&app, json!({ "name": "ward", "team": "clinic" })).await;
-    let set = gateway(&app.gateway, &["firewall", "set", "names", "--team", "clinic", "--names", other.url()]).await;
+    let set = gateway(&app.gateway, &["guardrail", "set", "names", "--team", "clinic", "--names", other.url()]).await;
     for expected_text in
         ["names: disabled, monitor for team clinic", "Start `tokligence-names`", "more than 150,000 new characters"]
     {
         assert!(output_text(&set).contains(expected_text), "{}", output_text(&set));
     }
-    cli_json(&app.gateway, &["firewall", "set", "all", "redact"]).await;
-    cli_json(&app.gateway, &["firewall", "set", "all", "redact", "--team", "clinic"]).await;
+    cli_json(&app.gateway, &["guardrail", "set", "all", "redact"]).await;
+    cli_json(&app.gateway, &["guardrail", "set", "all", "redact", "--team", "clinic"]).await;
     let body = chat_body("m", "Ann Lee", 20);
     assert_eq!((app.client.chat(&body).await.unwrap().status, clinic.chat(&body).await.unwrap().status), (200, 503));
 }
@@ -37,7 +37,7 @@ async fn cloud_guardrails_are_configured_by_name_and_errors_are_reported() {
     let arn = "arn:aws:bedrock:eu-central-1:123456789012:guardrail/abc123";
     // The rules are disabled, so no external service is called.
     let set =
-        async |args: &[&str]| gateway(&app.gateway, &[&["firewall", "set", "guard", "disabled"], args].concat()).await;
+        async |args: &[&str]| gateway(&app.gateway, &[&["guardrail", "set", "guard", "disabled"], args].concat()).await;
     for (args, expected_text) in [
         (&["--bedrock-guardrail", "abc123"][..], "by its ARN"),
         (&["--bedrock-guardrail", arn, "--guardrail-version", "../1"], "a number or DRAFT"),

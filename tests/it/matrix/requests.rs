@@ -30,9 +30,9 @@ async fn stored_objects_are_private_and_every_request_type_obeys_the_model_allow
     let site = Fixture::start().await;
     let app = &site.app;
     let stored = StoredObjects::create(&site.client).await;
-    cli(app, "team create --name other").await;
-    cli(app, "user create --name lee --team legal --role team_lead").await;
-    cli(app, "user create --name root --role root_admin").await;
+    cli(app, "team create other").await;
+    cli(app, "user create lee --team legal --role team_lead").await;
+    cli(app, "user create root --role root_admin").await;
     for fields in [
         json!({"name": "outsider", "team": "other"}),
         json!({"name": "lead", "user": "lee", "scopes": ["chat", "admin"]}),
@@ -115,8 +115,8 @@ async fn stored_objects_follow_renames_and_never_pass_to_a_successor_with_the_sa
     assert_outcomes(&stored.read(&client).await, "200", &[]);
     assert_outcomes(&send_all(&client, TEXT).await, "ok", &[]);
 
-    cli(app, "team create --name legal").await;
-    cli(app, "user create --name ann --team legal").await;
+    cli(app, "team create legal").await;
+    cli(app, "user create ann --team legal").await;
     let successor = client_with(app, json!({"name": "desk", "user": "ann"})).await;
     assert_not_found(&stored.read(&successor).await, "new response", "400");
     assert_outcomes(&send_others(&successor, TEXT).await, "ok", &[("cache", "not cached"), ("rule", "not routed")]);

@@ -127,7 +127,7 @@ async fn each_api_lists_the_same_files_in_its_own_format() {
 #[tokio::test]
 async fn forgetting_a_user_deletes_their_files_and_unfinished_uploads() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    run_line_json(&app, &["user", "create", "--name", "ann"]).await;
+    run_line_json(&app, &["user", "create", "ann"]).await;
     let ann = client_with(&app, json!({"name": "desk", "user": "ann"})).await;
     let kept = upload(&app.client, PDF).await;
     upload(&ann, PDF).await;

@@ -130,7 +130,7 @@ async fn a_conversation_that_fills_its_keys_storage_keeps_every_turn() {
 async fn a_conversation_is_encrypted_belongs_to_its_end_user_and_is_erased_with_that_user() {
     let app = app().pool("m", |pool| pool).set("seal.key", "sixteen characters and more").start().await.unwrap();
     let chat = client_with(&app, json!({"name": "webui"})).await;
-    cli_json(&app.gateway, &["key", "update", "webui", "--people-by", "x-person"]).await;
+    cli_json(&app.gateway, &["key", "update", "webui", "--end-user-from", "x-person"]).await;
     let send = async |client: &GatewayClient, person: &str, method: Method, path: &str, body: &Value| {
         client.send(client.request(method, path).header("x-person", person).json(body)).await.unwrap()
     };

@@ -11,8 +11,8 @@ use support::{GatewayClient, TestApp};
 async fn start() -> TestApp {
     let app = app().pool("small", |pool| pool).start().await.unwrap();
     let url = app.upstream.base_url();
-    cli(&app, &format!("model create acme/big --base-url {url} --untested")).await;
-    cli(&app, &format!("model create spare --base-url {url} --untested")).await;
+    cli(&app, &format!("model create acme/big --base-url {url} --skip-test")).await;
+    cli(&app, &format!("model create spare --base-url {url} --skip-test")).await;
     app
 }
 
@@ -26,7 +26,7 @@ async fn rules(app: &TestApp) -> Value {
 }
 
 async fn new_member(app: &TestApp, team: &str, key: &str) -> GatewayClient {
-    cli(app, &format!("team create --name {team}")).await;
+    cli(app, &format!("team create {team}")).await;
     client_with(app, json!({ "name": key, "team": team })).await
 }
 
@@ -72,7 +72,7 @@ async fn rules_follow_renames_and_deletions_and_survive_an_export() {
 async fn invalid_changes_are_rejected_and_the_console_edits_and_explains_rules() {
     let app = start().await;
     let url = app.upstream.base_url();
-    cli(&app, &format!("model target create acme/big reserved --base-url {url} --untested")).await;
+    cli(&app, &format!("model target create acme/big reserved --base-url {url} --skip-test")).await;
     cli(&app, "model rule set acme/big nightly --tags nightly --use-model spare").await;
     cli(&app, "model rule set acme/big fill --prefer-targets reserved").await;
     for (line, expected) in [
@@ -85,11 +85,11 @@ async fn invalid_changes_are_rejected_and_the_console_edits_and_explains_rules()
         ("model rule delete acme/big absent", "has no routing rule named"),
         ("model delete spare --yes", "rules[1].use_model"),
         ("model target delete acme/big reserved --yes", "refers to target \"reserved\""),
-        ("route explain acme/big --endpoint-type chats", "endpoint type must be"),
+        ("model explain acme/big --endpoint-type chats", "endpoint type must be"),
     ] {
         assert_fails(&app, line, expected).await;
     }
-    let explanation = cli(&app, "route explain acme/big").await;
+    let explanation = cli(&app, "model explain acme/big").await;
     assert_eq!([&explanation["rule"], &explanation["target"]], ["fill", "reserved"]);
     for (role, statuses) in [("gateway_admin", [200, 200]), ("auditor", [200, 403]), ("gateway_user", [403, 403])] {
         admin(&app.client, Method::POST, "/users", json!({ "name": role, "role": role })).await;

@@ -128,7 +128,7 @@ async fn costs(app: &TestApp, count: usize) -> Vec<Value> {
 #[tokio::test]
 async fn each_response_and_transcription_is_charged_as_the_provider_reports() {
     let (app, got) = start().await;
-    run_line_json(&app, &["firewall", "set", "email", "redact"]).await;
+    run_line_json(&app, &["guardrail", "set", "email", "redact"]).await;
     assert_eq!(Socket::open(&app.client, "/v1/realtime?model=nobody").await.err(), Some(404));
     let mut socket = Socket::open(&app.client, "/v1/realtime?model=gone").await.unwrap();
     assert_eq!(socket.next().await["type"], "session.created");

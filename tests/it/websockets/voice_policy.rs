@@ -79,7 +79,7 @@ async fn a_realtime_session_stops_at_a_budget_threshold_and_the_next_one_uses_th
     cli(&app, "model price set voice --input-price 4 --output-price 16 --audio-input-price 32 --audio-output-price 64")
         .await;
     cli(&app, "model rule set voice save --budget-percent 1 --use-model mini --over-file").await;
-    cli(&app, "team create --name core --budget-usd 10000").await;
+    cli(&app, "team create core --budget-usd 10000").await;
     let client = client_with(&app, json!({"name": "member", "team": "core"})).await;
     let mut socket = open(&client).await;
     cli(&app, "team update core --budget-usd 1").await;
@@ -101,7 +101,7 @@ async fn a_realtime_session_follows_the_policy_of_its_models_and_its_team() {
     });
     let app = app().pool("voice", |pool| pool.set("base_url", url).set("region", "us")).pool("whisper", |pool| pool);
     let app = app.start().await.unwrap();
-    run_line_json(&app, &["team", "create", "--name", "legal"]).await;
+    run_line_json(&app, &["team", "create", "legal"]).await;
     let client = client_with(&app, json!({"name": "desk", "team": "legal", "models": ["voice", "whisper"]})).await;
 
     let mut socket = open(&client).await;
@@ -109,13 +109,13 @@ async fn a_realtime_session_follows_the_policy_of_its_models_and_its_team() {
     assert_eq!(transcribe_with(&mut socket, "whisper").await["session"]["model"], "voice");
     assert_eq!(speak(&mut socket).await.0, TRANSCRIPT);
 
-    run_line_json(&app, &["firewall", "set", "email", "redact", "--model", "whisper"]).await;
+    run_line_json(&app, &["guardrail", "set", "email", "redact", "--model", "whisper"]).await;
     transcribe_with(&mut socket, "whisper").await;
     let (deltas, retrieved) = speak(&mut socket).await;
     assert!(deltas.starts_with("write to <EMAIL_"), "{deltas}");
     assert_eq!(retrieved["item"]["content"][0], json!({"type": "input_audio", "audio": "AAAA", "transcript": deltas}));
 
-    run_line_json(&app, &["firewall", "set", "email", "enforce", "--model", "whisper", "--unreadable", "pass"]).await;
+    run_line_json(&app, &["guardrail", "set", "email", "enforce", "--model", "whisper", "--unreadable", "pass"]).await;
     transcribe_with(&mut socket, "whisper").await;
     let (deltas, error) = speak(&mut socket).await;
     assert!(!deltas.contains("ann"), "{deltas}");

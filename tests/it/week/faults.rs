@@ -238,7 +238,9 @@ pub(super) const FAULTS: &[Fault] = &[
     },
     Fault {
         name: "an operator opened a circuit, and forgot",
-        inject: |site| Box::pin(async { site.gateway(&["circuit", "open", "sick"].map(str::to_owned)).await.unwrap() }),
+        inject: |site| {
+            Box::pin(async { site.gateway(&["model", "circuit", "open", "sick"].map(str::to_owned)).await.unwrap() })
+        },
         expected_finding: ("provider_down", "an operator opened its circuit breaker"),
         is_quick: true,
         ..DEFAULT_FAULT
@@ -262,7 +264,7 @@ pub(super) const FAULTS: &[Fault] = &[
         name: "a team is at its limit",
         inject: |site| {
             Box::pin(async {
-                let make = ["team", "create", "--name", "core", "--rpm", "1"].map(str::to_owned);
+                let make = ["team", "create", "core", "--rpm", "1"].map(str::to_owned);
                 site.gateway(&make).await.unwrap();
                 let client = with_key(site, serde_json::json!({ "name": "of core", "team": "core" })).await;
                 site.start_load(&client, "m", 1);

@@ -15,7 +15,7 @@ use support::{GatewayClient, Reply, Script};
 async fn a_teams_cache_never_serves_a_coding_agents_unredacted_response_to_another_key() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(9).text("Use made.up@example.com"));
     let app = app.start().await.unwrap();
-    cli(&app, "team create --name core").await;
+    cli(&app, "team create core").await;
     let agent = client_with(&app, json!({"name": "agent", "team": "core"})).await;
     let chat = client_with(&app, json!({"name": "chat", "team": "core"})).await;
     for line in ["guardrail set email redact", "guardrail coding-agent --key agent", "cache on team:core"] {
@@ -34,8 +34,8 @@ async fn a_teams_cache_never_serves_a_coding_agents_unredacted_response_to_anoth
 async fn a_batch_stays_with_its_team_when_another_team_gets_the_teams_name() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     // The quota pauses the batch until the team has been renamed.
-    let team = cli(&app, "team create --name evals --tokens-per-day 1").await["id"].take();
-    cli(&app, "user create --name ann --team evals").await;
+    let team = cli(&app, "team create evals --tokens-per-day 1").await["id"].take();
+    cli(&app, "user create ann --team evals").await;
     let ann = client_with(&app, json!({"name": "desk", "user": "ann"})).await;
     let body =
         json!({"input_file_id": id(&upload(&ann, "batch", &lines(2)).await), "endpoint": "/v1/chat/completions"});
@@ -44,7 +44,7 @@ async fn a_batch_stays_with_its_team_when_another_team_gets_the_teams_name() {
     wait_until(async || get(&ann, &batch).await.json()["tokligence"]["paused"].is_string()).await;
 
     cli(&app, "team update evals --name quality").await;
-    cli(&app, "team create --name evals").await;
+    cli(&app, "team create evals").await;
     cli(&app, "team update quality --tokens-per-day 100000").await;
     assert_eq!(wait_for_end(&ann, &batch).await["request_counts"]["completed"], 2);
     for row in usage_rows(&app.client, 2).await {

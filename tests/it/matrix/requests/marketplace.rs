@@ -22,8 +22,8 @@ async fn start_buyer(market: &MarketplaceProcess, builder: TestAppBuilder) -> (T
     let app = builder.start().await.unwrap();
     for line in [
         "marketplace enable --buy --accept-terms 1",
-        "team create --name legal",
-        "user create --name ann --team legal",
+        "team create legal",
+        "user create ann --team legal",
         "marketplace allow team:legal",
     ] {
         cli(&app, line).await;
@@ -63,7 +63,7 @@ async fn permission_to_buy_follows_renames_exports_and_backups_and_ends_with_its
     let (_seller, (mut app, client)) =
         tokio::join!(Seller::start(&market, "seller", 8.0, 8), start_buyer(&market, app()));
     cli(&app, "team update legal --name law").await;
-    cli(&app, "team create --name legal").await;
+    cli(&app, "team create legal").await;
     let successor = client_with(&app, json!({"name": "successor", "team": "legal"})).await;
     chat_until_served(&client, "renamed").await;
     assert_eq!(error_code(&successor, "x").await, "no_supplier");
@@ -77,7 +77,7 @@ async fn permission_to_buy_follows_renames_exports_and_backups_and_ends_with_its
     cli_json(&app.gateway, &["config", "apply", file.to_str().unwrap(), "--yes"]).await;
     chat_until_served(&client, "applied").await;
 
-    cli(&app, "user create --name zenobia").await;
+    cli(&app, "user create zenobia").await;
     let leaver = client_with(&app, json!({"name": "zenobias-laptop", "user": "zenobia"})).await;
     cli(&app, "marketplace allow key:zenobias-laptop").await;
     chat_until_served(&leaver, "allowed").await;
