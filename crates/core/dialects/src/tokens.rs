@@ -41,7 +41,7 @@ const FRAGMENT_SALT: u8 = 1 << 6;
 static COUNT_CACHE: LazyLock<CountCache> = LazyLock::new(CountCache::new);
 
 /// Returns the number of tokens in `text`.
-pub(crate) fn count(tokenizer: Tokenizer, text: &str) -> u64 {
+pub fn count(tokenizer: Tokenizer, text: &str) -> u64 {
     let mut remaining_bytes = usize::MAX;
     count_within_budget(tokenizer, RawString::Plain(text), &mut remaining_bytes).unwrap_or_default()
 }
