@@ -179,10 +179,25 @@ async fn assert_nothing_lost(client: &GatewayClient, recorded: &Value) {
     assert_eq!(response.json()["output"], recorded["again"]["response"]["output"]);
 }
 
-/// Fallback prices are on in a cluster that was created since 0.3.0. In an older cluster, they need an admin's consent.
-async fn assert_fallback_prices_are_unchanged(client: &GatewayClient, recorded: &Value) {
-    let prices = client.admin(Method::GET, "/builtin-prices", None).await.unwrap().1;
-    assert_eq!(prices["fallback"], recorded["additions"].is_object());
+/// A default that changes bills or expires keys applies only to clusters that were created with it.
+async fn assert_defaults_are_unchanged(stored: &StorageFixture, client: &GatewayClient, database_url: &str) {
+    let release = stored.path("");
+    let (list_prices, fallback_prices, away_days) = match release.file_name().unwrap().to_str().unwrap() {
+        "93975bf" | "c22e63d" | "8aec84b" => (false, false, 0),
+        "af0c3911" => (true, false, 30),
+        _ => (true, true, 30),
+    };
+    wait_until(async || {
+        let prices = client.admin(Method::GET, "/builtin-prices", None).await.unwrap().1;
+        prices["enabled"] == list_prices && prices["fallback"] == fallback_prices
+    })
+    .await;
+    let identity = store::identity::Identity::open(database_url).await.unwrap();
+    assert_eq!(identity.default_away_days().await.unwrap(), away_days, "{}", release.display());
+}
+
+fn sqlite_url(data: &Path) -> String {
+    format!("sqlite:{}/identity.db", data.display())
 }
 
 /// The data of every release is served at level 8. Only an operator ends the rollback to 0.3.0.
@@ -204,7 +219,7 @@ async fn a_data_directory_from_an_earlier_build_opens_without_loss() {
         let (_node, client) = start(&data, config(&data, UNUSED_UPSTREAM)).await;
         assert_serving_level(&client).await;
         assert_nothing_lost(&client, &then).await;
-        assert_fallback_prices_are_unchanged(&client, &then).await;
+        assert_defaults_are_unchanged(&stored, &client, &sqlite_url(&data)).await;
         let app = client_for(&client, &then["keys"], "app");
         let headers = [("idempotency-key", "k-1")];
         let once = app.chat_with(&chat_body("quick", "once", 20), &headers).await.unwrap();
@@ -238,7 +253,7 @@ async fn a_backup_of_an_earlier_build_is_restored() {
         // The backups of the first two releases contain only the ledger.
         if then["seen"].get("/profiles").is_some() {
             paths.extend(["/keys?revoked=true", "/users", "/teams", "/prices", "/profiles", "/caches", "/firewall"]);
-            assert_fallback_prices_are_unchanged(&client, &then).await;
+            assert_defaults_are_unchanged(&stored, &client, &sqlite_url(&data)).await;
         }
         for path in paths {
             let now = client.admin(Method::GET, path, None).await.unwrap().1;
@@ -262,8 +277,9 @@ async fn a_postgres_database_from_an_earlier_build_migrates_without_loss() {
         }
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
-        let config = config(&data, UNUSED_UPSTREAM).set("identity.database_url", url);
+        let config = config(&data, UNUSED_UPSTREAM).set("identity.database_url", url.clone());
         let (_node, client) = start(&data, config).await;
         assert_nothing_lost(&client, &then).await;
+        assert_defaults_are_unchanged(&stored, &client, &url).await;
     }
 }

@@ -165,9 +165,10 @@ async fn keys_expire_on_new_installs_and_doctor_reports_what_an_upgraded_install
     company.root.send_ok("PATCH ~/teams/red", json!({ "member_models": ["small"] })).await;
     assert_eq!(company.root.get("~/doctor").await["findings"], json!([]));
 
-    // The migration leaves these columns empty in the rows of earlier releases.
+    // Migration 35 leaves these columns empty in the rows of earlier releases.
     let downgrade = "UPDATE users SET creator_role = NULL, email_set_by = NULL, claims_after = NULL, admin_settings = NULL; \
-                     UPDATE api_keys SET creator_role = NULL, fallback_priority = NULL, admin_settings = NULL";
+                     UPDATE api_keys SET creator_role = NULL, fallback_priority = NULL, admin_settings = NULL; \
+                     DELETE FROM _sqlx_migrations WHERE version = 38";
     stores.postgres.sql("gateway", downgrade).unwrap();
     company.app.restart().await.unwrap();
     company.root.0 = company.app.client.with_key(company.app.client.admin_key());

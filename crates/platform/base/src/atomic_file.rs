@@ -54,17 +54,11 @@ impl<'a> AtomicFile<'a> {
     }
 
     /// Creates or replaces the file with the concatenation of `parts`.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Self::write`].
     pub fn write_parts(self, parts: &[&[u8]]) -> io::Result<()> {
         self.write_with(|file| parts.iter().try_for_each(|part| file.write_all(part)))
     }
 
     /// Creates or replaces the file with the contents that `write` puts into the temporary file.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Self::write`].
     pub fn write_with(self, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
         let mut file = self.create_temporary()?;
         write(&mut file)?;
@@ -92,9 +86,6 @@ impl<'a> AtomicFile<'a> {
 
 /// Calls `convert` with the path and the contents of each file in the subdirectories of `folder`, and returns how often it
 /// returned `true`. Files that are empty, or that another thread deletes in the meantime, are skipped.
-///
-/// # Errors
-/// Returns an error if a file cannot be read, or if `convert` fails.
 pub fn convert_files(folder: &Path, mut convert: impl FnMut(&Path, Vec<u8>) -> io::Result<bool>) -> io::Result<u64> {
     fn unless_gone<T: Default>(result: io::Result<T>) -> io::Result<T> {
         match result {

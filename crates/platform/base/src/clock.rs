@@ -8,6 +8,15 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+/// One second, in the microseconds that the clocks return.
+pub const SECOND_US: u64 = 1_000_000;
+/// One minute in microseconds.
+pub const MINUTE_US: u64 = 60 * SECOND_US;
+/// One hour in microseconds.
+pub const HOUR_US: u64 = 60 * MINUTE_US;
+/// One day of 24 hours in microseconds.
+pub const DAY_US: u64 = 24 * HOUR_US;
+
 /// The microseconds to add to this machine's boot clock to get the wall-clock time that a majority of the cluster
 /// agrees on, or [`UNKNOWN_OFFSET`] if there is no agreed time yet.
 static CLUSTER_OFFSET_US: AtomicI64 = AtomicI64::new(UNKNOWN_OFFSET);

@@ -37,7 +37,9 @@ impl CsvWriter {
 
 /// Adds an apostrophe before a formula. A number with a sign, such as a refund, stays a number.
 fn escape_formula(cell: &str) -> Cow<'_, str> {
-    let is_number = |rest: &str| rest.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte));
+    let is_digits = |rest: &str| rest.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte));
+    // Exports write small amounts with an exponent.
+    let is_number = |rest: &str| is_digits(rest) || rest.parse().is_ok_and(f64::is_finite);
     let is_formula =
         cell.starts_with(['=', '@', '\t', '\r']) || cell.strip_prefix(['+', '-']).is_some_and(|rest| !is_number(rest));
     if is_formula { format!("'{cell}").into() } else { cell.into() }
@@ -60,6 +62,7 @@ mod tests {
             ("-1+A1", "'-1+A1"),
             ("+SUM(A1,A2)", "\"'+SUM(A1,A2)\""),
             ("-0.5", "-0.5"),
+            ("-12345E-9", "-12345E-9"),
         ] {
             let mut csv = CsvWriter::default();
             csv.write_row([cell, "x"]);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 ///
 /// To prove that a future is `Send`, the compiler visits every type that the future can reach, and it repeats that for
 /// each future. Use this type for a handle that many futures hold and that reaches a large library, such as a database
-/// driver or the Raft group (decision 0028).
+/// driver or the Raft group.
 pub struct OpaqueArc<T>(Arc<dyn Borrow<T> + Send + Sync>);
 
 impl<T: Send + Sync + 'static> OpaqueArc<T> {

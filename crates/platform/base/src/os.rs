@@ -65,9 +65,6 @@ pub fn raise_open_file_limit() -> Option<u64> {
 }
 
 /// Prevents the system from writing this process's memory to disk after a crash.
-///
-/// # Errors
-/// Returns an error if the system rejects the setting.
 pub fn disable_core_dumps() -> io::Result<()> {
     // Linux ignores the size limit if core dumps are piped to a program.
     #[cfg(target_os = "linux")]

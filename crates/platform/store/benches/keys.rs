@@ -59,6 +59,7 @@ fn options(database_url: String, snapshot: &Path) -> Options {
         snapshot_refresh: Duration::from_secs(3_600),
         cache_ttl: Duration::from_secs(3_600),
         keys_in_memory: HOT,
+        migration_gate: None,
         mode: KeyMode::FailClosed,
         jobs: jobs::Jobs::default(),
     }

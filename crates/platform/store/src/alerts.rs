@@ -1,4 +1,4 @@
-//! Stores alert destinations, alert rules and the alerts that are still open (decision 0061).
+//! Stores alert destinations, alert rules and the alerts that are still open.
 
 use crate::db::Database;
 use crate::db::sql::sql;
@@ -37,9 +37,6 @@ pub struct DeliveryStatus {
 
 impl Database {
     /// Returns all alert destinations and rules.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn alert_settings(&self) -> Result<StoredAlertSettings, sqlx::Error> {
         let mut settings = StoredAlertSettings::default();
         // Rules are read first, because a destination is created before the rules that use it.
@@ -58,9 +55,6 @@ impl Database {
     }
 
     /// Creates or replaces a destination, and clears its last error.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn set_alert_destination(&self, name: &str, new: &StoredDestination) -> Result<(), sqlx::Error> {
         let upsert = sql("INSERT INTO alert_destinations (name, kind, secrets, version) VALUES ($1, $2, $3, $4) \
                           ON CONFLICT (name) DO UPDATE SET kind = excluded.kind, secrets = excluded.secrets, \
@@ -69,26 +63,17 @@ impl Database {
     }
 
     /// Replaces the ciphertext of a destination's secrets, unless it no longer equals `old`.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn reencrypt_alert_destination(&self, name: &str, old: &str, new: &str) -> Result<(), sqlx::Error> {
         let update = sql("UPDATE alert_destinations SET secrets = $1 WHERE name = $2 AND secrets = $3");
         self.run(update.bind(new).bind(name).bind(old)).await.map(drop)
     }
 
     /// Deletes a destination, and returns whether it existed.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn remove_alert_destination(&self, name: &str) -> Result<bool, sqlx::Error> {
         Ok(self.run(sql("DELETE FROM alert_destinations WHERE name = $1").bind(name)).await? > 0)
     }
 
     /// Returns the delivery status of each destination, by name.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn alert_delivery_statuses(&self) -> Result<BTreeMap<String, DeliveryStatus>, sqlx::Error> {
         let mut statuses = BTreeMap::new();
         for row in self.fetch_all(sql("SELECT name, delivered_at, last_error FROM alert_destinations")).await? {
@@ -100,9 +85,6 @@ impl Database {
     }
 
     /// Records the result of a delivery, unless the destination has changed since `version`.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn set_alert_delivery_status(
         &self,
         name: &str,
@@ -117,9 +99,6 @@ impl Database {
     }
 
     /// Creates or replaces a rule. `settings` is its JSON text.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn set_alert_rule(&self, name: &str, settings: &str) -> Result<(), sqlx::Error> {
         let upsert = sql("INSERT INTO alert_rules (name, settings) VALUES ($1, $2) \
                           ON CONFLICT (name) DO UPDATE SET settings = excluded.settings");
@@ -127,26 +106,17 @@ impl Database {
     }
 
     /// Deletes a rule, and returns whether it existed.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn remove_alert_rule(&self, name: &str) -> Result<bool, sqlx::Error> {
         Ok(self.run(sql("DELETE FROM alert_rules WHERE name = $1").bind(name)).await? > 0)
     }
 
     /// Returns the JSON text that lists the open alerts of `source`.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn open_alerts(&self, source: &str) -> Result<Option<String>, sqlx::Error> {
         let query = sql("SELECT alerts FROM open_alerts WHERE source = $1").bind(source);
         self.fetch_optional(query).await?.map(|row| row.text("alerts")).transpose()
     }
 
     /// Replaces the JSON text that lists the open alerts of `source`.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn set_open_alerts(&self, source: &str, alerts: &str) -> Result<(), sqlx::Error> {
         let upsert = sql("INSERT INTO open_alerts (source, alerts) VALUES ($1, $2) \
                           ON CONFLICT (source) DO UPDATE SET alerts = excluded.alerts");
@@ -154,9 +124,6 @@ impl Database {
     }
 
     /// Returns the team of a key, the primary team of a user, or a team itself.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn tenant_team(&self, scope: Scope) -> Result<Option<TeamId>, sqlx::Error> {
         let text = match scope.kind {
             ScopeKind::Team => return Ok(Some(TeamId(scope.id))),

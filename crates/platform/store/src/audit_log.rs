@@ -39,17 +39,11 @@ pub struct AuditFilter {
 impl Identity {
     /// Returns the sequence number of the latest audit event, which changes whenever a price, key, user or any other
     /// audited object changes.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn last_change_id(&self) -> Result<u64, StoreError> {
         self.read(self.store().last_change_id()).await
     }
 
     /// Writes an audit event and waits until it is committed, for an action that must not happen without its event.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn commit_audit(&self, event: &ExternalChange) -> Result<(), StoreError> {
         self.write(self.store().record_audit(event)).await
     }
@@ -82,9 +76,6 @@ impl Identity {
 
     /// Returns up to `limit` matching audit events with an ID below `before`, newest first, and the `before` value for
     /// the next page. A search of a long log can return a short page that is not the last.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn audit_events(
         &self,
         filter: AuditFilter,

@@ -24,9 +24,6 @@ pub struct TenantCacheSettings {
 
 impl Database {
     /// Returns the settings of every response cache.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn cache_settings(&self) -> Result<Vec<TenantCacheSettings>, sqlx::Error> {
         let query = sql(
             "SELECT scope_id, scope_kind, ttl_s, price_percent, models, begun_at FROM answer_caches ORDER BY scope_id",
@@ -35,9 +32,6 @@ impl Database {
     }
 
     /// Creates or updates the response cache settings of a key or team.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn set_cache_settings(&self, terms: &TenantCacheSettings) -> Result<(), sqlx::Error> {
         let models = serde_json::json!(terms.models.iter().collect::<Vec<_>>()).to_string();
         let query = sql("INSERT INTO answer_caches (scope_id, scope_kind, ttl_s, price_percent, models, begun_at) \
@@ -50,9 +44,6 @@ impl Database {
     }
 
     /// Disables the response cache of a key or team.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn remove_cache_settings(&self, scope: Scope) -> Result<(), sqlx::Error> {
         let mut tx = self.begin().await?;
         tx.run(sql("DELETE FROM answer_caches WHERE scope_id = $1").bind(scope.id)).await?;

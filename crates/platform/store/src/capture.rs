@@ -1,6 +1,6 @@
 //! The settings of content capture: which keys and teams are recorded, and who can read the recordings.
 //!
-//! The content itself is never stored in the database (decision 0060).
+//! The content itself is never stored in the database.
 
 mod index;
 
@@ -31,9 +31,6 @@ impl CapturePolicy {
 
 impl Database {
     /// Returns all capture policies, including expired policies that have not been deleted yet.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn capture_policies(&self) -> Result<Vec<CapturePolicy>, sqlx::Error> {
         let query = sql("SELECT scope_id, scope_kind, sample_percent, ends_at FROM capture_policies ORDER BY scope_id");
         let read = |row: &Row| {
@@ -44,9 +41,6 @@ impl Database {
     }
 
     /// Creates or replaces the capture policy of a key or team.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn set_capture_policy(&self, policy: CapturePolicy) -> Result<(), sqlx::Error> {
         let query = sql("INSERT INTO capture_policies (scope_id, scope_kind, sample_percent, ends_at) \
                          VALUES ($1, $2, $3, $4) ON CONFLICT (scope_id) \
@@ -56,43 +50,28 @@ impl Database {
     }
 
     /// Deletes the capture policy of a key or team. Returns whether there was one.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn delete_capture_policy(&self, scope: Scope) -> Result<bool, sqlx::Error> {
         Ok(self.run(sql("DELETE FROM capture_policies WHERE scope_id = $1").bind(scope.id)).await? > 0)
     }
 
     /// Deletes the capture policies that have expired by `now_us`.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn delete_expired_capture_policies(&self, now_us: u64) -> Result<(), sqlx::Error> {
         self.run(sql("DELETE FROM capture_policies WHERE ends_at <= $1").bind(now_us)).await.map(drop)
     }
 
     /// Returns the keys and users that have permission to read captured content.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn capture_readers(&self) -> Result<Vec<Scope>, sqlx::Error> {
         let query = sql("SELECT scope_id, scope_kind FROM capture_readers ORDER BY scope_id");
         self.fetch_all(query).await?.iter().map(read_scope).collect()
     }
 
     /// Permits a key or user to read captured content.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn add_capture_reader(&self, scope: Scope) -> Result<(), sqlx::Error> {
         let query = sql("INSERT INTO capture_readers (scope_id, scope_kind) VALUES ($1, $2) ON CONFLICT DO NOTHING");
         self.run(query.bind(scope.id).bind(format::kind(scope.kind))).await.map(drop)
     }
 
     /// Revokes the permission of a key or user to read captured content. Returns whether it had the permission.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn delete_capture_reader(&self, scope: Scope) -> Result<bool, sqlx::Error> {
         Ok(self.run(sql("DELETE FROM capture_readers WHERE scope_id = $1").bind(scope.id)).await? > 0)
     }

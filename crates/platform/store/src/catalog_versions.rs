@@ -5,6 +5,7 @@ use crate::db::sql::{Row, sql};
 use crate::error::StoreError;
 use crate::identity::Identity;
 use crate::identity::store::commit;
+use base::clock::DAY_US;
 use gateway_config::catalog::{Catalog, day_of};
 use ledger::model::KeyId;
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,6 @@ use std::sync::Arc;
 const VERSIONS_MAX: u64 = 20;
 /// The maximum size of one version, in bytes. It is several times the size of the whole built-in catalog.
 const BODY_BYTES_MAX: usize = 4 << 20;
-const DAY_US: u64 = 86_400_000_000;
 
 /// One version of the catalog. The default value, version 0, is the built-in catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,9 +61,6 @@ impl CatalogVersion {
 
 impl Identity {
     /// Returns the stored versions of the catalog without their bodies, newest first.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn catalog_history(&self) -> Result<Vec<CatalogVersion>, StoreError> {
         let query = sql("SELECT version, created_at, summary, '' AS body FROM catalog_versions ORDER BY version DESC");
         self.read(self.store().fetch_all(query)).await?.iter().map(CatalogVersion::read).collect()
@@ -116,9 +113,6 @@ impl Identity {
     }
 
     /// Returns the models and targets that each active key has used in the last `days` days, most recent first.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn recent_model_use(&self, days: u64) -> Result<Vec<ModelUse>, StoreError> {
         let query =
             sql("SELECT g.model, g.provider, g.key_id FROM usage_groups AS g JOIN api_keys AS k ON k.id = g.key_id \

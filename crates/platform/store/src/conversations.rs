@@ -6,10 +6,11 @@ mod space;
 use crate::db::Database;
 use crate::db::sql::{Query, Row, sql, sql_with_list};
 use crate::identity::Identity;
-use dialects::responses::items;
+use base::clock::HOUR_US;
 use jobs::{Job, Jobs, Schedule};
 use ledger::model::KeyId;
-use space::{HOUR_US, Owner, StorageUsage};
+use serde_json::value::RawValue;
+use space::{Owner, StorageUsage};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,7 +98,14 @@ impl StoredResponse {
 
     /// Returns the JSON of the request's input items and of the response's output items, as separate lists.
     pub fn input_and_output(&self) -> (Vec<String>, Vec<String>) {
-        (items::split(&self.input).unwrap_or_default(), items::from_response(&self.response).unwrap_or_default())
+        #[derive(serde::Deserialize)]
+        struct Response<'a> {
+            #[serde(borrow)]
+            output: Vec<&'a RawValue>,
+        }
+        let texts = |items: Vec<&RawValue>| items.iter().map(|item| item.get().to_owned()).collect();
+        let output = serde_json::from_str::<Response<'_>>(&self.response).map(|response| response.output);
+        (texts(serde_json::from_str(&self.input).unwrap_or_default()), texts(output.unwrap_or_default()))
     }
 }
 

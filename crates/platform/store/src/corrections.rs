@@ -1,4 +1,4 @@
-//! Backdated prices: reprices past requests in usage records, totals and budgets (decision 0039). Refunds of
+//! Backdated prices: reprices past requests in usage records, totals and budgets. Refunds of
 //! fallback prices take the same steps.
 //!
 //! [`plan`] computes the new cost of a request, [`budgets`] finds the affected budget windows, and [`storage`] writes
@@ -72,9 +72,6 @@ struct CorrectionScan<'a> {
 impl<'a> Corrector<'a> {
     /// Returns the changes to monthly costs and budgets that applying the price `new` to past requests would cause,
     /// without writing them.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn preview(self, new: &StoredPrice) -> Result<Changes, StoreError> {
         let database = self.identity.database().with_lane(Lane::Reports);
         let prices = [self.prices.clone().with_price(new), self.prices.clone()];
@@ -92,9 +89,6 @@ impl<'a> Corrector<'a> {
     /// Applies a backdated price correction to past requests, page by page, until one full scan of the usage records is
     /// complete. If a page conflicts with a concurrent change, this function stops early, and the next call resumes at
     /// that page.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn run(self, correction: Correction) -> Result<(), StoreError> {
         let database = self.identity.database();
         let before = self.prices.clone().with_model_prices(&correction.model, correction.prices_before.clone());

@@ -6,6 +6,7 @@ pub(crate) mod commit_watch;
 pub mod config_plans;
 mod connections;
 mod database;
+pub mod encrypted_text;
 mod error;
 mod external_tables;
 mod hosts;

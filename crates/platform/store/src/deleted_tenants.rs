@@ -36,9 +36,6 @@ pub struct DeletedTenant {
 impl Database {
     /// Returns the tenants in `scopes` that have been deleted or revoked. An ID that is not in the database does not
     /// count as deleted, because the database may be waiting to be restored.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn deleted_tenants(&self, scopes: &[Scope]) -> Result<Vec<DeletedTenant>, sqlx::Error> {
         let mut deleted = Vec::new();
         for (kind, text) in QUERIES {

@@ -1,48 +1,17 @@
-//! Encrypts the values of database columns, and converts the values that were stored in plaintext.
+//! Encrypts the values of database columns that were stored in plaintext.
 
 use crate::db::Database;
-use crate::db::sql::{Row, Value, decode_error, dynamic_sql, sql};
+use crate::db::encrypted_text::{ciphertext, encrypt_text};
+use crate::db::sql::{Row, Value, dynamic_sql, sql};
 use crate::identity::Identity;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use gateway_config::encryption;
 use std::time::Duration;
-
-/// The prefix of encrypted text. The ciphertext follows in base64.
-pub const PREFIX: &str = "sealed:2:";
 
 /// The number of rows that one query reads. It is small because a batch result can be large.
 const PAGE_SIZE: u64 = 32;
 
 /// The pause after a blocked checkpoint. Writes wait during each attempt.
 const CHECKPOINT_PAUSE: Duration = Duration::from_secs(5);
-
-/// Returns the stored form of `text`. Decryption requires the same `context`.
-pub fn encrypt_text(context: &str, text: &str) -> String {
-    [PREFIX, &STANDARD.encode(encryption::encrypt(context, text.as_bytes()))].concat()
-}
-
-/// Reverses [`encrypt_text`], and returns other text unchanged. Returns `None` if this node lacks the key.
-pub fn decrypt_text(context: &str, stored: String) -> Option<String> {
-    let Some(ciphertext) = ciphertext(&stored) else { return Some(stored) };
-    String::from_utf8(encryption::decrypt(context, ciphertext).ok()?).ok()
-}
-
-/// The prefix is not proof of encryption, because a client can choose a file name that starts with it.
-fn ciphertext(stored: &str) -> Option<Vec<u8>> {
-    STANDARD.decode(stored.strip_prefix(PREFIX)?).ok().filter(|bytes| encryption::is_encrypted(bytes))
-}
-
-/// Returns the stored form of `text` for a column that earlier releases can read only in plaintext.
-pub(crate) fn stored_text(context: &str, text: &str) -> String {
-    if encryption::is_mandatory() && !text.is_empty() { encrypt_text(context, text) } else { text.to_owned() }
-}
-
-/// Reads a column that was written with [`stored_text`].
-pub(crate) fn read_text(row: &Row, column: &str, context: &str) -> Result<String, sqlx::Error> {
-    decrypt_text(context, row.text(column)?)
-        .ok_or_else(|| decode_error(column, "is encrypted with a key that this node does not have"))
-}
 
 /// A column whose encryption context is the row's primary key, with `/` between its parts.
 struct Column {
@@ -131,9 +100,6 @@ impl Column {
 }
 
 /// Encrypts the plaintext values of files, batches and the configuration history. Returns their number.
-///
-/// # Errors
-/// Returns an error if the database rejects an operation or is unavailable.
 pub async fn encrypt_plaintext(identity: &Identity) -> Result<u64, sqlx::Error> {
     let mut converted = 0;
     for column in &COLUMNS {
@@ -144,9 +110,6 @@ pub async fn encrypt_plaintext(identity: &Identity) -> Result<u64, sqlx::Error> 
 
 /// Removes replaced and deleted values from the free space of a SQLite database and from its write-ahead log. A
 /// PostgreSQL server manages its own files.
-///
-/// # Errors
-/// Returns an error if the database is busy or the disk is full.
 pub async fn erase_old_values(database: &Database) -> Result<(), sqlx::Error> {
     if database.is_postgres() {
         return Ok(());

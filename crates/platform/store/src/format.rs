@@ -2,13 +2,17 @@
 
 use ledger::model::{Scope, ScopeKind};
 use std::borrow::Cow;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// Formats a time in microseconds since the Unix epoch as an RFC 3339 timestamp.
 pub fn rfc3339(wall_us: u64) -> String {
-    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(wall_us) * 1_000).ok();
-    at.and_then(|at| at.format(&Rfc3339).ok()).unwrap_or_default()
+    let at = i64::try_from(wall_us).ok().and_then(|us| jiff::Timestamp::from_microsecond(us).ok());
+    at.map(|at| at.to_string()).unwrap_or_default()
+}
+
+/// Formats a number of days since the Unix epoch as a date, e.g. `2026-12-21`.
+pub fn format_day(days: u64) -> String {
+    let at = i64::try_from(days.saturating_mul(86_400)).ok().and_then(|s| jiff::Timestamp::from_second(s).ok());
+    at.map(|at| at.strftime("%F").to_string()).unwrap_or_default()
 }
 
 /// Formats a tenant (a key, user, team or session) as it appears in URLs, e.g. `key:ID`.
@@ -44,6 +48,13 @@ pub fn parse_id(text: &str) -> Option<[u8; 16]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn times_have_no_trailing_zeros_and_days_are_dates() {
+        let times = ["1970-01-01T00:00:00Z", "1970-01-01T00:00:01.5Z", "1970-01-01T00:00:00.000001Z", ""];
+        assert_eq!([0, 1_500_000, 1, u64::MAX].map(rfc3339), times);
+        assert_eq!([0, 20_808, u64::MAX].map(format_day), ["1970-01-01", "2026-12-21", ""]);
+    }
 
     #[test]
     fn a_name_is_formatted_as_one_shell_word() {

@@ -8,9 +8,6 @@ use parking_lot::Mutex;
 use std::io;
 use std::path::Path;
 
-/// The number of the first release that can read data which is encrypted with a generated key.
-pub const RELEASE: u8 = 6;
-
 /// The file with the generated keys. It is encrypted with `seal.key`, if that is set.
 pub const FILE: &str = "keyring.json";
 
@@ -45,9 +42,6 @@ pub fn open(data_dir: &Path) -> io::Result<()> {
 }
 
 /// Adds `received` to the keys of this node. The keys are on the disk before they encrypt anything.
-///
-/// # Errors
-/// Returns an error if the file cannot be read or written.
 pub fn merge(data_dir: &Path, received: GeneratedKeys) -> io::Result<()> {
     let _update = UPDATE.lock();
     let stored = read(&data_dir.join(FILE))?.unwrap_or_default();
@@ -94,9 +88,6 @@ pub fn parse(json: &[u8]) -> io::Result<GeneratedKeys> {
 }
 
 /// Returns the keys in the file at `path`.
-///
-/// # Errors
-/// Returns an error if the file is missing or cannot be read.
 pub fn read_keys(path: &Path) -> io::Result<Vec<String>> {
     let stored = read(path)?.ok_or_else(|| with_path(path, &"the file does not exist"))?;
     Ok(stored.keys.into_iter().chain(stored.retired_keys).collect())
@@ -124,9 +115,6 @@ pub fn is_converted(data_dir: &Path) -> bool {
 }
 
 /// Records that the node has encrypted all data that it found in plaintext.
-///
-/// # Errors
-/// Returns an error if the file cannot be written.
 pub fn mark_converted(data_dir: &Path) -> io::Result<()> {
     private_file::write(&data_dir.join(CONVERTED_FILE), b"")
 }

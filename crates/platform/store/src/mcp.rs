@@ -1,4 +1,4 @@
-//! Stores MCP servers with their tool catalogs, grants and personal tokens (decision 0068).
+//! Stores MCP servers with their tool catalogs, grants and personal tokens.
 //!
 //! Every change that affects requests increases the server's `version`, which is how nodes detect it. This module
 //! does not interpret settings, secrets or catalogs.
@@ -69,9 +69,6 @@ pub struct McpServerStatus {
 
 impl Identity {
     /// Returns the status of every MCP server, by name.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn mcp_statuses(&self) -> Result<BTreeMap<String, McpServerStatus>, StoreError> {
         let query = sql("SELECT name, version, checked_at, last_error FROM mcp_servers");
         let read = |row: &Row| {
@@ -86,9 +83,6 @@ impl Identity {
     }
 
     /// Returns the MCP server `name`, if it exists.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn mcp_server(&self, name: &str) -> Result<Option<StoredMcpServer>, StoreError> {
         self.read(async {
             // The version is read first, so that a concurrent change causes another read.
@@ -168,9 +162,6 @@ impl Identity {
     }
 
     /// Replaces the ciphertext of a server's secrets, unless it has changed since `old` was read.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn reencrypt_mcp_server(&self, old: &StoredMcpServer, new: &StoredMcpServer) -> Result<(), StoreError> {
         self.write(async {
             let id = old.definition.id;
@@ -207,9 +198,6 @@ impl Identity {
 
     /// Records the result of a check, which is a catalog or an error, unless the server's settings have changed since.
     /// The first catalog is also accepted. Returns whether the catalog differs from the previous one.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn record_mcp_check(
         &self,
         server: &McpDefinition,

@@ -6,18 +6,12 @@ use crate::db::sql::sql;
 
 impl Database {
     /// Returns the session that is stored under `key`, unless it has expired at the wall-clock time `now_us`.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn mcp_session(&self, key: &str, now_us: u64) -> Result<Option<String>, sqlx::Error> {
         let query = sql("SELECT session FROM mcp_sessions WHERE id = $1 AND expires_at > $2").bind(key).bind(now_us);
         self.fetch_optional(query).await?.map(|row| row.text("session")).transpose()
     }
 
     /// Stores `session` unless `key` already has a session that has not expired, and returns the stored session.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn insert_mcp_session(
         &self,
         key: &str,
@@ -30,9 +24,6 @@ impl Database {
     }
 
     /// Stores `session` as [`Self::insert_mcp_session`] does, and returns whether this call stored it.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn claim_mcp_session(
         &self,
         key: &str,
@@ -47,17 +38,11 @@ impl Database {
     }
 
     /// Deletes the session under `key` if it still equals `session`.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn delete_mcp_session(&self, key: &str, session: &str) -> Result<(), sqlx::Error> {
         self.run(sql("DELETE FROM mcp_sessions WHERE id = $1 AND session = $2").bind(key).bind(session)).await.map(drop)
     }
 
     /// Deletes the sessions that have expired at the wall-clock time `now_us`.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn purge_mcp_sessions(&self, now_us: u64) -> Result<(), sqlx::Error> {
         self.run(sql("DELETE FROM mcp_sessions WHERE expires_at <= $1").bind(now_us)).await.map(drop)
     }

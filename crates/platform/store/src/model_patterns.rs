@@ -1,5 +1,6 @@
 //! Lists of model names with wildcards.
 
+use model_types::ModelPattern;
 use std::sync::Arc;
 
 /// The models that a key can use, as names or as patterns with one `*`. An empty list allows all models.
@@ -14,7 +15,7 @@ impl ModelPatterns {
 
     /// Returns whether `model` is allowed.
     pub fn allows(&self, model: &str) -> bool {
-        self.0.is_empty() || self.0.iter().any(|pattern| matches(pattern, model))
+        self.0.is_empty() || self.0.iter().any(|pattern| ModelPattern::new(pattern).matches(model))
     }
 
     /// Returns whether the list is empty, which allows all models.
@@ -25,15 +26,6 @@ impl ModelPatterns {
     /// Returns the patterns in their original form.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(AsRef::as_ref)
-    }
-}
-
-fn matches(pattern: &str, model: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == model,
-        Some((head, tail)) => {
-            model.len() >= head.len() + tail.len() && model.starts_with(head) && model.ends_with(tail)
-        }
     }
 }
 

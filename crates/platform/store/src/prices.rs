@@ -54,7 +54,7 @@ pub enum PriceSwitch {
 
 impl PriceSwitch {
     /// Returns the special `provider` value of the switch's row in the `prices` table. The setting is stored in that
-    /// table so that backups and database moves copy it. Earlier releases ignore the row.
+    /// table so that backups and database moves copy it.
     fn provider(self) -> &'static str {
         match self {
             Self::List => "builtin",
@@ -74,25 +74,16 @@ pub struct PriceSetting {
 
 impl Identity {
     /// Returns the stored price history of all models, with each model's oldest price first.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn prices(&self) -> Result<Vec<StoredPrice>, StoreError> {
         self.read(self.store().prices()).await
     }
 
     /// Returns the stored position of `switch`.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn price_setting(&self, switch: PriceSwitch) -> Result<PriceSetting, StoreError> {
         self.read(self.store().price_setting(switch)).await
     }
 
     /// Enables or disables the prices that `switch` controls.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn set_price_setting(
         &self,
         switch: PriceSwitch,
@@ -103,9 +94,6 @@ impl Identity {
     }
 
     /// Marks the prices of a deleted model, so that they never apply to an alias with its name.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn bind_prices_to_model(&self, model: &str) -> Result<(), StoreError> {
         let update = sql(
             "UPDATE prices SET is_for_model = 1 WHERE provider = '' AND model = $1 AND coalesce(is_for_model, 0) = 0",
@@ -124,9 +112,6 @@ impl Identity {
     }
 
     /// Sets a model's price, effective from the time `from` in microseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn set_price(&self, model: &str, price: Price, from: u64, actor: &Actor) -> Result<(), StoreError> {
         self.write(self.store().set_price(model, price, from, actor)).await
     }
@@ -134,9 +119,6 @@ impl Identity {
     /// Sets a model's price to `new`, and records the previous price `before` for rollback. If `corrects` is set, the
     /// requests since `new.valid_from` are also repriced, and the ID of that correction is returned. Otherwise the
     /// result is `None`.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn replace_price(
         &self,
         new: &StoredPrice,
@@ -148,17 +130,11 @@ impl Identity {
     }
 
     /// Deletes the price of a model that starts at the wall-clock time `from`, unless it has already taken effect.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_future_price(&self, model: &str, from: u64, actor: &Actor) -> Result<(), StoreError> {
         self.write(self.store().remove_future_price(model, from, actor)).await
     }
 
     /// Imports the prices of a catalog, effective from the time `from` in microseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn import_prices(
         &self,
         prices: &BTreeMap<String, Price>,
@@ -169,9 +145,6 @@ impl Identity {
     }
 
     /// Deletes all prices of a model.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_price(&self, model: &str, actor: &Actor) -> Result<(), StoreError> {
         self.write(self.store().remove_price(model, actor)).await
     }
@@ -258,23 +231,19 @@ impl Store {
         commit(tx).await
     }
 
-    /// Returns the position of `switch`. Unless an admin has set it, it is on for new installations and off for those
-    /// that an earlier release has used.
+    /// Returns the position of `switch`, which is on by default. An installation that predates the switch has the value
+    /// `undecided`, which is off.
     async fn price_setting(&self, switch: PriceSwitch) -> Result<PriceSetting, StoreError> {
-        let decided = sql("SELECT terms FROM prices WHERE provider = $1").bind(switch.provider());
-        if let Some(row) = self.database.fetch_optional(decided).await? {
-            let terms = row.text("terms")?;
-            return Ok(PriceSetting { is_enabled: terms == "enabled", is_explicit: terms != "undecided" });
-        }
-        if switch == PriceSwitch::Fallback {
-            // The migration has written a row for an upgraded installation.
-            return Ok(PriceSetting { is_enabled: true, is_explicit: false });
-        }
-        let old_key = self
-            .database
-            .fetch_optional(sql("SELECT created_at FROM api_keys WHERE creator_role IS NULL LIMIT 1"))
-            .await?;
-        Ok(PriceSetting { is_enabled: old_key.is_none() && !self.is_upgraded_install().await?, is_explicit: false })
+        Ok(match self.stored_setting(switch.provider()).await? {
+            Some(value) => PriceSetting { is_enabled: value == "enabled", is_explicit: value != "undecided" },
+            None => PriceSetting { is_enabled: true, is_explicit: false },
+        })
+    }
+
+    /// Returns the value of a setting that is stored as a row of `prices`, with its name in the `provider` column.
+    pub(crate) async fn stored_setting(&self, name: &str) -> Result<Option<String>, StoreError> {
+        let row = self.database.fetch_optional(sql("SELECT terms FROM prices WHERE provider = $1").bind(name)).await?;
+        Ok(row.map(|row| row.text("terms")).transpose()?)
     }
 
     async fn set_price_setting(&self, switch: PriceSwitch, is_enabled: bool, actor: &Actor) -> Result<(), StoreError> {

@@ -40,9 +40,6 @@ pub fn read_bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
 }
 
 /// Re-encrypts a file with the current key, if encryption is enabled.
-///
-/// # Errors
-/// Returns an error if [`read_bytes`] fails or the file cannot be written.
 pub fn reencrypt(path: &Path) -> io::Result<()> {
     let _writing = WRITING.lock();
     // A write that a crash interrupted can have left plaintext in its temporary file.

@@ -3,6 +3,7 @@
 use gateway_config::catalog::Seller;
 use gateway_config::prices::Price;
 use gateway_config::{Config, Dialect, OnDisconnect, Pool, TargetOrder};
+use model_types::ModelPattern;
 use reqwest::Url;
 use serde::Serialize;
 use std::collections::HashSet;
@@ -117,23 +118,18 @@ impl ServedModel {
 
     /// Returns whether `name` equals the model's name or matches its pattern.
     pub fn serves(&self, name: &str) -> bool {
-        matches_pattern(&self.model, name)
+        ModelPattern::new(&self.model).matches(name)
     }
 
     /// Returns whether `name` matches the `MODEL@TARGET` name under which one of this model's targets is priced.
     pub fn has_target(&self, name: &str) -> bool {
-        self.targets.iter().any(|target| matches_pattern(target, name))
+        self.targets.iter().any(|target| ModelPattern::new(target).matches(name))
     }
 
     /// Returns whether `name` is the model's name at one of its upstreams.
     pub fn has_upstream_name(&self, name: &str) -> bool {
-        self.upstreams.iter().any(|upstream| upstream.model.as_ref().is_some_and(|model| matches_pattern(model, name)))
-    }
-}
-
-fn matches_pattern(pattern: &str, name: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == name,
-        Some((head, tail)) => name.len() >= head.len() + tail.len() && name.starts_with(head) && name.ends_with(tail),
+        self.upstreams
+            .iter()
+            .any(|upstream| upstream.model.as_ref().is_some_and(|model| ModelPattern::new(model).matches(name)))
     }
 }

@@ -1,13 +1,13 @@
 //! Records which target created each piece of provider-side state, so that every node can route a request to that
-//! target (decision 0057).
+//! target.
 //!
 //! The table is a cache with a fixed number of slots, in which a new record replaces the record in its slot. A missing
 //! record costs only extra upstream requests, so database failures are logged and do not fail a request.
 
 use crate::db::sql::{Row, Value, dynamic_sql, sql_with_list};
 use crate::identity::Identity;
-use dialects::conversation::Fingerprint;
 use ledger::model::KeyId;
+use model_types::Fingerprint;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

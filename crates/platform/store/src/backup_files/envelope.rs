@@ -21,9 +21,6 @@ const STREAM_MAGIC: &[u8] = b"TKGWBACK\x03\0\0\0";
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Writes `state` as a message, which only the first of the `keys` decrypts.
-///
-/// # Errors
-/// Returns an error if the file cannot be written.
 pub fn write_message(mut file: &File, keys: &FileKeys, state: &[u8]) -> io::Result<()> {
     file.write_all(&[MESSAGE_MAGIC, &keys.salt.0].concat())?;
     file.write_all(&keys.keys[0].encrypt(&[], state))
@@ -35,9 +32,6 @@ pub struct StreamWriter(GzEncoder<ChunkWriter>);
 
 impl StreamWriter {
     /// Starts a stream in an empty file.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be written.
     pub fn new(mut file: File, keys: &FileKeys) -> io::Result<Self> {
         let key = FileKey(random());
         let mut header = [stream_header(keys.salt), vec![keys.keys.len() as u8]].concat();
@@ -47,9 +41,6 @@ impl StreamWriter {
     }
 
     /// Ends the rows, appends the state, and returns the complete file.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be written.
     pub fn finish(mut self, state: &[u8]) -> io::Result<File> {
         self.0.write_all(b"\n")?;
         self.0.write_all(state)?;
@@ -159,17 +150,11 @@ impl std::fmt::Debug for Content {
 
 impl Content {
     /// Returns the salt of `file`, or `None` if the file is not encrypted.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read, or its header is corrupt.
     pub fn salt(file: &File) -> io::Result<Option<Salt>> {
         Ok(read_header(file)?.map(|(_, salt)| salt))
     }
 
     /// Reads `file` from its start. Returns `None` if the file is encrypted and `key` does not decrypt it.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read, or its header is corrupt.
     pub fn read(mut file: &File, key: Option<&FileKey>) -> io::Result<Option<Self>> {
         let Some((magic, _)) = read_header(file)? else {
             file.rewind()?;
@@ -188,9 +173,6 @@ impl Content {
     }
 
     /// Writes this content to an empty file, encrypted with other keys.
-    ///
-    /// # Errors
-    /// Returns an error if the content cannot be read, or the file cannot be written.
     pub fn write(self, file: &File, keys: &FileKeys) -> io::Result<()> {
         match self {
             Self::State(state) => write_message(file, keys, &state),

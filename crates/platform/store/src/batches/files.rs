@@ -1,8 +1,8 @@
 //! SQL storage for the metadata of files for batches and prompts, including their owner and expiration time.
 
 use super::{BatchStore, DbFuture, Id, Page};
+use crate::db::encrypted_text::{read_text, stored_text};
 use crate::db::sql::{Query, Row, dynamic_sql, sql, sql_with_list};
-use crate::encrypted_columns::{read_text, stored_text};
 use ledger::model::KeyId;
 
 pub(super) const COLUMNS: &str = "id, owner, key_id, purpose, filename, bytes, created_at, expires_at, media_type";

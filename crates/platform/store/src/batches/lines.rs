@@ -6,8 +6,8 @@
 
 use super::{Batch, BatchStore, DbFuture, EndReason, Id, Totals, Worker, commit, lock};
 use crate::db::DbTransaction;
+use crate::db::encrypted_text::{read_text, stored_text};
 use crate::db::sql::{Query, Row, Value, decode_error, dynamic_sql, positional_sql, sql, sql_with_list};
-use crate::encrypted_columns::{read_text, stored_text};
 use gateway_config::encryption;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

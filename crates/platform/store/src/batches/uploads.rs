@@ -21,9 +21,6 @@ pub struct Upload {
 
 impl Upload {
     /// Generates the token for a new upload.
-    ///
-    /// # Errors
-    /// Returns an error if the operating system cannot provide random bytes.
     pub fn generate_token() -> std::io::Result<UploadToken> {
         let mut token = UploadToken::default();
         getrandom::fill(&mut token).map_err(|error| std::io::Error::other(error.to_string()))?;

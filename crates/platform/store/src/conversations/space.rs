@@ -7,11 +7,10 @@
 use crate::db::Database;
 use crate::db::sql::{Query, sql};
 use crate::disk_share::{bytes_to_free, reserved_bytes};
+use base::clock::HOUR_US;
 use ledger::model::KeyId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
-
-pub(super) const HOUR_US: u64 = 3_600_000_000;
 
 /// The ID of the API key that owns a stored response.
 pub(super) type Owner = KeyId;

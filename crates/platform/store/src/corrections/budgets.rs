@@ -41,9 +41,6 @@ impl<'a> Budgets<'a> {
     }
 
     /// Returns the limits that the ledger enforces for a budget's tenant, or `None` if the tenant no longer exists.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn limits(&mut self, budget: &BudgetWindow) -> Result<Option<TenantLimits>, StoreError> {
         let Some((own, groups)) = self.load(budget.owner).await? else { return Ok(None) };
         Ok(groups

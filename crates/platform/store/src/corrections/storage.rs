@@ -10,7 +10,7 @@ use crate::format;
 use crate::identity::{KeyHash, parse_quota, quota_name};
 use crate::prices::StoredPrice;
 use crate::usage::{BillingDetails, CORRECTION_LABEL, CORRECTION_PREFIX, ClosedMonth, UsageCursor, lock_totals};
-use base::clock::wall_us;
+use base::clock::{DAY_US, wall_us};
 use gateway_config::prices::Price;
 use ledger::model::{CountedQuotas, Scope, TeamQuotas, Windows};
 use std::collections::BTreeMap;
@@ -22,7 +22,6 @@ const PAGE_SIZE: u64 = 256;
 /// The rescans pick up records that arrived late, from requests that were still running or from nodes that were
 /// unavailable.
 const RESCAN_DELAYS_US: [u64; 3] = [10_000_000, 1_800_000_000, DAY_US];
-const DAY_US: u64 = 86_400_000_000;
 
 /// A price correction, which applies a backdated price to past requests, and its progress through the usage records.
 #[derive(Clone, Debug)]
@@ -64,9 +63,6 @@ impl Correction {
     }
 
     /// Returns the oldest price correction whose next scan of the usage records is due at the time `at`, if any.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn next_due(database: &Database, at: u64) -> Result<Option<Self>, sqlx::Error> {
         let query = sql("SELECT * FROM price_corrections WHERE due_at <= $1 ORDER BY id LIMIT 1").bind(at);
         database.fetch_optional(query).await?.as_ref().map(Self::read).transpose()
@@ -87,9 +83,6 @@ impl Correction {
 }
 
 /// Returns the latest 500 price corrections, newest first, each with its effect on monthly costs.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn list(database: &Database) -> Result<Vec<(Correction, Changes)>, sqlx::Error> {
     let rows = database.fetch_all(sql("SELECT * FROM price_corrections ORDER BY id DESC LIMIT 500")).await?;
     let mut all = rows
@@ -366,9 +359,6 @@ fn budget_change_query(budget: &BudgetWindow, delta: i64) -> Query {
 
 /// Removes a page of pending budget changes from the queue and returns them, each with the amount in nano-USD to add to
 /// the budget's spend. They are removed before they are sent to the ledger, so that no change is applied twice.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindow, i64)>, sqlx::Error> {
     if database.fetch_optional(sql("SELECT delta FROM budget_corrections LIMIT 1")).await?.is_none() {
         return Ok(Vec::new());
@@ -396,9 +386,6 @@ pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindo
 
 /// Puts budget changes from `take_budget_changes` back into the queue. Call this only if the ledger definitely did not
 /// receive them.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn return_budget_changes(database: &Database, all: &[(BudgetWindow, i64)]) -> Result<(), sqlx::Error> {
     let mut tx = database.begin().await?;
     for (window, delta) in all {

@@ -8,6 +8,7 @@ mod history;
 
 use super::database::Database;
 use super::lanes::Lane;
+use super::schema::STORED_DEFAULTS_SQL;
 use super::sql::{Row, Value, dynamic_sql};
 use super::tables::{self, Column, ColumnType, VALUES_MAX, insert_on_conflict};
 use super::transaction::DbTransaction;
@@ -113,9 +114,6 @@ impl std::fmt::Debug for RowSnapshot {
 
 impl RowSnapshot {
     /// Writes all tables that belong in a backup, and returns the writer. Only a few batches of rows are in memory.
-    ///
-    /// # Errors
-    /// See [`DumpError`].
     pub async fn write_all<W: Write + Send + 'static>(self, writer: W) -> Result<W, DumpError> {
         let mut more = vec![BUDGET_REQUESTS];
         if let DbTransaction::Sqlite(_) = self.0 {
@@ -125,9 +123,6 @@ impl RowSnapshot {
     }
 
     /// Writes only the tables that 0.3.0 can restore, and returns the writer.
-    ///
-    /// # Errors
-    /// See [`DumpError`].
     pub async fn write_settings<W: Write + Send + 'static>(self, writer: W) -> Result<W, DumpError> {
         self.write(Vec::new(), writer).await
     }
@@ -190,17 +185,11 @@ pub fn starts_history(line: &[u8]) -> bool {
 
 impl Database {
     /// Takes a snapshot for a backup.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn snapshot_rows(&self) -> Result<RowSnapshot, sqlx::Error> {
         self.with_lane(Lane::Reports).begin_reading().await.map(RowSnapshot)
     }
 
     /// Atomically restores backed-up rows into an empty database, and returns the row count of each table.
-    ///
-    /// # Errors
-    /// See [`RestoreError`].
     pub async fn restore_rows(
         &self,
         lines: impl Iterator<Item = io::Result<Vec<u8>>>,
@@ -244,10 +233,13 @@ impl Database {
             history::finish(&mut tx).await?;
         }
         if predates_fallback_prices {
-            // This is what the migration does, so that a restored installation opts in as an upgraded one does.
+            // This is what migration 36 does, so that a restored installation opts in as an upgraded one does.
             let undecided = "INSERT INTO prices (provider, model, valid_from, prompt_nano_usd_per_1k, \
                              completion_nano_usd_per_1k, terms) VALUES ('fallback', '', 0, 0, 0, 'undecided')";
             tx.run(sql(undecided)).await?;
+        }
+        for statement in STORED_DEFAULTS_SQL.split_terminator(";\n") {
+            tx.run(sql(statement)).await?;
         }
         tx.commit().await?;
         Ok(counts)

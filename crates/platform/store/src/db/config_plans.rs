@@ -1,13 +1,13 @@
-//! SQL storage for the plans of `gateway config apply` and `gateway config rollback` (decision 0056).
+//! SQL storage for the plans of `gateway config apply` and `gateway config rollback`.
 //!
 //! A plan contains no secrets. Personal data is confined to the steps that change a user or one of the user's keys:
 //! all other steps, and the plan itself, refer to users and keys by ID once the plan is applied. [`erase_user`] deletes
 //! the steps with personal data.
 
 use super::database::Database;
+use super::encrypted_text::{read_text, stored_text};
 use super::sql::{Query, Row, Value, decode_error, dynamic_sql, sql};
 use super::transaction::DbTransaction;
-use crate::encrypted_columns::{read_text, stored_text};
 use ledger::model::{KeyId, UserId};
 
 /// The number of plans that are kept, which equals the length of the model history.
@@ -86,9 +86,6 @@ pub struct StoredStep {
 
 impl Database {
     /// Stores a running plan with its steps. Returns `false` if another plan is running.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn insert_plan(&self, plan: &StoredPlan, steps: &[StoredStep], lease_until: u64) -> sqlx::Result<bool> {
         let insert = sql("INSERT INTO config_plans (id, kind, status, actor_key, previous_version, summary, epoch, \
                           lease_until, running) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 1) ON CONFLICT DO NOTHING");
@@ -111,26 +108,17 @@ impl Database {
     }
 
     /// Returns all plans, newest first.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn plans(&self) -> sqlx::Result<Vec<StoredPlan>> {
         self.fetch_all(sql("SELECT * FROM config_plans ORDER BY id DESC")).await?.iter().map(read_plan).collect()
     }
 
     /// Returns the steps of a plan, in order.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn plan_steps(&self, plan: u64) -> sqlx::Result<Vec<StoredStep>> {
         let query = sql("SELECT * FROM config_plan_steps WHERE plan_id = $1 ORDER BY step").bind(plan);
         self.fetch_all(query).await?.iter().map(read_step).collect()
     }
 
     /// Takes over the running plan if its lease expired before `now`, and returns it.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn take_over_plan(&self, now: u64, lease_until: u64) -> sqlx::Result<Option<StoredPlan>> {
         let abandoned = sql("SELECT id FROM config_plans WHERE running = 1 AND lease_until < $1").bind(now);
         if self.fetch_optional(abandoned).await?.is_none() {
@@ -144,9 +132,6 @@ impl Database {
     }
 
     /// Extends the lease on a plan. Returns `false` if another node has taken over the plan.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn renew_plan_lease(&self, plan: &StoredPlan, lease_until: u64) -> sqlx::Result<bool> {
         let update = sql("UPDATE config_plans SET lease_until = $3 WHERE id = $1 AND epoch = $2");
         let mut tx = self.begin().await?;
@@ -156,9 +141,6 @@ impl Database {
 
     /// Sets the status of a plan and updates the given steps. The steps of an undone plan are deleted. Returns `false`
     /// if another node has taken over the plan.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn update_plan(&self, plan: &StoredPlan, status: PlanStatus, steps: &[StoredStep]) -> sqlx::Result<bool> {
         let update = sql("UPDATE config_plans SET status = $3, running = $4 WHERE id = $1 AND epoch = $2");
         let update = update.bind(plan.id).bind(plan.epoch).bind(status.as_str());
@@ -179,9 +161,6 @@ impl Database {
 }
 
 /// Deletes the steps that contain personal data of a user, so that no rollback can restore the user.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn erase_user(tx: &mut DbTransaction, user: UserId) -> sqlx::Result<()> {
     // A rollback creates a deleted user again with a new ID, so earlier steps share only the name.
     for text in [

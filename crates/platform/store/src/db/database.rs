@@ -20,7 +20,7 @@ use sqlx::{AssertSqlSafe, Connection};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::{Mutex, OnceCell, watch};
 use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -51,6 +51,8 @@ pub struct Database {
     migrated: Arc<OnceCell<()>>,
     /// The migration task, which keeps running when no caller waits for it.
     migrating: Arc<Mutex<Option<MigrationTask>>>,
+    /// Whether an older release's PostgreSQL schema can be migrated yet. `None` always allows it.
+    migration_gate: Option<watch::Receiver<bool>>,
     /// The task that redirects new connections to the writable PostgreSQL server. `None` unless the URL lists several
     /// hosts.
     host_watcher: Option<Arc<AbortOnDropHandle<()>>>,
@@ -102,19 +104,13 @@ impl Database {
     ///
     /// An unreachable PostgreSQL server is not an error. The database is migrated once the server responds; see
     /// [`Database::prepare`].
-    ///
-    /// # Errors
-    /// See [`DatabaseError`].
     pub async fn open(url: &str) -> Result<Self, DatabaseError> {
         Self::open_with(url, Schema::GATEWAY).await
     }
 
     /// Opens a database like [`Database::open`], but with a custom schema.
-    ///
-    /// # Errors
-    /// See [`DatabaseError`].
     pub async fn open_with(url: &str, schema: Schema) -> Result<Self, DatabaseError> {
-        Self::open_for_node(url, schema, false, &jobs::Jobs::default()).await
+        Self::open_for_node(url, schema, false, None, &jobs::Jobs::default()).await
     }
 
     /// Opens and migrates the database for a gateway node. `has_cached_keys` means that the node can authenticate
@@ -124,6 +120,7 @@ impl Database {
         url: &str,
         schema: Schema,
         has_cached_keys: bool,
+        migration_gate: Option<watch::Receiver<bool>>,
         jobs: &jobs::Jobs,
     ) -> Result<Self, DatabaseError> {
         let (mut database, hosts) = if url.starts_with("postgres://") || url.starts_with("postgresql://") {
@@ -131,6 +128,7 @@ impl Database {
         } else {
             (Self::open_sqlite(url, schema).await?, None)
         };
+        database.migration_gate = migration_gate;
         if let Some(hosts) = hosts {
             hosts.select_primary().await;
             database.host_watcher = Some(Arc::new(hosts.watch(jobs)));
@@ -218,6 +216,7 @@ impl Database {
             name,
             migrated: Arc::default(),
             migrating: Arc::default(),
+            migration_gate: None,
             host_watcher: None,
         }
     }
@@ -314,10 +313,13 @@ impl Database {
                 self.schema.sqlite_migrator().run(pool).await.map_err(failed)
             }
             Pools::Postgres([pool, ..], _) => {
-                let migrated = migrate::migrate_postgres(&pool.connect_options(), self.schema, &self.name).await;
+                let can_upgrade = self.migration_gate.as_ref().is_none_or(|gate| *gate.borrow());
+                let migrated =
+                    migrate::migrate_postgres(&pool.connect_options(), self.schema, &self.name, can_upgrade).await;
                 migrated.map_err(|migration_error| match migration_error {
                     MigrationError::Failed(source) => failed(source),
                     MigrationError::IncompatiblePooler => DatabaseError::Pooler { name: self.name.clone() },
+                    MigrationError::Deferred => DatabaseError::MigrationDeferred { name: self.name.clone() },
                 })
             }
         }
@@ -325,7 +327,7 @@ impl Database {
 
     /// Returns whether an error means that the server is unavailable, as opposed to misconfigured or broken.
     pub fn is_unavailable(&self, error: &DatabaseError) -> bool {
-        let Some(cause) = sqlx_cause(error) else { return false };
+        let Some(cause) = sqlx_cause(error) else { return matches!(error, DatabaseError::MigrationDeferred { .. }) };
         let absent = match cause {
             // A server that goes down during the handshake causes a protocol error.
             sqlx::Error::Io(_) | sqlx::Error::PoolTimedOut | sqlx::Error::Protocol(_) => true,
@@ -337,9 +339,6 @@ impl Database {
     }
 
     /// Runs a query and returns all rows.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn fetch_all(&self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
         Box::pin(async move {
             commit_watch::record_statement(&query);
@@ -354,9 +353,6 @@ impl Database {
     }
 
     /// Runs a query and returns the first row, or `None` if there are no rows.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn fetch_optional(&self, query: Query) -> BoxFuture<'_, Result<Option<Row>, sqlx::Error>> {
         Box::pin(async move {
             commit_watch::record_statement(&query);
@@ -372,9 +368,6 @@ impl Database {
     }
 
     /// Runs a statement and returns the number of affected rows.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn run(&self, query: Query) -> BoxFuture<'_, Result<u64, sqlx::Error>> {
         Box::pin(async move {
             commit_watch::record_statement(&query);
@@ -389,9 +382,6 @@ impl Database {
 
     /// Starts a write transaction. On SQLite it takes the write lock immediately, so that concurrent transactions queue
     /// instead of failing at their first write.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn begin(&self) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
         self.begin_writing(IDLE_TIMEOUT)
     }
@@ -411,9 +401,6 @@ impl Database {
     }
 
     /// Starts a read transaction on a consistent snapshot. The transaction does not block writers.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub(crate) fn begin_reading(&self) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
         Box::pin(async move {
             let mut reading = match self.pool() {

@@ -38,6 +38,15 @@ pub enum DatabaseError {
         /// The underlying error.
         source: MigrateError,
     },
+    /// The migration waits until no node of an older release can be using the database.
+    #[error(
+        "the database {name} will be migrated once every node runs release 0.3.0 or later; run `gateway cluster status` \
+         to see which node is missing"
+    )]
+    MigrationDeferred {
+        /// The host and database name.
+        name: String,
+    },
     /// The database is behind an incompatible connection pooler.
     #[error(
         "{name} is a transaction-mode connection pooler that does not keep prepared statements; in PgBouncer, set \

@@ -20,9 +20,6 @@ pub enum ReadTablesError {
 }
 
 /// Returns the rows of each table as JSON objects. A missing table has no rows.
-///
-/// # Errors
-/// Returns an error if the database is unavailable or denies read access.
 pub async fn read_tables(
     url: &str,
     tables: &[&'static str],

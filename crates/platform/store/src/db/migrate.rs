@@ -16,6 +16,10 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// The factor by which sqlx multiplies the hash of the database name to get the ID of its migration lock.
 const SQLX_LOCK: i64 = 0x3d32_ad9e;
 
+/// The last migration of 0.3.0. A node of an older release may still use a database that has not reached it. The
+/// releases that can run on this schema also run on the next, so a rolling upgrade does not wait for the database.
+const SERVING_SCHEMA: i64 = 37;
+
 /// An error that prevents a schema migration.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MigrationError {
@@ -25,6 +29,9 @@ pub(super) enum MigrationError {
     /// A connection pooler prepared a statement on one server connection and executed it on another.
     #[error("the connection does not keep prepared statements")]
     IncompatiblePooler,
+    /// The database has an older release's schema, which a node of that release may still use.
+    #[error("an older node may still use the database")]
+    Deferred,
 }
 
 impl From<sqlx::Error> for MigrationError {
@@ -57,13 +64,14 @@ impl MigrationError {
 }
 
 /// Migrates a PostgreSQL database. If the server is read-only, only verifies that the schema is current. `name` is used
-/// in log messages.
+/// in log messages. Unless `can_upgrade` is set, a schema older than `SERVING_SCHEMA` is left as it is.
 pub(super) async fn migrate_postgres(
     options: &PgConnectOptions,
     schema: Schema,
     name: &str,
+    can_upgrade: bool,
 ) -> Result<(), MigrationError> {
-    match migrate(options, schema, name).await {
+    match migrate(options, schema, name, can_upgrade).await {
         Err(error) if error.is_read_only() && is_current(options, schema).await => Ok(()),
         done => done,
     }
@@ -84,15 +92,28 @@ async fn applied_versions(connection: &mut PgConnection) -> Result<Vec<i64>, sql
     rows.iter().map(|row| row.try_get(0)).collect()
 }
 
-async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Result<(), MigrationError> {
+async fn migrate(
+    options: &PgConnectOptions,
+    schema: Schema,
+    name: &str,
+    can_upgrade: bool,
+) -> Result<(), MigrationError> {
     let mut lock_connection = PgConnection::connect_with(options).await?;
     let mut lock = lock_connection.begin().await?;
     acquire_lock(&mut lock, name).await?;
     let mut worker = PgConnection::connect_with(options).await?;
     let schema = schema.postgres_migrator();
     let steps: Vec<&Migration> = schema.iter().collect();
-    // An empty database has no table of versions yet. Any other error occurs again in the first step.
-    let applied = applied_versions(&mut worker).await.unwrap_or_default();
+    let applied = match applied_versions(&mut worker).await.map_err(MigrationError::from) {
+        // An empty database has no table of versions yet.
+        Err(error) if error.code().as_deref() == Some("42P01") => Vec::new(),
+        applied => applied?,
+    };
+    let is_old = steps.iter().any(|step| step.version <= SERVING_SCHEMA && !applied.contains(&step.version));
+    if is_old && !applied.is_empty() && !can_upgrade {
+        let _ = (lock.rollback().await, worker.close().await, lock_connection.close().await);
+        return Err(MigrationError::Deferred);
+    }
     for (done, step) in steps.iter().enumerate() {
         // Each run costs three round trips. The last one verifies the checksums of all steps.
         if applied.contains(&step.version) && done + 1 < steps.len() {

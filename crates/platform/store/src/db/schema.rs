@@ -40,6 +40,7 @@ const SQLITE: &[MigrationFile] = &[
     ("0035_access_control", include_str!("../../migrations/sqlite/0035_access_control.sql")),
     ("0036_served_models", include_str!("../../migrations/sqlite/0036_served_models.sql")),
     ("0037_callers_with_parents", include_str!("../../migrations/sqlite/0037_callers_with_parents.sql")),
+    ("0038_stored_defaults", include_str!("../../migrations/sqlite/0038_stored_defaults.sql")),
 ];
 
 const POSTGRES: &[MigrationFile] = &[
@@ -72,7 +73,11 @@ const POSTGRES: &[MigrationFile] = &[
     ("0035_access_control", include_str!("../../migrations/postgres/0035_access_control.sql")),
     ("0036_served_models", include_str!("../../migrations/postgres/0036_served_models.sql")),
     ("0037_callers_with_parents", include_str!("../../migrations/postgres/0037_callers_with_parents.sql")),
+    ("0038_stored_defaults", include_str!("../../migrations/postgres/0038_stored_defaults.sql")),
 ];
+
+/// The migration that converts rows from earlier releases. It is repeatable, and the same for both databases.
+pub(super) const STORED_DEFAULTS_SQL: &str = include_str!("../../migrations/sqlite/0038_stored_defaults.sql");
 
 /// A database schema, defined by its migrations.
 #[derive(Clone, Copy, Debug)]
@@ -87,14 +92,25 @@ impl Schema {
     /// The schema of the gateway's database.
     pub(crate) const GATEWAY: Self = Self { sqlite: SQLITE, postgres: POSTGRES };
 
-    /// Returns the schema without migration 35 and the view that depends on it, for tests of that migration. The other
-    /// later ones stay, because this build writes the columns that they add.
+    /// Returns the schema without migration 35 and those that depend on it, for tests of that migration. Migration 36
+    /// stays, because this build writes the columns that it adds.
     #[cfg(test)]
     pub(crate) fn without_migration_35() -> Self {
-        let others = |all: &[MigrationFile]| {
-            &*all.iter().copied().filter(|(name, _)| !["0035", "0037"].contains(&&name[..4])).collect::<Vec<_>>().leak()
+        Self::filtered(|version| version < 35 || version == 36)
+    }
+
+    /// Returns the schema of the release whose last migration is `last`.
+    #[cfg(test)]
+    pub(crate) fn up_to(last: i64) -> Self {
+        Self::filtered(|version| version <= last)
+    }
+
+    #[cfg(test)]
+    fn filtered(is_kept: impl Fn(i64) -> bool) -> Self {
+        let kept = |all: &[MigrationFile]| {
+            &*all.iter().copied().filter(|file| is_kept(migration(*file).version)).collect::<Vec<_>>().leak()
         };
-        Self { sqlite: others(SQLITE), postgres: others(POSTGRES) }
+        Self { sqlite: kept(SQLITE), postgres: kept(POSTGRES) }
     }
 
     /// Returns the migrator for SQLite.

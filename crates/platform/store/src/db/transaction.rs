@@ -49,9 +49,6 @@ impl DbTransaction {
     }
 
     /// Runs a query and returns all rows.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn fetch_all(&mut self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
         Box::pin(async move {
             match self {
@@ -62,9 +59,6 @@ impl DbTransaction {
     }
 
     /// Runs a query and calls `visit` for each row, without buffering the rows.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub(super) fn for_each_row<'a>(
         &'a mut self,
         query: Query,
@@ -90,9 +84,6 @@ impl DbTransaction {
     }
 
     /// Runs a query and sends the rows to a channel in chunks of `size`, until the receiver is dropped.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub(super) fn stream_rows(
         &mut self,
         query: Query,
@@ -130,17 +121,11 @@ impl DbTransaction {
     }
 
     /// Runs a query and returns the first row, or `None` if there are no rows.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn fetch_optional(&mut self, query: Query) -> BoxFuture<'_, Result<Option<Row>, sqlx::Error>> {
         Box::pin(async move { Ok(self.fetch_all(query).await?.into_iter().next()) })
     }
 
     /// Runs a statement and returns the number of affected rows.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn run(&mut self, query: Query) -> BoxFuture<'_, Result<u64, sqlx::Error>> {
         Box::pin(async move {
             match self {
@@ -151,9 +136,6 @@ impl DbTransaction {
     }
 
     /// Commits the transaction. After a failure, the transaction may or may not have been committed.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn commit(self) -> BoxFuture<'static, Result<(), sqlx::Error>> {
         Box::pin(async move {
             super::commit_watch::record_commit();

@@ -23,7 +23,7 @@ use super::lanes::Lane;
 use super::sql::{Query, Row, Value, dynamic_sql, sql};
 use super::tables::{self, Column, ColumnType, VALUES_MAX, insert_on_conflict};
 use super::transaction::DbTransaction;
-use base::clock::wall_us;
+use base::clock::{HOUR_US, wall_us};
 use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 
@@ -40,8 +40,6 @@ const RESERVED_IDS: u64 = 100_000;
 /// The overlap with the previous sync, in microseconds, for tables that are synchronized by creation time. The overlap
 /// catches rows that committed late.
 const RESCAN_US: u64 = 60_000_000;
-
-const HOUR_US: u64 = 3_600_000_000;
 
 /// An error that stops a move of all data from one database to another. Rows that were already copied are kept, and the
 /// next attempt resumes from there.
@@ -113,9 +111,6 @@ pub struct DatabaseTransfer {
 impl DatabaseTransfer {
     /// Starts a move by checking that the destination `to` is a different, unused database, and marking it as
     /// incomplete. Nodes do not start with that database until the copy has finished.
-    ///
-    /// # Errors
-    /// See [`TransferError`].
     pub async fn start(from: Database, to: Database) -> Result<Self, TransferError> {
         let transfer = Self { from: from.with_lane(Lane::Reports), to };
         let source = id(&transfer.from).await?;
@@ -140,9 +135,6 @@ impl DatabaseTransfer {
     }
 
     /// Copies and verifies a snapshot of the source.
-    ///
-    /// # Errors
-    /// See [`TransferError`].
     pub async fn copy(&self, mut on_progress: impl FnMut(Progress) + Send) -> Result<CopySummary, TransferError> {
         let mut reading = self.from.begin_reading().await?;
         let at_us = wall_us();
@@ -178,9 +170,6 @@ impl DatabaseTransfer {
 
     /// Copies the changes made in the source since `cursor` to the destination, and advances the cursor. Returns the
     /// number of audit events that were applied. Rows that have a newer version in the destination are not overwritten.
-    ///
-    /// # Errors
-    /// See [`TransferError`].
     pub async fn sync_changes(&self, cursor: &mut SyncCursor) -> Result<usize, TransferError> {
         let mut reading = self.from.begin_reading().await?;
         let at_us = wall_us();

@@ -43,84 +43,48 @@ pub struct SignInSecret {
 impl Identity {
     /// Looks up an interactive sign-in by the hash of its secret, and returns its user and expiration time. The sign-in
     /// is found even if its user is suspended. Returns `None` if there is no such sign-in.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn sign_in_secret(&self, hash: &KeyHash) -> Result<Option<SignInSecret>, StoreError> {
         self.read(self.store().sign_in_secret(hash)).await
     }
 
     /// Returns the teams that a user belongs to or has keys in, and whether the user has keys that an admin created.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn user_memberships(&self, user: UserId) -> Result<UserMemberships, StoreError> {
         self.read(self.store().user_ties(user)).await
     }
 
     /// Returns whether an admin is a member of this team or of one of its subteams, or has a key there.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn team_has_admin(&self, team: TeamId) -> Result<bool, StoreError> {
         self.read(self.store().team_has_admin(team)).await
     }
 
     /// Returns whether the named limits profile is assigned to an admin, an admin's key or an admin's team.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn profile_has_admin(&self, profile: &str) -> Result<bool, StoreError> {
         self.read(self.store().profile_has_admin(profile)).await
     }
 
     /// Returns the IDs of a user's most recently revoked keys that used the limits profile `profile`.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn revoked_keys(&self, user: UserId, profile: &str) -> Result<Vec<KeyId>, StoreError> {
         self.read(self.store().revoked_keys(user, profile)).await
     }
 
     /// Returns the active API keys that have no recorded creator and have more rights than their team gives its
     /// members, meaning additional models or a higher priority.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn legacy_keys_exceeding_team(&self) -> Result<Vec<Key>, StoreError> {
         self.read(self.store().unknown_keys_exceeding_team()).await
     }
 
     /// Returns the hashed external IDs (such as `litellm:ID`) of the imported users or teams that have since been
     /// removed. `kind` selects users or teams.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn removed_origins(&self, kind: ScopeKind) -> Result<HashSet<String>, StoreError> {
         self.read(self.store().removed_origins(kind)).await
     }
 
-    /// Returns whether this installation was upgraded from an earlier gateway release, as indicated by users in the
-    /// database that such a release created.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
-    pub async fn is_upgraded_install(&self) -> Result<bool, StoreError> {
-        self.read(self.store().is_upgraded_install()).await
-    }
-
     /// Returns the IDs of the internal API keys that represent a user's sign-ins and identity provider tokens.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn sign_in_keys(&self, user: UserId) -> Result<Vec<KeyId>, StoreError> {
         self.read(self.store().sign_in_keys(user)).await
     }
 
     /// Removes a user's link to an identity provider, and revokes the user's sign-ins and tokens in the database.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn unlink_user(&self, user: &Owner, actor: &Actor) -> Result<(), StoreError> {
         let hashes = self.write(self.store().unlink(user, actor)).await?;
         self.evict_from_caches(&hashes).await;
@@ -131,9 +95,6 @@ impl Identity {
     /// Cancels the device logins that a user approved during one sign-in, which is identified by its expiration time
     /// `ends_at`. Returns the hashes of the secrets that those devices have already received, so that they can be
     /// revoked.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn cancel_device_logins(&self, user: UserId, ends_at: u64) -> Result<Vec<KeyHash>, StoreError> {
         self.write(self.store().cancel_device_logins(user, ends_at)).await
     }

@@ -50,6 +50,7 @@ async fn concurrent_key_lookups_are_batched() {
         snapshot_refresh: Duration::from_secs(300),
         cache_ttl: Duration::from_secs(600),
         keys_in_memory: KEYS,
+        migration_gate: None,
         mode: KeyMode::FailClosed,
         jobs: jobs::Jobs::default(),
     };

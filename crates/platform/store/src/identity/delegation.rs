@@ -1,4 +1,4 @@
-//! Limits a key to the rights that its creator had and that its owner has now (decision 0052).
+//! Limits a key to the rights that its creator had and that its owner has now.
 //!
 //! A key stores where its rights came from. Its effective rights are computed from the current user and team whenever the key is loaded.
 

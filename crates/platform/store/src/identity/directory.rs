@@ -26,9 +26,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Identity {
     /// Creates a key and returns it with its secret. The secret cannot be retrieved later.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub fn create_key<'a>(
         &'a self,
         new: &'a NewKey,
@@ -40,9 +37,6 @@ impl Identity {
 
     /// Returns the ID of the object that an earlier request with the same idempotency key created, or `None` if there
     /// was no such request.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn find_idempotent_result(&self, idempotency: &IdempotentRequest) -> Result<Option<String>, StoreError> {
         self.read(self.store().find_idempotent_result(idempotency)).await
     }
@@ -50,9 +44,6 @@ impl Identity {
     /// Records the idempotency key of a request whose effect is outside the database, before the request is executed.
     /// Returns `true` if an earlier request with that key has already completed, so that the effect must not be
     /// repeated.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn claim_idempotency_key(&self, idempotency: &IdempotentRequest) -> Result<bool, StoreError> {
         self.write(self.store().claim_idempotency_key(idempotency)).await
     }
@@ -69,26 +60,17 @@ impl Identity {
     }
 
     /// Returns one page of at most [`super::PAGE_SIZE`] keys, in creation order.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn list_keys(&self, with_revoked: bool, page: ListPage) -> Result<Vec<Key>, StoreError> {
         let list = move |database| async move { Store::new(database).list_keys(with_revoked, &page).await };
         self.run_report(ReportSize::Page, list).await
     }
 
     /// Returns the specified key.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn key(&self, which: &KeyRef) -> Result<Key, StoreError> {
         self.read(self.store().get_key(which)).await
     }
 
     /// Updates a key.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn update_key(&self, which: &KeyRef, change: &KeyChange, actor: &Actor) -> Result<Key, StoreError> {
         let (key, hashes) = self.write(self.store().update_key_settings(which, change, actor)).await?;
         self.evict_from_caches(&hashes).await;
@@ -97,9 +79,6 @@ impl Identity {
 
     /// Gives a key a new secret, and returns the key with that secret. The previous secret stays valid until
     /// `until_wall_us`, in microseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn rotate_key(
         &self,
         which: &KeyRef,
@@ -114,9 +93,6 @@ impl Identity {
     }
 
     /// Returns a key and the hashes of its secrets, so that the ledger can revoke them.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn key_with_hashes(&self, which: &KeyRef) -> Result<(Key, Vec<KeyHash>), StoreError> {
         // Writes that wait for a lock cannot occupy this pool, so they cannot delay the revocation in the ledger.
         self.read(Store::new(self.database().with_lane(Lane::Keys)).key_with_hashes(which)).await
@@ -126,9 +102,6 @@ impl Identity {
     ///
     /// Once this function returns, lookups on this node reject the key. Other nodes learn of the revocation from the
     /// ledger, so the caller must write it to the ledger first.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub fn revoke_key<'a>(&'a self, which: &'a KeyRef, actor: &'a Actor) -> BoxFuture<'a, Result<Key, StoreError>> {
         Box::pin(async move {
             let (key, hashes) = self.read(self.store().key_with_hashes(which)).await?;
@@ -140,9 +113,6 @@ impl Identity {
 
     /// Finds the key to revoke, and returns its caller and the hashes of its secrets. If the database is unavailable,
     /// searches the in-memory cache and the key snapshot instead, so that keys can be revoked during an outage.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn key_to_revoke(&self, which: &KeyRef) -> Result<(Arc<Caller>, Vec<KeyHash>), StoreError> {
         let store_error = match self.key_with_hashes(which).await {
             Ok((key, hashes)) => return Ok((key.caller, hashes)),
@@ -182,9 +152,6 @@ impl Identity {
     }
 
     /// Creates a user or a team.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn create_owner(
         &self,
         new: NewOwner,
@@ -197,9 +164,6 @@ impl Identity {
     /// Creates the users in `new` atomically. Each user is paired with its position in the input, and the result lists
     /// the position and the error of each rejected user. Nothing is written if any user is rejected, or if
     /// `should_commit` is `false` (a dry run).
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn create_users(
         &self,
         new: Vec<(usize, NewOwner)>,
@@ -216,17 +180,11 @@ impl Identity {
     }
 
     /// Returns the names of these keys, users and teams. Unlike `names`, this function reports database errors.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn try_names(&self, scopes: &[Scope]) -> Result<BTreeMap<Scope, String>, StoreError> {
         self.read(self.store().names(scopes)).await
     }
 
     /// Returns the ID of the oldest API key, even if it is revoked.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn oldest_key(&self) -> Result<Option<KeyId>, StoreError> {
         let query = crate::db::sql::sql("SELECT id FROM api_keys ORDER BY created_at, id LIMIT 1");
         let rows = self.read(self.store().fetch_all(query)).await?;
@@ -234,34 +192,22 @@ impl Identity {
     }
 
     /// Returns one page of users or teams, in creation order.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn owners(&self, kind: ScopeKind, page: ListPage) -> Result<Vec<Owner>, StoreError> {
         let list = move |database| async move { Store::new(database).owners(kind, &page).await };
         self.run_report(ReportSize::Page, list).await
     }
 
     /// Returns the specified user or team.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn owner(&self, kind: ScopeKind, which: &OwnerRef) -> Result<Owner, StoreError> {
         self.read(self.store().owner(kind, which)).await
     }
 
     /// Returns the ID and name of each team to which a user can bill requests, starting with the user's primary team.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn user_teams(&self, user: UserId) -> Result<Vec<(TeamId, String)>, StoreError> {
         self.read(self.store().user_teams(user)).await
     }
 
     /// Updates a user or a team.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn update_owner(
         &self,
         kind: ScopeKind,
@@ -276,9 +222,6 @@ impl Identity {
 
     /// Permanently removes a user or a team from the database. The caller must first revoke its keys in the ledger, so
     /// that all nodes reject them.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_owner(&self, owner: &Owner, actor: &Actor) -> Result<(), StoreError> {
         self.write(self.store().remove_owner(owner.scope, &owner.name, actor)).await?;
         self.mark_stale(owner.scope);
@@ -287,9 +230,6 @@ impl Identity {
 
     /// Returns up to `limit` active keys that have a budget and satisfy `is_wanted`. `owner` restricts them to one key,
     /// user or team.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn keys_with_budgets(
         &self,
         owner: Option<ledger::model::Scope>,

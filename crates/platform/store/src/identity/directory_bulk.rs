@@ -13,9 +13,6 @@ use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind};
 
 impl Identity {
     /// Returns the keys with these IDs, in any order. Pass at most one page of IDs.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn keys_by_id(&self, ids: &[KeyId]) -> Result<Vec<Key>, StoreError> {
         if ids.is_empty() {
             return Ok(Vec::new());
@@ -25,9 +22,6 @@ impl Identity {
     }
 
     /// Returns the users or teams with these IDs, in any order. Pass at most one page of IDs.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn owners_by_id(&self, kind: ScopeKind, ids: &[[u8; 16]]) -> Result<Vec<Owner>, StoreError> {
         if ids.is_empty() {
             return Ok(Vec::new());
@@ -38,18 +32,12 @@ impl Identity {
     }
 
     /// Returns all profiles (reusable sets of limits), ordered by name.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn profiles(&self) -> Result<Vec<Profile>, StoreError> {
         self.read(self.store().profiles()).await
     }
 
     /// Creates or updates a profile, and applies the change to everything that uses the profile. Unspecified settings
     /// are unchanged.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn set_profile(
         &self,
         name: &str,
@@ -61,34 +49,22 @@ impl Identity {
     }
 
     /// Deletes a profile that is not in use.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_profile(&self, name: &str, actor: &Actor) -> Result<(), StoreError> {
         self.write(self.store().remove_profile(name, actor)).await
     }
 
     /// Returns the temporary quota increases of a key, user or team.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn quota_increases(&self, scope: Scope) -> Result<Vec<QuotaIncrease>, StoreError> {
         self.read(self.store().quota_increases(scope)).await
     }
 
     /// Returns the temporary quota increases of all keys, users and teams.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn all_quota_increases(&self) -> Result<Vec<QuotaIncrease>, StoreError> {
         self.read(self.store().all_quota_increases()).await
     }
 
     /// Temporarily raises the `quota` of `scope` by `amount`, until `ends_at` in microseconds since the Unix epoch. An
     /// amount of zero cancels the existing increase.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn grant_increase(
         &self,
         scope: Scope,
@@ -101,17 +77,11 @@ impl Identity {
     }
 
     /// Reverts the quota increases that have expired by `now`, and returns their number.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn expire_increases(&self, now: u64) -> Result<usize, StoreError> {
         self.write(self.store().expire_increases(now, &Actor::node())).await
     }
 
     /// Sets the quotas of a key, user or team for a group of models. Unspecified quotas are unchanged.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn set_model_quotas(
         &self,
         scope: Scope,
@@ -126,9 +96,6 @@ impl Identity {
 
     /// Returns the key, user or team that a per-model quota belongs to, given the quota's ledger `scope`. Returns
     /// `None` if the quota no longer exists.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn model_quota_owner(&self, scope: Scope) -> Result<Option<ModelQuotaOwner>, StoreError> {
         self.read(self.store().model_quota_owner(scope)).await
     }
@@ -144,35 +111,23 @@ impl Identity {
 
     /// Erases the names of deleted users from the database. Returns the other keys, users and teams whose name or tag
     /// matches one of the erased names.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn anonymize_users(&self, users: &[Owner], actor: &Actor) -> Result<Vec<Scope>, StoreError> {
         self.write(self.store().anonymize_users(users, actor)).await
     }
 
     /// Returns the keys whose current secrets have these hashes, including revoked keys.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn keys_by_hash(&self, hashes: &[KeyHash]) -> Result<Vec<(KeyHash, Key)>, StoreError> {
         self.read(self.store().keys_by_hash(hashes)).await
     }
 
     /// Returns how much spend from outside this gateway, e.g. from a previous gateway, has already been counted against
     /// the budget of `scope`, as `(budget period, amount in nano-USD)`. Returns `None` if no such spend was recorded.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn external_spend(&self, scope: &str) -> Result<Option<(String, u64)>, StoreError> {
         self.read(self.store().external_spend(scope)).await
     }
 
     /// Records that `nano_usd` of spend from outside this gateway has been counted against the quota of `scope` in
     /// `period`.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn record_external_spend(&self, scope: &str, period: &str, nano_usd: u64) -> Result<(), StoreError> {
         self.write(self.store().record_external_spend(scope, period, nano_usd)).await
     }
@@ -180,9 +135,6 @@ impl Identity {
     /// Creates and updates users, teams and keys from an external source, atomically. Nothing is written if any entry
     /// is rejected, or if `should_commit` is `false` (a dry run). Returns the index and the error of each rejected
     /// entry.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub fn import<'a>(
         &'a self,
         all: &'a [ImportEntry],

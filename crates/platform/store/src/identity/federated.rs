@@ -27,6 +27,8 @@ const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
 /// The cache TTL in microseconds for a verified token whose claims could not be stored because the database was
 /// unavailable. It is short so that storing the claims is retried soon.
 const OUTAGE_TTL_US: u64 = 5_000_000;
+/// The default of an issuer's `away_days`, unless the database stores another.
+const DEFAULT_AWAY_DAYS: u64 = 30;
 
 /// The claims of a token issuer about one subject (a user or a service), mapped to this gateway's users, teams and
 /// roles.
@@ -125,24 +127,6 @@ pub(super) fn subject_hash(id: &str) -> KeyHash {
     KeyHash::from_secret(&format!("vouched {id}"))
 }
 
-/// The configured number of days for which a user's API keys keep working after the user's last sign-in. `None` selects
-/// the default.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeyExpiry(pub Option<u64>);
-
-impl KeyExpiry {
-    /// The default number of days for which a user's API keys keep working after the last sign-in. It applies only to
-    /// new installations.
-    pub const DEFAULT_DAYS: u64 = 30;
-
-    /// Returns the number of days for which a user's API keys keep working after the last sign-in, where 0 means no
-    /// limit. If nothing is configured, the result is `DEFAULT_DAYS` on new installations, and 0 on upgraded
-    /// installations so that existing keys keep working.
-    pub fn days(self, is_upgraded_install: bool) -> u64 {
-        self.0.unwrap_or(if is_upgraded_install { 0 } else { Self::DEFAULT_DAYS })
-    }
-}
-
 /// A verifier of tokens from the configured issuers.
 pub trait TokenVerifier: Send + Sync {
     /// Verifies a token. Returns its claims and its expiration time in wall-clock microseconds.
@@ -193,6 +177,13 @@ impl Identity {
         let _ = self.inner.tokens.verifier.set(verifier);
     }
 
+    /// Returns the number of days for which a user's API keys keep working after the user's last sign-in, for issuers
+    /// that do not set `away_days`. It is 0, which means no limit, if the installation has users that predate the limit.
+    pub async fn default_away_days(&self) -> Result<u64, StoreError> {
+        let stored = self.read(self.store().stored_setting("away_days")).await?;
+        Ok(stored.and_then(|days| days.parse().ok()).unwrap_or(DEFAULT_AWAY_DAYS))
+    }
+
     /// Resolves an uncached token to its caller. Concurrent lookups of the same token share one verification.
     pub(super) fn lookup_token<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Lookup> {
         Box::pin(async move {
@@ -206,11 +197,8 @@ impl Identity {
         let verifier = tokens.verifier.get().ok_or(LookupError::Unknown)?;
         let (claims, mut until) = verifier.verify(token).await?;
         let key = claims.hash();
-        let may_have_roles = self.inner.layers.ledger.get().map_or(Some(true), |ledger| ledger.supports_sign_in());
-        if !may_have_roles.ok_or(LookupError::NodeStarting)? {
-            return Err(LookupError::Token(
-                "token authentication is unavailable until an admin runs `gateway cluster upgrade finalize`",
-            ));
+        if self.inner.layers.ledger.get().is_some_and(|ledger| !ledger.has_state()) {
+            return Err(LookupError::NodeStarting);
         }
         let mut is_stored = true;
         match self.write(self.store().sync_claims(&claims)).await {
@@ -250,9 +238,6 @@ impl Identity {
     /// Completes a sign-in by creating or updating the user from `claims`. Returns the user and a new secret that
     /// expires at `ends_at`. If `counts_until` is set, the user's API keys stop working at that time unless the user
     /// signs in again. Times are in microseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn sign_in(
         &self,
         claims: &FederatedIdentity,
@@ -296,7 +281,7 @@ mod tests {
 
     #[tokio::test]
     async fn keys_stop_while_their_user_is_inactive_and_each_sign_in_expires_separately() {
-        const HOUR_US: u64 = 3_600_000_000;
+        use base::clock::HOUR_US;
         let dir = tempfile::tempdir().unwrap();
         let server = support::PostgresServer::start().unwrap();
         for url in [format!("sqlite:{}/keys.db", dir.path().display()), server.create_database("keys").unwrap()] {

@@ -46,10 +46,9 @@ pub trait LedgerView: Send + Sync {
     /// Returns the limits of a key, user or team if the ledger has a version newer than `version`.
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits>;
 
-    /// Returns whether the cluster's feature level allows single sign-on, meaning that every node can read the roles
-    /// and keys that sign-ins and issuer tokens create. Returns `None` if this node has no cluster state yet.
-    fn supports_sign_in(&self) -> Option<bool> {
-        Some(true)
+    /// Returns whether this node has received the cluster state.
+    fn has_state(&self) -> bool {
+        true
     }
 }
 

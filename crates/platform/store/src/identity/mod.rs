@@ -46,7 +46,7 @@ pub use access::{ConsoleSession, SignInSecret, UserMemberships};
 pub use admin_settings::AdminSettings;
 pub use caller::{Caller, CallerDetails};
 pub use delegation::Delegation;
-pub use federated::{FederatedIdentity, KeyExpiry, TokenVerifier};
+pub use federated::{FederatedIdentity, TokenVerifier};
 pub use fields::NAME_CHARS_MAX;
 pub use key::{Key, KeyChange, KeyRef, NewKey};
 pub use limits::limit_table::{LIMITS, LimitRow, quota_rows};
@@ -175,6 +175,9 @@ pub struct Options {
     /// Whether API keys are rejected or served with strict limits when they cannot be verified because the stores are
     /// down.
     pub mode: KeyMode,
+    /// Whether every node of the cluster runs release 0.3.0 or later. Until then, a PostgreSQL database with an older
+    /// release's schema is not migrated, and counts as unavailable. `None` migrates immediately.
+    pub migration_gate: Option<tokio::sync::watch::Receiver<bool>>,
     /// The job runner that monitors the stores.
     pub jobs: Jobs,
 }
@@ -203,9 +206,6 @@ impl std::fmt::Debug for Identity {
 
 impl Identity {
     /// Opens the service with only a database, without Redis or a snapshot.
-    ///
-    /// # Errors
-    /// Returns a [`DatabaseError`] if the database cannot be opened.
     pub async fn open(database_url: &str) -> Result<Self, DatabaseError> {
         Self::start(Options {
             database_url: database_url.to_owned(),
@@ -215,6 +215,7 @@ impl Identity {
             cache_ttl: Duration::from_secs(60),
             keys_in_memory: 10_000,
             mode: KeyMode::FailClosed,
+            migration_gate: None,
             jobs: Jobs::default(),
         })
         .await
@@ -241,9 +242,14 @@ impl Identity {
                 Some((_, Ok(snapshot))) => snapshot,
                 None => None,
             };
-            let database =
-                Database::open_for_node(&options.database_url, Schema::GATEWAY, snapshot.is_some(), &options.jobs)
-                    .await?;
+            let database = Database::open_for_node(
+                &options.database_url,
+                Schema::GATEWAY,
+                snapshot.is_some(),
+                options.migration_gate,
+                &options.jobs,
+            )
+            .await?;
             let layers = Arc::new(Layers {
                 redis: redis.map(|redis| (redis, Breaker::new("redis", REDIS_TIMEOUT))),
                 redis_rejected_write: AtomicBool::new(false),
@@ -330,9 +336,6 @@ impl Identity {
     }
 
     /// Resolves a presented key to its caller, checking memory first. The future can safely be dropped.
-    ///
-    /// # Errors
-    /// Returns a [`LookupError`] if the key cannot be authenticated.
     pub async fn lookup(&self, presented: &str) -> Lookup {
         let hash = match KeyHash::from_well_formed(presented) {
             Some(hash) => hash,
@@ -347,9 +350,6 @@ impl Identity {
 
     /// Resolves the hash of an API key to its caller. Use it for work that continues after the client has disconnected,
     /// when only the hash is available.
-    ///
-    /// # Errors
-    /// Returns a [`LookupError`] if the key cannot be authenticated.
     pub async fn lookup_hash(&self, hash: KeyHash) -> Lookup {
         if let Some(result) = self.lookup_in_memory(&hash) {
             return result;

@@ -1,7 +1,7 @@
 //! The quotas of a key, user or team for one model or a group of models.
 //!
 //! The ledger counts the usage of each group separately, as if the group were another key, user or team. A request
-//! counts against the group's quotas in addition to the caller's general limits (decision 0037).
+//! counts against the group's quotas in addition to the caller's general limits.
 
 use super::fields::check_models;
 use super::limits::soft_quotas::{SoftQuotas, parse_quota, quota_name};

@@ -1,7 +1,7 @@
 //! Determines the user or team that a request is billed to, if the request specifies one. This payer is either an end
 //! user whom a chat server identifies, or another team of the key's user.
 //!
-//! The payer replaces the key's own user or team, so later steps need no special handling (decision 0038). Payers have
+//! The payer replaces the key's own user or team, so later steps need no special handling. Payers have
 //! a separate cache, so that a hundred thousand end users do not evict any keys.
 
 use super::delegation::common_models;

@@ -15,19 +15,8 @@ use gateway_config::AllowedIps;
 use ledger::model::KeyId;
 use std::sync::Arc;
 
-/// The format version in which API key records are encoded, unless they need the additional fields of a later version.
-///
-/// Older versions have fewer limits: version 3 has only daily, monthly and lifetime quotas, and version 2 has no
-/// session limits. The same code reads them all, because a bit set marks the limits that are present.
-const VERSION: u8 = 4;
-/// The format version for key records with per-model quotas, team models, team regions or end users. Older builds
-/// reject this version, which keeps them from serving the key while ignoring those settings.
-const VERSION_EXTENDED: u8 = 5;
-/// The format version for key records with IP allow-lists or a limit on tool calls. Older releases reject this
-/// version, which keeps them from serving the key while ignoring those settings.
-const VERSION_WITH_IPS: u8 = 6;
-/// The format version for key records whose team has a parent.
-const VERSION_WITH_ANCESTORS: u8 = 7;
+/// The version in which records are written. Each earlier version ends sooner, and `Record::decode` reads them all.
+const VERSION: u8 = 7;
 const OLDEST_VERSION: u8 = 2;
 
 /// The index of the time zone's bit in the bit set that marks which limits are present in an encoded record. The bits
@@ -99,14 +88,13 @@ pub(super) struct OwnerLimits {
 }
 
 impl Record {
-    /// Encodes the fields that MCP grants depend on. Each field is a zero byte if it is absent.
-    fn encode_mcp(&self) -> Vec<u8> {
-        let mut out = vec![u8::from(self.is_secret_shared)];
+    /// Encodes the fields that MCP grants depend on.
+    fn encode_mcp(&self, out: &mut Vec<u8>) {
+        out.push(u8::from(self.is_secret_shared));
         let owners = self.user.iter().chain(&self.team).map(|owner| &owner.mcp_profile);
         for profile in owners.chain([&self.mcp_profile]) {
-            put_text(&mut out, profile.as_deref().unwrap_or_default());
+            put_text(out, profile.as_deref().unwrap_or_default());
         }
-        out
     }
 
     fn decode_mcp(&mut self, fields: &mut FieldReader<'_>) -> Option<()> {
@@ -143,48 +131,28 @@ impl Record {
             }
         }
         put_texts(&mut out, &self.models);
-        let more = self.encode_extended();
-        let allowed_ips = [self.allowed_ips.as_slice(), self.team_allowed_ips()];
-        let owners = [&self.user, &self.team].into_iter().flatten().map(|owner| &owner.limits);
-        let mut all_limits = owners.chain(self.end_users.iter().map(|users| &users.limits)).chain([&self.limits]);
-        let mcp = self.encode_mcp();
-        let uses_mcp = mcp.iter().any(|byte| *byte > 0) || all_limits.any(|limits| limits.session_tool_calls > 0);
-        if uses_mcp || !self.ancestors.is_empty() || allowed_ips.iter().any(|lists| !lists.is_empty()) {
-            out[0] = VERSION_WITH_IPS;
-            out.extend(more);
-            out.extend(mcp);
-            for lists in allowed_ips {
-                put_allow_lists(&mut out, lists);
-            }
-            if !self.ancestors.is_empty() {
-                out[0] = VERSION_WITH_ANCESTORS;
-                put_varint(&mut out, self.ancestors.len() as u64);
-                self.ancestors.iter().for_each(|ancestor| put_ancestor(&mut out, ancestor));
-            }
-            return out;
-        }
-        // Each additional field is encoded as a zero byte if it is absent.
-        if more.iter().any(|byte| *byte > 0) {
-            out[0] = VERSION_EXTENDED;
-            out.extend(more);
-        }
+        self.encode_extended(&mut out);
+        self.encode_mcp(&mut out);
+        put_allow_lists(&mut out, &self.allowed_ips);
+        put_allow_lists(&mut out, self.team_allowed_ips());
+        put_varint(&mut out, self.ancestors.len() as u64);
+        self.ancestors.iter().for_each(|ancestor| put_ancestor(&mut out, ancestor));
         out
     }
 
-    fn encode_extended(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        put_text(&mut out, &model_quotas::encode(&self.model_quotas).unwrap_or_default());
+    /// Encodes the per-model quotas, the teams' models and regions, and the end-user settings.
+    fn encode_extended(&self, out: &mut Vec<u8>) {
+        put_text(out, &model_quotas::encode(&self.model_quotas).unwrap_or_default());
         for owner in [&self.user, &self.team].into_iter().flatten() {
-            put_text(&mut out, &model_quotas::encode(&owner.model_quotas).unwrap_or_default());
-            put_texts(&mut out, &owner.member_models);
-            put_texts(&mut out, &owner.regions);
+            put_text(out, &model_quotas::encode(&owner.model_quotas).unwrap_or_default());
+            put_texts(out, &owner.member_models);
+            put_texts(out, &owner.regions);
         }
         out.push(u8::from(self.end_users.is_some()));
         if let Some(end_users) = &self.end_users {
-            put_text(&mut out, &end_users.source);
-            put_limits(&mut out, 0, &end_users.limits);
+            put_text(out, &end_users.source);
+            put_limits(out, 0, &end_users.limits);
         }
-        out
     }
 
     fn decode_extended(&mut self, fields: &mut FieldReader<'_>) -> Option<()> {
@@ -204,7 +172,7 @@ impl Record {
     pub(super) fn decode(hash: &KeyHash, bytes: &[u8]) -> Option<Self> {
         let mut fields = FieldReader(bytes);
         let format_version = fields.byte()?;
-        if !(OLDEST_VERSION..=VERSION_WITH_ANCESTORS).contains(&format_version) || KeyHash(fields.array()?) != *hash {
+        if !(OLDEST_VERSION..=VERSION).contains(&format_version) || KeyHash(fields.array()?) != *hash {
             return None;
         }
         let id = fields.array()?;
@@ -244,10 +212,10 @@ impl Record {
             is_secret_shared: false,
             allowed_ips: Vec::new(),
         };
-        if format_version >= VERSION_EXTENDED {
+        if format_version >= 5 {
             record.decode_extended(&mut fields)?;
         }
-        if format_version >= VERSION_WITH_IPS {
+        if format_version >= 6 {
             record.decode_mcp(&mut fields)?;
             record.allowed_ips = fields.allow_lists()?;
             let team_lists = fields.allow_lists()?;
@@ -255,7 +223,7 @@ impl Record {
                 team.allowed_ips = team_lists;
             }
         }
-        if format_version >= VERSION_WITH_ANCESTORS {
+        if format_version >= 7 {
             record.ancestors = (0..fields.varint()?).map(|_| fields.ancestor()).collect::<Option<_>>()?;
         }
         fields.0.is_empty().then_some(record)
@@ -446,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn ancestors_round_trip_in_a_version_that_earlier_releases_reject() {
+    fn ancestors_round_trip() {
         let parent = OwnerLimits {
             name: Some("eng".into()),
             mcp_profile: Some("dev".into()),
@@ -493,7 +461,10 @@ mod tests {
                 hex::decode_to_slice(name.strip_prefix("tokligence:key:").unwrap(), &mut hash.0).unwrap();
                 let read = Record::decode(&hash, &bytes).unwrap();
                 assert!(read.name != "app" || read.user.is_some() && read.team.is_some(), "{read:?}");
-                assert_eq!(read.encode(&hash)[1..], bytes[1..], "all of it is there");
+                let written = read.encode(&hash);
+                let (same, added) = written.split_at(bytes.len());
+                assert_eq!(same[1..], bytes[1..], "all of it is there");
+                assert!(added.iter().all(|byte| *byte == 0), "{added:?}");
                 versions.insert(bytes[0]);
             }
         }
@@ -501,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_on_tool_calls_is_stored_in_a_version_that_earlier_releases_do_not_read() {
+    fn a_limit_on_tool_calls_round_trips() {
         let limits = Limits { time_zone: ZoneName::parse("Asia/Tokyo").unwrap(), ..Limits::default() };
         let mut bytes = Vec::new();
         put_limits(&mut bytes, 0, &limits);
@@ -510,7 +481,7 @@ mod tests {
         let team = Some(OwnerLimits { limits, ..OwnerLimits::default() });
         for capped in [Record { limits, ..record() }, Record { team, ..record() }] {
             let bytes = capped.encode(&HASH);
-            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (6, Some(capped)));
+            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (7, Some(capped)));
         }
     }
 
@@ -529,13 +500,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_key_that_needs_it_uses_the_newest_format() {
+    fn model_quotas_regions_and_end_users_round_trip() {
         let mut asked = crate::identity::LimitsChange::default();
         asked.set("budget_nano_usd", Some(5));
         let mut groups = Vec::new();
         let owner = Scope { kind: ScopeKind::Key, id: [1; 16] };
         model_quotas::set(&mut groups, owner, &["gpt-*".to_owned()], &asked, 7).unwrap();
-        assert_eq!(record().encode(&HASH)[0], VERSION);
+        assert_eq!(record().encode(&HASH)[0], 7, "a rollback to 0.3.0 must be able to read the record");
         for more in [
             Record { model_quotas: groups.clone(), ..record() },
             Record { user: Some(OwnerLimits { model_quotas: groups, ..OwnerLimits::default() }), ..record() },
@@ -547,12 +518,12 @@ mod tests {
             Record { end_users: Some(EndUserSettings { source: "user".into(), limits: record().limits }), ..record() },
         ] {
             let bytes = more.encode(&HASH);
-            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (VERSION_EXTENDED, Some(more)));
+            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (7, Some(more)));
         }
     }
 
     #[test]
-    fn allow_lists_are_stored_in_a_version_that_earlier_releases_do_not_read() {
+    fn allow_lists_round_trip() {
         let allowed_ips = vec![AllowedIps::parse(&["10.0.0.0/8"]).unwrap()];
         for listed in [
             Record { allowed_ips: allowed_ips.clone(), ..record() },
@@ -560,7 +531,7 @@ mod tests {
         ] {
             let bytes = listed.encode(&HASH);
             assert!(!listed.to_caller(None).allows_address(Some([11, 0, 0, 1].into())));
-            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (VERSION_WITH_IPS, Some(listed)));
+            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (7, Some(listed)));
         }
     }
 
@@ -572,7 +543,7 @@ mod tests {
             assert_eq!(Record::decode(&HASH, &bytes[..length]), None, "{length}");
         }
         assert_eq!(Record::decode(&HASH, &[&bytes[..], &[0]].concat()), None);
-        let newer = [&[VERSION_WITH_IPS + 1], &bytes[1..]].concat();
+        let newer = [&[VERSION + 1], &bytes[1..]].concat();
         assert_eq!(Record::decode(&HASH, &newer), None);
     }
 

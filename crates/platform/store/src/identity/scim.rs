@@ -168,9 +168,6 @@ pub struct ScimRejection {
 
 impl Identity {
     /// Returns one page of an issuer's users or groups.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn scim_resources(&self, issuer: &str, query: &ScimQuery) -> Result<ScimPage, StoreError> {
         self.read(self.store().scim_resources(issuer, query)).await
     }
@@ -192,9 +189,6 @@ impl Identity {
     }
 
     /// Deletes a resource and returns it. The gateway user of a deleted user is suspended.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn delete_scim_resource(
         &self,
         directory: &ScimDirectory,
@@ -207,17 +201,11 @@ impl Identity {
     }
 
     /// Records that an issuer's directory has sent a request, and its rejection if there was one.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn record_scim_request(&self, issuer: &str, rejection: Option<ScimRejection>) -> Result<(), StoreError> {
         self.write(self.store().record_scim_request(issuer, rejection)).await
     }
 
     /// Returns the recent requests of an issuer's directory to all nodes.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn scim_activity(&self, issuer: &str) -> Result<ScimActivity, StoreError> {
         self.read(self.store().scim_activity(issuer)).await
     }

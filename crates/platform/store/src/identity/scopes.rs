@@ -1,8 +1,8 @@
 //! The route groups that a key can use.
 
 use crate::error::StoreError;
-use dialects::Route;
-use dialects::endpoints::Scope;
+use model_types::Route;
+use model_types::endpoints::Scope;
 
 /// A group of routes that are allowed or denied together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

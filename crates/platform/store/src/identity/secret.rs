@@ -25,9 +25,6 @@ pub struct Secret(String);
 
 impl Secret {
     /// Generates a key from 32 random bytes.
-    ///
-    /// # Errors
-    /// Returns an error if the system's random number generator fails.
     pub fn generate() -> std::io::Result<Self> {
         let mut random = [0u8; RANDOM_BYTES];
         getrandom::fill(&mut random).map_err(|error| std::io::Error::other(error.to_string()))?;

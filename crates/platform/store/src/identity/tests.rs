@@ -59,6 +59,7 @@ async fn the_snapshot_of_an_unchanged_store_is_confirmed_and_not_retaken() {
         snapshot_refresh: Duration::from_millis(5),
         cache_ttl: Duration::from_secs(60),
         keys_in_memory: 10,
+        migration_gate: None,
         mode: KeyMode::FailClosed,
         jobs: jobs::Jobs::default(),
     };

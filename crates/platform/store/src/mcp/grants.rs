@@ -71,9 +71,6 @@ impl Identity {
     }
 
     /// Deletes all grants of a key, user or team that has been deleted.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_mcp_grants(&self, scope: Scope) -> Result<(), StoreError> {
         self.write(async {
             let mut tx = self.store().begin().await?;

@@ -80,9 +80,6 @@ impl Identity {
     }
 
     /// Returns the encrypted token that is stored for `id`, unless the user has replaced or deleted it.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn mcp_token(&self, id: McpTokenId) -> Result<Option<String>, StoreError> {
         let query = id.select("SELECT token FROM mcp_tokens");
         self.read(async { Ok(self.database().fetch_optional(query).await?.map(|row| row.text("token")).transpose()?) })
@@ -91,18 +88,12 @@ impl Identity {
 
     /// Stores the result of an OAuth refresh. The server keeps its version, because every node would otherwise load all
     /// users' tokens after each refresh.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn renew_mcp_token(&self, id: McpTokenId, token: &str) -> Result<(), StoreError> {
         let update = id.select("UPDATE mcp_tokens SET token = $4").bind(token);
         self.write(async { Ok(self.database().run(update).await.map(drop)?) }).await
     }
 
     /// Deletes a token that can no longer be refreshed.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn expire_mcp_token(&self, server: &McpDefinition, id: McpTokenId) -> Result<(), StoreError> {
         self.write(async {
             let mut tx = self.store().begin().await?;
@@ -118,9 +109,6 @@ impl Identity {
     }
 
     /// Returns up to three active users who have a token for `server`: admins first, and then by the token's age.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the operation fails.
     pub async fn first_mcp_users(&self, server: [u8; 16]) -> Result<Vec<UserId>, StoreError> {
         let query = sql("SELECT t.user_id FROM mcp_tokens AS t JOIN users AS u ON u.id = t.user_id \
                          WHERE t.server_id = $1 AND u.suspended_at IS NULL AND coalesce(u.signed_in_until, $2) >= $2 \

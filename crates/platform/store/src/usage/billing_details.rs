@@ -1,11 +1,11 @@
 //! The billing details of an upstream attempt, stored so that a price correction can recompute the attempt's cost.
 //!
 //! SQL stores the details as `name=value` pairs, such as `cached=1200 class=flex`. The journal stores a bit mask
-//! followed by the numbers in [`NAMES`] and, from version 9, the remaining pairs as text.
+//! followed by the numbers in [`NAMES`] and the remaining pairs as text.
 
-use dialects::chat::{BillingTier, HostedCalls, ImageOptions, MediaTokens, Units, Usage};
-use dialects::endpoints::{EndpointKind, KINDS, Unit};
 use gateway_config::prices::BillingTerms;
+use model_types::endpoints::{EndpointKind, KINDS, Unit};
+use model_types::usage::{BillingTier, HostedCalls, ImageOptions, MediaTokens, Units, Usage};
 use std::fmt::Write;
 
 const NAMES: [&str; 19] = [
@@ -47,7 +47,7 @@ const KIND_INDEX: usize = CLASS_INDEX + 1;
 pub(super) const JOURNAL_ORDER: [&[usize]; 2] =
     [&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, CLASS_INDEX], &[10, 11, 12, 13, 14, 15, 16, 17, 18, KIND_INDEX]];
 
-/// The names under which media token counts are stored since journal version 9. The rows are audio, image and video,
+/// The names under which media token counts are stored. The rows are audio, image and video,
 /// and the columns are input, cached and output tokens.
 ///
 /// The endpoint's main modality is an exception: its input and output counts are stored as `media_read` and
@@ -136,16 +136,6 @@ impl BillingDetails {
     pub fn sub_call_nano_usd(&self) -> u64 {
         let costs = self.values("sub_call").filter_map(|call| call.rsplit(',').next()?.parse::<u64>().ok());
         costs.fold(0, u64::saturating_add)
-    }
-
-    /// Converts the details to journal format version 8, which the previous release can read after a rollback. This
-    /// drops `words`, which was added in version 9.
-    ///
-    /// Returns `None` if the cost of a chat or embedding attempt depends on `words`. Without any details, a later price
-    /// correction scales the recorded cost instead of recomputing it from incomplete data.
-    pub fn for_previous_release(self) -> Option<Self> {
-        let affects_cost = self.words.split(' ').any(|word| !word.is_empty() && !word.starts_with("image_read="));
-        (!affects_cost || self.kind().is_some()).then_some(Self { numbers: self.numbers, words: String::new() })
     }
 
     /// Returns the endpoint type, or `None` for chat and embeddings.
@@ -314,7 +304,6 @@ mod tests {
             let (restored, terms) = read.to_usage(90, 9).unwrap();
             assert_eq!((&restored, read.sub_call_nano_usd()), (&usage, 42));
             assert_eq!((terms.cache_write_percent, terms.kind, terms.is_conservative), ([125, 200], kind, true));
-            assert_eq!(read.for_previous_release().is_some(), kind.is_some());
         }
         assert_eq!(BillingDetails::from_usage(&Usage::default(), BillingTerms::default(), false).encode(), "");
         assert!(BillingDetails::from_usage(&usage, BillingTerms::default(), true).to_usage(1, 1).is_none());

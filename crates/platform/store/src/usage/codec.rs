@@ -13,24 +13,8 @@ use super::record::{CallId, IncompleteReason, Intent, SettledAttempt, Status};
 use super::request_log::{BINCODE_CONFIG, Decision, LogRecord, encode_log_record};
 use reader::RecordReader;
 
-/// The newest record version. All earlier versions remain readable.
-///
-/// - Version 2 added the lease to intents.
-/// - Version 3 added costs and windows, with bits for 16 quotas.
-/// - Version 4 added bits for more quotas.
-/// - Version 5 added sessions.
-/// - Version 6 added guardrail matches.
-/// - Version 7 added tags and quarter hours.
-/// - Version 8 added provider request IDs, billing details and decisions.
-/// - Version 9 added request log entries and the words of [`BillingDetails`], and is written only for those.
-/// - Version 10 added the served model, the reported cost and the quotas of ancestor teams, and is written only for
-///   attempts with a served model or such quotas. It also added prompt hashes to request log entries.
+/// The version in which records are written. `reader` reads every earlier version too.
 const VERSION: u8 = 10;
-const VERSION_WITH_WORDS: u8 = 9;
-const VERSION_WITH_TERMS: u8 = 8;
-/// The format version for journal records that use no fields from version 8 or 9. Writing the older version lets the
-/// previous release read them after a rollback.
-const COMPAT_VERSION: u8 = 7;
 const HEADER_LEN: usize = 8;
 const LENGTH_MIN: usize = 10;
 const LENGTH_MAX: usize = 10 * 1024;
@@ -101,20 +85,7 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
     let begin = buffer.len();
     buffer.extend_from_slice(&[0; HEADER_LEN]);
     buffer.extend_from_slice(&synced.to_le_bytes());
-    let version = match write {
-        RecordRef::Intent(intent) | RecordRef::Settled(intent, _) if needs_newest_version(intent) => VERSION,
-        RecordRef::Settled(_, SettledAttempt { billing_details: Some(billed), .. }) if !billed.words.is_empty() => {
-            VERSION_WITH_WORDS
-        }
-        RecordRef::Log { record, .. } if record.turn.is_some() => VERSION,
-        RecordRef::Log { .. } => VERSION_WITH_WORDS,
-        RecordRef::Settled(_, end) if end.provider_request_id.is_some() || end.billing_details.is_some() => {
-            VERSION_WITH_TERMS
-        }
-        RecordRef::Decision(_) => VERSION_WITH_TERMS,
-        _ => COMPAT_VERSION,
-    };
-    buffer.push(version);
+    buffer.push(VERSION);
     match write {
         RecordRef::Header { segment, boot_id } => {
             buffer.push(KIND_HEADER);
@@ -130,13 +101,9 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
             put_intent(buffer, intent);
             put_settled(buffer, settled);
             put_guardrail_matches(buffer, settled.guardrail_matches.as_deref().unwrap_or_default());
-            if version >= VERSION_WITH_TERMS {
-                put_string(buffer, settled.provider_request_id.as_deref().unwrap_or_default());
-            }
-            if version == VERSION {
-                // Zero means that no cost was reported.
-                put(buffer, settled.reported_nano_usd.map_or(0, |cost| cost.saturating_add(1)));
-            }
+            put_string(buffer, settled.provider_request_id.as_deref().unwrap_or_default());
+            // Zero means that no cost was reported.
+            put(buffer, settled.reported_nano_usd.map_or(0, |cost| cost.saturating_add(1)));
             settled.billing_details.iter().for_each(|billed| put_billing_details(buffer, billed));
         }
         RecordRef::Void(call) => {
@@ -258,9 +225,6 @@ fn put_intent(buffer: &mut Vec<u8>, intent: &Intent) {
     put_id(buffer, intent.session);
     put_string(buffer, intent.tag.as_deref().unwrap_or_default());
     put(buffer, intent.counted.windows.quarter);
-    if !needs_newest_version(intent) {
-        return;
-    }
     buffer.push(u8::from(intent.served.is_some()));
     if let Some(served) = &intent.served {
         put_string(buffer, &served.model);
@@ -274,13 +238,8 @@ fn put_intent(buffer: &mut Vec<u8>, intent: &Intent) {
     }
 }
 
-fn needs_newest_version(intent: &Intent) -> bool {
-    intent.served.is_some() || intent.counted.listed_teams().next().is_some()
-}
-
 /// The reasons why an attempt's recorded cost can be incomplete, with `None` for a complete cost. The journal stores a
-/// reason as its index in this array, in the bits of the flags byte above the `streamed` bit. Older releases can still
-/// read a record with a reason, but they treat the attempt as streamed.
+/// reason as its index in this array, in the bits of the flags byte above the `streamed` bit.
 const INCOMPLETE: [Option<IncompleteReason>; 4] =
     [None, Some(IncompleteReason::Unpriced), Some(IncompleteReason::Estimated), Some(IncompleteReason::Implausible)];
 
@@ -403,7 +362,7 @@ mod tests {
             Record::Decision(bytes) => {
                 RecordRef::Decision(&bincode::decode_from_slice(bytes, BINCODE_CONFIG).unwrap().0)
             }
-            Record::Log(_) => unreachable!("`decisions/tests.rs` tests these records"),
+            Record::Log(_) => unreachable!("`request_log/tests.rs` tests these records"),
         };
         encode(&mut buffer, write, synced);
         buffer
@@ -443,22 +402,11 @@ mod tests {
     fn records_round_trip() {
         for record in samples() {
             let bytes = bytes_of(&record);
+            assert_eq!(bytes[HEADER_LEN + 8], 10, "a rollback to 0.3.0 must be able to read the record");
             let whole = Frame::Complete { record, bytes: bytes.len(), synced: 77 };
             assert_eq!(decode(&bytes), whole);
             let more = [&bytes[..], &[9; 40]].concat();
             assert_eq!(decode(&more), whole);
-        }
-    }
-
-    #[test]
-    fn the_previous_release_reads_records_without_a_provider_id() {
-        for record in samples() {
-            let has_id = matches!(&record, Record::Settled(_, end) if end.provider_request_id.is_some() || end.billing_details.is_some());
-            let has_id = has_id || matches!(record, Record::Decision(_));
-            let has_words = matches!(&record, Record::Settled(_, SettledAttempt { billing_details: Some(billed), .. }) if !billed.words.is_empty());
-            let is_served = matches!(&record, Record::Intent(of) | Record::Settled(of, _) if of.served.is_some());
-            let expected = if is_served { 10 } else { 7 + u8::from(has_id) + u8::from(has_words) };
-            assert_eq!(bytes_of(&record)[HEADER_LEN + 8], expected, "{record:?}");
         }
     }
 
@@ -489,7 +437,8 @@ mod tests {
         let record = Record::Settled(intent(1), SettledAttempt { cost_nano_usd: 0, ..settled(5) });
         for (version, added) in [(2, MONEY), (1, MONEY + LEASE)] {
             let mut bytes = bytes_of(&record);
-            bytes.truncate(bytes.len() - 8 - 2);
+            // The cost, the guardrail matches, the provider request ID and the reported cost.
+            bytes.truncate(bytes.len() - 8 - 2 - 2 - 8);
             let at = bytes.len() - SETTLED;
             bytes.drain(at - LATER - added..at);
             let length = u32::try_from(bytes.len() - HEADER_LEN).unwrap();
@@ -508,7 +457,7 @@ mod tests {
     const SETTLED: usize = 1 + 3 * 8 + 2 + 1 + 2 * 8;
     const LEASE: usize = 2 * 8;
     const MONEY: usize = 3 * 8 + 2;
-    const LATER: usize = 6 + 1 + 2 + 8;
+    const LATER: usize = 6 + 1 + 2 + 8 + 2;
 
     fn set_version(bytes: &mut [u8], version: u8) {
         bytes[HEADER_LEN + 8] = version;

@@ -67,18 +67,12 @@ pub(super) async fn add(tx: &mut DbTransaction, rows: &[(Intent, SettledAttempt)
 }
 
 /// Returns the groups that are waiting for a price, most recently charged first.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn unrefunded(database: &Database) -> Result<Vec<FallbackCharges>, sqlx::Error> {
     let query = sql("SELECT * FROM fallback_charges WHERE correction = 0 ORDER BY last_at DESC");
     database.fetch_all(query).await?.iter().map(read).collect()
 }
 
 /// Schedules the price correction that applies `price` to a group. A record that arrives later starts a new group.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn start_refund(database: &Database, names: &PriceNames<String>, price: &Price) -> Result<(), sqlx::Error> {
     let id = base::clock::wall_us();
     let claim = sql(

@@ -57,9 +57,6 @@ pub struct Receipt {
 }
 
 /// Starts the feed, or restarts it if its destination differs. All existing records become its history.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn start(database: &Database, destination: &str, now_us: u64) -> sqlx::Result<()> {
     let mut tx = database.begin().await?;
     if database.is_postgres() {
@@ -78,9 +75,6 @@ pub async fn start(database: &Database, destination: &str, now_us: u64) -> sqlx:
 }
 
 /// Stops the feed and empties its queue, unless a node has attempted a delivery after `since_us`.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn stop_if_unused(database: &Database, since_us: u64) -> sqlx::Result<()> {
     if database.run(sql("DELETE FROM usage_feed WHERE attempted_at < $1").bind(since_us)).await? > 0 {
         tracing::info!("stopped the usage feed, because `[usage_feed]` is no longer configured");
@@ -93,9 +87,6 @@ pub async fn stop_if_unused(database: &Database, since_us: u64) -> sqlx::Result<
 
 impl FeedState {
     /// Reads the state. Returns `None` if the feed has not been started.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn load(database: &Database) -> sqlx::Result<Option<Self>> {
         let query = dynamic_sql(format!(
             "SELECT destination, revision, caught_up_at, history_at, history_id, history_until, \
@@ -114,9 +105,6 @@ impl FeedState {
     }
 
     /// Reads the next batch. Returns `None` if another node has read a batch since this state was loaded.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn next_batch(self, database: &Database, now_us: u64) -> sqlx::Result<Option<Batch>> {
         let reader = database.with_lane(Lane::Reports);
         let queued = dynamic_sql(format!(
@@ -171,9 +159,6 @@ impl Receipt {
     ///
     /// Does nothing if the stored revision has changed. In that case, another node is delivering the same records, or
     /// the database was restored and the queue IDs can belong to other records.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn commit(self, database: &Database) -> sqlx::Result<bool> {
         let has_more = self.queue_ids.len() == PAGE_SIZE || self.history.is_some();
         // Each statement stands alone, so that a node that stalls keeps no lock that the next leader needs.

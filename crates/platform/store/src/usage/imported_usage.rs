@@ -3,15 +3,13 @@
 //! Imported days are stored as totals without usage records, with the other gateway's name as their provider.
 
 use super::month::date_from_day;
-use super::period::QUARTER_US;
+use super::period::{QUARTER_US, QUARTERS_PER_DAY};
 use crate::db::sql::sql;
 use crate::db::{Database, DbTransaction};
 use gateway_config::calendar::Calendar;
 use ledger::model::{KeyId, TeamId, UserId};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
-
-const QUARTERS_PER_DAY: u64 = 96;
 
 /// An API key's usage of one model on one day, imported from another gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,9 +33,6 @@ pub struct ImportedDay {
 }
 
 /// Replaces all usage that was previously imported from the gateway named `from` with the daily totals in `days`.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn set_imported_days(
     database: &Database,
     from: &str,

@@ -127,9 +127,6 @@ struct Inner {
 impl Journal {
     /// Opens the journal in `dir`, creating it if necessary. A partially written record at the end, as left by a crash,
     /// is removed.
-    ///
-    /// # Errors
-    /// See [`JournalError`].
     pub fn open(dir: &Path, options: &JournalOptions) -> Result<Self, JournalError> {
         let failed = |source| JournalError::io(dir, source);
         fs::create_dir_all(dir).map_err(failed)?;
@@ -193,9 +190,6 @@ impl Journal {
 
     /// Records a decision, a request log entry or both, for a request that has no open attempt. Blocks for one
     /// `write(2)`.
-    ///
-    /// # Errors
-    /// Returns an error if the write fails.
     pub fn record_request(&self, mut decision: Option<Decision>, entry: Option<LogWrite<'_>>) -> io::Result<()> {
         decision.iter_mut().for_each(Decision::truncate_texts);
         self.inner.writer.write_records(&[decision.as_ref().map(RecordRef::Decision), entry.map(LogWrite::as_record)])
@@ -221,9 +215,6 @@ impl Journal {
     ///
     /// This function reads the whole journal. Older records may have been deleted, but at least the last minute of that
     /// process is present.
-    ///
-    /// # Errors
-    /// See [`JournalError`].
     pub fn for_each_call(
         &self,
         incarnation: Incarnation,
@@ -263,9 +254,6 @@ impl Journal {
     /// Writes one usage record with the status `lost` for `tokens` that crash recovery charged but could not match to
     /// any attempt, because the journal lost records. `incarnation` identifies the node's earlier process, and `pool`
     /// is the model whose capacity was charged. Repeated calls yield a single usage record.
-    ///
-    /// # Errors
-    /// Returns an error if the write fails.
     pub fn write_off_remainder(&self, incarnation: Incarnation, pool: &str, tokens: u64) -> io::Result<()> {
         let intent = Intent {
             call: lost_call_id(incarnation, pool),

@@ -1,12 +1,11 @@
 //! SQL expressions for quota days and months, so that the database returns one row per day or month instead of one per
 //! quarter hour.
 
-use super::period::{Period, QUARTER_US};
+use super::period::{Period, QUARTER_US, QUARTERS_PER_DAY};
 use crate::db::Database;
 use crate::db::sql::sql;
+use crate::format::format_day;
 use gateway_config::calendar::Calendar;
-
-const QUARTERS_PER_DAY: u64 = 96;
 
 /// The UTC offsets and month boundaries of the quota time zone, for the time range that has usage data. Usage is stored
 /// per quarter hour, and this data is used to build SQL expressions that group it by local day or month.
@@ -86,10 +85,4 @@ impl LocalDays {
         let cases: String = self.months.iter().rev().map(|first| format!("WHEN d >= {first} THEN {first} ")).collect();
         format!("CASE {cases}ELSE d END")
     }
-}
-
-/// Formats a number of days since the Unix epoch as a date.
-pub(super) fn format_day(days: u64) -> String {
-    let at = i64::try_from(days).ok().and_then(|days| time::OffsetDateTime::from_unix_timestamp(days * 86_400).ok());
-    at.map(|at| at.date().to_string()).unwrap_or_default()
 }

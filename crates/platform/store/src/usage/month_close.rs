@@ -54,18 +54,12 @@ impl ClosedMonth {
 }
 
 /// Returns the latest closed month.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn last_closed_month(database: &Database) -> Result<ClosedMonth, sqlx::Error> {
     ClosedMonth::from_row(database.fetch_optional(ClosedMonth::query()).await?)
 }
 
 /// Blocks other transactions from changing totals or closing months until this transaction ends. Returns the latest
 /// closed month.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn lock_totals(tx: &mut DbTransaction) -> Result<ClosedMonth, sqlx::Error> {
     if let DbTransaction::Postgres(_) = tx {
         // This is the lock that the aggregation trigger takes. In SQLite, every writer already holds the only write
@@ -76,9 +70,6 @@ pub async fn lock_totals(tx: &mut DbTransaction) -> Result<ClosedMonth, sqlx::Er
 }
 
 /// Permanently closes a month and all earlier months.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn close_month(database: &Database, month: Month) -> Result<(), sqlx::Error> {
     let mut tx = database.begin().await?;
     lock_totals(&mut tx).await?;

@@ -8,6 +8,7 @@ use gateway_config::calendar::Calendar;
 
 /// A quarter hour in microseconds. Days in every time zone start on a quarter hour.
 pub(super) const QUARTER_US: u64 = 900_000_000;
+pub(super) const QUARTERS_PER_DAY: u64 = base::clock::DAY_US / QUARTER_US;
 
 /// The maximum time before or after midnight, in microseconds, within which an attempt may have been counted against
 /// the quotas of the adjacent day.

@@ -118,9 +118,6 @@ pub(super) async fn record_gap(
 }
 
 /// Returns all periods in which usage records were permanently lost, oldest first.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn gaps(database: &Database) -> Result<Vec<Gap>, sqlx::Error> {
     let rows = database.fetch_all(sql("SELECT node, from_at, to_at FROM usage_gaps ORDER BY from_at, node")).await?;
     let read = |row: &Row| {

@@ -31,9 +31,6 @@ pub struct ProviderDay {
 
 /// Returns the usage of the attempts that started in the time range `from..to` (wall-clock microseconds), for
 /// comparison with a provider's invoice. There is one total per model, target, service tier and billing status.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn load_provider_day(database: &Database, [from, to]: [u64; 2]) -> Result<Vec<ProviderDay>, sqlx::Error> {
     let classes = gateway_config::prices::ServiceClass::ALL
         .map(|class| format!("WHEN billed LIKE '%class={0}' THEN '{0}'", class.name()))

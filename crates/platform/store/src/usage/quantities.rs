@@ -1,7 +1,7 @@
 //! Usage in units other than tokens: images, audio time, characters, pages and requests.
 
 use crate::db::sql::Row;
-use dialects::endpoints::Unit;
+use model_types::endpoints::Unit;
 
 /// The billing units other than tokens, in the order of their columns in [`COLUMNS`].
 const UNITS: [Unit; 5] = [Unit::Image, Unit::Second, Unit::Character, Unit::Page, Unit::Request];

@@ -112,9 +112,6 @@ pub struct SortedList {
 
 impl SortedList {
     /// Returns the number of objects in the list.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the query or is unavailable.
     pub async fn count(&self, database: &Database) -> Result<u64, sqlx::Error> {
         let mut values = Vec::new();
         let text = format!("SELECT count(*) AS n FROM {} AS o {}", self.source(), self.conditions(0, &mut values));
@@ -122,9 +119,6 @@ impl SortedList {
     }
 
     /// Returns the IDs of at most `limit` objects, after skipping `offset` objects.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the query or is unavailable.
     pub async fn ids(&self, database: &Database, offset: u64, limit: u64) -> Result<Vec<[u8; 16]>, sqlx::Error> {
         let is_by_spend = self.field == SortField::Spend;
         let skipped = if is_by_spend { PERIOD_PARAMETERS } else { 0 };
@@ -214,9 +208,6 @@ impl SortedList {
 }
 
 /// Returns the spend of these keys, users or teams in nano-USD. Those without usage are omitted.
-///
-/// # Errors
-/// Returns an error if the database rejects the query or is unavailable.
 pub async fn spend_by_id(
     database: &Database,
     kind: ScopeKind,

@@ -25,9 +25,6 @@ pub struct RequestIds {
 
 impl RequestIds {
     /// Creates a generator with a random process ID.
-    ///
-    /// # Errors
-    /// Returns an error if the system's random number generator fails.
     pub fn new() -> std::io::Result<Self> {
         let mut process = [0u8; 6];
         getrandom::fill(&mut process).map_err(|error| std::io::Error::other(error.to_string()))?;
@@ -117,8 +114,7 @@ pub struct Intent {
     pub counted: CountedQuotas,
     /// The wall-clock time at which the attempt started, in microseconds since the Unix epoch.
     pub started_wall_us: u64,
-    /// The model that serves the attempt. It is `None` for a tool call, and until the cluster has been upgraded to
-    /// gateway release 5.
+    /// The model that serves the attempt. It is `None` for a tool call, and in journal records before version 10.
     pub served: Option<ServedAs>,
 }
 
@@ -207,10 +203,10 @@ pub struct SettledAttempt {
     /// `email=redact:2`. `None` if nothing matched.
     pub guardrail_matches: Option<Arc<str>>,
     /// The ID that the provider assigned to the request, for looking it up with the provider. It is `None` if the
-    /// provider returned no ID, or until the cluster has been upgraded to gateway release 3.
+    /// provider returned no ID.
     pub provider_request_id: Option<Arc<str>>,
     /// The inputs to the attempt's price other than its input and output token counts, such as cached tokens or web
-    /// searches. It is `None` if the cost is an estimate, or until the cluster has been upgraded to gateway release 3.
+    /// searches. It is `None` if the cost is an estimate.
     pub billing_details: Option<super::BillingDetails>,
     /// The cost that the provider reported, in nano-USD. It is stored only together with [`Intent::served`].
     pub reported_nano_usd: Option<u64>,

@@ -9,7 +9,7 @@ use super::period::QUARTER_US;
 use super::tags::{self, OTHER};
 use crate::db::Database;
 use crate::db::sql::{Value, dynamic_sql, sql};
-use base::clock::wall_us;
+use base::clock::{DAY_US, wall_us};
 use jobs::{Job, Jobs, Schedule};
 use ledger::model::{KeyId, TeamId, UserId};
 use parking_lot::Mutex;
@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
-const DAY_US: u64 = 86_400_000_000;
 /// The time in microseconds for which the database keeps the rows of a written batch of rejection counts. A retried
 /// batch is recognized as a duplicate only during this time.
 const RETENTION_US: u64 = DAY_US;

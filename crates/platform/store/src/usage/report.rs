@@ -3,7 +3,7 @@
 //! They read the same totals as [`super::summary`], and read individual records only for partly covered quarter hours.
 
 use super::daily_totals::{Aggregates, daily_sql};
-use super::local_days::{LocalDays, format_day};
+use super::local_days::LocalDays;
 use super::month::Month;
 use super::period::{Period, QUARTER_US, period_condition};
 use super::quantities::{self, Quantities};
@@ -13,6 +13,7 @@ use super::summary::{
 };
 use crate::db::Database;
 use crate::db::sql::{Query, Row, Value, dynamic_sql};
+use crate::format::format_day;
 use crate::format::parse_id;
 use crate::team_tree::TeamLinks;
 use gateway_config::calendar::Calendar;
@@ -98,9 +99,6 @@ pub struct ReportRow {
 }
 
 /// Returns usage grouped by several dimensions. Rows are sorted by day and month, and then by descending cost.
-///
-/// # Errors
-/// See [`SummaryError`].
 pub async fn usage_report(
     database: &Database,
     by: &[GroupBy],
@@ -112,9 +110,6 @@ pub async fn usage_report(
 }
 
 /// Returns usage by day, team, key, model, target and tag, with its quantities in units other than tokens.
-///
-/// # Errors
-/// See [`SummaryError`].
 pub async fn usage_charges(
     database: &Database,
     filter: &ReportFilter,
@@ -126,9 +121,6 @@ pub async fn usage_charges(
 }
 
 /// Returns each team's spend in nano-USD, including its subteams' spend. The map is empty if no team ever had a parent.
-///
-/// # Errors
-/// See [`SummaryError`].
 pub async fn spend_with_subteams(
     database: &Database,
     period: Period,

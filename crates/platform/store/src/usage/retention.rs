@@ -1,13 +1,13 @@
 //! Enforces the retention periods of usage records and totals.
 
 use super::feed::OLDEST_UNDELIVERED;
+use super::period::QUARTERS_PER_DAY;
 use crate::db::Database;
 use crate::db::sql::{Query, dynamic_sql, sql};
+use base::clock::DAY_US;
 use jobs::{Job, Jobs, Schedule};
 use std::time::Duration;
 
-const DAY_US: u64 = 86_400_000_000;
-const QUARTERS_PER_DAY: u64 = 96;
 /// The maximum number of rows that one statement deletes, which keeps lock times short.
 const DELETE_BATCH_SIZE: u64 = 5_000;
 /// The longest time, in days, for which a quota window can stay open and count usage (two months). Usage records that
@@ -78,7 +78,7 @@ impl Retention {
 /// Deletes the hourly guardrail match counts from before `wall_us`, and the `firewall_writers` rows of gateway
 /// processes that have written no counts since then.
 pub(super) async fn remove_guardrail_counts(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
-    let hour = wall_us / 3_600_000_000;
+    let hour = wall_us / base::clock::HOUR_US;
     database.run(sql("DELETE FROM firewall_counts WHERE hour < $1").bind(hour)).await?;
     database.run(sql("DELETE FROM firewall_writers WHERE at < $1").bind(wall_us)).await.map(drop)
 }

@@ -5,10 +5,9 @@
 //! and minus one hour at its end.
 
 use super::month::{date_from_day, day_from_date};
-use super::period::{Period, period_condition};
+use super::period::{Period, QUARTERS_PER_DAY, period_condition};
 use super::summary::TOTAL_COLUMNS;
 
-const QUARTERS_PER_DAY: u64 = 96;
 /// The tables of pre-aggregated usage totals, from finest to coarsest. Each item is `(table name, time column, quarter
 /// hours per unit of the time column)`.
 const TABLES: [(&str, &str, u64); 4] = [

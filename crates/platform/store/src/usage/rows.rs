@@ -291,9 +291,6 @@ impl From<&UsageRow> for UsageCursor {
 
 /// Returns one page of usage records in chronological order. If the page is full, more records may follow. Later pages
 /// are as cheap to query as the first.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn usage_page(database: &Database, query: &UsageQuery) -> Result<Vec<UsageRow>, sqlx::Error> {
     // No ID is empty, so the first page can also start after a position.
     let begin = UsageCursor { started_at: query.period.earliest_us(), request_id: String::new() };
@@ -329,9 +326,6 @@ const SCANNED_MAX: u64 = 20_000;
 
 /// Returns one page of usage records, newest first, and the cursor for the next page. The cursor is `None` if there are
 /// no more records.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn latest_usage(
     database: &Database,
     query: &LatestQuery,
@@ -386,9 +380,6 @@ fn read_cursor(row: Row) -> Result<UsageCursor, sqlx::Error> {
 }
 
 /// Returns the IDs in `ids` whose records have estimated token counts.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn estimated_attempts(database: &Database, ids: &[String]) -> Result<HashSet<String>, sqlx::Error> {
     let mut estimated = HashSet::new();
     for ids in ids.chunks(LOOKUP_MAX) {
@@ -401,9 +392,6 @@ pub async fn estimated_attempts(database: &Database, ids: &[String]) -> Result<H
 }
 
 /// Returns all attempts of a request, in order.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn request_attempts(database: &Database, request_id: &str) -> Result<Vec<UsageRow>, sqlx::Error> {
     // No request has more attempts, because each must be admitted separately within the request's timeout.
     const CALLS_MAX: usize = 64;

@@ -25,7 +25,7 @@ const BATCH_MAX: usize = 4_096;
 /// overhead of a transaction is larger than the cost of its rows.
 const SHIP_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of distinct API keys in a batch from which the next run is skipped. Each transaction updates the totals
-/// and statistics of every key in its batch, so half as many transactions halve that work (decision 0072).
+/// and statistics of every key in its batch, so half as many transactions halve that work.
 const MANY_KEYS: usize = 256;
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// The interval in microseconds at which the journal position that is stored in the database is read again. This

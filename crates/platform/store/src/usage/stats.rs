@@ -1,4 +1,4 @@
-//! Statistics over time: request counts, latency histograms, tokens and spend (decision 0059).
+//! Statistics over time: request counts, latency histograms, tokens and spend.
 //!
 //! Data moves through three stages, each in one transaction, so that it is always counted exactly once:
 //!
@@ -29,7 +29,6 @@ pub use measures::{Counts, Measures, RejectionCause};
 pub use report::{Group, Series, StatsError, StatsQuery, StatsReport, query, slices};
 pub use retention::{StatsRetention, start_cleanup};
 pub use scan::{Grouping, StatsFilter};
-pub use timeline::MINUTE_US;
 
 pub(super) use collect::add_batch;
 pub(crate) use collect::add_cost_changes;

@@ -4,11 +4,13 @@
 //! month and year. A report reads these totals, and reads individual records only if its period starts or ends inside a
 //! quarter hour.
 
-use super::local_days::{LocalDays, format_day};
+use super::local_days::LocalDays;
 use super::period::{Period, QUARTER_US, period_condition};
 use super::rollups::{self, HAS_ANY};
 use crate::db::Database;
 use crate::db::sql::{Query, Row, dynamic_sql, sql, sql_with_list};
+use crate::format::format_day;
+use base::clock::DAY_US;
 use gateway_config::calendar::Calendar;
 use ledger::model::KeyId;
 use serde::{Deserialize, Serialize};
@@ -20,7 +22,6 @@ pub(super) const TOKENS_MAX: u64 = 1_000_000_000_000;
 /// The cap on the cost that one attempt adds to the usage totals, in nano-USD ($10,000). Even ten million tokens of the
 /// most expensive model cost less than this.
 pub(crate) const COST_MAX: u64 = 10_000_000_000_000;
-const DAY_US: u64 = 86_400_000_000;
 
 /// The SQL condition that selects the usage records of real attempts. It excludes correction records, which only adjust
 /// the cost of a closed accounting month.
@@ -240,9 +241,6 @@ impl UsageSum {
 
 /// Returns the usage in a period, grouped by one dimension. Days and months are sorted by time. Other groups are sorted
 /// by charged tokens, highest first.
-///
-/// # Errors
-/// See [`SummaryError`].
 pub async fn usage_sums(
     database: &Database,
     by: GroupBy,
@@ -417,9 +415,6 @@ pub(super) fn read_sum(row: &Row) -> Result<UsageSum, sqlx::Error> {
 
 /// Returns the time at which each of `keys` was last used, rounded down to a quarter hour, in wall-clock microseconds.
 /// Keys without recorded usage are omitted.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn last_used(database: &Database, keys: &[KeyId]) -> Result<HashMap<KeyId, u64>, sqlx::Error> {
     if keys.is_empty() {
         return Ok(HashMap::new());

@@ -7,6 +7,7 @@ use super::record::{Intent, SettledAttempt};
 use super::request_log::LogEntry;
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, positional_sql};
+use base::clock::DAY_US;
 use ledger::model::KeyId;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -19,7 +20,6 @@ const TAGS_PER_KEY_MAX: usize = 100;
 const TAGS_MAX: usize = 50_000;
 /// The maximum number of API keys whose default tags one query looks up. It must be a power of two.
 const KEYS_MAX: usize = 1_024;
-const DAY_US: u64 = 86_400_000_000;
 
 /// Tracks the distinct reporting tags that each API key has used today in this process, in order to limit their number.
 #[derive(Debug, Default)]

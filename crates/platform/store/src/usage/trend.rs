@@ -4,7 +4,7 @@
 //! column per group instead, so the database reads the totals once and does not sort them.
 
 use super::daily_totals::{Aggregates, daily_sql};
-use super::local_days::{LocalDays, format_day};
+use super::local_days::LocalDays;
 use super::month::Month;
 use super::period::{Period, QUARTER_US};
 use super::report::ReportFilter;
@@ -12,6 +12,7 @@ use super::rollups;
 use super::summary::GroupBy;
 use crate::db::Database;
 use crate::db::sql::{Row, Value, dynamic_sql};
+use crate::format::format_day;
 use gateway_config::calendar::Calendar;
 use ledger::model::TeamId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,9 +70,6 @@ pub struct TrendSeries {
 
 impl TrendQuery {
     /// Creates the query for the daily cost of the most expensive group.
-    ///
-    /// # Errors
-    /// See [`TrendError`].
     pub fn new(by: GroupBy, period: Period) -> Result<Self, TrendError> {
         let column = match by {
             GroupBy::Key => "key_id",
@@ -87,9 +85,6 @@ impl TrendQuery {
     }
 
     /// Returns the series of the groups with the highest totals, highest first. It omits groups whose total is zero.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects a query or is unavailable.
     pub async fn run(&self, database: &Database, calendar: &Calendar) -> Result<Vec<TrendSeries>, sqlx::Error> {
         let mut links = self.filter.load_links(database).await?;
         // A trend reads only totals, so a move counts from the start of its quarter hour.

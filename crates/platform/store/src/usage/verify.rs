@@ -63,9 +63,6 @@ const OWN_COLUMNS: [OwnerColumns; 3] = [
 /// - Windows that started before the tenant's UTC offset changed, or that can have started before its time zone was
 ///   set, replaced or removed.
 /// - Per-model quotas, because records do not list them.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn compare(
     database: &Database,
     windows: Windows,

@@ -6,18 +6,12 @@ use crate::db::sql::sql;
 
 impl Database {
     /// Returns the unique ID of the database, which does not depend on its name or URL.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn id(&self) -> Result<String, sqlx::Error> {
         id(self).await
     }
 
     /// Returns whether data is still being copied into this database from another database, so that it is not ready for
     /// use.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn is_transfer_pending(&self) -> Result<bool, sqlx::Error> {
         let row = self.fetch_optional(sql("SELECT source FROM database_moves WHERE done_at IS NULL")).await?;
         Ok(row.is_some())

@@ -97,9 +97,4 @@ impl Store {
         });
         self.fetch_all(query).await?.iter().map(|row| Ok(hashed_origin(&row.text("origin")?))).collect()
     }
-
-    pub(crate) async fn is_upgraded_install(&self) -> Result<bool, StoreError> {
-        let query = sql("SELECT created_at FROM users WHERE creator_role IS NULL ORDER BY created_at LIMIT 1");
-        Ok(self.database.fetch_optional(query).await?.is_some())
-    }
 }

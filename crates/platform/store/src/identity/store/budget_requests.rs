@@ -94,9 +94,6 @@ impl Identity {
     }
 
     /// Returns the pending requests and then the latest other requests, up to 200 in total.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn budget_requests(&self, filter: BudgetRequestFilter) -> Result<Vec<BudgetRequest>, StoreError> {
         let in_team = format!("team_id IN ({})", with_subteams_sql("$3"));
         let (condition, id) = match filter {

@@ -14,11 +14,10 @@ use crate::error::{SignInRejection, StoreError};
 use crate::identity::Identity;
 use crate::identity::key::Key;
 use crate::identity::secret::{KeyHash, Secret};
-use base::clock::cluster_wall_us;
+use base::clock::{MINUTE_US, cluster_wall_us};
 use ledger::model::{KeyId, UserId};
 use serde::{Deserialize, Serialize};
 
-const MINUTE_US: u64 = 60_000_000;
 /// The maximum lifetime of an access token that can be refreshed.
 const ACCESS_US: u64 = 12 * 60 * MINUTE_US;
 /// The maximum lifetime of an MCP client's access token.
@@ -123,9 +122,6 @@ fn family(refresh_token: &str) -> &str {
 impl Identity {
     /// Approves a device login in a console `session` that expires at `ends_at`. The program that presents `code` can
     /// then call models as the session's user.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn approve_device_login(&self, code: &str, session: &Key, ends_at: u64) -> Result<(), StoreError> {
         let insert = sql("INSERT INTO device_sign_ins (code, user_id, ends_at, session_key) VALUES ($1, $2, $3, $4) \
                           ON CONFLICT (code) DO NOTHING");
@@ -139,18 +135,12 @@ impl Identity {
     }
 
     /// Exchanges an approved device code for tokens. Returns `None` before the approval, and after the first exchange.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn redeem_device_code(&self, code: &str) -> Result<Option<IssuedTokens>, StoreError> {
         self.write(self.store().redeem_device_code(code)).await
     }
 
     /// Exchanges a refresh token for new tokens, for as long as the user has a console session. If `renews_session` is
     /// true, the exchange counts as a use of an invited session. An MCP client's `client_id` must be its own, or empty.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn refresh_grant(
         &self,
         token: &str,
@@ -161,9 +151,6 @@ impl Identity {
     }
 
     /// Stops grants from issuing tokens. Returns their access tokens, which the caller must revoke in the ledger.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn end_grants(&self, which: GrantRef<'_>) -> Result<Vec<AccessToken>, StoreError> {
         self.write(async {
             let mut tokens = Vec::new();

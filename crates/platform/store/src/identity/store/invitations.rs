@@ -17,11 +17,10 @@ use crate::identity::owners::{NewOwner, Owner};
 use crate::identity::secret::{KeyHash, Secret};
 use crate::identity::tier::Tier;
 use crate::role::Role;
-use base::clock::cluster_wall_us;
+use base::clock::{HOUR_US, cluster_wall_us};
 use ledger::model::{KeyId, UserId};
 use serde_json::json;
 
-const HOUR_US: u64 = 3_600_000_000;
 /// The time within which an invitation must be accepted.
 const LINK_US: u64 = 7 * 24 * HOUR_US;
 /// The time for which a session lasts after its last use, in microseconds.
@@ -66,9 +65,6 @@ pub struct Invitation {
 impl Identity {
     /// Invites all `invitees` or none, and returns the invitation and the token of each. A user's earlier link stops
     /// working. `inviter` is the user behind `actor`, if there is one.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn invite(
         &self,
         invitees: Vec<Invitee>,
@@ -87,27 +83,18 @@ impl Identity {
     }
 
     /// Returns whether a team lead invited `user`, and nobody has used the account since.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn awaits_leads_invitation(&self, user: UserId) -> Result<bool, StoreError> {
         let query = dynamic_sql(format!("{VALID_INVITATIONS} AND i.user_id = $1 AND i.inviter_role = 'team_lead'"));
         Ok(!self.read(self.store().fetch_all(query.bind(user))).await?.is_empty())
     }
 
     /// Returns the invitation with this token, or `None` if it cannot be accepted.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn invitation(&self, token: &str) -> Result<Option<Invitation>, StoreError> {
         self.read(self.store().fetch_all(by_token(token))).await?.first().map(read).transpose()
     }
 
     /// Accepts an invitation, and returns it with the secret of a new session. The session of the user's previous
     /// invitation ends. Returns `None` if the invitation cannot be accepted.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn accept_invitation(&self, token: &str) -> Result<Option<(Invitation, Secret)>, StoreError> {
         // Any client can send a token, so take no lock for an unknown one.
         if self.invitation(token).await?.is_none() {
@@ -125,9 +112,6 @@ impl Identity {
     }
 
     /// Ends the session whose key is `key` and the access of its programs, if an invitation started the session.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn end_invited_session(&self, key: KeyId, actor: &Actor) -> Result<(), StoreError> {
         self.write(async {
             let mut tx = self.store().begin().await?;

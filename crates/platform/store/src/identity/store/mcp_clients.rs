@@ -43,9 +43,6 @@ pub struct ConnectedClient {
 
 impl Identity {
     /// Exchanges a consent for tokens.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn redeem_mcp_consent(&self, consent: &McpConsent) -> Result<Refresh, StoreError> {
         let McpConsent { family, session_key, session_ends_at, client } = consent;
         self.write(async {
@@ -66,9 +63,6 @@ impl Identity {
     }
 
     /// Returns the connected MCP clients of one user, or of all users, oldest first.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn mcp_clients(&self, user: Option<UserId>) -> Result<Vec<ConnectedClient>, StoreError> {
         let of_user = if user.is_some() { "AND user_id = $2" } else { "" };
         // A client whose revocation was interrupted stays in the list, so that its user can disconnect it again.
@@ -91,9 +85,6 @@ impl Identity {
     }
 
     /// Records that all tokens of the selected grants have been revoked. Each MCP client gets one audit event.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn record_disconnection(
         &self,
         which: GrantRef<'_>,

@@ -16,17 +16,11 @@ const NAMED_MAX: usize = 10;
 
 impl Identity {
     /// Returns the teams above `team`, starting with its parent.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn ancestors(&self, team: TeamId) -> Result<Vec<Owner>, StoreError> {
         self.read(self.store().ancestors(team)).await
     }
 
     /// Returns the teams below `team`, at all levels.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
     pub async fn subteams(&self, team: TeamId) -> Result<Vec<TeamId>, StoreError> {
         let rows = self.read(self.store().fetch_all(sql(SUBTEAMS).bind(team))).await?;
         Ok(rows.iter().map(|row| row.id("team_id")).collect::<Result<_, _>>()?)

@@ -152,14 +152,8 @@ fn delegation(row: &Row) -> Result<Delegation, StoreError> {
     })
 }
 
-/// Earlier releases did not record who received a secret. Only a sign-in certainly went to its user.
 fn is_secret_shared(row: &Row) -> Result<bool, StoreError> {
-    if row.optional_unsigned("secret_private")?.is_some() {
-        return Ok(false);
-    }
-    let origin = row.optional_text("origin")?.unwrap_or_default();
-    let is_sign_in = origin.starts_with("sign-in") || origin.starts_with("issuer:");
-    Ok(!is_sign_in || optional_role(row, "creator_role")? == Some(Role::TeamLead))
+    Ok(row.optional_unsigned("secret_private")?.is_none())
 }
 
 fn owner_state(row: &Row) -> Result<OwnerState, StoreError> {

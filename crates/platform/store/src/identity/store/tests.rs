@@ -90,7 +90,7 @@ async fn concurrent_starts_migrate_once_and_both_schemas_have_the_same_columns()
             of_sqlite,
             "SELECT m.name || '.' || c.name AS place FROM sqlite_master AS m JOIN pragma_table_info(m.name) AS c \
                      WHERE m.type IN ('table', 'view') AND m.name NOT LIKE 'sqlite%' AND m.name NOT LIKE '\\_sqlx%' \
-                     ESCAPE '\\' AND m.name NOT IN ('keys_with_limits', 'usage_added') AND c.name <> 'summed' \
+                     ESCAPE '\\' AND m.name <> 'usage_added' AND c.name <> 'summed' \
                      ORDER BY 1",
         ),
     ] {

@@ -1,10 +1,10 @@
 //! Reads the results of the prompt cache analysis.
 
 use super::cache_results::{PERIOD_US, first_id_at};
-use super::record::CallerIds;
+use super::decision::CallerIds;
 use crate::db::Database;
 use crate::db::sql::{Row, Value, dynamic_sql, sql_with_list};
-use dialects::prompt_cache::Cause;
+use prompt_cache::Cause;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -68,9 +68,6 @@ pub struct CacheReport {
 
 impl CacheReport {
     /// Loads the report for the turns that have `model` and all IDs of `caller`. A team includes its current subteams.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn load(
         database: &Database,
         time: Range<u64>,
@@ -139,9 +136,6 @@ impl Selection<'_> {
 }
 
 /// Returns the misses among `requests`, by request ID.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn cache_misses(
     database: &Database,
     requests: Vec<[u8; 16]>,

@@ -1,12 +1,12 @@
 //! Writes the results of the prompt cache analysis: a row for each miss, and totals of the other turns.
 
+use super::decision::CallerIds;
 use super::page::{arrival_ms, encode_into};
-use super::record::CallerIds;
 use super::short_text::ShortText;
 use crate::db::sql::{Value, sql};
 use crate::db::{Database, DbTransaction};
 use bincode::{Decode, Encode};
-use dialects::prompt_cache::{Miss, Turn};
+use prompt_cache::{Miss, Turn};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;

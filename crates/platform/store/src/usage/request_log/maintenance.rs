@@ -1,7 +1,7 @@
 //! Merges pages of decisions and enforces their age and size limits.
 
 use super::page::SLOT_US;
-use super::{cache_results, log_summary, prompt_turns, table};
+use super::{cache_results, prompt_turns, summary, table};
 use crate::db::Database;
 use crate::db::sql::{dynamic_sql, sql};
 use jobs::{Job, Jobs, Schedule};
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-const SLOTS_PER_HOUR: u64 = 3_600_000_000 / SLOT_US;
+const SLOTS_PER_HOUR: u64 = base::clock::HOUR_US / SLOT_US;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(300);
 const ANALYSIS_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum number of `decision_pages` rows that one statement deletes, which keeps lock times short.
@@ -45,7 +45,7 @@ pub fn start_decision_cleanup(jobs: &Jobs, database: Database, retention: Decisi
     jobs.schedule(Job::new("decision-retention").needs_database(), schedule, database, move |database| {
         Box::pin(async move {
             remove(database, retention, base::clock::wall_us()).await?;
-            Ok(log_summary::summarize(database, base::clock::wall_us() / SLOT_US).await?)
+            Ok(summary::summarize(database, base::clock::wall_us() / SLOT_US).await?)
         })
     });
 }
@@ -67,8 +67,8 @@ pub(super) async fn remove(database: &Database, retention: DecisionRetention, wa
     while database.run(delete.clone()).await? == DELETE_BATCH_SIZE {}
     prompt_turns::remove_old(database, wall_us).await?;
     cache_results::remove_before(database, by_age * SLOT_US).await?;
-    super::log_index::remove_before(database, first).await?;
-    log_summary::remove_before(database, first).await
+    super::index::remove_before(database, first).await?;
+    summary::remove_before(database, first).await
 }
 
 /// Subtracts the size of each group of `length` slots from `free_bytes`, starting with the newest group in `slots`.

@@ -3,14 +3,13 @@
 //! Packing runs for every request, so it avoids decoding. A record's head (the fields that similar decisions share) is
 //! decoded only the first time that it appears, and each request's details are copied to the page as raw bytes.
 
-use super::log_index::PageIndex;
-use super::log_page::{self, ValueTable};
-use super::log_record::{LogEntry, LogHead, RequestLog};
+use super::decision::{CallerIds, Decision, Head};
+use super::entry::{LogEntry, LogHead, RequestLog};
+use super::index::PageIndex;
 use super::page::{
-    BINCODE_CONFIG, DecisionGroup, PAGE_MAX, Page, Request, SLOT_MS, VERSION, VERSION_WITHOUT_LOG, arrival_ms,
-    encode_into, slot_for_request,
+    BINCODE_CONFIG, DecisionGroup, PAGE_MAX, Page, Request, SLOT_MS, VERSION, arrival_ms, encode_into, slot_for_request,
 };
-use super::record::{CallerIds, Decision, Head};
+use super::page_section::{self, ValueTable};
 use bincode::Encode;
 use bincode::enc::Encoder;
 use bincode::enc::write::Writer;
@@ -154,12 +153,8 @@ impl Packer {
     fn encode_page(&self, decisions: &[&BufferedDecision], heads: &[LogHead], entries: &[&LogEntry]) -> Vec<u8> {
         let page = self.group_decisions(decisions);
         let mut bytes = Vec::with_capacity(64 * (decisions.len() + entries.len()));
-        if entries.is_empty() {
-            encode_into(&mut bytes, (VERSION_WITHOUT_LOG, page));
-            return bytes;
-        }
         let mut callers = ValueTable::new();
-        let log = log_page::encode(heads, entries, &mut callers);
+        let log = page_section::encode(heads, entries, &mut callers);
         let page = page.map_callers(|caller| Some(callers.index(&caller))).expect("every caller gets an index");
         encode_into(&mut bytes, (VERSION, callers.values, log, page));
         bytes

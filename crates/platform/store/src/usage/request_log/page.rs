@@ -3,12 +3,11 @@
 //! A page packs the decisions for requests that arrived within the same ten seconds. Fields that several decisions
 //! share are stored once, so each request adds only a few bytes.
 //!
-//! A page starts with one version byte. In version 1, a bincode-encoded [`Page`] follows. Version 2 has a list of
-//! callers, the request log section (`log_page.rs`), and a [`Page`] that refers to the callers by index. It is written
-//! only for a page that has request log entries.
+//! A page has a version byte, a list of callers, the request log section (`page_section.rs`), and a bincode-encoded [`Page`]
+//! that refers to the callers by index. Version 1, which is still read, has only a [`Page`].
 
+use super::decision::{CallerIds, DecisionDetails, DecisionParams, Head, RecordedError};
 use super::limit::ReachedLimit;
-use super::record::{CallerIds, DecisionDetails, DecisionParams, Head, RecordedError};
 use bincode::config::{self, Configuration, Limit, LittleEndian, Varint};
 use bincode::{Decode, Encode};
 use std::collections::HashMap;
@@ -21,7 +20,7 @@ pub(super) const SLOT_MS: u64 = SLOT_US / 1_000;
 /// The maximum number of decision records in one page, which is one blob in the database.
 pub(super) const PAGE_MAX: usize = 1_024;
 
-pub(super) const VERSION_WITHOUT_LOG: u8 = 1;
+const VERSION_WITHOUT_LOG: u8 = 1;
 pub(super) const VERSION: u8 = 2;
 
 /// The bincode configuration for decisions in pages and in the journal. The limit caps the memory that corrupt data can

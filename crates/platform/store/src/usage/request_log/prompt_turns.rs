@@ -1,12 +1,12 @@
 //! Stores the turns of all nodes, and matches each turn with the previous turn of its conversation.
 
 use super::cache_results::{Results, TurnOwner, first_id_at};
-use super::log_record::{LogEntry, LogHead, RequestLog};
+use super::entry::{LogEntry, LogHead, RequestLog};
 use super::page::{BINCODE_CONFIG, encode_into};
 use crate::db::sql::{Row, Value, dynamic_sql, sql, sql_with_list};
 use crate::db::{Database, DbTransaction};
 use base::clock::wall_us;
-use dialects::prompt_cache::Turn;
+use prompt_cache::Turn;
 
 /// The format version of the column `turn`.
 const VERSION: u8 = 1;

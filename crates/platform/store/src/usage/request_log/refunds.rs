@@ -27,9 +27,6 @@ pub struct RefundRecord {
 }
 
 /// Returns all recorded quota refunds, ordered by their sequence number.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn list_refunds(database: &Database) -> Result<Vec<RefundRecord>, sqlx::Error> {
     let query = sql("SELECT number, subject, key_id, from_at, to_at, ended_before FROM quota_repairs ORDER BY number");
     let read = |row: &Row| {
@@ -47,9 +44,6 @@ pub async fn list_refunds(database: &Database) -> Result<Vec<RefundRecord>, sqlx
 
 /// Records a quota refund before it is applied. Returns `false` if a concurrent refund has already taken the same
 /// sequence number.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn claim_refund(database: &Database, repair: &RefundRecord) -> Result<bool, sqlx::Error> {
     let insert = sql("INSERT INTO quota_repairs (number, subject, key_id, from_at, to_at, ended_before) \
                       VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (number) DO NOTHING");
@@ -58,9 +52,6 @@ pub async fn claim_refund(database: &Database, repair: &RefundRecord) -> Result<
 }
 
 /// Deletes the record of the quota refund `number`. Call this only if the refund was definitely not applied.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn delete_refund(database: &Database, number: u64) -> Result<(), sqlx::Error> {
     database.run(sql("DELETE FROM quota_repairs WHERE number = $1").bind(number)).await.map(drop)
 }

@@ -1,11 +1,11 @@
 //! SQL storage for pages of decisions. Pages are written in the same transaction as usage records and are read by time
 //! slot.
 
-use super::log_index::{INDEX_TABLE, ShippingTimes};
-use super::log_record::RequestLog;
+use super::decision::Decision;
+use super::entry::RequestLog;
+use super::index::{INDEX_TABLE, ShippingTimes};
 use super::packer::{PackedPage, Packer};
 use super::page::Slot;
-use super::record::Decision;
 use crate::db::sql::{Row, Value, decode_error, sql};
 use crate::db::{Database, DbTransaction};
 use std::collections::BTreeMap;
@@ -62,9 +62,6 @@ async fn insert_pages(
 }
 
 /// Returns the record count and byte size of each time slot in `numbers` that has decision records, in time order.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn slot_sizes(database: &Database, numbers: Range<u64>) -> Result<Vec<SlotSize>, sqlx::Error> {
     let query = sql("SELECT slot, CAST(sum(entries) AS BIGINT) AS entries, CAST(sum(bytes) AS BIGINT) AS bytes \
                      FROM decision_pages WHERE slot >= $1 AND slot < $2 GROUP BY slot ORDER BY slot");
@@ -76,18 +73,12 @@ pub async fn slot_sizes(database: &Database, numbers: Range<u64>) -> Result<Vec<
 
 /// Loads all decision records of the time slots in `numbers`, in time order. They are all held in memory, so check the
 /// amount with [`slot_sizes`] first.
-///
-/// # Errors
-/// Returns an error if the database is unavailable or a page is corrupt.
 pub async fn slots(database: &Database, numbers: Range<u64>) -> Result<Vec<Slot>, sqlx::Error> {
     load(database, numbers, decode_decisions).await
 }
 
 /// Loads the request log of each time slot in `numbers` that has pages, as `(slot number, entries)` in time order. The
 /// entries are all held in memory, so check the amount with [`slot_sizes`] first.
-///
-/// # Errors
-/// Returns an error if the database is unavailable or a page is corrupt.
 pub async fn request_logs(database: &Database, numbers: Range<u64>) -> Result<Vec<(u64, RequestLog)>, sqlx::Error> {
     load(database, numbers, decode_log).await
 }

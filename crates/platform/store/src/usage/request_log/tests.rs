@@ -160,12 +160,11 @@ fn packed_decisions_are_read_once_and_identical_rejections_share_a_record() {
 
 /// Pages are persistent, so every later release must be able to read these bytes.
 #[test]
-fn the_first_page_format_is_read_and_written() {
+fn the_first_page_format_is_read() {
     let page = hex::decode(include_str!("page-1.hex").trim()).unwrap();
     let all = [served(1, 5), refused(2, 7)];
     let slot = Slot::from_pages(slot_for_request(&all[0].request), [(1, &page[..])]);
     assert_eq!(slot.as_ref().map(as_decisions), Some(all.to_vec()));
-    assert_eq!(hex::encode(pack(&all)), hex::encode(page));
 }
 
 #[test]

@@ -7,7 +7,6 @@
 use super::measures::{Measures, RejectionCause};
 use super::page::{Labels, PageWriter, Route, Source, tag_hash};
 use super::table;
-use super::timeline::MINUTE_US;
 use crate::db::DbTransaction;
 use crate::db::sql::sql_with_list;
 use crate::usage::record::{CallId, Intent, RequestId, SettledAttempt, Status};
@@ -16,6 +15,7 @@ use crate::usage::request_log::{
 };
 use crate::usage::rows::Duplicates;
 use crate::usage::summary::{COST_MAX, TOKENS_MAX};
+use base::clock::MINUTE_US;
 use ledger::model::{Scope, ScopeKind};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -5,8 +5,9 @@
 use super::layout::Layout;
 use super::page::{self, Cells, PageReader};
 use super::table::{self, Pages, Place, corrupt_page};
-use super::timeline::{Horizons, LENGTHS, LEVELS, MINUTE_US, period_start};
+use super::timeline::{Horizons, LENGTHS, LEVELS, period_start};
 use crate::db::{Database, DbTransaction};
+use base::clock::MINUTE_US;
 use jobs::{Job, Jobs, Schedule, blocking};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,8 +3,9 @@
 use super::measures::Measures;
 use super::scan::{GroupTotals, GroupValue, Grouping, Snapshot, StatsFilter};
 use super::table;
-use super::timeline::{Cover, MINUTE_US};
+use super::timeline::Cover;
 use crate::db::Database;
+use base::clock::MINUTE_US;
 use base::format::count;
 use std::cmp::Reverse;
 
@@ -95,9 +96,6 @@ pub enum StatsError {
 }
 
 /// Returns the statistics that `query` describes.
-///
-/// # Errors
-/// See [`StatsError`].
 pub async fn query(database: &Database, query: &StatsQuery) -> Result<StatsReport, StatsError> {
     query_at(database, query, base::clock::wall_us() / MINUTE_US).await
 }
@@ -146,9 +144,6 @@ pub(super) async fn query_at(database: &Database, query: &StatsQuery, now: u64) 
 
 /// Returns the statistics of the requests between each two consecutive times in the ascending list `bounds_us`. Each
 /// time is rounded down to the stored resolution.
-///
-/// # Errors
-/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn slices(
     database: &Database,
     filter: &StatsFilter,

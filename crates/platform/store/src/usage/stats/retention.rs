@@ -1,9 +1,10 @@
 //! Enforces the age and size limits of the statistics.
 
 use super::table;
-use super::timeline::{DAY, Horizons, LEVELS, MINUTE_US};
+use super::timeline::{DAY, Horizons, LEVELS};
 use crate::db::Database;
 use crate::db::sql::sql;
+use base::clock::MINUTE_US;
 use jobs::{Job, Jobs, Schedule};
 use std::time::Duration;
 

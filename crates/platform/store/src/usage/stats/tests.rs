@@ -13,6 +13,7 @@ use crate::usage::tests::{intent, settled};
 use crate::usage::{
     Bound, GroupBy, Intent, Journal, JournalOptions, Period, SettledAttempt, Shipper, Status, rows, usage_sums,
 };
+use base::clock::MINUTE_US;
 use gateway_config::calendar::Calendar;
 use ledger::model::{KeyId, TeamId, UserId};
 use std::collections::BTreeMap;

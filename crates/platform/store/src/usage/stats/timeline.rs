@@ -3,8 +3,6 @@
 
 use std::ops::Range;
 
-/// The finest resolution of the statistics, in microseconds.
-pub const MINUTE_US: u64 = 60_000_000;
 pub(super) const DAY: u64 = 1_440;
 pub(super) const LEVELS: usize = 5;
 /// The length of a period at each level. Each length divides the next one.

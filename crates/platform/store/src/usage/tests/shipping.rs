@@ -118,7 +118,7 @@ async fn rows_are_shipped_aggregated_and_removed_identically_on_both_databases()
 
 #[tokio::test]
 async fn old_rows_are_deleted_unless_their_window_may_be_open() {
-    const DAY_US: u64 = 86_400_000_000;
+    use base::clock::DAY_US;
     let dir = tempfile::tempdir().unwrap();
     let journal = open(&dir.path().join("journal"));
     let database = database(dir.path()).await;
@@ -337,7 +337,7 @@ async fn rows_are_read_in_pages_by_time() {
 /// ledger's day decides for attempts that started around midnight.
 #[tokio::test]
 async fn report_days_match_budget_days() {
-    const MINUTE_US: u64 = 60_000_000;
+    use base::clock::MINUTE_US;
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
     let postgres = Database::open(&server.create_database("days").unwrap()).await.unwrap();

@@ -4,13 +4,13 @@
 use super::*;
 use crate::db::sql::{dynamic_sql, sql};
 use crate::db::{Schema, query_plans};
+use base::clock::DAY_US;
 use gateway_config::calendar::Calendar;
 use ledger::model::{CountedQuotas, KeyId, TeamId, UserId};
 use std::collections::BTreeMap;
 use support::PostgresServer;
 
 const QUARTER_US: u64 = 900_000_000;
-const DAY_US: u64 = 96 * QUARTER_US;
 /// 2026-11-23T00:00 in Kolkata, where days start in the middle of a UTC hour.
 const MIDNIGHT: u64 = 1_795_372_200_000_000;
 
@@ -99,7 +99,7 @@ pub(super) async fn expected(
             let day = || {
                 let counted = counted[&row.request_id];
                 let day = if counted > 0 { counted } else { calendar.windows(row.started_at).day };
-                time::OffsetDateTime::from_unix_timestamp(day as i64 * 86_400).unwrap().date().to_string()
+                (jiff::civil::date(1970, 1, 1) + jiff::Span::new().days(day as i64)).to_string()
             };
             let of = match by {
                 GroupBy::Key => row.key_id.clone(),

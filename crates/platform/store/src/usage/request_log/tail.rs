@@ -1,7 +1,7 @@
 //! Follows the request log: returns each entry once, in the order in which the nodes shipped the entries.
 
-use super::log_filter::LogFilter;
-use super::log_reader::{LogReader, LoggedRequest};
+use super::filter::LogFilter;
+use super::reader::{LogReader, LoggedRequest};
 use crate::db::Database;
 use crate::db::sql::sql;
 use std::collections::BTreeMap;
@@ -29,9 +29,6 @@ pub struct LogTail {
 
 impl TailCursor {
     /// Returns the position after all entries that are in the database now.
-    ///
-    /// # Errors
-    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn latest(database: &Database) -> Result<Self, sqlx::Error> {
         // The recursion skips from node to node in the index instead of reading all rows.
         let query = sql("WITH RECURSIVE nodes (node) AS (SELECT min(node) FROM request_log_index UNION ALL \
@@ -69,9 +66,6 @@ impl fmt::Display for TailCursor {
 }
 
 /// Returns the matching entries that were shipped after `cursor`, whenever their requests arrived.
-///
-/// # Errors
-/// Returns an error if the database is unavailable or a page is corrupt.
 pub async fn tail_log(database: &Database, filter: &LogFilter, cursor: TailCursor) -> Result<LogTail, sqlx::Error> {
     let reader = LogReader { database, filter };
     let mut tail = LogTail { requests: Vec::new(), cursor, has_more: false };

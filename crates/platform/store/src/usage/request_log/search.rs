@@ -3,12 +3,12 @@
 //! The database searches the terms in the summaries and then in the index, and only the pages that it selects are
 //! decoded.
 
-use super::log_filter::LogFilter;
-use super::log_reader::{LogReader, LoggedRequest};
-use super::log_record::LogEntry;
-use super::log_summary;
-use super::log_tail::{LogTail, TailCursor};
+use super::entry::LogEntry;
+use super::filter::LogFilter;
 use super::page::{SLOT_MS, SLOT_US, slot_for_request};
+use super::reader::{LogReader, LoggedRequest};
+use super::summary;
+use super::tail::{LogTail, TailCursor};
 use crate::db::Database;
 use crate::db::sql::sql;
 use base::clock::boot_us;
@@ -59,9 +59,6 @@ impl LogSearch {
     }
 
     /// Runs the search.
-    ///
-    /// # Errors
-    /// Returns an error if the database is unavailable or a page is corrupt.
     pub async fn run(&self, database: &Database) -> Result<SearchResult, sqlx::Error> {
         let started_us = boot_us();
         let reader = LogReader { database, filter: &self.filter };
@@ -83,9 +80,6 @@ impl LogSearch {
 
     /// Runs the search, and returns its entries together with the position from which to follow the log. Following
     /// returns every matching entry that is not in the database yet, and none that already is.
-    ///
-    /// # Errors
-    /// Returns an error if the database is unavailable or a page is corrupt.
     pub async fn start_tail(self, database: &Database) -> Result<LogTail, sqlx::Error> {
         let cursor = TailCursor::latest(database).await?;
         let mut requests = Self { shipped_through: Some(cursor.clone()), ..self }.run(database).await?.requests;
@@ -173,7 +167,7 @@ impl Candidates {
         };
         let end = newest.unsigned("slot")? + 1;
         let start = end.saturating_sub(WINDOW_SLOTS).max(start);
-        let likely = log_summary::narrow(reader.database, reader.filter, start..end).await?;
+        let likely = summary::narrow(reader.database, reader.filter, start..end).await?;
         if likely.is_empty() {
             self.unsearched.end = start;
             return Ok(());

@@ -1,8 +1,8 @@
-//! The request log section of a page, which exists since page version 2. This module performs no I/O.
+//! The request log section of a page. This module performs no I/O.
 
-use super::log_record::{LogDetails, LogEntry, LogHead, RequestLog};
+use super::decision::CallerIds;
+use super::entry::{LogDetails, LogEntry, LogHead, RequestLog};
 use super::page::{BINCODE_CONFIG, PageSections, SLOT_MS, arrival_ms, encode_into, request_id};
-use super::record::CallerIds;
 use bincode::{Decode, Encode};
 use std::collections::HashMap;
 use std::hash::Hash;

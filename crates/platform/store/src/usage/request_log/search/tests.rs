@@ -61,7 +61,7 @@ fn request(node: u64, ms: u64, counter: u64, caller: CallerIds, model: &str, sta
 
 /// Writes requests of one node in one transaction, as the shipper does.
 async fn ship(database: &Database, requests: &[LoggedRequest], decisions: &Packer) {
-    let mut heads = crate::usage::request_log::log_page::ValueTable::new();
+    let mut heads = crate::usage::request_log::page_section::ValueTable::new();
     let entries = requests.iter().map(|one| LogEntry { head: heads.index(&one.head), ..one.entry.clone() }).collect();
     let log = RequestLog { entries, heads: heads.values };
     let mut tx = database.begin().await.unwrap();
@@ -182,7 +182,7 @@ async fn every_filter_returns_exactly_its_entries_across_pages() {
         all.sort_by_key(|one| one.entry.node);
         // The first day has summaries from two concurrent nodes, and then late pages. The second day has none.
         for shipment in all.chunks(225) {
-            let summarize = || log_summary::summarize(&database, NOON_MS / SLOT_MS + 9_000);
+            let summarize = || summary::summarize(&database, NOON_MS / SLOT_MS + 9_000);
             tokio::try_join!(summarize(), summarize()).unwrap();
             ship(&database, shipment, &Packer::default()).await;
         }
@@ -241,13 +241,13 @@ async fn an_absent_value_decodes_no_page_and_retention_removes_the_index() {
             database.run(sql("DELETE FROM request_log_summaries")).await.unwrap();
             let search = LogSearch { time_max: Duration::MAX, ..LogSearch::new(filter, 50) };
             assert_eq!(search.run(&database).await.unwrap(), SearchResult::default(), "{search:?}");
-            log_summary::summarize(&database, first_slot + 100).await.unwrap();
-            let likely = log_summary::narrow(&database, &search.filter, first_slot..first_slot + 20).await.unwrap();
+            summary::summarize(&database, first_slot + 100).await.unwrap();
+            let likely = summary::narrow(&database, &search.filter, first_slot..first_slot + 20).await.unwrap();
             assert!(likely.is_empty(), "the summaries exclude all index rows: {search:?}");
         }
         // A search that starts in the middle of a period finds the period's summary.
         let present = LogFilter { caller: caller(1, 2), model: Some("large".to_owned()), ..all() };
-        let likely = log_summary::narrow(&database, &present, first_slot + 7..first_slot + 99).await.unwrap();
+        let likely = summary::narrow(&database, &present, first_slot + 7..first_slot + 99).await.unwrap();
         assert_eq!(likely, first_slot + 7..first_slot + 30);
 
         let now_us = (NOON_MS + 86_400_000 + 15 * SLOT_MS) * 1_000;
@@ -259,7 +259,7 @@ async fn an_absent_value_decodes_no_page_and_retention_removes_the_index() {
         assert_eq!(count(summaries.clone()).await, 7 * (8 + 12), "the period has not expired completely");
         // The summary counts toward the size cap, at the start of its period.
         ship(&database, &pair(30), &Packer::default()).await;
-        log_summary::summarize(&database, first_slot + 100).await.unwrap();
+        summary::summarize(&database, first_slot + 100).await.unwrap();
         let bytes = slot_sizes(&database, first_slot + 30..u64::MAX).await.unwrap()[0].bytes + 7 * (8 + 12);
         for (bytes, pages) in [(bytes, 1), (bytes - 1, 0)] {
             maintenance::remove(&database, DecisionRetention { days: 9, bytes }, now_us).await.unwrap();

@@ -1,9 +1,9 @@
 //! Loads the pages that the request log index selects, and extracts the entries that match a filter.
 
-use super::log_filter::LogFilter;
-use super::log_index::IndexedPage;
-use super::log_record::{LogEntry, LogHead};
-use super::log_terms::TermCondition;
+use super::entry::{LogEntry, LogHead};
+use super::filter::LogFilter;
+use super::index::IndexedPage;
+use super::terms::TermCondition;
 use crate::db::Database;
 use crate::db::sql::{Query, Value, dynamic_sql};
 use std::collections::BTreeMap;

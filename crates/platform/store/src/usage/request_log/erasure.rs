@@ -1,11 +1,11 @@
 //! Replaces a tag in the stored request log, for the erasure of a user's names.
 
-use super::log_filter::LogFilter;
-use super::log_page::{self, ValueTable};
-use super::log_record::{LogEntry, RequestLog};
-use super::log_terms::TermCondition;
+use super::decision::CallerIds;
+use super::entry::{LogEntry, RequestLog};
+use super::filter::LogFilter;
 use super::page::{PageSections, VERSION, encode_into};
-use super::record::CallerIds;
+use super::page_section::{self, ValueTable};
+use super::terms::TermCondition;
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, Value, decode_error, dynamic_sql, sql};
 use ledger::model::UserId;
@@ -98,7 +98,7 @@ fn replace_log(page: &[u8], log: &RequestLog) -> Option<Vec<u8>> {
     for caller in &callers {
         table.index(caller);
     }
-    let section = log_page::encode(&log.heads, &log.entries.iter().collect::<Vec<_>>(), &mut table);
+    let section = page_section::encode(&log.heads, &log.entries.iter().collect::<Vec<_>>(), &mut table);
     let mut bytes = Vec::with_capacity(page.len());
     encode_into(&mut bytes, (VERSION, table.values, section));
     bytes.extend_from_slice(decisions);

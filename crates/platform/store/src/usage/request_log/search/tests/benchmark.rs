@@ -80,7 +80,7 @@ async fn fill(database: &Database, name: &str, count: u64, slots: u64) {
         }
     }
     ship(database, &[request(1, 0, 0, caller(KEYS, KEYS + 1), "rare", 503)], &Packer::default()).await;
-    let summarizing = log_summary::summarize(database, NOON_MS / SLOT_MS + (COPIES * slots).saturating_sub(JOB_SLOTS));
+    let summarizing = summary::summarize(database, NOON_MS / SLOT_MS + (COPIES * slots).saturating_sub(JOB_SLOTS));
     let (result, time) = QueryTime::measure(database, summarizing).await;
     result.unwrap();
     eprintln!("{name}: summarized in {time} ms (elapsed/CPU)");

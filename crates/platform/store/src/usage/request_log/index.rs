@@ -4,9 +4,9 @@
 //! with each of its transactions, and they survive the merging of pages. A reader that remembers one shipping time per
 //! node therefore sees every entry exactly once, however late the entry is shipped.
 
-use super::log_record::{LogEntry, LogHead, RequestLog};
-use super::log_terms::PageTerms;
+use super::entry::{LogEntry, LogHead, RequestLog};
 use super::page::{BINCODE_CONFIG, encode_into};
+use super::terms::PageTerms;
 use crate::db::sql::{Row, Value, decode_error, sql};
 use crate::db::{Database, DbTransaction};
 use std::collections::HashMap;

@@ -7,9 +7,9 @@
 //! The search can select a page that has no matching entry, but it never misses a page. Terms are stored, so the hashes
 //! and the codes must not change.
 
-use super::log_filter::{LogFilter, StatusFilter, is_gateway_error};
-use super::log_record::{LogEntry, LogHead, Outcome};
-use super::record::CallerIds;
+use super::decision::CallerIds;
+use super::entry::{LogEntry, LogHead, Outcome};
+use super::filter::{LogFilter, StatusFilter, is_gateway_error};
 use crate::db::sql::Value;
 use std::collections::BTreeMap;
 

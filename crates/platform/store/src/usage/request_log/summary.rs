@@ -4,8 +4,8 @@
 //! only the buckets of its callers. Each index row is marked in the transaction that summarizes it, and a search treats
 //! every unmarked row as a possible match. Late and merged pages therefore need no special handling.
 
-use super::log_filter::LogFilter;
-use super::log_terms::{PageTerms, TermCondition, split_by_bucket};
+use super::filter::LogFilter;
+use super::terms::{PageTerms, TermCondition, split_by_bucket};
 use crate::db::sql::{Row, Value, dynamic_sql, sql};
 use crate::db::{Database, DbTransaction};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The conditions by which request log entries are selected. This module performs no I/O.
 
-use super::log_record::{CacheStatus, LogEntry, LogHead, Outcome};
-use super::record::CallerIds;
+use super::decision::CallerIds;
+use super::entry::{CacheStatus, LogEntry, LogHead, Outcome};
 use ledger::model::TeamId;
 
 /// The conditions that a request log entry must meet. The default value matches every entry.

@@ -3,7 +3,7 @@
 //! The layout is `is_stored u8 | head length u16 | head | request ID, caller, tag and details | optional turn`. The
 //! length lets the shipper recognize a head that it has already decoded.
 
-use super::log_record::{LogEntry, LogRecord, RequestLog};
+use super::entry::{LogEntry, LogRecord, RequestLog};
 use super::page::{BINCODE_CONFIG, encode_into};
 use std::collections::HashMap;
 

@@ -1,15 +1,15 @@
-//! The data types of the request log, which has one entry per client request (decision 0058).
+//! The data types of the request log, which has one entry per client request.
 //!
 //! These structs are stored in bincode format, so adding a field requires a new journal version and a new page version.
 
+use super::decision::CallerIds;
 use super::limit::ReachedLimit;
 use super::page::arrival_ms;
-use super::record::CallerIds;
 use super::short_text::ShortText;
 use crate::mcp_names::{MCP_ENDPOINT, is_mcp_name};
 use crate::usage::record::Intent;
 use bincode::{Decode, Encode};
-use dialects::prompt_cache::Turn;
+use prompt_cache::Turn;
 use std::sync::Arc;
 
 /// The status of a request whose client disconnected before the response started, as in nginx's access log.
