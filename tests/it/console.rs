@@ -23,7 +23,7 @@ impl ConsoleClient {
     pub(crate) async fn new(node: &GatewayProcess, key: &str) -> (u16, Self) {
         let client = Client::builder().redirect(Policy::none()).build().unwrap();
         let visitor = Self { client, base_url: node.base_url(), cookie: String::new() };
-        let response = visitor.post("/console/sign-in", &[("key", key), ("to", "/console/money")], "same-origin").await;
+        let response = visitor.post("/console/sign-in", &[("key", key), ("to", "/console/usage")], "same-origin").await;
         let cookie = response.headers().get(SET_COOKIE).map(|cookie| cookie.to_str().unwrap().to_owned());
         let cookie = cookie.unwrap_or_default();
         assert!(cookie.is_empty() || cookie.contains("HttpOnly; SameSite=Lax") && !cookie.contains(key), "{cookie}");
@@ -63,20 +63,19 @@ async fn only_admins_can_access_the_console() {
     for key in ["", "wrong"] {
         let (status, visitor) = ConsoleClient::new(&app.gateway, key).await;
         assert!([401, 403].contains(&status) && visitor.cookie.is_empty(), "{key}: {status}");
-        let (status, page) = visitor.get("/console/people").await;
+        let (status, page) = visitor.get("/console/keys").await;
         assert!(status == 401 && page.contains("Sign in") && !page.contains("Create key"), "{page}");
     }
     // Any other key shows only what that key is allowed to see.
     let (_, person) = ConsoleClient::new(&app.gateway, app.client.key()).await;
     assert!(person.get("/console/me").await.1.contains("Available models"));
-    assert!(!person.get("/console/people").await.1.contains("tok_"));
+    assert!(!person.get("/console/keys").await.1.contains("tok_"));
     assert_eq!(
         person.post("/console/call", &[("_call", "post /teams"), ("name", "x")], "same-origin").await.status(),
         403
     );
     let admin = signed_in(&app).await;
-    let pages =
-        ["", "/people", "/people?show=teams", "/models", "/models/m", "/money", "/requests", "/changes", "/playground"];
+    let pages = ["", "/keys", "/teams", "/models", "/models/m", "/usage", "/logs", "/audit", "/playground"];
     for page in pages {
         assert_eq!(admin.get(&format!("/console{page}")).await.0, 200, "{page}");
     }
@@ -84,14 +83,14 @@ async fn only_admins_can_access_the_console() {
     // A cross-site change is rejected, and a same-origin change is applied.
     let team = [("_call", "post /teams"), ("name", "search"), ("_back", "//elsewhere.example")];
     assert_eq!(admin.post("/console/call", &team, "cross-site").await.status(), 403);
-    assert!(!admin.get("/console/people?show=teams").await.1.contains("search</a>"));
+    assert!(!admin.get("/console/teams").await.1.contains("search</a>"));
     let created = admin.post("/console/call", &team, "same-origin").await;
     assert_eq!((created.status().as_u16(), created.headers()[LOCATION].to_str().unwrap()), (303, "/console"));
-    assert!(admin.get("/console/people?show=teams").await.1.contains("search</a>"));
+    assert!(admin.get("/console/teams").await.1.contains("search</a>"));
 
     // A rate limit is shown wherever the key is.
     let limited = client_with(&app, json!({ "name": "limited", "team": "search", "rpm": 30 })).await;
-    for (page, expected) in [("/people", ">30 / –<"), ("/people/key:limited?tab=limits", "\"Limit\">30<")] {
+    for (page, expected) in [("/keys", ">30 / –<"), ("/keys/limited?tab=limits", "\"Limit\">30<")] {
         let shown = admin.get(&format!("/console{page}")).await.1;
         assert!(shown.contains(expected), "{page}: {shown}");
     }
@@ -124,21 +123,21 @@ async fn user_input_is_escaped_on_every_page() {
     assert_eq!(client.chat(&sized_body(MARKUP, "x", 50)).await.unwrap().status, 404);
     usage_rows(&app.client, 1).await;
     let admin = signed_in(&app).await;
-    wait_until(async || admin.get("/console/requests").await.1.contains("404 Rejected")).await;
+    wait_until(async || admin.get("/console/logs").await.1.contains("404 Rejected")).await;
     crate::console_pages::assert_all_escape(&admin, NAME).await;
     let find = "?find=%3Cimg%20src%3Dx%3E";
     for page in [
-        "/money?by=tag",
-        "/requests",
-        "/changes",
-        &format!("/people{find}"),
-        "/find?q=%3Cimg%20src%3Dx%3E",
-        &format!("/requests{find}&key=%3Cimg%20src%3Dx"),
+        "/usage?by=tag",
+        "/logs",
+        "/audit",
+        &format!("/keys{find}"),
+        "/search?q=%3Cimg%20src%3Dx%3E",
+        &format!("/logs{find}&key=%3Cimg%20src%3Dx"),
     ] {
         let shown = admin.get(&format!("/console{page}")).await.1;
         assert!(shown.contains("&lt;img src=x") && !shown.contains("<img"), "{page}: {shown}");
     }
-    for page in ["", "/people", "/people?show=teams", "/money?by=team", "/requests"] {
+    for page in ["", "/keys", "/teams", "/usage?by=team", "/logs"] {
         let shown = admin.get(&format!("/console{page}")).await.1;
         assert!(shown.contains("Tom &amp; 'Jerry' (R&amp;D)"), "{page}: {shown}");
     }
@@ -153,7 +152,7 @@ async fn pages_render_without_the_database() {
     assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
     usage_rows(&app.client, 1).await;
     let admin = signed_in(&app).await;
-    let pages = ["/people", "/money", "/requests", "/changes", "/models", "/models/m"];
+    let pages = ["/keys", "/usage", "/logs", "/audit", "/models", "/models/m"];
     for page in pages {
         assert!(!admin.get(&format!("/console{page}")).await.1.contains("class=\"trouble\""), "{page}");
     }
@@ -165,10 +164,10 @@ async fn pages_render_without_the_database() {
     }
     let (status, now) = admin.get("/console").await;
     assert!(status == 200 && now.contains("1 of 1") && !now.contains("Showing data from"), "{now}");
-    assert!(admin.get("/console/requests").await.1.contains("You exceeded your current quota"));
+    assert!(admin.get("/console/logs").await.1.contains("You exceeded your current quota"));
     crate::console_pages::assert_all_survive_an_outage(&admin).await;
     // Data that was never loaded is shown as unavailable, not as empty.
-    let never = admin.get("/console/people?show=teams").await.1;
+    let never = admin.get("/console/teams").await.1;
     assert!(never.contains("This data is unavailable right now") && !never.contains("No teams yet"), "{never}");
 }
 
@@ -178,7 +177,7 @@ async fn each_page_does_its_task_in_a_browser() {
     let browser = Browser::start(false).await;
     let mut app = app().pool("m", |pool| pool).start().await.unwrap();
     let console = format!("{}/console", app.gateway.base_url());
-    browser.open(&format!("{console}/people")).await;
+    browser.open(&format!("{console}/keys")).await;
     browser.fill("Key", &app.gateway.admin_key().unwrap()).await;
     browser.press("Sign in").await;
 
@@ -223,7 +222,7 @@ async fn each_page_does_its_task_in_a_browser() {
     browser.press("Test and add model").await;
     browser.wait_for_text("Chat request").await;
     assert_eq!(app.client.chat(&sized_body("second", "x", 50)).await.unwrap().status, 200);
-    browser.open(&format!("{console}/changes?tab=versions")).await;
+    browser.open(&format!("{console}/audit?tab=versions")).await;
     browser.wait_for_text("second added").await;
     browser.press("Roll back").await;
     browser.press("Roll back models").await;
@@ -232,11 +231,11 @@ async fn each_page_does_its_task_in_a_browser() {
 
     // Spend: a month expands into days. Requests: look up a request by ID. Both run over a slow network.
     browser.throttle(300, 20_000).await;
-    browser.open(&format!("{console}/money?by=month")).await;
+    browser.open(&format!("{console}/usage?by=month")).await;
     browser.run("document.querySelector('td a').click()").await;
     browser.wait_for_text(" per day").await;
     wait_until(async || browser.url().await.contains("by=day&month=")).await;
-    browser.open(&format!("{console}/requests")).await;
+    browser.open(&format!("{console}/logs")).await;
     let search = "const input = document.querySelector('[name=id]'); input.value = 'ID'; input.form.requestSubmit()";
     browser.run(&search.replace("ID", response.header("x-request-id"))).await;
     browser.wait_for_text("Timeline").await;
@@ -289,7 +288,7 @@ async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     wait_until(async || client.chat(&sized_body("m", "x", 50)).await.unwrap().status == 200).await;
 
     admin(Method::PUT, "/prices/m", price(9_000_000)).await;
-    browser.open(&format!("{console}/changes")).await;
+    browser.open(&format!("{console}/audit")).await;
     let changes = browser.wait_for_text("Undo").await;
     assert!(changes.contains("Temporary increase granted\tapp"), "{changes}");
     assert!(changes.contains("Input $1.00 per million → $9.00 per million"), "{changes}");
@@ -322,7 +321,7 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
 
     // Undo each change by submitting the form that the page renders for it.
     let undo = async |call: &str| {
-        let page = first.get("/console/changes").await.1;
+        let page = first.get("/console/audit").await.1;
         let form = page.split("<form").find(|form| form.contains(call) && form.contains(">Undo<"));
         let form = form.unwrap_or_else(|| panic!("{call}: {page}"));
         let value = |text: &str| text.split('"').next().unwrap().replace("&quot;", "\"");
@@ -357,18 +356,18 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
     undo("post /firewall/undo").await;
     assert_eq!(email().await, "monitor");
 
-    let found = first.get("/console/people?find=EARCH-p").await.1;
+    let found = first.get("/console/keys?find=EARCH-p").await.1;
     assert!(found.contains(">search-prod</a>") && !found.contains(">test</a>"), "{found}");
 
     // A rejection on one node is visible on every other node.
     admin.admin(Method::PATCH, path, Some(&json!({ "requests_per_day": 1 }))).await.unwrap();
     let client = cluster.clients[2].with_key(&key);
     wait_until(async || client.chat(&sized_body("m", "x", 50)).await.unwrap().status == 429).await;
-    wait_until(async || first.get("/console/requests?key=search-prod").await.1.contains("429 Rate limited")).await;
+    wait_until(async || first.get("/console/logs?key=search-prod").await.1.contains("429 Rate limited")).await;
 
     // Spend can be broken down by the key that incurred it.
-    wait_until(async || first.get("/console/money?by=key").await.1.contains("by=model&amp;key=search%2Dprod")).await;
-    let of_key = first.get("/console/money?by=model&key=search%2Dprod").await.1;
+    wait_until(async || first.get("/console/usage?by=key").await.1.contains("by=model&amp;key=search%2Dprod")).await;
+    let of_key = first.get("/console/usage?by=model&key=search%2Dprod").await.1;
     assert!(
         of_key.contains("Filtered by key") && of_key.contains("Clear filter") && of_key.contains(">m</a>"),
         "{of_key}"
@@ -379,11 +378,11 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
     // The page shows the ledger's state at a past time.
     wait_until(async || {
         let now: String = store::format::rfc3339(base::clock::wall_us()).chars().take(19).collect();
-        let past = first.get(&format!("/console/changes/ledger?at={now}")).await.1;
+        let past = first.get(&format!("/console/audit?tab=limits&at={now}")).await.1;
         past.contains(">search-prod</a>") && past.contains("requests per day")
     })
     .await;
-    let before = first.get("/console/changes/ledger?at=2020-01-01T00:00").await.1;
+    let before = first.get("/console/audit?tab=limits&at=2020-01-01T00:00").await.1;
     assert!(before.contains("does not go back that far"), "{before}");
 
     // A key is suspended after a confirmation, and then resumed.
@@ -391,7 +390,7 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
     let confirmation = first.post("/console/call", &suspend, "same-origin").await.text().await.unwrap();
     assert!(confirmation.contains("until you resume it"), "{confirmation}");
     first.post("/console/call", &[&suspend[..], &[("_sure", "yes")]].concat(), "same-origin").await;
-    assert!(first.get("/console/people/key:search-prod?tab=settings").await.1.contains("Resume key"));
+    assert!(first.get("/console/keys/search-prod?tab=settings").await.1.contains("Resume key"));
 }
 
 #[tokio::test]
@@ -405,17 +404,17 @@ async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
     let marked = client.chat(&sized_body(MARKUP, "x", 50)).await.unwrap();
     let admin = signed_in(&app).await;
     let (_, person) = ConsoleClient::new(&app.gateway, client.key()).await;
-    let page = admin.get(&format!("/console/requests/{}", marked.header("x-request-id"))).await.1;
+    let page = admin.get(&format!("/console/logs/{}", marked.header("x-request-id"))).await.1;
     assert!(
         page.contains("was rejected with status 404") && page.contains("&lt;img") && !page.contains("<img"),
         "{page}"
     );
     let limit = "has a limit of 2 requests per day";
-    let page = admin.get(&format!("/console/requests/{last}")).await.1;
+    let page = admin.get(&format!("/console/logs/{last}")).await.1;
     assert!(page.contains(limit) && page.contains("Keys that used the limit"), "{page}");
     assert!(person.get(&format!("/console/me?why={last}")).await.1.contains(limit));
-    assert!(admin.get("/console/requests/advice").await.1.contains("run=true"));
-    assert!(admin.get("/console/requests/advice?run=true").await.1.contains("Limits reached daily"));
+    assert!(admin.get("/console/logs?tab=recommendations").await.1.contains("run=true"));
+    assert!(admin.get("/console/logs?tab=recommendations&run=true").await.1.contains("Limits reached daily"));
 
     let key = app.client.admin(Method::GET, &format!("/why?id={last}"), None).await.unwrap().1["key_id"].take();
     let (key, call) = (format!("key:{}", key.as_str().unwrap()), format!("patch /keys/{}", key.as_str().unwrap()));
@@ -426,7 +425,7 @@ async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
         "{confirmation}"
     );
     assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429, "nothing is saved yet");
-    let page = admin.get(&format!("/console/requests/damage?limit={key}&from=1h+ago")).await.1;
+    let page = admin.get(&format!("/console/logs?tab=impact&limit={key}&from=1h+ago")).await.1;
     assert!(page.contains("Refund usage</a>"), "{page}");
     let back = [("_call", "post /damage"), ("limit", &key), ("from", "1h ago")];
     assert_eq!(admin.post("/console/call", &back, "same-origin").await.status(), 303);
@@ -468,7 +467,7 @@ async fn the_console_configures_the_firewall_and_shows_its_findings() {
     for (tab, expected_text) in
         [("rules", ">Email address</a>"), ("matches&by=key", "mail [xxx@example.com]"), ("settings", ">Model m<")]
     {
-        let page = admin.get(&format!("/console/firewall?tab={tab}")).await.1;
+        let page = admin.get(&format!("/console/guardrails?tab={tab}")).await.1;
         assert!(page.contains(expected_text), "{expected_text}: {page}");
     }
 }

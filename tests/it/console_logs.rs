@@ -101,7 +101,7 @@ async fn captured_content_is_read_only_on_request_and_with_permission() {
     call(&app, Method::PUT, "/capture/readers/key:auditor", json!({})).await;
     let page = auditor.get(&format!("/console/logs/{id}")).await.1;
     assert!(page.contains("View content") && !page.contains("zanzibar"), "{page}");
-    let page = auditor.get("/console/logs/capture").await.1;
+    let page = auditor.get("/console/logs?tab=capture").await.1;
     assert!(page.contains(&id[4..]) && !page.contains("Stop capture") && !page.contains("Start capture"), "{page}");
     assert_eq!(read(&auditor, "cross-site").await.0, 403);
     let (_, page) = read(&auditor, "same-origin").await;
@@ -122,7 +122,7 @@ async fn usage_records_and_rejections_replace_a_request_log_that_is_off() {
     assert_eq!(listed(&admin, "key=prod").await, [&*served, &rejected]);
     assert!(admin.get("/console/logs?tag=x").await.1.contains("These filters do not apply: Tag."));
     for (id, status) in [(served, "200 Succeeded"), (rejected, "429 Rate limited")] {
-        assert!(admin.get(&format!("/console/requests?id={id}")).await.1.contains(status), "{status}");
+        assert!(admin.get(&format!("/console/logs?id={id}")).await.1.contains(status), "{status}");
     }
 }
 
@@ -152,6 +152,6 @@ async fn the_audit_log_is_filtered_and_follows_a_renamed_key() {
     assert!(page.contains("RPM <del>60</del> → <ins>30</ins>") && !page.contains("Team created"), "{page}");
     assert!(page.contains("Team <del>None</del> → <ins>r_and_d</ins>"), "{page}");
     let id = call(&app, Method::GET, "/audit?action=key.update", Value::Null).await["events"][0]["id"].take();
-    let older = admin.get(&format!("/console/changes?before={id}")).await.1;
+    let older = admin.get(&format!("/console/audit?after={id}")).await.1;
     assert!(older.contains("API key created") && !older.contains("API key updated"), "{older}");
 }

@@ -83,16 +83,16 @@ async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_o
     browser.wait_for_text("has <b>none in its name").await;
 
     for (list, nearest) in [("keys", "Requests per day: 1 / 4"), ("teams", "Requests per day: 1 / 50")] {
-        browser.open(&format!("{console}/people?show={list}")).await;
+        browser.open(&format!("{console}/{list}")).await;
         browser.wait_for_text(nearest).await;
     }
     for (regions, expected) in [("eu", json!("eu")), ("", Value::Null)] {
-        browser.open(&format!("{console}/people/team:search?tab=settings&dialog=edit")).await;
+        browser.open(&format!("{console}/teams/search?tab=settings&dialog=edit")).await;
         browser.fill("Allowed regions", regions).await;
         browser.submit("Save").await;
         assert_eq!(app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"][0], expected);
     }
-    browser.open(&format!("{console}/money?by=month")).await;
+    browser.open(&format!("{console}/usage?by=month")).await;
     browser.click(".chart a.bucket:last-of-type").await;
     wait_until(async || has_params(&browser.url().await, &["by=day", "month=20"])).await;
     browser.click("td a").await;

@@ -17,28 +17,26 @@ fn menu_paths(page: &str) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn current_and_earlier_urls_open_the_same_pages() {
+async fn each_url_opens_its_page_and_marks_its_menu_entry() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "R&D" }))).await.unwrap();
     let admin = signed_in(&app).await;
-    for (earlier, current, title) in [
-        ("people", "keys", "API keys"),
-        ("people?show=teams", "teams", "Teams"),
-        ("people?show=users", "users", "Users"),
-        ("people/team%3AR%26D", "teams/R%26D", "R&amp;D"),
-        ("money", "usage", "Usage &amp; spend"),
-        ("requests", "logs", "Logs"),
-        ("requests/batches", "batches", "Batches"),
-        ("firewall", "guardrails", "Guardrails"),
-        ("changes", "audit", "Audit log"),
-        ("changes/ledger", "audit/limits", "Audit log"),
+    for (path, title) in [
+        ("keys", "API keys"),
+        ("teams", "Teams"),
+        ("users", "Users"),
+        ("teams/R%26D", "R&amp;D"),
+        ("usage", "Usage &amp; spend"),
+        ("logs", "Logs"),
+        ("batches", "Batches"),
+        ("guardrails", "Guardrails"),
+        ("audit", "Audit log"),
+        ("audit?tab=limits", "Audit log"),
     ] {
-        for path in [earlier, current] {
-            let page = admin.get(&format!("/console/{path}")).await.1;
-            assert_eq!(between(&page, "<h1>", "</h1>"), title, "{path}");
-            let section = current.split('/').next().unwrap();
-            assert!(page.contains(&format!("href=\"/console/{section}\" aria-current=\"page\"")), "{path}");
-        }
+        let page = admin.get(&format!("/console/{path}")).await.1;
+        assert_eq!(between(&page, "<h1>", "</h1>"), title, "{path}");
+        let section = path.split(['/', '?']).next().unwrap();
+        assert!(page.contains(&format!("href=\"/console/{section}\" aria-current=\"page\"")), "{path}");
     }
 
     let client = Client::builder().redirect(Policy::none()).build().unwrap();

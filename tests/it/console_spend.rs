@@ -67,7 +67,7 @@ async fn spend_is_shown_by_team_with_budgets_and_only_to_those_who_may_see_it() 
     assert!(!page.contains("support") && !page.contains("Month closing"), "{page}");
     // A budget covers all models, so it is not compared with the spend on one model.
     assert_eq!(row(&admin.get("/console/usage?model=m").await.1, "search")[1..3], ["$3.00", "75%"]);
-    assert_eq!(row(&admin.get("/console/money?by=key&team=support").await.1, "support-prod")[1..3], ["$1.00", "100%"]);
+    assert_eq!(row(&admin.get("/console/usage?by=key&team=support").await.1, "support-prod")[1..3], ["$1.00", "100%"]);
     assert!(admin.get("/console/usage?range=last-month").await.1.contains("No usage in this period"));
 
     let (status, csv) = admin.get("/console/files/usage.csv?by=key&team=support&sort=name").await;

@@ -189,7 +189,7 @@ const ADMIN_VIEWS: [&str; 12] = [
     "/audit",
 ];
 const CONSOLE_VIEWS: [&str; 5] =
-    ["/console", "/console/logs", "/console/usage?by=key", "/console/audit", "/console/people"];
+    ["/console", "/console/logs", "/console/usage?by=key", "/console/audit", "/console/keys"];
 
 /// Waits until every node of a new cluster has applied the current feature level.
 async fn wait_for_feature_level(cluster: &Cluster) {

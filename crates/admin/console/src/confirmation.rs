@@ -17,13 +17,12 @@ use admin_api::spend::usage_summary::{self, UsageFilter, UsageSummaryQuery};
 use admin_api::spend::{corrections, prices};
 use admin_api::{Limits, Period};
 use axum::response::Html;
-use base::clock::wall_us;
+use base::clock::{HOUR_US, wall_us};
 use ledger::model::TenantKind;
 use maud::{Markup, html};
 use serde_json::{Map, Value, json};
 use store::format::rfc3339;
 
-const HOUR_US: u64 = 3_600_000_000;
 /// The maximum number of API keys that a confirmation lists.
 const LISTED_MAX: usize = 10;
 const MAY_REJECT: &str = "With this limit, some requests may be rejected.";

@@ -70,7 +70,7 @@ fn link_for_account(address: SocketAddr, admin_key: &str, account: &Account, bea
 
 /// Builds the text that is encrypted into a session cookie or sign-in link. It has five space-separated fields: the
 /// expiration time (`seconds` from now), the bearer token, the user's role, a random value that makes each session
-/// unique, and the user's percent-encoded name. Earlier releases neither write nor read the name.
+/// unique, and the user's percent-encoded name.
 fn ticket_text(bearer: &str, account: &Account, seconds: u64) -> String {
     let until_s = wall_us() / 1_000_000 + seconds;
     let role = account.role.as_deref().unwrap_or_default();

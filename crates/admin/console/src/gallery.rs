@@ -149,7 +149,7 @@ fn elements() -> Markup {
         }
         h2 { "Copy buttons" }
         p { code { "req_sample" } (copy_button("req_sample", "request ID")) }
-        (code_block("gateway key create --name search-prod --team search", "command"))
+        (code_block("gateway key create search-prod --team search", "command"))
         h2 { "Notice" }
         p.trouble { "Node 3 did not report its requests." }
         (DangerZone::default().action("Revoke this key", "All requests with this key will be rejected.", revoke))

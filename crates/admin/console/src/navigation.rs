@@ -1,9 +1,8 @@
-//! The console's pages and their URLs, including the URLs of earlier releases.
+//! The console's pages and their URLs.
 
 use crate::admin::url_segment;
 use icondata_core::IconData;
 use icondata_lu as icons;
-use std::collections::BTreeMap;
 
 /// An entry in the sidebar.
 #[derive(Clone, Copy, Debug)]
@@ -72,44 +71,4 @@ pub(crate) fn scope_url(scope: &str) -> String {
         return format!("/console/mcp/{}", url_segment(tool.split('/').next().unwrap_or(tool)));
     }
     format!("/console/{}s/{}", url_segment(kind), url_segment(name))
-}
-
-/// Translates the path of an earlier release into the current path, so that bookmarks keep working.
-pub(crate) fn current_path(segments: Vec<String>, query: &mut BTreeMap<String, String>) -> Vec<String> {
-    let parts: Vec<&str> = segments.iter().map(String::as_str).collect();
-    let tab = match parts[..] {
-        ["requests", "advice"] => Some(("logs", "recommendations")),
-        ["requests", "damage"] => Some(("logs", "impact")),
-        ["logs", tab @ ("sessions" | "capture" | "recommendations" | "impact")] => Some(("logs", tab)),
-        ["changes", "ledger"] | ["audit", "limits"] => Some(("audit", "limits")),
-        _ => None,
-    };
-    if let Some((page, tab)) = tab {
-        query.insert("tab".to_owned(), tab.to_owned());
-        return vec![page.to_owned()];
-    }
-    let current: &[&str] = match parts[..] {
-        ["people"] => match query.remove("show").as_deref() {
-            Some("teams") => &["teams"],
-            Some("users") => &["users"],
-            _ => &["keys"],
-        },
-        ["people", scope] => match scope.split_once(':') {
-            Some((kind @ ("key" | "user" | "team"), name)) => return vec![format!("{kind}s"), name.to_owned()],
-            _ => &parts,
-        },
-        ["money"] => &["usage"],
-        ["requests"] => &["logs"],
-        ["requests", "batches"] => &["batches"],
-        ["requests", id] => &["logs", id],
-        ["firewall"] => &["guardrails"],
-        ["changes" | "audit"] => {
-            let cursor = query.remove("before");
-            query.extend(cursor.map(|cursor| ("after".to_owned(), cursor)));
-            &["audit"]
-        }
-        ["find"] => &["search"],
-        _ => &parts,
-    };
-    current.iter().map(|&part| part.to_owned()).collect()
 }

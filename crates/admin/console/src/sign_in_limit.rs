@@ -3,11 +3,11 @@
 //! Each sign-out adds a revocation to the Raft log. A sign-out must always succeed, so the log's growth is bounded by
 //! limiting sign-ins instead.
 
+use base::clock::HOUR_US;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 
 const SIGN_INS_PER_HOUR: u32 = 100;
-const HOUR_US: u64 = 3_600_000_000;
 
 /// A per-node rate limiter for console sign-ins, which counts each account's sign-ins in fixed one-hour windows.
 #[derive(Debug, Default)]

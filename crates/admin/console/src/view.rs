@@ -2,7 +2,6 @@
 
 use crate::admin::{Admin, url_segment};
 use crate::form_action::FormAction;
-use crate::navigation::current_path;
 use admin_api::Request;
 use gateway_config::calendar::Calendar;
 use http::header::COOKIE;
@@ -43,11 +42,10 @@ impl View {
     pub(crate) fn new(admin: Admin, account: Account, uri: &Uri, calendar: Calendar) -> Self {
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let path = uri.path().trim_start_matches("/console");
-        let parts = path.split('/').filter(|part| !part.is_empty()).map(decoded).collect();
+        let segments = path.split('/').filter(|part| !part.is_empty()).map(decoded).collect();
         let pairs = base::query::pairs(uri.query().unwrap_or_default());
         let query = pairs.map(|(name, value)| (name.into_owned(), value.trim().to_owned()));
         let mut query: BTreeMap<_, _> = query.filter(|(_, value)| !value.is_empty()).collect();
-        let segments = current_path(parts, &mut query);
         Self {
             admin,
             segments,

@@ -79,7 +79,7 @@ async fn capture_section(view: &View, tenant: &Tenant) -> Markup {
     let policy = scopes.find_map(|scope| status.policies.iter().find(|policy| policy.subject.scope == scope));
     let Some(policy) = policy else {
         let url =
-            format!("/console/logs/capture?dialog=create&{}={}", tenant.kind().name(), url_segment(tenant.name()));
+            format!("/console/logs?tab=capture&dialog=create&{}={}", tenant.kind().name(), url_segment(tenant.name()));
         let start = html! { @if can_change(view, tenant) { a.button href=(url) { "Capture content" } } };
         return card("Content capture", &start, &[("Status", badge(Tone::Neutral, "Off"))]);
     };
@@ -89,7 +89,7 @@ async fn capture_section(view: &View, tenant: &Tenant) -> Markup {
         ("Sample", html! { (policy.sample_percent) "% of requests" }),
         ("Ends", value_or(policy.until.as_deref().map(time), "Never")),
     ];
-    card("Content capture", &html! { a.button href="/console/logs/capture" { "Manage capture" } }, &rows)
+    card("Content capture", &html! { a.button href="/console/logs?tab=capture" { "Manage capture" } }, &rows)
 }
 
 fn danger_zone(view: &View, tenant: &Tenant) -> DangerZone {

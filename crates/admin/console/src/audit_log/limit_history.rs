@@ -23,7 +23,8 @@ const MODEL_COLUMNS: [Column; 3] = [Column::text("Model"), Column::number("Runni
 pub(super) async fn page(view: &View, tabs: &Markup) -> Page {
     let header = html! {
         (tabs)
-        form.log-toolbar.moment method="get" action="/console/audit/limits" data-plain {
+        form.log-toolbar.moment method="get" action="/console/audit" data-plain {
+            input type="hidden" name="tab" value="limits";
             label {
                 "Time (" (view.calendar.name()) ")"
                 input name="at" type="datetime-local" step="1" required value=[view.param("at")];

@@ -45,7 +45,7 @@ fn capitalize(text: &str) -> String {
 }
 
 pub(super) fn description(rule: &Guardrail) -> String {
-    capitalize(rule.description.as_ref().unwrap_or(&rule.title))
+    capitalize(&rule.description)
 }
 
 /// Returns what a built-in guardrail detects, or the name of a custom guardrail.

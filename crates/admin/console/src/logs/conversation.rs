@@ -41,7 +41,7 @@ pub(super) fn section(view: &View, request: &RequestLogEntry) -> Markup {
                 div.content-offer {
                     p { "The prompt and response of this request were not captured." }
                     @if let Some(key) = key {
-                        a.button href={ "/console/logs/capture?dialog=create&key=" (url_segment(key)) } {
+                        a.button href={ "/console/logs?tab=capture&dialog=create&key=" (url_segment(key)) } {
                             "Capture future requests"
                         }
                     }
@@ -86,7 +86,8 @@ fn render_error(view: &View, error: &ConsoleError) -> Markup {
         }
         Some(_) => "No role includes this permission. A root admin can grant it under Logs, Content capture.",
     };
-    let action = html! { @if view.is_root() { a.button href="/console/logs/capture?dialog=grant" { "Grant access" } } };
+    let action =
+        html! { @if view.is_root() { a.button href="/console/logs?tab=capture&dialog=grant" { "Grant access" } } };
     html! { (EmptyState::new(LuLock, "You need permission to read content", description).action(action)) }
 }
 

@@ -3,10 +3,11 @@
 use super::search;
 use crate::view::View;
 use crate::{Console, cookie_auth};
-use admin_api::diagnostics::request_logs::{RequestLogEntry, RequestLogList};
+use admin_api::diagnostics::request_logs::RequestLogList;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
+use base::csv::CsvWriter;
 use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use serde_json::{Value, json};
@@ -24,8 +25,7 @@ pub(super) async fn serve(State(console): State<Console>, request: Request) -> R
     };
     let view = View::new(admin, account, request.uri(), console.calendar.clone()).with_browser_zone(request.headers());
     let is_csv = request.uri().path().ends_with(".csv");
-    let line = if is_csv { csv_line } else { json_line };
-    let lines = move |page: &RequestLogList| page.requests.iter().map(line).collect::<String>();
+    let lines = if is_csv { csv_lines } else { json_lines };
     let first = match view.admin.call(search::request(&view, None, PAGE_SIZE)).await {
         Ok(page) => page,
         Err(error) => return error.into_response(),
@@ -48,21 +48,24 @@ pub(super) async fn serve(State(console): State<Console>, request: Request) -> R
     ([(CONTENT_TYPE, kind), (CONTENT_DISPOSITION, disposition)], body).into_response()
 }
 
-fn json_line(request: &RequestLogEntry) -> String {
-    format!("{}\n", json!(request))
+fn json_lines(page: &RequestLogList) -> String {
+    page.requests.iter().map(|request| json!(request).to_string() + "\n").collect()
 }
 
-fn csv_line(request: &RequestLogEntry) -> String {
-    let fields = json!(request);
-    let cell = |column: &str| match column.strip_prefix("error_").map_or(&fields[column], |it| &fields["error"][it]) {
+fn csv_lines(page: &RequestLogList) -> String {
+    let mut csv = CsvWriter::default();
+    for request in &page.requests {
+        let fields = json!(request);
+        csv.write_row(COLUMNS.split(',').map(|column| cell(&fields, column)));
+    }
+    csv.finish()
+}
+
+fn cell(fields: &Value, column: &str) -> String {
+    match column.strip_prefix("error_").map_or(&fields[column], |name| &fields["error"][name]) {
         Value::Null => String::new(),
         Value::Array(items) => items.len().to_string(),
-        // The apostrophe keeps a spreadsheet from running the text as a formula.
-        Value::String(text) => {
-            let prefix = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
-            format!("\"{prefix}{}\"", text.replace('"', "\"\""))
-        }
+        Value::String(text) => text.clone(),
         number => number.to_string(),
-    };
-    format!("{}\n", COLUMNS.split(',').map(cell).collect::<Vec<_>>().join(","))
+    }
 }

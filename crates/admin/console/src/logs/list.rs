@@ -75,7 +75,7 @@ async fn search_log(view: &View, period: &Period<'_>, filters: &[Filter]) -> (Ma
     };
     match list {
         Ok(list) => (html! { (rejections) (histogram) (results(view, &list, filters)) }, list.requests),
-        // The log is turned off, or an upgrade has not been finalized.
+        // The log is turned off.
         Err(error) if error.status == StatusCode::CONFLICT && search::sees_all(view) => {
             let records = fallback::usage_records(view, period, Some(&error.message));
             let (records, rejections) = tokio::join!(records, fallback::recent_rejections(view));
