@@ -52,9 +52,6 @@ pub(crate) enum Caller {
 
 impl Market {
     /// Reads the secrets and opens the database.
-    ///
-    /// # Errors
-    /// Returns an error if a secret is missing or invalid, or the database cannot be opened.
     pub async fn open(config: Config) -> anyhow::Result<Self> {
         let admin = config.admin_key.reveal().context("admin_key")?;
         anyhow::ensure!(

@@ -116,8 +116,8 @@ impl Config {
     pub fn load(file: Option<&Path>, environment: impl Iterator<Item = (OsString, OsString)>) -> anyhow::Result<Self> {
         let mut table = Table::new();
         if let Some(path) = file {
-            let text = std::fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
-            table = text.trim_start_matches('\u{feff}').parse().with_context(|| path.display().to_string())?;
+            let text = base::text_file::read(path).with_context(|| format!("failed to read {}", path.display()))?;
+            table = text.parse().with_context(|| path.display().to_string())?;
             check_known_keys(&table).with_context(|| path.display().to_string())?;
         }
         let defaults = Table::try_from(Self::default())?;

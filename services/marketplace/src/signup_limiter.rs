@@ -16,7 +16,7 @@ pub(crate) struct SignupLimiter(Mutex<(u64, HashMap<IpAddr, u32>)>);
 
 impl SignupLimiter {
     pub(crate) fn admit(&self, address: IpAddr, wall_us: u64) -> Result<(), ApiError> {
-        let minute = wall_us / 60_000_000;
+        let minute = wall_us / base::clock::MINUTE_US;
         let mut counts = self.0.lock();
         if counts.0 != minute {
             *counts = (minute, HashMap::new());

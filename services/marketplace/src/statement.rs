@@ -6,12 +6,15 @@ use crate::config::Config;
 use crate::schema::SCHEMA;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use base::csv::CsvWriter;
 use http::{HeaderMap, StatusCode, header};
+use jiff::ToSpan;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use store::db::Database;
 use store::db::sql::{Row, sql};
-use time::{Date, Month};
 
 /// The columns of the CSV file, in order.
 const COLUMNS: [&str; 12] = [
@@ -70,9 +73,6 @@ pub(crate) async fn show(
 }
 
 /// Returns the statement for `month` as CSV, reading from the database in `config`.
-///
-/// # Errors
-/// Returns an error if the database is unavailable or `month` is invalid.
 pub async fn export_csv(config: &Config, month: &str) -> anyhow::Result<String> {
     let database = Database::open_with(&config.database_address()?, SCHEMA).await?;
     database.prepare().await?;
@@ -142,22 +142,10 @@ impl StatementRow {
 
 /// Formats the statement as CSV, with a byte order mark so that spreadsheets detect the encoding.
 fn format_csv(month: &str, lines: &[StatementRow]) -> String {
-    let mut text = format!("\u{feff}{}\r\n", COLUMNS.join(","));
-    for line in lines {
-        let cells = line.cells(month).map(|cell| escape_cell(&cell));
-        text.push_str(&cells.join(","));
-        text.push_str("\r\n");
-    }
-    text
-}
-
-/// Escapes a CSV cell, and prevents spreadsheets from interpreting it as a formula.
-fn escape_cell(cell: &str) -> String {
-    let formula = if cell.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
-    if formula.is_empty() && !cell.contains([',', '"', '\n', '\r', ';']) {
-        return cell.to_owned();
-    }
-    format!("\"{formula}{}\"", cell.replace('"', "\"\""))
+    let mut csv = CsvWriter::with_crlf();
+    csv.write_row(COLUMNS);
+    lines.iter().for_each(|line| csv.write_row(line.cells(month)));
+    format!("\u{feff}{}", csv.finish())
 }
 
 /// Formats nanodollars as an exact amount in dollars.
@@ -169,15 +157,9 @@ fn dollars(nano_usd: u64) -> String {
 /// exclusive. Returns `None` if `month` is invalid.
 fn month_range(month: &str) -> Option<[u64; 2]> {
     let (year, number) = month.split_once('-')?;
-    let (year, number): (i32, u8) = (year.parse().ok()?, number.parse().ok()?);
-    let first = Month::try_from(number).ok()?;
-    let after = if first == Month::December { (year + 1, Month::January) } else { (year, first.next()) };
-    let start_of = |(year, month)| {
-        let days = Date::from_calendar_date(year, month, 1).ok()?.to_julian_day()
-            - Date::from_ordinal_date(1970, 1).ok()?.to_julian_day();
-        Some(u64::try_from(days).ok()? * 86_400_000_000)
-    };
-    Some([start_of((year, first))?, start_of(after)?])
+    let first = Date::new(year.parse().ok()?, number.parse().ok()?, 1).ok()?;
+    let start_of = |day: Date| u64::try_from(day.to_zoned(TimeZone::UTC).ok()?.timestamp().as_microsecond()).ok();
+    Some([start_of(first)?, start_of(first.checked_add(1.month()).ok()?)?])
 }
 
 #[cfg(test)]
@@ -189,10 +171,9 @@ mod tests {
         assert_eq!(month_range("1970-01"), Some([0, 31 * 86_400_000_000]));
         assert_eq!(month_range("2026-12").map(|[from, to]| (to - from) / 86_400_000_000), Some(31));
         assert_eq!((month_range("2026-13"), month_range("December"), month_range("1969-12")), (None, None, None));
-        assert_eq!(escape_cell("=1+1"), "\"'=1+1\"");
-        assert_eq!(
-            (escape_cell("R&D, Ulm"), dollars(12_600_000)),
-            ("\"R&D, Ulm\"".to_owned(), "0.012600000".to_owned())
-        );
+        let names = ["=1+1", "a@b.c", "R&D, Ulm", "d@e.f", "m"].map(str::to_owned);
+        let csv = format_csv("2026-12", &[StatementRow { names, counts: [1, 2, 3], cost: 12_600_000, commission: 0 }]);
+        let row = "2026-12,'=1+1,a@b.c,\"R&D, Ulm\",d@e.f,m,1,2,3,0.012600000,0.000000000,0.012600000";
+        assert_eq!(csv, format!("\u{feff}{}\r\n{row}\r\n", COLUMNS.join(",")));
     }
 }

@@ -5,15 +5,13 @@ use crate::app::Market;
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, State};
 use axum::response::Response;
-use base::clock::wall_us;
+use base::clock::{DAY_US, wall_us};
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 use std::net::SocketAddr;
 use store::db::sql::sql;
-use time::{Date, Duration};
-
-const DAY_US: u64 = 86_400_000_000;
+use store::format::format_day;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -74,21 +72,4 @@ pub(crate) async fn stats(State(market): State<Market>, headers: HeaderMap) -> R
     let days = counted(1, 0, 30).await?;
     let weeks = counted(7, 3, 84).await?;
     Ok(json_response(StatusCode::OK, &json!({ "days": days, "weeks": weeks })))
-}
-
-/// Formats a number of days since the Unix epoch as a date, e.g. `2026-12-21`.
-pub(crate) fn format_day(day: u64) -> String {
-    let date =
-        i64::try_from(day).ok().and_then(|day| Date::from_ordinal_date(1970, 1).ok()?.checked_add(Duration::days(day)));
-    date.map_or_else(String::new, |date| date.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn days_are_formatted_as_dates() {
-        assert_eq!((format_day(0), format_day(20_808)), ("1970-01-01".to_owned(), "2026-12-21".to_owned()));
-    }
 }

@@ -4,6 +4,7 @@ use crate::config::{Commission, Config};
 use crate::{Market, openapi, router};
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use base::clock::DAY_US;
 use gateway_config::Secret;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
@@ -18,7 +19,6 @@ use support::PostgresServer;
 use tower::ServiceExt;
 
 const ADMIN: &str = "mka_the-admin-of-the-tests";
-const DAY_US: u64 = 86_400_000_000;
 
 struct Fixture {
     market: Market,
@@ -457,7 +457,7 @@ async fn the_statement_lists_buyers_and_suppliers_and_internal_trades_have_no_fe
             assert_eq!(scene.tells(&buyer, &pass, request, 1_500).await, "paid");
         }
         assert_eq!(scene.money(&seller).await[0] + scene.money(&buyer).await[0], 10_000_000_000);
-        let month = crate::telemetry::format_day(base::clock::wall_us() / DAY_US)[..7].to_owned();
+        let month = store::format::format_day(base::clock::wall_us() / DAY_US)[..7].to_owned();
         let path = format!("/admin/statement?month={month}");
         let said = scene.done("GET", &path, ADMIN, Value::Null).await;
         let line = &said["statement"][0];
@@ -465,7 +465,7 @@ async fn the_statement_lists_buyers_and_suppliers_and_internal_trades_have_no_fe
         assert_eq!((&line["answers"], &line["total_usd"]), (&json!(2), &json!("0.024000000")));
         let file = crate::statement_of(&scene.market.config, &month).await.unwrap();
         let row = file.lines().nth(1).unwrap();
-        let expected = ",buyer@example.org,buyer@example.org,\"'=seller@example.org\",\"'=seller@example.org\",llama,2,3000,0,0.024000000,0.000000000,0.024000000";
+        let expected = ",buyer@example.org,buyer@example.org,'=seller@example.org,'=seller@example.org,llama,2,3000,0,0.024000000,0.000000000,0.024000000";
         assert_eq!(row, format!("{month}{expected}"));
         assert_eq!(scene.call("GET", &path, &buyer.key, Value::Null).await.0, 403);
         assert_eq!(scene.call("GET", "/admin/statement?month=may", ADMIN, Value::Null).await.0, 400);

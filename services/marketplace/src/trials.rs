@@ -7,7 +7,7 @@ use crate::discovery::read_price;
 use crate::health;
 use crate::passes::{self, AvailableOffer, PassSize};
 use crate::usage::{UsageReport, record_all};
-use base::clock::{boot_us, wall_us};
+use base::clock::{DAY_US, boot_us, wall_us};
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use jobs::{Job, Jobs, Schedule};
@@ -21,8 +21,6 @@ use store::db::sql::{Row, sql};
 /// The ID of the account that pays for trials, the test requests that the marketplace sends to suppliers. The admin
 /// must add credit to this account, because no trials are sent while it has no funds.
 const ACCOUNT: &str = "trials";
-
-const DAY_US: u64 = 24 * 3_600_000_000;
 
 /// The maximum number of trials (test requests to suppliers) that are started at the same time.
 const CONCURRENT_MAX: u64 = 100;

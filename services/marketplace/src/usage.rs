@@ -370,7 +370,7 @@ pub(crate) async fn summary(State(market): State<Market>, headers: HeaderMap) ->
     let shows_buyers = market.config.private || account_id.is_empty();
     let rows = rows.iter().map(|row| {
         let mut shown = json!({
-            "day": crate::telemetry::format_day(row.unsigned("day")?), "model": row.text("model")?, "supplier_id": row.text("supplier_id")?,
+            "day": store::format::format_day(row.unsigned("day")?), "model": row.text("model")?, "supplier_id": row.text("supplier_id")?,
             "supplier": row.text("supplier")?, "state": row.text("state")?, "answers": row.unsigned("answers")?,
             "prompt_tokens": row.unsigned("prompt")?, "completion_tokens": row.unsigned("completion")?,
             "cost_nano_usd": row.unsigned("cost")?, "commission_nano_usd": row.unsigned("commission")?,

@@ -28,7 +28,7 @@ pub(crate) fn start(
     let turns = request.conversation?;
     let body = json!({ "model": request.model.name, "messages": conversations::messages(turns, "") }).to_string();
     let body = body.as_bytes();
-    let outline = &Wire::parse_outline(&Route::from_wire(Wire::Chat), body).expect("the sample request is valid");
+    let outline = &dialects::parse_outline(&Route::from_wire(Wire::Chat), body).expect("the sample request is valid");
     let model = &attempt.model.name.into();
     let mut recording = None;
     let sent = || Attempt { request: request_id(request), caller, model, outline, body, screening: None };

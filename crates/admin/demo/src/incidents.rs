@@ -2,7 +2,8 @@
 
 use crate::company::Model;
 use crate::random::Random;
-use crate::traffic::{DAY_US, HOUR_US, MINUTE_US, SampleRequest};
+use crate::traffic::SampleRequest;
+use base::clock::{DAY_US, HOUR_US, MINUTE_US};
 
 const ATTEMPTS_MAX: usize = 3;
 /// The time after which each incident happens again.

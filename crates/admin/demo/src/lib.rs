@@ -28,7 +28,7 @@ pub use provider::simulate;
 pub use state::{DirectoryKind, inspect_directory, mark_directory};
 pub use traffic::Volume;
 
-use base::clock::wall_us;
+use base::clock::{DAY_US, MINUTE_US, wall_us};
 use client::Client;
 use engine::App;
 use gateway_config::calendar::Calendar;
@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::identity::Caller;
 use tokio_util::sync::CancellationToken;
-use traffic::{DAY_US, MINUTE_US, Traffic};
+use traffic::Traffic;
 
 /// The longest pause after which missed requests are still sent. After a longer pause, such as a restart or a suspended
 /// laptop, they are written as past requests.
@@ -76,10 +76,6 @@ pub struct Demo {
 impl Demo {
     /// Creates the sample company if this is the first start, and writes its traffic up to the present. `progress`
     /// receives the percentage of the traffic that has been written.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the sample data cannot be written.
     pub async fn prepare(node: DemoNode, volume: Volume, progress: fn(u64)) -> Result<Self, DemoError> {
         let client = Client::new(node.address)?;
         let mut extra_callers = Vec::new();

@@ -31,10 +31,6 @@ pub enum DirectoryKind {
 }
 
 /// Determines what `dir` contains, without changing it.
-///
-/// # Errors
-///
-/// Returns an error if the directory cannot be read.
 pub fn inspect_directory(dir: &Path) -> Result<DirectoryKind, DemoError> {
     if let Ok(text) = std::fs::read_to_string(dir.join(FILE)) {
         return Ok(match text.as_str() {
@@ -51,10 +47,6 @@ pub fn inspect_directory(dir: &Path) -> Result<DirectoryKind, DemoError> {
 }
 
 /// Marks the new data directory `dir` as a demo.
-///
-/// # Errors
-///
-/// Returns an error if the directory cannot be written.
 pub fn mark_directory(dir: &Path) -> Result<(), DemoError> {
     write(dir, RESERVED)
 }

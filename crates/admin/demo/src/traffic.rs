@@ -4,11 +4,9 @@
 use crate::company::{Application, GUARDRAILS, Guardrail, Model, WORKLOADS, Workload};
 use crate::conversations::CONVERSATIONS;
 use crate::random::Random;
+use base::clock::{DAY_US, HOUR_US, MINUTE_US};
 use std::ops::Range;
 
-pub(crate) const MINUTE_US: u64 = 60_000_000;
-pub(crate) const HOUR_US: u64 = 60 * MINUTE_US;
-pub(crate) const DAY_US: u64 = 24 * HOUR_US;
 const DAY_MINUTES: u64 = 1_440;
 
 /// The traffic in each hour of a day in UTC, as a percentage of the average. The company works in Europe and America.

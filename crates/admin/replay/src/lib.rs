@@ -1,4 +1,4 @@
-//! Replays recorded requests under the same or different limits, to predict the effect of a change (decision 0041).
+//! Replays recorded requests under the same or different limits, to predict the effect of a change.
 //!
 //! A replay runs the production admission logic (lease holder, scheduling policy and ledger) in simulated time. This
 //! crate reads no clock and no database.
