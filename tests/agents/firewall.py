@@ -1,5 +1,5 @@
 """Claude Code and Codex edit a folder through the firewall with all rules on, each with its own tools. The model is scripted: it writes from what
-it was sent and from nothing else. The files have to be right, and no value may reach it. Without `gateway firewall coding-agent` they have to be
+it was sent and from nothing else. The files have to be right, and no value may reach it. Without `gateway guardrail coding-agent` they have to be
 wrong, or this would show nothing. With --names, `tokligence-names` looks too, and what it costs is printed."""
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ def edit(program: pathlib.Path, name: str, model: Model, client: tuple[str, str]
 
 def firewall(programs: pathlib.Path, base: str, *arguments: str) -> str:
     environment = {"PATH": os.environ["PATH"], "TOKLIGENCE_ENDPOINT": base, "TOKLIGENCE_ADMIN_KEY": ADMIN_KEY}
-    return subprocess.run([programs / "gateway", "firewall", *arguments], env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
+    return subprocess.run([programs / "gateway", "guardrail", *arguments], env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
 @contextlib.contextmanager

@@ -275,7 +275,7 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     let keys = gateway(&["key", "list"]).output().await.unwrap();
     assert!(keys.status.success() && String::from_utf8_lossy(&keys.stdout).contains("my-editor"), "{keys:?}");
     app.client.admin(Method::PATCH, "/teams/platform", Some(&json!({ "member_keys": 1 }))).await.unwrap();
-    let created = gateway(&["me", "new-key", "laptop"]).output().await.unwrap();
+    let created = gateway(&["me", "create-key", "laptop"]).output().await.unwrap();
     assert!(String::from_utf8_lossy(&created.stdout).contains("key  tok_"), "{created:?}");
     browser.open(&console).await;
     browser.wait_for_text("rejected in the last 5 min").await;
