@@ -11,6 +11,7 @@ mod leader_stream;
 mod limits;
 mod messages;
 mod op;
+pub mod otlp;
 mod outcome;
 mod redacted_debug;
 mod replicas;

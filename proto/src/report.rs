@@ -51,10 +51,8 @@ impl From<pb::CallerAmounts> for CallerAmounts {
 }
 
 /// Encodes `amounts` as the protobuf field pair `(tokens, amounts)`. If only a token count is set, returns `(token
-/// count, None)`, which older releases can read. Otherwise returns `(0, Some(all amounts))`.
-///
-/// Older releases cannot read the second form, but it is never needed while the cluster includes such nodes, because
-/// only token counts are used then.
+/// count, None)`, because stored entries have that form and the encoding must be canonical. Otherwise returns `(0,
+/// Some(all amounts))`.
 pub(crate) fn encode_caller_amounts(amounts: CallerAmounts) -> (u64, Option<pb::CallerAmounts>) {
     if amounts.is_tokens_only() { (amounts.spend.tokens, None) } else { (0, Some((&amounts).into())) }
 }

@@ -1,5 +1,5 @@
 //! Remembers the session in which a model requested each MCP tool call, for clients that send only the tool call's ID
-//! to the MCP server, as Claude Code does (decision 0067).
+//! to the MCP server, as Claude Code does.
 //!
 //! The node that relays the model's response sends each ID to the other nodes, so that the ID survives that node. A
 //! tool call can arrive before that message, so a node that lacks an ID also queries the others.
@@ -165,22 +165,22 @@ struct Block<'a> {
 }
 
 /// Returns the IDs of the MCP tool calls in `chunk`. The relay never splits an event or a complete message.
-fn mcp_tool_use_ids(chunk: &[u8], is_stream: bool) -> Vec<Cow<'_, str>> {
-    let has_tool_use = |text: &&[u8]| memmem::find(text, b"\"tool_use\"").is_some();
-    if !has_tool_use(&chunk) {
+fn mcp_tool_use_ids(chunk: &[u8], is_stream: bool) -> Vec<String> {
+    let has_tool_use = |text: &[u8]| memmem::find(text, b"\"tool_use\"").is_some();
+    if !has_tool_use(chunk) {
         return Vec::new();
     }
     let documents = match is_stream {
-        true => chunk.split(|byte| *byte == b'\n').filter_map(|line| line.strip_prefix(b"data:")).collect(),
-        false => vec![chunk],
+        true => dialects::sse::data(chunk).collect(),
+        false => vec![Cow::Borrowed(chunk)],
     };
-    let documents = documents.into_iter().filter(has_tool_use);
+    let documents = documents.iter().filter(|json| has_tool_use(json));
     let parsed = documents.filter_map(|json| serde_json::from_slice::<Blocks<'_>>(json).ok());
     let is_mcp_call = |block: &Block<'_>| {
         block.kind == "tool_use" && block.name.as_ref().is_some_and(|name| name.starts_with(MCP_TOOL_PREFIX))
     };
     let blocks = parsed.flat_map(|blocks| blocks.content.into_iter().chain(blocks.content_block));
-    blocks.filter(is_mcp_call).filter_map(|block| block.id).collect()
+    blocks.filter(is_mcp_call).filter_map(|block| block.id.map(Cow::into_owned)).collect()
 }
 
 /// A body that shows each chunk to a function before it yields the chunk.

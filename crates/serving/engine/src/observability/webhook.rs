@@ -2,14 +2,13 @@
 
 mod description;
 mod pagerduty;
-mod signature;
 mod slack;
 
 use base::clock;
 use gateway_config::{AlertFormat, Quotas, SecretError};
+use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use signature::hmac;
 use std::time::Duration;
 
 /// The timeout for a webhook request.
@@ -62,10 +61,6 @@ pub struct DestinationClient(reqwest::Client);
 impl DestinationClient {
     /// Creates the client. It does not follow redirects, which would turn an alert into a GET request or send a routing
     /// key to another host.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the HTTP client cannot be created.
     pub fn new() -> Result<Self, WebhookConfigError> {
         client_builder()?
             .redirect(reqwest::redirect::Policy::none())
@@ -174,17 +169,14 @@ impl Webhook {
         let mut request = self.http.post(&self.url).header("content-type", "application/json");
         if !self.secret.is_empty() {
             let seconds = clock::wall_us() / 1_000_000;
-            let code = hmac(self.secret.as_bytes(), format!("{seconds}.{body}").as_bytes());
+            let key = hmac::Key::new(hmac::HMAC_SHA256, self.secret.as_bytes());
+            let code = hex::encode(hmac::sign(&key, format!("{seconds}.{body}").as_bytes()));
             request = request.header("x-tokligence-signature", format!("t={seconds},v1={code}"));
         }
         send_checked(request.body(body)).await
     }
 
     /// Sends a test alert with the given `id`. In PagerDuty, the alert is resolved immediately.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`Webhook::send`].
     pub async fn send_test(&self, id: &str) -> Result<(), DeliveryError> {
         let mut alert = json!({ "id": id, "type": "test", "what": "Test alert: your webhook is working." });
         self.send(&alert).await?;
@@ -196,10 +188,6 @@ impl Webhook {
     }
 
     /// Sends a heartbeat that indicates that the cluster is working.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`Webhook::send`].
     pub async fn send_heartbeat(&self) -> Result<(), DeliveryError> {
         send_checked(self.http.get(&self.heartbeat_url)).await
     }

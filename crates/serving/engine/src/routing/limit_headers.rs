@@ -190,28 +190,16 @@ fn parse_reset(text: &str, now_us: u64, in_seconds: bool) -> Option<(Duration, b
     }
 }
 
+/// The length of the longest duration that Go formats. `humantime` can panic on a longer text that overflows.
+const DURATION_BYTES_MAX: usize = "2562047h47m16.854775807s".len();
+
 /// Parses a duration in OpenAI's format: `12ms`, `1s`, `6m0s`, `1h0m5.5s`, or a plain number of seconds.
 fn parse_duration(text: &str) -> Option<Duration> {
-    let mut total = 0.0;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
-        let number: f64 = rest[..digits].parse().ok()?;
-        rest = &rest[digits..];
-        let letters = rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len());
-        total += number
-            * match &rest[..letters] {
-                "" | "s" => 1.0,
-                "ms" => 0.001,
-                "us" => 0.000_001,
-                "m" => 60.0,
-                "h" => 3_600.0,
-                "d" => 86_400.0,
-                _ => return None,
-            };
-        rest = &rest[letters..];
+    match text.parse() {
+        Ok(seconds) => duration_from_seconds(seconds),
+        Err(_) if text.len() <= DURATION_BYTES_MAX => humantime::parse_duration(text).ok(),
+        Err(_) => None,
     }
-    duration_from_seconds(total).filter(|_| !text.is_empty())
 }
 
 #[cfg(test)]
@@ -224,7 +212,8 @@ mod tests {
         for (text, millis) in [("12ms", Some(12)), ("1s", Some(1_000)), ("6m0s", Some(360_000)), ("0.5", Some(500))] {
             assert_eq!(parse_duration(text), millis.map(Duration::from_millis), "{text}");
         }
-        for text in ["", "s", "1x", "-1s", "1e999s", "..", "1.2.3s"] {
+        assert_eq!(parse_duration("1h2m59.56s"), Some(Duration::from_millis(3_779_560)));
+        for text in ["", "s", "1x", "-1s", "-1", "inf", "1e999s", "..", "1.2.3s", "18446744073709551615s1000ms"] {
             assert_eq!(parse_duration(text), None, "{text}");
         }
     }

@@ -5,6 +5,7 @@
 
 use super::findings::Findings;
 use crate::error::Error;
+use base::clock::HOUR_US;
 use firewall::rules::Mode;
 use jobs::{Job, Jobs, Schedule};
 use ledger::model::TeamId;
@@ -18,8 +19,6 @@ use std::time::Duration;
 use store::db::sql::{Query, Row, dynamic_sql, sql};
 use store::db::{Database, DbTransaction};
 
-/// The number of microseconds in an hour.
-pub const HOUR_US: u64 = 3_600_000_000;
 /// The interval at which counts are written to the database.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum number of rows in one SQL upsert statement. It must be a power of two, because only power-of-two sizes

@@ -1,6 +1,6 @@
 //! Encrypts stored conversations that contain the original values which guardrails redacted before the model saw them.
 //! Every node has the encryption key, but the database does not. New conversations use this key only while a node
-//! without `seal.key` can be rolled back to an earlier release.
+//! has neither `seal.key` nor a generated key.
 
 use super::{ActiveRules, Firewall};
 use base64::Engine;

@@ -7,14 +7,14 @@ use super::external_filters::{FilterInput, Verdicts};
 use super::findings::Findings;
 use super::requests::BlockReason;
 use super::responses::ResponseRules;
-use super::streams::StreamScreener;
+use super::streams::{StreamScreener, write_with_data};
 use crate::error::Error;
 use axum::body::Body;
 use bytes::Bytes;
-use dialects::Wire;
 use dialects::gemini::reply::Framing;
 use dialects::text_visitor::stream::{self, EndedTexts, TextId};
 use dialects::text_visitor::{self, TextContext, TextVisitor};
+use dialects::{Wire, sse};
 use futures_util::future::BoxFuture;
 use http_body::Frame;
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,7 +96,7 @@ impl ExternalFilterStream {
     /// because there is enough of it or a text has ended.
     fn buffer_events(&mut self, events: &str) -> bool {
         let mut is_over = false;
-        for data in events.lines().filter_map(|line| line.strip_prefix("data:")) {
+        for data in sse::data_text(events) {
             let data = data.trim();
             let found = stream::find_chunks(self.wire, data);
             is_over |= data == "[DONE]" || found.ended != EndedTexts::Others;
@@ -149,15 +149,14 @@ impl ExternalFilterStream {
         }
         let mut replace = TextReplacer { rules: &self.rules, verdicts, changed: &mut changed, blocked: None };
         let mut out = String::with_capacity(self.events.len());
-        for line in self.events.split_inclusive('\n') {
-            let Some(data) = line.strip_prefix("data:").map(str::trim) else {
-                out.push_str(line);
-                continue;
-            };
-            let new = text_visitor::visit_event(data, &stream::find_chunks(self.wire, data).chunks, &mut replace);
+        for event in sse::events(&self.events) {
+            let new = sse::data_text(event).next().and_then(|data| {
+                let data = data.trim();
+                text_visitor::visit_event(data, &stream::find_chunks(self.wire, data).chunks, &mut replace)
+            });
             match new {
-                Some(new) => out.extend(["data: ", &stream::strip_logprobs(new), "\n"]),
-                None => out.push_str(line),
+                Some(new) => write_with_data(&mut out, event, &stream::strip_logprobs(new)),
+                None => out.push_str(event),
             }
         }
         if let Some((rule, findings)) = replace.blocked {
@@ -186,7 +185,7 @@ impl ExternalFilterStream {
     fn frame_events(&mut self, events: Bytes, is_last: bool) -> Bytes {
         let Some(framing) = &mut self.framing else { return events };
         let mut out = Vec::with_capacity(events.len());
-        for data in String::from_utf8_lossy(&events).lines().filter_map(|line| line.strip_prefix("data:")) {
+        for data in sse::data_text(&String::from_utf8_lossy(&events)) {
             framing.write_element(&mut out, data.trim());
         }
         if is_last {
@@ -203,7 +202,7 @@ impl ExternalFilterStream {
         match cause {
             Ok(blocked) => {
                 tracing::warn!(request_id = %self.id, rule = %blocked.rule, "a guardrail stopped a stream");
-                for data in self.events.lines().filter_map(|line| line.strip_prefix("data:")) {
+                for data in sse::data_text(&self.events) {
                     self.end_tracker.start_if_needed(data.trim());
                 }
                 self.end_tracker.finish_blocked(&blocked, 0).into()

@@ -2,7 +2,8 @@
 //!
 //! Requests that a rule blocked have no usage record. They are counted with the rejections instead.
 
-use super::counts::{HOUR_US, RuleCount};
+use super::counts::RuleCount;
+use base::clock::HOUR_US;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use store::db::Database;
@@ -19,9 +20,6 @@ pub enum MatchGrouping {
 
 /// Returns the guardrail match counts in a range of hours since the Unix epoch, each paired with the name of its API
 /// key or team, depending on `by`. When grouping by team, the name is `None` for keys without a team.
-///
-/// # Errors
-/// Returns an error if the database is unavailable.
 pub async fn counts_by_group(
     database: &Database,
     hours: Range<u64>,

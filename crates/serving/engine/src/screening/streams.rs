@@ -9,9 +9,9 @@ use super::requests::BlockReason;
 use super::responses::{ResponseRules, ResponseVisitor};
 use crate::error::{Error, envelope};
 use bytes::Bytes;
-use dialects::Wire;
 use dialects::text_visitor::stream::{self, EndedTexts, TextId, TextKind};
 use dialects::text_visitor::{self, TextContext, TextVisitor};
+use dialects::{Wire, sse};
 use firewall::json_filter::JsonFilter;
 use firewall::response_filter::{FilterEvent, ResponseFilter};
 use std::collections::BTreeMap;
@@ -114,18 +114,14 @@ impl StreamScreener {
             out.push_str(&text[from..]);
             return Ok(());
         }
-        for event in split_events(text) {
-            let data = event_data(event);
+        for event in sse::events(text) {
+            let data = sse::data_text(event).next().unwrap_or_default();
             let mut added = Vec::new();
             let changed = if data.is_empty() { Ok(None) } else { self.screen_event(&data, &mut added) };
             added.iter().for_each(|event| self.write(event, out));
             match changed? {
                 None => out.push_str(event),
-                Some(changed) => {
-                    let others = event.lines().filter(|line| !line.is_empty() && !line.starts_with("data:"));
-                    others.for_each(|line| out.extend([line, "\n"]));
-                    out.extend(["data: ", &changed, "\n\n"]);
-                }
+                Some(changed) => write_with_data(out, event, &changed),
             }
         }
         Ok(())
@@ -133,10 +129,6 @@ impl StreamScreener {
 
     /// Returns stream events that contain all text that was held back because it could have been the start of a
     /// guardrail match. Call this when a stream ends without a final event.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`StreamScreener::screen_events`].
     pub fn finish(&mut self) -> Result<String, BlockReason> {
         let mut added = Vec::new();
         let mut out = String::new();
@@ -412,24 +404,12 @@ impl TextVisitor for EventVisitor<'_> {
     }
 }
 
-/// Splits a stream into events, each including its trailing blank line.
-fn split_events(text: &str) -> impl Iterator<Item = &str> {
-    let mut rest = text;
-    std::iter::from_fn(move || {
-        if rest.is_empty() {
-            return None;
-        }
-        let ends = [rest.find("\n\n").map(|at| at + 2), rest.find("\n\r\n").map(|at| at + 3)];
-        let end = ends.into_iter().flatten().min().unwrap_or(rest.len());
-        let (event, left) = rest.split_at(end);
-        rest = left;
-        Some(event)
-    })
-}
-
-fn event_data(event: &str) -> String {
-    let lines = event.lines().filter_map(|line| line.strip_prefix("data:"));
-    lines.map(|line| line.strip_prefix(' ').unwrap_or(line)).collect::<Vec<_>>().join("\n")
+/// Appends `event` to `out` with its data replaced by `data`.
+pub(super) fn write_with_data(out: &mut String, event: &str, data: &str) {
+    let others = event.lines().filter(|line| !line.is_empty() && !line.starts_with("data:"));
+    others.for_each(|line| out.extend([line, "\n"]));
+    data.split('\n').for_each(|line| out.extend(["data: ", line, "\n"]));
+    out.push('\n');
 }
 
 /// Returns the byte ranges of the top-level objects in a fragment of a JSON array.

@@ -1,10 +1,11 @@
 //! Converts Bedrock's binary event stream to server-sent events, for Converse and for older Claude models.
 //!
-//! The message layout is `length u32 | length of headers u32 | CRC32 | headers | payload | CRC32`, big-endian. Source:
-//! Smithy, "Amazon Event Stream Specification".
+//! Source of the prelude's layout and the size limits: Smithy, "Amazon Event Stream Specification".
 
 use super::UpstreamResponse;
 use crate::resources::memory::ResponseMemory;
+use aws_smithy_eventstream::frame::read_message_from;
+use aws_smithy_types::event_stream::Message;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes, BytesMut};
@@ -20,36 +21,28 @@ pub(super) const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
 /// The size in bytes of the prelude that starts each event stream message: the total length, the length of the headers
 /// and a CRC32.
 const PRELUDE_BYTES: usize = 12;
-const CHECKSUM_BYTES: usize = 4;
-/// The maximum size in bytes of one message, according to the AWS event stream specification.
+/// The maximum size in bytes of one message.
 const BYTES_MAX: usize = 25 << 20;
-/// The number of copies of a message while it is converted: the buffer, the decoded payload and the event.
-const MESSAGE_COPIES: usize = 3;
+const HEADER_BYTES_MAX: usize = 128 << 10;
+/// The number of copies of a message while it is converted: the buffer, the payload, its decoding and the event.
+const MESSAGE_COPIES: usize = 4;
 
 /// An error for a stream that violates the AWS event stream specification.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the event stream is malformed")]
 struct MalformedStream;
 
-/// One message of an AWS event stream, the binary format in which Bedrock streams responses.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Message {
-    /// The message's string-valued headers.
-    headers: Vec<(String, String)>,
-    payload: Bytes,
+/// Returns the value of a message's string header.
+fn header<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
+    let header = message.headers().iter().find(|header| header.name().as_str() == name)?;
+    Some(header.value().as_string().ok()?.as_str())
 }
 
-impl Message {
-    fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
-    }
-
-    /// Returns the name and the text of the error that this message reports.
-    fn error(&self) -> (&str, String) {
-        let name = self.header(":exception-type").or(self.header(":error-code")).unwrap_or("error");
-        let payload = json_limits::parse_tree(&self.payload[..]).unwrap_or_default();
-        (name, payload["message"].as_str().or(self.header(":error-message")).unwrap_or(name).to_owned())
-    }
+/// Returns the name and the text of the error that a message reports.
+fn reported_error(message: &Message) -> (&str, String) {
+    let name = header(message, ":exception-type").or(header(message, ":error-code")).unwrap_or("error");
+    let payload = json_limits::parse_tree(message.payload()).unwrap_or_default();
+    (name, payload["message"].as_str().or(header(message, ":error-message")).unwrap_or(name).to_owned())
 }
 
 /// Converts a response body from the AWS event stream format to server-sent events. The new body returns an error at
@@ -102,11 +95,11 @@ fn data_event(parts: &[&[u8]]) -> Bytes {
 /// Converts a message of a Converse stream to the event that `dialects::Reader` expects. Returns `None` if the message
 /// is malformed.
 fn to_converse_event(message: &Message) -> Option<Bytes> {
-    if message.header(":message-type")? == "event" {
-        let name = Value::from(message.header(":event-type")?).to_string();
-        return Some(data_event(&[b"{", name.as_bytes(), b":", &message.payload, b"}"]));
+    if header(message, ":message-type")? == "event" {
+        let name = Value::from(header(message, ":event-type")?).to_string();
+        return Some(data_event(&[b"{", name.as_bytes(), b":", message.payload(), b"}"]));
     }
-    let (name, text) = message.error();
+    let (name, text) = reported_error(message);
     Some(data_event(&[json!({ "exception": { "type": name, "message": text } }).to_string().as_bytes()]))
 }
 
@@ -115,49 +108,26 @@ fn take_message(buffer: &mut BytesMut) -> Result<Option<Message>, MalformedStrea
     let Some(mut prelude) = buffer.get(..PRELUDE_BYTES) else { return Ok(None) };
     let length = prelude.get_u32() as usize;
     let headers_length = prelude.get_u32() as usize;
-    let fits = length <= BYTES_MAX
-        && length.checked_sub(PRELUDE_BYTES + CHECKSUM_BYTES).is_some_and(|available| headers_length <= available);
-    if prelude.get_u32() != crc32fast::hash(&buffer[..8]) || !fits {
+    // The library's incremental decoder would buffer up to 4 GB before it checks the prelude.
+    if prelude.get_u32() != crc32fast::hash(&buffer[..8]) || length > BYTES_MAX || headers_length > HEADER_BYTES_MAX {
         return Err(MalformedStream);
     }
     if buffer.len() < length {
         return Ok(None);
     }
-    let mut message = buffer.split_to(length).freeze();
-    if message.split_off(length - CHECKSUM_BYTES).get_u32() != crc32fast::hash(&message) {
-        return Err(MalformedStream);
-    }
-    let payload = message.split_off(PRELUDE_BYTES + headers_length);
-    Ok(Some(Message { headers: parse_string_headers(&message[PRELUDE_BYTES..]).ok_or(MalformedStream)?, payload }))
-}
-
-fn parse_string_headers(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
-    let mut found = Vec::new();
-    while let Ok(name_length) = headers.try_get_u8() {
-        let name = headers.split_off(..usize::from(name_length))?;
-        let kind = headers.try_get_u8().ok()?;
-        let length = match kind {
-            6 | 7 => usize::from(headers.try_get_u16().ok()?),
-            fixed => *[0, 0, 1, 2, 4, 8, 0, 0, 8, 16].get(usize::from(fixed))?,
-        };
-        let value = headers.split_off(..length)?;
-        if kind == 7 {
-            found.push((String::from_utf8(name.to_vec()).ok()?, String::from_utf8(value.to_vec()).ok()?));
-        }
-    }
-    Some(found)
+    read_message_from(buffer.split_to(length)).map(Some).map_err(|_| MalformedStream)
 }
 
 /// Converts one Bedrock event stream message to a server-sent event in Anthropic's format. Returns `None` if the
 /// message is malformed. The Bedrock event and exception names come from `ResponseStream` in botocore's bedrock-runtime
 /// model.
 fn to_sse_event(message: &Message) -> Option<Bytes> {
-    let payload = json_limits::parse_tree(&message.payload[..]).unwrap_or_default();
-    let data = match (message.header(":message-type")?, message.header(":event-type")) {
+    let payload = json_limits::parse_tree(message.payload()).unwrap_or_default();
+    let data = match (header(message, ":message-type")?, header(message, ":event-type")) {
         ("event", Some("chunk")) => json_limits::parse_tree(&STANDARD.decode(payload["bytes"].as_str()?).ok()?)?,
         ("event", _) => json!({ "type": "ping" }),
         _ => {
-            let (name, error_message) = message.error();
+            let (name, error_message) = reported_error(message);
             let kind = match name {
                 "throttlingException" => "rate_limit_error",
                 "serviceUnavailableException" => "overloaded_error",
@@ -195,8 +165,8 @@ mod tests {
             held.extend_from_slice(&[byte]);
             read.extend(take_message(&mut held).unwrap());
         }
-        let first = Message { headers: vec![("str".into(), "some str".into())], payload: "some payload".into() };
-        assert_eq!(read, [first, Message { payload: "another test payload".into(), ..Message::default() }]);
+        let read: Vec<_> = read.iter().map(|message| (header(message, "str"), &message.payload()[..])).collect();
+        assert_eq!(read, [(Some("some str"), &b"some payload"[..]), (None, b"another test payload")]);
     }
 
     #[test]
@@ -207,13 +177,23 @@ mod tests {
             changed[at] ^= 0x40;
             assert_eq!(take_message(&mut changed), Err(MalformedStream), "{at}");
         }
-        assert_eq!(
-            [
-                parse_string_headers(b"\x09a"),
-                parse_string_headers(b"\x01a\x07\xff\xffb"),
-                parse_string_headers(b"\x01a\x60")
-            ],
-            [None, None, None]
-        );
+    }
+
+    #[test]
+    fn malformed_headers_and_lengths_are_rejected_despite_valid_checksums() {
+        let frame = |length: usize, headers_length: usize, content: &[u8]| {
+            let mut frame = [length, headers_length].map(|n| u32::try_from(n).unwrap().to_be_bytes()).concat();
+            frame.extend(crc32fast::hash(&frame).to_be_bytes());
+            frame.extend(content);
+            frame.extend(crc32fast::hash(&frame).to_be_bytes());
+            take_message(&mut BytesMut::from(&frame[..]))
+        };
+        assert!(matches!(frame(19, 3, b"\x01a\x00"), Ok(Some(_))));
+        for headers in [&b"\x09a"[..], b"\x01a\x07\xff\xffb", b"\x01a\x60", b"\x01a\x09", b"\x04abc"] {
+            assert_eq!(frame(16 + headers.len(), headers.len(), headers), Err(MalformedStream), "{headers:?}");
+        }
+        for (length, headers_length) in [(0, 0), (15, 0), (16, 2), (BYTES_MAX + 1, 0), (BYTES_MAX, 1 << 20)] {
+            assert_eq!(frame(length, headers_length, b""), Err(MalformedStream), "{length} {headers_length}");
+        }
     }
 }

@@ -77,7 +77,7 @@ impl CheckRequest {
         caching: PromptCaching<'_>,
     ) -> Result<Self, String> {
         let body = Bytes::from(body.to_string());
-        let outline = Wire::parse_outline(route, &body).map_err(|error| error.to_string())?;
+        let outline = dialects::parse_outline(route, &body).map_err(|error| error.to_string())?;
         let wire = target.upstream_wire(route.wire).ok_or("the provider does not support this endpoint")?;
         let (wire, profile) = target.profile(route.wire, wire, model);
         let changes = RequestChanges { model, output_max, output_field: target.output_field, profile, caching };
@@ -85,7 +85,9 @@ impl CheckRequest {
             dialects::build_upstream_body(&outline, &body, wire, changes).map_err(|error| error.to_string())?;
         let api = target.cloud.as_ref().map(|cloud| cloud.api);
         let body = written.body.to_bytes();
-        let fitted = api.map(|api| api.adapt_request(wire, model, &body, &ClaudeHeaders::default())).transpose();
+        let fitted = api
+            .map(|api| dialects::cloud::adapt_request(api, wire, model, &body, &ClaudeHeaders::default()))
+            .transpose();
         let body = fitted.map_err(|error| error.to_string())?.flatten().map_or(body, Bytes::from);
         let is_stream = outline.params.stream;
         let path = api.map_or_else(|| wire.path(model, is_stream), |api| api.path(wire, model, is_stream));
@@ -279,9 +281,8 @@ fn validate_response(call: &str, wire: Wire, rewrites: Rewrites, whole: &[u8]) -
     let mut reader = Reader::new(wire, "trial").with_rewrites(rewrites);
     let mut events = Vec::new();
     if call == "stream" {
-        let lines = whole.split(|&byte| byte == b'\n').filter_map(|line| line.strip_prefix(b"data:"));
-        for data in lines {
-            reader.parse_event(data, &mut events).map_err(|problem| format!("a stream event {problem}"))?;
+        for data in dialects::sse::data(whole) {
+            reader.parse_event(&data, &mut events).map_err(|problem| format!("a stream event {problem}"))?;
         }
     } else {
         reader.parse_response(whole, &mut events).map_err(|problem| format!("the response {problem}"))?;

@@ -184,7 +184,7 @@ fn token_from_keys([id, secret, session, end]: [Option<&str>; 4]) -> Option<Toke
 
 fn parse_sts_response(xml: &str) -> Result<Token, String> {
     let found = ["AccessKeyId", "SecretAccessKey", "SessionToken", "Expiration"].map(|name| xml_element(xml, name));
-    token_from_keys(found).ok_or_else(|| format!("{STS} returned no credentials"))
+    token_from_keys(found.each_ref().map(Option::as_deref)).ok_or_else(|| format!("{STS} returned no credentials"))
 }
 
 /// Parses AWS credentials from the JSON response of the service `service_name`. The credentials can be missing even

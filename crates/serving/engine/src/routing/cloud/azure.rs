@@ -10,6 +10,7 @@ use super::token_client::{TokenClient, fetch_json, url_encode};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use gateway_config::{CloudVariables, TokenService};
+use jsonwebtoken::{Algorithm, Header};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::json as value;
@@ -69,11 +70,11 @@ pub(super) async fn fetch_token(
 
 fn sign_client_assertion(pem: &str, id: &str, url: &str) -> Option<String> {
     let thumbprint = URL_SAFE_NO_PAD.encode(Sha256::digest(CertificateDer::from_pem_slice(pem.as_bytes()).ok()?));
-    let header = value!({ "typ": "JWT", "alg": "PS256", "x5t#S256": thumbprint });
+    let header = Header { x5t_s256: Some(thumbprint), ..Header::new(Algorithm::PS256) };
     let nonce = format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?);
     let now = now_s();
     let claims = value!({ "jti": nonce, "aud": url, "iss": id, "sub": id, "nbf": now, "exp": now + 600 });
-    jwt::sign(pem, &ring::signature::RSA_PSS_SHA256, &header, &claims)
+    jwt::sign(pem, &header, &claims)
 }
 
 async fn managed_identity_token(

@@ -8,6 +8,7 @@ use super::token::{self, Token, now_s, time_until};
 use super::token_client::{TokenClient, fetch_json, fetch_text, url_encode};
 use gateway_config::{CloudVariables, TokenService};
 use http::{HeaderValue, Method};
+use jsonwebtoken::{Algorithm, Header};
 use serde_json::{Value, json as value};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
@@ -81,11 +82,12 @@ async fn exchange_credentials(
     let url = field("token_uri").map_or_else(|_| variables.token_service_url(TokenService::GoogleOauth), str::to_owned);
     let response = match field("type")? {
         "service_account" => {
-            let header = value!({ "typ": "JWT", "alg": "RS256", "kid": file["private_key_id"] });
+            let kid = file["private_key_id"].as_str().map(str::to_owned);
+            let header = Header { kid, ..Header::new(Algorithm::RS256) };
             let from = field("client_email")?;
             let now = now_s();
             let claims = value!({ "iss": from, "aud": AUDIENCE, "scope": scope, "iat": now, "exp": now + 3_600 });
-            let assertion = jwt::sign(field("private_key")?, &ring::signature::RSA_PKCS1_SHA256, &header, &claims);
+            let assertion = jwt::sign(field("private_key")?, &header, &claims);
             let assertion = assertion.ok_or("`private_key` is not a valid RSA key")?;
             let form = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", &assertion)];
             fetch_json(TOKEN_SERVICE_LABEL, client.post_form(&url, &form), &[&assertion]).await?

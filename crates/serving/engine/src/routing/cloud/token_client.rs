@@ -5,6 +5,8 @@ use crate::resources::memory::read_document;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use quick_xml::escape::unescape;
+use quick_xml::events::Event;
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 use std::time::Duration;
@@ -102,9 +104,17 @@ pub(super) async fn fetch_json(service_name: &str, request: RequestBuilder, secr
 }
 
 /// Returns the text of the first element named `name` in an AWS XML response, or `None` if there is no such element.
-/// Only tags without attributes are recognized, because the AWS elements that are read have none.
-pub(super) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    Some(xml.split_once(&format!("<{name}>"))?.1.split_once(&format!("</{name}>"))?.0.trim())
+pub(super) fn xml_element(xml: &str, name: &str) -> Option<String> {
+    let mut reader = quick_xml::Reader::from_str(xml);
+    loop {
+        match reader.read_event().ok()? {
+            Event::Start(tag) if tag.local_name().as_ref() == name => {
+                return Some(unescape(&reader.read_text(tag.name()).ok()?).ok()?.trim().to_owned());
+            }
+            Event::Eof => return None,
+            _ => {}
+        }
+    }
 }
 
 /// Extracts the code and message from an OAuth (RFC 6749, 5.2), Google API or AWS error response, and redacts
@@ -112,13 +122,17 @@ pub(super) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 pub(super) fn error_message(body: &str, secrets: &[&str]) -> String {
     let value: Value = serde_json::from_str(body).unwrap_or_default();
     let extract = |paths: &[&str], name| {
-        paths.iter().find_map(|path| value.pointer(path)?.as_str()).or_else(|| xml_element(body, name))
+        paths
+            .iter()
+            .find_map(|path| value.pointer(path)?.as_str())
+            .map(str::to_owned)
+            .or_else(|| xml_element(body, name))
     };
     let code = extract(&["/error", "/error/status", "/Code", "/code"], "Code");
     let message = extract(&["/error_description", "/error/message", "/Message", "/message"], "Message");
     let redacted = match (code, message) {
         (Some(code), Some(message)) => format!("{code}: {message}"),
-        _ => code.or(message).unwrap_or(body).to_owned(),
+        (code, message) => code.or(message).unwrap_or_else(|| body.to_owned()),
     };
     let forms =
         secrets.iter().flat_map(|secret| [(*secret).to_owned(), utf8_percent_encode(secret, RESERVED).to_string()]);
@@ -147,6 +161,7 @@ mod tests {
             ),
             (r#"{"error":{"code":403,"message":"no right","status":"DENIED"}}"#, "DENIED: no right"),
             ("<ErrorResponse><Error><Code>Denied</Code><Message>no a%2Fb</Message></Error>", "Denied: no ***"),
+            ("<Error><Message>&lt;role&gt; has no a&#47;b</Message></Error>", "<role> has no ***"),
             ("no \u{1b}service account\n", "no service account"),
         ] {
             assert_eq!(error_message(body, &["a/b", ""]), expected);

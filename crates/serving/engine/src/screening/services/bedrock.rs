@@ -34,7 +34,7 @@ pub(super) async fn check(
     is_response: bool,
 ) -> Result<Vec<Verdict>, Failure> {
     let [guardrail, version] = [&client.service.guardrail, &client.service.guardrail_version];
-    let guardrail = utf8_percent_encode(guardrail, NON_ALPHANUMERIC).to_string().replace("%2D", "-");
+    let guardrail = utf8_percent_encode(guardrail, const { &NON_ALPHANUMERIC.remove(b'-') });
     let path = &format!("/guardrail/{guardrail}/version/{version}/apply");
     let chunks = pack(texts, REQUEST_CHARS_MAX);
     let source = if is_response { "OUTPUT" } else { "INPUT" };

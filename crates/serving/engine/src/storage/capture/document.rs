@@ -168,7 +168,7 @@ fn to_json(body: &[u8], is_event_stream: bool) -> Option<String> {
     if !is_event_stream {
         return (!text.is_empty()).then(|| as_json(&text));
     }
-    let events = text.lines().filter_map(|line| line.strip_prefix("data:")).map(|data| as_json(data.trim()));
+    let events = dialects::sse::data_text(&text).map(|data| as_json(data.trim()));
     Some(format!("[{}]", events.collect::<Vec<_>>().join(",")))
 }
 
