@@ -42,9 +42,6 @@ pub fn authenticate<'a>(
 }
 
 /// Authenticates a request to an MCP endpoint, and determines who pays.
-///
-/// # Errors
-/// Returns the same errors as [`authenticate`].
 pub fn authenticate_mcp<'a>(
     app: &'a App,
     head: &'a http::request::Parts,

@@ -54,12 +54,12 @@ pub(crate) async fn count(
     let (body, _) = inline_files(app, &route, file_owner, body, &mut parsing).await?;
     allowances.charge(caller.key_id(), body.len().saturating_sub(sent_bytes), boot_us());
     let wire = route.wire;
-    let outline = scan_off_reactor(&body, move |body| wire.parse_count_outline(body)).await??;
+    let outline = scan_off_reactor(&body, move |body| dialects::parse_count_outline(wire, body)).await??;
     let model = route.model.as_deref().unwrap_or(&outline.params.model);
     let found = pipeline::resolve_allowed_model(app, &caller, model)?;
     context.pool = Some(found.pool.label.clone());
     let tokens = prompt_tokens::count(&Arc::new(outline), &body, found.pool.tokenizer).await?;
-    let mut response = Response::new(Body::from(wire.token_count_body(tokens)));
+    let mut response = Response::new(Body::from(dialects::token_count_body(wire, tokens)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(response)
 }

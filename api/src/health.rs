@@ -32,7 +32,7 @@ pub(crate) fn ready(app: &App) -> Response<Body> {
 pub(crate) fn health(app: &App) -> Response<Body> {
     let reason = reason_not_ready(app);
     let degraded = scheduling_degraded(app).or_else(|| keys_degraded(app));
-    let status = match (reason, degraded) {
+    let status = match (&reason, degraded) {
         (Some(_), _) => "not_ready",
         (None, Some(_)) => "degraded",
         (None, None) => "ok",
@@ -110,12 +110,16 @@ fn keys_degraded(app: &App) -> Option<&'static str> {
     })
 }
 
-fn reason_not_ready(app: &App) -> Option<&'static str> {
-    match app.limit_status.health() {
-        _ if app.is_draining() => Some("draining"),
-        _ if app.journal.has_failed() => Some("the usage journal cannot be written"),
-        Health::NotReady(reason) => Some(reason),
-        _ if !app.identity.can_serve() => Some("the key store is unavailable and no API keys are cached"),
-        Health::Ready | Health::Degraded(_) => None,
+fn reason_not_ready(app: &App) -> Option<String> {
+    if let Some(blocker) = app.admission.upgrade_blocker() {
+        return Some(blocker);
     }
+    let reason = match app.limit_status.health() {
+        _ if app.is_draining() => "draining",
+        _ if app.journal.has_failed() => "the usage journal cannot be written",
+        Health::NotReady(reason) => reason,
+        _ if !app.identity.can_serve() => "the key store is unavailable and no API keys are cached",
+        Health::Ready | Health::Degraded(_) => return None,
+    };
+    Some(reason.to_owned())
 }

@@ -24,9 +24,9 @@ pub(crate) struct ClientPrompt {
 }
 
 impl ClientPrompt {
-    /// Returns `None` if the request is too small to be cached, or if the cluster does not record turns.
+    /// Returns `None` if the request is too small to be cached, or if the request log is off.
     pub(crate) fn new(app: &App, caller: &Caller, model: &str, body: &Bytes) -> Option<Box<Self>> {
-        let key = app.prompt_key.get().filter(|_| body.len() >= BODY_BYTES_MIN && app.admission.has_release(5))?;
+        let key = app.prompt_key.get().filter(|_| body.len() >= BODY_BYTES_MIN)?;
         let key = key.for_caller([caller.team().map(|id| id.0), caller.user().map(|id| id.0), Some(caller.key_id().0)]);
         Some(Box::new(Self { key, body: body.clone(), requested_model: key.hash_name(model) }))
     }

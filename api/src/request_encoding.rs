@@ -168,7 +168,8 @@ impl EncodingParams {
                 |field: &&str| written.changed.contains(field) || written.omitted.iter().any(|name| name == field);
             written.changed.extend(form.repaired_field.filter(|field| !is_reported(field)));
             if let Some((cloud, claude_headers)) = cloud.as_deref()
-                && let Some(fitted) = cloud.adapt_request(wire, model, &written.body.to_bytes(), claude_headers)?
+                && let Some(fitted) =
+                    dialects::cloud::adapt_request(*cloud, wire, model, &written.body.to_bytes(), claude_headers)?
             {
                 written.body = dialects::share_long_strings(&body, fitted.into());
             }

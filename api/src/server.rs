@@ -18,7 +18,6 @@ use engine::observability::rejected_clients::RejectedClients;
 use engine::request::body::DrainOnDropBody;
 use engine::request::context::Arrival;
 use engine::resources::core_runtimes::{self, Cores};
-use engine::resources::overload::Stage;
 use forwarded::TrustedProxies;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};
@@ -30,6 +29,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use idle::{ConnectionActivity, ConnectionSlot, Connections, RequestTimer, ResponseBody};
+use shedding::Obstacle;
 use socket::{Socket, SocketTimeouts, Version};
 use std::convert::Infallible;
 use std::error::Error;
@@ -281,7 +281,7 @@ async fn serve_requests(
         let arrival = Arrival { id: shared.app.request_ids.next(), at_us: base::clock::boot_us(), client };
         let response = match shedding::try_start(&shared.app, &request) {
             Ok(()) => Either::Left(respond(&shared, arrival, request)),
-            Err(stage) => Either::Right(respond_or_shed(shared.clone(), arrival, request, stage)),
+            Err(obstacle) => Either::Right(respond_or_shed(shared.clone(), arrival, request, obstacle)),
         };
         response.map(|mut response| {
             if let Some(origin) = origin {
@@ -360,17 +360,17 @@ fn respond(
 }
 
 /// Queues a request that arrived while the node's CPU is overloaded. Serves it once capacity is available, or returns
-/// an error response if load shedding drops it.
+/// an error response if load shedding drops it or the cluster waits for an upgrade.
 fn respond_or_shed(
     state: Arc<ListenerState>,
     arrival: Arrival,
     request: Request<Body>,
-    stage: Stage,
+    obstacle: Obstacle,
 ) -> BoxFuture<'static, Response<Body>> {
     let request = Box::new(request);
     Box::pin(async move {
         // The inner box is freed before the request continues to wait for a limit or a provider.
-        let response = match Box::pin(shedding::wait(&state.app, arrival, *request, stage)).await {
+        let response = match Box::pin(shedding::wait(&state.app, arrival, *request, obstacle)).await {
             Ok(request) => respond(&state, arrival, request),
             Err(response) => return *response,
         };

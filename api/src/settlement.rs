@@ -196,12 +196,6 @@ pub(crate) struct Call {
     response_tail: Vec<u8>,
     /// The provider's own ID for the request.
     provider_request_id: Option<Arc<str>>,
-    /// Whether billing details may be written to usage journal records. This requires that every node in the cluster
-    /// runs a release that can read them.
-    records_terms: bool,
-    /// Whether all billing details may be written to the usage journal, which requires that every node can read version
-    /// 9 of the journal format. If false, only the details that the previous release can read are written.
-    records_all_terms: bool,
     /// Whether the call is free because the marketplace supplier interrupted it to reclaim its capacity.
     is_free: bool,
     pub(crate) progress: Progress,
@@ -254,8 +248,6 @@ impl Call {
             started_us: base::clock::boot_us(),
             response_tail: Vec::new(),
             provider_request_id: None,
-            records_terms: app.admission.has_release(3),
-            records_all_terms: app.admission.has_release(4),
             is_free: false,
             progress: Progress::new(now),
             abandoned_by: None,
@@ -325,7 +317,7 @@ impl Call {
 
     /// Records a provider request ID that arrives after the response headers.
     pub(crate) fn set_provider_request_id(&mut self, id: &str) {
-        self.provider_request_id = self.records_terms.then(|| id.into());
+        self.provider_request_id = Some(id.into());
     }
 
     /// Returns the `usage` that the upstream reported, limited to plausible values. If its token or tool call counts

@@ -248,7 +248,10 @@ async fn invalid_or_oversized_input_is_rejected_before_any_line_runs() {
         (&batch["status"], problems),
         (&json!("failed"), expected.map(|(code, line)| (json!(code), json!(line))).to_vec())
     );
-    assert_eq!(create_with(&app.client, &lines(1), "8d", &[]).await.json()["error"]["param"], "completion_window");
+    for window in ["8d", "18446744073709551615s1000ms"] {
+        let rejected = create_with(&app.client, &lines(1), window, &[]).await;
+        assert_eq!(rejected.json()["error"]["param"], "completion_window");
+    }
     assert_eq!(send_file(&app.client, "fine-tune", "x").await.json()["error"]["param"], "purpose");
     let many: String = (0..=50_000)
         .map(|at| {
@@ -354,7 +357,7 @@ async fn message_batches_run_on_any_model_and_admins_see_and_cancel_them() {
     let listed = crate::command::cli_json(&app.gateway, &["batch", "list", "--all-keys"]).await;
     assert_eq!((&listed[0]["id"], &listed[0]["status"]), (&json!(id), &json!("in_progress")));
     let console = crate::console::signed_in(&app).await;
-    let page = console.get("/console/requests/batches").await.1;
+    let page = console.get("/console/batches").await.1;
     assert!(page.contains("In progress") && page.contains("0 of 1"), "{page}");
     let page = console.get(&format!("/console/batches/{id}?dialog=cancel")).await.1;
     assert!(page.contains(&format!("delete /batches/{}", id.replace('_', "%5F"))), "{page}");

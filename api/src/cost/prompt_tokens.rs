@@ -13,9 +13,6 @@ use std::sync::Arc;
 const INLINE_LOOKUP_BYTES_MAX: usize = 1 << 20;
 
 /// Counts the input tokens of a request body.
-///
-/// # Errors
-/// Returns an error if the node is shutting down.
 pub(crate) async fn count(outline: &Arc<RequestOutline>, body: &Bytes, tokenizer: Tokenizer) -> Result<u64, Error> {
     if body.len() <= INLINE_LOOKUP_BYTES_MAX
         && let Some(tokens) = outline.count_cached_prompt(body, tokenizer)

@@ -45,9 +45,6 @@ impl QuotaRequester<'_> {
 
 /// Prepares a rejected request for another admission attempt by lowering its output cap or waiting for other requests
 /// to complete.
-///
-/// # Errors
-/// Returns the final rejection if the request cannot be made to fit.
 pub(crate) async fn shrink_or_wait(
     app: &App,
     requester: QuotaRequester<'_>,

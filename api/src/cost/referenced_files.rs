@@ -82,7 +82,7 @@ mod tests {
             request[prompt] = json!([{}]);
         }
         let body = request.to_string().into_bytes();
-        find(&Wire::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body, Markers::find(&body))
+        find(&dialects::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body, Markers::find(&body))
     }
 
     #[test]

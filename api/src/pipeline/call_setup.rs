@@ -223,7 +223,8 @@ pub(super) fn call_terms(
         used_max: estimate.cap.map_or(UNCAPPED_MAX, of_choices),
         price: price.clone(),
         has_fallback_price,
-        charges_reported_cost: has_fallback_price || !price.is_known() && !is_trade && app.uses_fallback_prices(),
+        charges_reported_cost: has_fallback_price
+            || !price.is_known() && !is_trade && app.prices.uses_fallback_prices(),
         interruption: interruption_terms(request, (target, wire), price, is_trade),
         checked: (!request.uses_batch_service()).then(|| CheckedCall {
             checker: app.health_checker.clone(),
@@ -311,7 +312,6 @@ pub(super) fn relay_options(
 }
 
 pub(super) fn build_intent(
-    app: &App,
     request: &ParsedRequest,
     permit: &AdmissionPermit,
     (target, has_fallback_price): (&Target, bool),
@@ -346,6 +346,6 @@ pub(super) fn build_intent(
         },
         counted: permit.counted_quotas.for_record(request.caller.team(), request.caller.ancestors()),
         started_wall_us: base::clock::wall_us(),
-        served: app.admission.has_release(5).then_some(served),
+        served: Some(served),
     }
 }

@@ -1,5 +1,4 @@
-//! Gets the upstream connection for an admitted request, and renews the admission if that took too long (decision
-//! 0050).
+//! Gets the upstream connection for an admitted request, and renews the admission if that took too long.
 //!
 //! An admission is valid for 100 ms, and opening a connection can take much longer. The request therefore keeps the
 //! connection and exchanges its admission for a new one, ahead of the queue. The request is not routed again, so the

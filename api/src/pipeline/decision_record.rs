@@ -32,7 +32,7 @@ pub(super) struct PendingAdmission<'a> {
 
 impl<'a> PendingAdmission<'a> {
     pub(super) fn start(app: &'a App, request: &ParsedRequest, context: &RequestContext, started_us: u64) -> Self {
-        let decision = app.writes_decisions(started_us).then(|| {
+        let decision = app.activity.decisions.is_recording(started_us).then(|| {
             let estimate = &request.estimate;
             let caller = &request.caller;
             let terms = DecisionParams {

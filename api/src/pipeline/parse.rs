@@ -1,10 +1,10 @@
 //! Parses a request's outline during pipeline step 2, after removing the deviations that providers would reject.
 
 use bytes::Bytes;
+use dialects::Route;
 use dialects::agent_forms::standardize;
 use dialects::litellm_fields::strip_litellm_fields;
 use dialects::request_outline::RequestOutline;
-use dialects::{Route, Wire};
 use engine::app::App;
 use engine::error::Error;
 use engine::request::context::RequestContext;
@@ -22,15 +22,15 @@ pub(super) async fn parse(
 ) -> Result<(Arc<RequestOutline>, Bytes, Vec<String>), Error> {
     let route = route.clone();
     let (outline, standard, plain) = scan_off_reactor(&body, move |body| {
-        let outline = Wire::parse_outline(&route, body);
+        let outline = dialects::parse_outline(&route, body);
         let standard = if route.kind.is_none() { standardize(route.wire, outline.as_ref().ok(), body)? } else { None };
         // An outline refers to positions in its body, so each changed body needs a new outline.
         let (outline, body) = match &standard {
-            Some(standard) => (Wire::parse_outline(&route, &standard.body)?, &standard.body[..]),
+            Some(standard) => (dialects::parse_outline(&route, &standard.body)?, &standard.body[..]),
             None => (outline?, body),
         };
         let Some(plain) = strip_litellm_fields(&outline, body) else { return Ok((outline, standard, None)) };
-        Wire::parse_outline(&route, &plain.body).map(|outline| (outline, standard, Some(plain)))
+        dialects::parse_outline(&route, &plain.body).map(|outline| (outline, standard, Some(plain)))
     })
     .await??;
     let mut custom_tools = Vec::new();

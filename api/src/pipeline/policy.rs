@@ -11,12 +11,12 @@ use crate::origin::Origin;
 use crate::request_encoding::PreparedRequest;
 use crate::request_rules;
 use bytes::Bytes;
+use dialects::Route;
 use dialects::endpoints::Attachments;
 use dialects::files::InlinedFiles;
 use dialects::model_fields::{strip_model_overrides, tool_models};
 use dialects::request_outline::RequestOutline;
 use dialects::tokens::Tokenizer;
-use dialects::{Route, Wire};
 use engine::app::App;
 use engine::error::Error;
 use engine::request::context::RequestContext;
@@ -152,9 +152,6 @@ impl ScreenedRequest {
     /// Estimates the request's cost at `model`, and returns the request together with the estimate. If the
     /// prompt needs a fallback model with a larger context, or a routing rule selects another model, the returned request
     /// has that model's guardrails and restrictions applied.
-    ///
-    /// # Errors
-    /// Returns an error if [`estimate_cost`] or [`AppliedPolicy::apply`] fails.
     pub(super) async fn estimate(
         mut self,
         app: &App,
@@ -269,6 +266,6 @@ async fn remove_model_overrides(
     }
     let body = app.body_limits.memory.track_body(caller.key_id(), body.into())?;
     let route = original.route.clone();
-    let outline = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
+    let outline = scan_off_reactor(&body, move |body| dialects::parse_outline(&route, body)).await??;
     Ok((Arc::new(outline), body))
 }

@@ -1,9 +1,9 @@
 //! Replica support in the pipeline. The request states what it needs from a replica, and the ledger chooses the replica
-//! when it admits the request (decision 0045).
+//! when it admits the request.
 
 use super::ParsedRequest;
 use dialects::prefixes::Prefixes;
-use engine::admission::AdmissionPermit;
+use engine::admission::{AdmissionPermit, Rejection};
 use engine::app::App;
 use engine::error::Error;
 use engine::request::client_link::ClientLink;
@@ -27,7 +27,9 @@ pub(super) async fn replica_need(app: &App, request: &ParsedRequest) -> Result<A
             "Models with self-hosted replicas do not support Realtime sessions. Use another model.",
         ));
     }
-    app.admission.require_release(3, "replicas are unavailable").map_err(Error::Rejected)?;
+    if !app.admission.has_ledger_state() {
+        return Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) }.into());
+    }
     let outline = request.outline.clone();
     let estimate = &request.estimate;
     let Prefixes { hashes, is_continuation } =

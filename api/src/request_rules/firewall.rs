@@ -88,6 +88,6 @@ pub(crate) async fn screen_request(
     let Some(changed) = changed else { return Ok((outline, body, response_rules)) };
     let body = app.body_limits.memory.track_body(caller.key_id(), changed.into())?;
     let route = route.clone();
-    let outline = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
+    let outline = scan_off_reactor(&body, move |body| dialects::parse_outline(&route, body)).await??;
     Ok((Arc::new(outline), body, response_rules))
 }

@@ -138,7 +138,7 @@ mod tests {
     const ON: ToolLoops = ToolLoops { enabled: true, warn_at: 3, refuse_at: 5 };
 
     fn looked(wire: Wire, body: &[u8]) -> Result<Option<RepeatedCall>, Error> {
-        check(&ON, &Wire::parse_outline(&Route::from_wire(wire), body).unwrap(), body)
+        check(&ON, &dialects::parse_outline(&Route::from_wire(wire), body).unwrap(), body)
     }
 
     /// Builds a conversation that calls a tool with each of these arguments in order.
@@ -211,8 +211,11 @@ mod tests {
         let b = call(r#"{ "b": 2, "a": 1 }"#);
         let body = |turns: &[&Value]| json!({"model": "m", "messages": turns}).to_string().into_bytes();
         let times = |turns: &[&Value]| {
-            find_repeated_call(&Wire::parse_outline(&Route::from_wire(Wire::Chat), &body(turns)).unwrap(), &body(turns))
-                .map(|found| found.times)
+            find_repeated_call(
+                &dialects::parse_outline(&Route::from_wire(Wire::Chat), &body(turns)).unwrap(),
+                &body(turns),
+            )
+            .map(|found| found.times)
         };
         assert_eq!(times(&[&a, &b, &a]), Some(3));
         assert_eq!(times(&[&a, &b, &a, &user]), None);

@@ -1,8 +1,7 @@
 //! Restricts stored responses to the end user who created them.
 //!
 //! Rows are stored, and their space is counted, per API key. For a key that names end users, the stored JSON starts
-//! with one extra field that holds the end user's ID. Earlier releases can read such a row during a rolling upgrade.
-//! Their own rows have no such field, and remain available to the whole key.
+//! with one extra field that holds the end user's ID. A row without that field is available to the whole key.
 
 use super::store_unavailable_error;
 use crate::credential::END_USER_IN_BODY;

@@ -1,4 +1,4 @@
-//! Passes each client request through the node's overload protection, before its body is read (decision 0054).
+//! Delays or rejects a client request before its body is read, if the node is overloaded or waits for an upgrade.
 
 use crate::{credential, inference, response_headers, routes};
 use axum::body::Body;
@@ -6,7 +6,7 @@ use axum::extract::Request;
 use dialects::chat::RequestedTier;
 use engine::admission::priority;
 use engine::app::App;
-use engine::error::Error;
+use engine::error::{Error, envelope};
 use engine::request::context::Arrival;
 use engine::resources::overload::{Class, Stage, Verdict};
 use http::{Method, Response};
@@ -14,7 +14,7 @@ use http_body::Body as _;
 use ledger::model::Priority;
 use store::identity::Caller;
 
-/// The path prefixes that are exempt from overload protection, such as health checks, metrics and the admin API.
+/// The path prefixes that are never delayed or rejected here, such as health checks, metrics and the admin API.
 const EXEMPT_PATHS: [&str; 7] =
     ["/health", "/metrics", "/api/", "/console", "/externalscaler.", "/oauth/", "/.well-known/"];
 
@@ -25,25 +25,44 @@ const PLAYGROUND_PATH: &str = "/console/playground/chat";
 /// these endpoints.
 const NOT_MODEL_CALLS: [&str; 5] = ["/files", "/batches", "/count_tokens", "/input_tokens", ":countTokens"];
 
-/// Returns `Ok` if the node's overload protection lets the request start immediately. Otherwise, returns `Err` with the
-/// `Stage` to pass to [`wait`], which queues the request.
-pub(super) fn try_start(app: &App, request: &Request) -> Result<(), Stage> {
+/// The reason that a request cannot start immediately.
+#[derive(Clone, Copy)]
+pub(super) enum Obstacle {
+    /// The cluster is below the feature level at which nodes serve.
+    Upgrade,
+    /// The node is short of CPU at this stage.
+    Overload(Stage),
+}
+
+/// Returns `Ok` if the request can start immediately. Otherwise, returns the obstacle to pass to [`wait`].
+pub(super) fn try_start(app: &App, request: &Request) -> Result<(), Obstacle> {
     let path = request.uri().path();
     if path != PLAYGROUND_PATH && EXEMPT_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
         app.overload.record_exempt();
         return Ok(());
     }
-    app.overload.try_start(body_bytes(request))
+    if app.admission.upgrade_blocker().is_some() {
+        return Err(Obstacle::Upgrade);
+    }
+    app.overload.try_start(body_bytes(request)).map_err(Obstacle::Overload)
 }
 
 /// Waits until the overload protection lets the request start. Returns the request in that case, or the error response
-/// if the request was shed.
+/// if the request was rejected.
 pub(super) async fn wait(
     app: &App,
     arrival: Arrival,
     request: Request,
-    stage: Stage,
+    obstacle: Obstacle,
 ) -> Result<Request, Box<Response<Body>>> {
+    let Obstacle::Overload(stage) = obstacle else {
+        // Nothing is recorded, so that this node's journal stays readable if it is rolled back.
+        let family = routes::detect_family(&request);
+        let mut response = envelope::respond(&Error::Upgrading, family, arrival.id);
+        response_headers::add_common(response.headers_mut(), app, arrival.id);
+        routes::close_if_draining(app, request.version(), &mut response);
+        return Err(Box::new(response));
+    };
     let body_bytes = body_bytes(&request);
     let (head, body) = request.into_parts();
     let is_mcp = head.uri.path().split('/').nth(1) == Some("mcp");

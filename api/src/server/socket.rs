@@ -78,9 +78,6 @@ impl Socket {
     }
 
     /// Registers the socket with another runtime's reactor.
-    ///
-    /// # Errors
-    /// Returns an error if the socket cannot be deregistered from this runtime or registered with the new one.
     pub(super) fn move_to(mut self, runtime: &Handle) -> io::Result<Self> {
         let stream = self.stream.into_std()?;
         let _there = runtime.enter();

@@ -40,7 +40,7 @@ impl Call {
         let reported_nano_usd = usage.reported_nano_usd.filter(|_| usage.basis == UsageBasis::Reported && !is_cached);
         let cost_nano_usd = self.cost_to_charge(&usage, is_known, charge, reported_nano_usd);
         // An upper estimate protects budgets. In a rate limit, it would only delay other callers.
-        let tokens = if self.records_terms { charged.min(counted.total().max(self.reserved)) } else { charged };
+        let tokens = charged.min(counted.total().max(self.reserved));
         let mut used = Spend { tokens, extra_tokens: charged - tokens, cost_nano_usd, ..Spend::default() };
         if let Some(percent) = terms.cached_percent {
             used = rate_limit_tokens::actual_spend(&usage, used, percent);
@@ -64,7 +64,7 @@ impl Call {
             wait_us: u64::try_from(self.wait.as_micros()).unwrap_or(u64::MAX),
             guardrail_matches: terms.findings.as_ref().and_then(|findings| findings.settle()),
             provider_request_id: self.provider_request_id.clone(),
-            billing_details: billed.filter(|_| self.records_terms && (is_known || terms.usage_estimate.is_some())),
+            billing_details: (is_known || terms.usage_estimate.is_some()).then_some(billed),
             reported_nano_usd,
         };
         self.report_to_batch(&usage, &settled);
@@ -115,9 +115,8 @@ impl Call {
         settle_after_grace(permit, used, self.cancel_grace);
     }
 
-    /// Returns the cost of `usage` and the billing details for the usage record. During a rolling upgrade, the details
-    /// are limited to what the previous release can read.
-    fn bill(&self, usage: &Usage, target: &Target) -> (Charge, Option<BillingDetails>) {
+    /// Returns the cost of `usage` and the billing details for the usage record.
+    fn bill(&self, usage: &Usage, target: &Target) -> (Charge, BillingDetails) {
         let terms = &self.terms;
         let CallTerms { cache_write_percent, kind, is_conservative, .. } = **terms;
         let biller = Biller {
@@ -129,9 +128,7 @@ impl Call {
             has_marketplace_price: terms.deal.is_some(),
             has_fallback_price: terms.has_fallback_price,
         };
-        let (charge, billed) = biller.bill(usage);
-        let billed = if self.records_all_terms { Some(billed) } else { billed.for_previous_release() };
-        (charge, billed)
+        biller.bill(usage)
     }
 
     /// Reports the call's usage and cost to its batch, if it has one.

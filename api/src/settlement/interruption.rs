@@ -1,5 +1,5 @@
 //! The rule that settles a response whose usage has not arrived: read on if that is cheap, and otherwise charge an
-//! upper estimate (decision 0073).
+//! upper estimate.
 
 use super::{Call, CallEnding, InterruptSource};
 use dialects::chat::{ResponseSummary, Usage, UsageBasis, clearly_exceeds};

@@ -107,8 +107,7 @@ pub(super) fn estimate(
         has_hard_quota(applicable_limits(caller, payer.1, &names).iter(), |kind| kind.unit() == QuotaUnit::Tokens);
     // A model that is priced only per unit reports no tokens.
     let has_tokens = price.has_token_price() || !price.has_unit_price(measure.kind.unit);
-    let holds_more = of_tokens && has_tokens && app.admission.has_release(2);
-    let extra_tokens = if holds_more { measure.worst_case.total() - prompt_tokens } else { 0 };
+    let extra_tokens = if of_tokens && has_tokens { measure.worst_case.total() - prompt_tokens } else { 0 };
     Ok(CostEstimate {
         tenants: caller.limits_for_model(&names),
         rules: None,

@@ -77,9 +77,6 @@ pub(crate) async fn estimate_cost(
         (0, Surcharges::default())
     };
 
-    // Release 1 does not support reservations that count differently for quotas and rate limits.
-    let reserves_extra_tokens = has_hard_token_quota && app.admission.has_release(2);
-    let enforces_estimate = caller.request_tokens_max.is_some() || has_hard_token_quota && !reserves_extra_tokens;
     let estimator = Estimator {
         app,
         caller,
@@ -88,13 +85,13 @@ pub(crate) async fn estimate_cost(
         prompt_tokens,
         media_tokens: uncertain_media_tokens(&found.pool, outline, body, prompt_tokens).await?,
         has_hard_budget,
-        reserves_extra_tokens,
-        enforces_estimate,
+        has_hard_token_quota,
+        enforces_estimate: caller.request_tokens_max.is_some(),
     };
     let mut estimate = estimator.estimate_expected(found, model, measure, tools)?;
     estimate.has_unknown_input = file.is_some();
     let reserve_nano_usd = estimator.unbounded_cost_reserve(&estimate, file)?;
-    if reserves_extra_tokens || has_hard_budget {
+    if has_hard_token_quota || has_hard_budget {
         estimate.reserve_worst_case(estimator.worst_case(&estimate, reasoning, options, reserve_nano_usd));
         estimator.cap_to_reservation(&mut estimate);
     }
@@ -128,11 +125,11 @@ struct Estimator<'a> {
     media_tokens: u64,
     /// Whether the session or the caller has a hard budget, for any model.
     has_hard_budget: bool,
-    /// Whether the request reserves more tokens against hard token quotas (its worst case) than against rate limits
-    /// (its expected usage).
-    reserves_extra_tokens: bool,
+    /// Whether a hard token quota applies. The request reserves its worst case against such a quota, and its expected
+    /// usage against rate limits.
+    has_hard_token_quota: bool,
     /// Whether the output estimate is sent upstream as the output cap. This is needed if the caller has a per-request
-    /// token limit, or a hard token quota for which the worst case is not reserved.
+    /// token limit.
     enforces_estimate: bool,
 }
 
@@ -194,7 +191,7 @@ impl Estimator<'_> {
         let limits = || tenants.iter().chain(session_limits(session));
         let has_hard_budget = has_hard_quota(limits(), QuotaKind::is_budget);
         // A session's budget is too small for a guess, so it rejects a model without a price.
-        let uses_fallback = has_hard_budget && !session.is_some_and(has_budget) && app.uses_fallback_prices();
+        let uses_fallback = has_hard_budget && !session.is_some_and(has_budget) && app.prices.uses_fallback_prices();
         let (price, target_prices) = match outline.kind {
             Some(kind) => endpoints::endpoint_prices(app, (caller, session), kind, (&model, &found))?,
             None => prices_for_request(app, caller, &model, &found, uses_fallback),
@@ -311,7 +308,7 @@ impl Estimator<'_> {
         let model_max = if self.is_voice() { VOICE_OUTPUT_MAX } else { profile.output_to_reserve(UNKNOWN_OUTPUT_MAX) };
         let context_left = pool.context_max.map_or(u64::MAX, |maximum| maximum.saturating_sub(self.context_tokens()));
         WorstCase {
-            reserves_tokens: self.reserves_extra_tokens,
+            reserves_tokens: self.has_hard_token_quota,
             reserves_budget: self.has_hard_budget,
             output_max: match self.is_embedding() {
                 true => 0,

@@ -152,7 +152,7 @@ mod tests {
             (r#"{"type":"file","mime_type":"audio\/wav"}"#, (false, true)),
         ] {
             let body = format!(r#"{{"model":"m","messages":[{{"role":"user","content":[{part}]}}]}}"#).into_bytes();
-            let outline = Wire::parse_outline(&Route::from_wire(Wire::Chat), &body).unwrap();
+            let outline = dialects::parse_outline(&Route::from_wire(Wire::Chat), &body).unwrap();
             let options = Surcharges::read(&outline, &body).options;
             assert_eq!((options.has_long_cache, options.has_audio), expected, "{part}");
         }

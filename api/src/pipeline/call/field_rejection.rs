@@ -1,4 +1,4 @@
-//! Sends a request again after its target has rejected an optional field that the gateway wrote (decision 0075).
+//! Sends a request again after its target has rejected an optional field that the gateway wrote.
 
 use super::super::{CallOutcome, RoutedRequest};
 use super::send::SentCall;

@@ -1,4 +1,4 @@
-//! Records which target created the provider-side state in a response (decision 0057).
+//! Records which target created the provider-side state in a response.
 //!
 //! The record is written before the client receives the end of the response, so that the client's next request finds
 //! the record on any node.

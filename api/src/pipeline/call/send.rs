@@ -100,7 +100,7 @@ pub(super) async fn send(
     note_unreachable_replica(app, request, &call, &outcome);
     let mut early_failure = None;
     if let Some(response) = outcome.as_mut().ok().filter(|_| !is_local) {
-        record_provider_id(app, response, &mut call, context);
+        record_provider_id(response, &mut call, context);
         app.metrics.record_first_byte(&target.name, base::clock::boot_us().saturating_sub(started_us));
         early_failure = detect_early_failure(app, request, response, &mut options, &mut call, first_token_by).await;
     }
@@ -133,7 +133,7 @@ fn open_call(
     mut terms: Box<CallTerms>,
     context: &mut RequestContext,
 ) -> Result<Call, Error> {
-    let intent = build_intent(app, request, &permit, (target, terms.has_fallback_price), context);
+    let intent = build_intent(request, &permit, (target, terms.has_fallback_price), context);
     let open = app.journal.record_intent(intent).map_err(|cause| {
         tracing::error!(request_id = %context.arrival.id, %cause, "failed to write to the usage journal");
         Error::JournalUnavailable
@@ -242,11 +242,9 @@ fn take_decision(
 
 /// Marks the call as having received a response, and saves the provider's request ID from the response headers in
 /// `context` and the usage journal.
-fn record_provider_id(app: &App, response: &UpstreamResponse, call: &mut Call, context: &mut RequestContext) {
+fn record_provider_id(response: &UpstreamResponse, call: &mut Call, context: &mut RequestContext) {
     context.attempt.provider_request_id = upstream::provider_request_id(response.headers()).cloned();
-    // Builds before release 3 cannot read a journal that contains this ID.
-    let journaled = context.attempt.provider_request_id.as_ref().filter(|_| app.admission.has_release(3));
-    call.mark_responded(journaled.and_then(|id| id.to_str().ok()));
+    call.mark_responded(context.attempt.provider_request_id.as_ref().and_then(|id| id.to_str().ok()));
 }
 
 /// Reads enough of a response with a success status to detect whether the call actually failed, and returns the failure

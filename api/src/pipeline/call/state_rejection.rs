@@ -1,4 +1,4 @@
-//! Handles an upstream error that rejects a request's provider-side state (decision 0057).
+//! Handles an upstream error that rejects a request's provider-side state.
 
 use super::super::call_setup::FailedCall;
 use super::super::{ParsedRequest, RoutedRequest};

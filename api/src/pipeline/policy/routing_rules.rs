@@ -1,5 +1,5 @@
 //! Applies routing rules to a request: follows them to a model, orders that model's targets, and adds their budget
-//! thresholds to the request's limits (decision 0063).
+//! thresholds to the request's limits.
 
 use super::{OriginalRequest, RequestParts, ScreenedRequest};
 use crate::cost::estimate::{ChargedModel, CostEstimate, Payer, RuleRoute, estimate_cost};
@@ -192,11 +192,10 @@ impl Walk<'_> {
         limits.is_some_and(|limits| self.app.admission.is_past_threshold(limits, rule.settings.budget_percent, cost))
     }
 
-    /// Returns the caller with the lowest threshold so far on each of its tenants. Nodes of the previous release would
-    /// ignore a threshold in the log, so none is set before the upgrade is finalized.
+    /// Returns the caller with the lowest threshold so far on each of its tenants.
     fn with_thresholds(&self) -> Arc<Caller> {
         let thresholds = &self.route.thresholds;
-        if thresholds.is_empty() || !self.app.admission.has_release(4) {
+        if thresholds.is_empty() {
             return self.caller.clone();
         }
         let with_threshold = |limits: &TenantLimits| {

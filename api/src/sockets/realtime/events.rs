@@ -20,7 +20,7 @@ use dialects::endpoints::{
 };
 use dialects::json_limits::{self, Input};
 use dialects::tokens::Meter;
-use dialects::{Family, Route, Wire};
+use dialects::{Family, Route};
 use engine::error::{Error, ResponseError};
 use engine::request::context::RequestContext;
 use engine::resources::blocking_work::{analyze_off_reactor, off_reactor};
@@ -133,7 +133,7 @@ impl Conversation {
         let app = &self.context.app;
         let route = Route::from_kind(&REALTIME);
         let body = Bytes::from(format!(r#"{{"model":{},"response":{event}}}"#, json!(self.route.model)));
-        let outline = Arc::new(Wire::parse_outline(&route, &body)?);
+        let outline = Arc::new(dialects::parse_outline(&route, &body)?);
         let mut context = RequestContext::new(self.context.arrival(), Family::Openai);
         let screen_params = (&caller, self.route.resolved.pool.tokenizer, screen);
         let (outline, changed, _) =

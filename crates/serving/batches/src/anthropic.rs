@@ -4,10 +4,11 @@
 
 use crate::api_request::{BatchApiRequest, json_reply, list_response};
 use crate::content::{self, Writer};
-use crate::context::{DAY_US, database_error, now};
+use crate::context::{database_error, now};
 use crate::input::InputReader;
 use crate::{create, files};
 use axum::body::Body;
+use base::clock::DAY_US;
 use dialects::{Route, Wire};
 use engine::error::Error;
 use engine::request::body::stream_large_body;

@@ -94,22 +94,13 @@ impl BatchApiRequest {
         Ok(changed.map_err(database_error)?.unwrap_or(batch))
     }
 
-    /// Returns an error unless the cluster's upgrade to gateway release number `release` has been finalized.
-    pub(crate) fn require_release(&self, release: u8) -> Result<(), Error> {
-        let admission = &self.shared.app.admission;
-        let reason = if admission.has_joined() {
-            "an administrator has not yet completed the cluster upgrade with `gateway cluster upgrade finalize`"
-        } else {
-            "this node has not joined the cluster yet"
-        };
-        admission.has_release(release).then_some(()).ok_or(Error::BatchesUnavailable { reason })
-    }
-
-    /// Returns an error if no new file can be stored, because the API key has reached its storage limit or the cluster
-    /// upgrade has not been finalized.
+    /// Returns an error if no new file can be stored, because the API key has reached its storage limit or this node
+    /// has not joined the cluster.
     pub(crate) async fn check_storage_limit(&self) -> Result<(), Error> {
-        let BatchContext { config, store, .. } = &*self.shared;
-        self.require_release(3)?;
+        let BatchContext { app, config, store, .. } = &*self.shared;
+        if !app.admission.has_ledger_state() {
+            return Err(Error::BatchesUnavailable { reason: "this node has not joined the cluster yet" });
+        }
         if store.bytes_used_by(self.caller.key_id(), now()).await.map_err(database_error)?
             < config.max_key_mb.saturating_mul(1 << 20)
         {

@@ -1,8 +1,9 @@
 //! Writes file contents, and reads them either completely or one line at a time.
 
 use crate::chunk_store::{CHUNK_BYTES, ChunkStore};
-use crate::context::{BatchContext, DAY_US, database_error, now};
+use crate::context::{BatchContext, database_error, now};
 use axum::body::Body;
+use base::clock::DAY_US;
 use bytes::Bytes;
 use dialects::files::{SNIFF_BYTES, detect_media_type};
 use engine::error::Error;

@@ -1,6 +1,7 @@
 //! The state that all batches on a node share.
 
 use crate::chunk_store::ChunkStore;
+use base::clock::DAY_US;
 use engine::App;
 use engine::error::Error;
 use engine::upstream::{Bucket, BucketConfigError};
@@ -11,10 +12,6 @@ use std::path::Path;
 use std::sync::Arc;
 use store::batches::{BatchStore, Id};
 use tokio::sync::Notify;
-
-pub(crate) const SECOND_US: u64 = 1_000_000;
-pub(crate) const HOUR_US: u64 = 3_600 * SECOND_US;
-pub(crate) const DAY_US: u64 = 24 * HOUR_US;
 
 /// The maximum time in microseconds that a client can allow for a batch to finish (its completion window). A batch's
 /// limits are tracked as a session, so the window must not be longer than the time for which an idle session is kept.

@@ -4,10 +4,11 @@
 //! Every worker detects dead workers and checks the budgets. Only the worker with the lowest number forecasts and
 //! finalizes. It is harmless if two workers do the same task at the same time.
 
-use crate::context::{DAY_US, HOUR_US, database_error, now};
+use crate::context::{database_error, now};
 use crate::forecast::{ForecastInput, Limits, LineSize};
 use crate::worker_state::{BatchWork, LEASE, caller_limits};
 use crate::{provider_batch, results};
+use base::clock::{DAY_US, HOUR_US};
 use engine::error::Error;
 use jobs::Job;
 use ledger::model::ScopeKind;

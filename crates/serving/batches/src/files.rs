@@ -15,8 +15,9 @@ pub(crate) use resumable_upload::{UPLOAD_ID, continue_upload, start_upload};
 
 use crate::api_request::{BatchApiRequest, json_reply};
 use crate::content;
-use crate::context::{HOUR_US, SECOND_US, database_error, now};
+use crate::context::{database_error, now};
 use axum::body::Body;
+use base::clock::{HOUR_US, SECOND_US};
 use dialects::Family;
 use engine::error::Error;
 use http::Response;
@@ -61,12 +62,6 @@ fn clean_name(name: Option<&str>) -> String {
 
 fn empty_file_error() -> Error {
     Error::invalid("file", "The file is empty. Upload a file that has content.")
-}
-
-/// Returns an error if files for prompts cannot be stored yet. A node of the previous release would forward their IDs
-/// to providers.
-fn check_prompt_files_enabled(request: &BatchApiRequest) -> Result<(), Error> {
-    request.require_release(4)
 }
 
 /// Returns the retention time of a file in microseconds, which is the client's requested `seconds` capped at the

@@ -4,7 +4,7 @@
 //! past weeks, adjusted for the batch's observed throughput. Apart from reading the current limits, it depends only on
 //! its arguments.
 
-use crate::context::{DAY_US, HOUR_US, SECOND_US};
+use base::clock::{DAY_US, HOUR_US, SECOND_US};
 use engine::App;
 use ledger::model::{BucketLimit, PoolLimits, TenantLimits};
 use store::batches::{Batch, Forecast, HourlyUsage};

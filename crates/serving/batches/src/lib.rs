@@ -1,4 +1,4 @@
-//! Runs batches, and stores the files for batches and prompts (decisions 0047 and 0048).
+//! Runs batches, and stores the files for batches and prompts.
 //!
 //! A client's file is stored by `chunk_store` and parsed by `input`, and `create` turns it into a batch. Each node runs
 //! a `worker` for the batch, which claims lines from the database. The worker sends each line through the request

@@ -206,7 +206,7 @@ fn action_for_error(error: &Error) -> NextAction {
         | Error::UpstreamKey
         | Error::UpstreamOutOfCredit => NextAction::Pause(error.to_string()),
         Error::BadKey => NextAction::Pause("The batch's API key is suspended, revoked or expired.".to_owned()),
-        Error::Rejected(Rejection::UpgradePending | Rejection::Unavailable { .. }) => NextAction::NoLeader,
+        Error::Rejected(Rejection::Unavailable { .. }) => NextAction::NoLeader,
         Error::Rejected(Rejection::QueueTimeout { .. }) => NextAction::Wait(Duration::ZERO),
         Error::UpstreamClosed => NextAction::Failed,
         Error::UpstreamUnreachable

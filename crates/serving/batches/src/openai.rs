@@ -2,10 +2,11 @@
 
 use crate::api_request::{BatchApiRequest, json_reply, list_response};
 use crate::chunk_store::CHUNK_BYTES;
-use crate::context::{SECOND_US, WINDOW_US_MAX, database_error, now};
+use crate::context::{WINDOW_US_MAX, database_error, now};
 use crate::input::{self, InputReader};
 use crate::{create, files};
 use axum::body::Body;
+use base::clock::SECOND_US;
 use engine::error::{Error, truncate_input};
 use engine::request::body::stream_large_body;
 use futures_util::TryStreamExt;
@@ -54,7 +55,9 @@ pub(crate) async fn create(request: &BatchApiRequest, body: Body) -> Result<Resp
         Error::invalid("endpoint", message)
     })?;
     let window = params.completion_window.unwrap_or_else(|| "24h".to_owned());
-    let window_us = humantime::parse_duration(&window).ok().and_then(|window| u64::try_from(window.as_micros()).ok());
+    // `humantime` can panic on a longer text that overflows.
+    let duration = (window.len() <= 24).then(|| humantime::parse_duration(&window).ok()).flatten();
+    let window_us = duration.and_then(|duration| u64::try_from(duration.as_micros()).ok());
     let window_us = window_us.filter(|us| (SECOND_US..=WINDOW_US_MAX).contains(us)).ok_or_else(|| {
         Error::invalid(
             "completion_window",

@@ -1,4 +1,4 @@
-//! Sends batch lines (the individual requests of a batch) to a provider's batch API (decision 0048).
+//! Sends batch lines (the individual requests of a batch) to a provider's batch API.
 //!
 //! Each line passes through the request pipeline up to the upstream request, and waits there with its budget reserved.
 //! Lines that arrive together are submitted as one batch at the provider. The database records that batch for each
@@ -6,10 +6,11 @@
 
 mod api_client;
 
-use crate::context::{BatchContext, HOUR_US};
+use crate::context::BatchContext;
 use crate::input;
 use crate::worker_state::{BatchWork, LineSlot, Stage};
 use api_client::{BatchApiClient, LineResponses, ProviderBatchStatus};
+use base::clock::HOUR_US;
 use bytes::Bytes;
 use engine::App;
 use engine::routing::Target;

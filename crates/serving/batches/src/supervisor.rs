@@ -57,7 +57,7 @@ impl Supervisor {
         let polling = async {
             loop {
                 self.workers.retain(|_, worker| !worker.task.is_finished());
-                if reporter.may_run() {
+                if reporter.may_run() && self.shared.app.admission.upgrade_blocker().is_none() {
                     reporter.report(&self.poll().await);
                 }
                 let pause = if self.workers.is_empty() { IDLE_POLL_INTERVAL } else { BUSY_POLL_INTERVAL };

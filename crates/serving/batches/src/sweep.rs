@@ -1,6 +1,7 @@
 //! Deletes expired files and batches, and restores the second copy of each chunk after a node is lost.
 
-use crate::context::{BatchContext, DAY_US, WINDOW_US_MAX, now};
+use crate::context::{BatchContext, WINDOW_US_MAX, now};
+use base::clock::DAY_US;
 use jobs::{Job, Outcome, Reporter};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -17,6 +17,7 @@ pub(crate) mod renewal;
 mod report_throttle;
 pub(crate) mod restart_refunds;
 pub mod running_calls;
+mod serving_level;
 pub mod session_names;
 mod sessions;
 mod shares;
@@ -34,7 +35,7 @@ pub use crate::error::rejection::{LimitOwner, Oversize, Rejection, Shortfall};
 use base::clock;
 use ledger::entry::ReplicaId;
 use ledger::holder::{Decision, RemainingQuota, Request, Ticket, WaitOutcome};
-use ledger::model::{CountedQuotas, Epoch, Incarnation, Spend, TenantLimits};
+use ledger::model::{CountedQuotas, Epoch, Incarnation, Spend};
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -194,10 +195,9 @@ impl AdmissionPermit {
         self.ticket.as_ref().is_none_or(|(shared, ticket)| shared.lock().holder.is_in_time(clock_now(), ticket))
     }
 
-    /// Releases the caller's concurrency slot while the upstream request continues. Before the upgrade to release 5 is
-    /// finalized, the slot stays held.
+    /// Releases the caller's concurrency slot while the upstream request continues.
     pub fn release_caller_slot(&mut self) {
-        if let Some((shared, ticket)) = self.ticket.as_mut().filter(|(shared, _)| shared.has_release(5)) {
+        if let Some((shared, ticket)) = &mut self.ticket {
             shared.with_state(|state| state.holder.release_caller_permit(ticket));
         }
     }
@@ -215,10 +215,6 @@ impl AdmissionPermit {
     /// Records the known usage of a request whose connection closed early. The provider may have generated tokens that
     /// the gateway never read, so the whole reservation still counts toward rate limits.
     pub fn settle_canceled(mut self, used: Spend) {
-        // Nodes of earlier releases would refund the reservation, and their ledgers would differ from this node's.
-        if self.ticket.as_ref().is_some_and(|(shared, _)| !shared.has_release(4)) {
-            return self.settle(used);
-        }
         if let Some((shared, ticket)) = self.ticket.take() {
             shared.with_state(|state| state.holder.settle_canceled(ticket, used));
         }
@@ -250,38 +246,34 @@ impl fmt::Debug for AdmissionPermit {
 pub struct Admission {
     /// The shared state, or `None` if scheduling is disabled and every request is admitted.
     shared: Option<Arc<SharedAdmission>>,
+    /// The same state, for the node's standing in the cluster, which also matters if scheduling is disabled.
+    node: Option<Arc<SharedAdmission>>,
 }
 
 impl Admission {
-    /// Creates an `Admission` with scheduling disabled, which ignores limits and queues.
+    /// Creates an `Admission` that belongs to no cluster, and ignores limits and queues.
     pub fn disabled() -> Self {
-        Self { shared: None }
+        Self { shared: None, node: None }
     }
 
     /// Returns whether the upgrade to this release is finalized.
     pub fn is_finalized(&self) -> bool {
-        self.has_release(6)
+        self.node.as_ref().is_none_or(|node| node.is_finalized())
     }
 
-    /// Returns whether the features that were introduced in gateway release number `release` are enabled cluster-wide.
-    /// They stay disabled until the upgrade to that release is finalized.
-    pub fn has_release(&self, release: u8) -> bool {
-        self.shared.as_ref().is_none_or(|shared| shared.has_release(release))
+    /// Returns the reason that the cluster cannot reach the feature level at which nodes serve, if there is one.
+    pub fn upgrade_blocker(&self) -> Option<String> {
+        self.node.as_ref()?.upgrade_blocker()
     }
 
-    /// Checks that the features of release number `release` are enabled. If not, logs a message that starts with
-    /// `problem`.
-    ///
-    /// # Errors
-    /// Returns [`Rejection::Unavailable`] if this node has not joined the cluster yet, and [`Rejection::UpgradePending`]
-    /// if the upgrade has not been finalized.
-    pub fn require_release(&self, release: u8, problem: &str) -> Result<(), Rejection> {
-        self.shared.as_ref().map_or(Ok(()), |shared| shared.require_release(release, problem))
+    /// Returns whether this node has loaded the cluster state. A restarted node may have to wait for a leader first.
+    pub fn has_ledger_state(&self) -> bool {
+        self.node.as_ref().is_none_or(|node| node.has_ledger_state())
     }
 
-    /// Returns whether this process has registered with the cluster, and therefore knows the cluster's feature level.
+    /// Returns whether this process has registered with the cluster.
     pub fn has_joined(&self) -> bool {
-        self.shared.as_ref().is_none_or(|shared| shared.has_joined())
+        self.node.as_ref().is_none_or(|node| node.has_joined())
     }
 
     /// Returns the longest expected network delay for an admission decision by the Raft leader, estimated as 2.5 times
@@ -297,18 +289,12 @@ impl Admission {
     }
 
     /// Waits until the request is admitted or rejected. Dropping the future removes the request from the queue.
-    ///
-    /// # Errors
-    /// Returns a [`Rejection`] if the request is rejected.
     pub fn admit(&self, request: AdmissionRequest) -> impl Future<Output = Result<AdmissionPermit, Rejection>> {
         self.admit_as(AdmissionKind::Provisional, request)
     }
 
     /// Works like [`Self::admit`] for a line that a provider's batch service processes. The capacity counts as spent
     /// immediately, because the line keeps its permit for hours and never calls [`AdmissionPermit::may_send`].
-    ///
-    /// # Errors
-    /// Returns a [`Rejection`] if the request is rejected.
     pub fn admit_to_batch_service(
         &self,
         request: AdmissionRequest,
@@ -357,10 +343,6 @@ impl Admission {
         kind: AdmissionKind,
         admission_request: &AdmissionRequest,
     ) -> Result<ControlFlow<AdmissionPermit, (Request, QueuePlace)>, Rejection> {
-        let release = admission_request.request.tenants.iter().map(TenantLimits::min_release).max().unwrap_or(1);
-        if release > 1 {
-            shared.require_release(release, "this API key has a limit that cannot be enforced")?;
-        }
         let admission = shared.with_state(|state| {
             admission_request.renews.iter().for_each(|expired| expired.release(&mut state.holder));
             let request = Request { pool: state.pool(&admission_request.pool)?, ..admission_request.request.clone() };

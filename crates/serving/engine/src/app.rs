@@ -256,9 +256,6 @@ pub struct Activity {
 
 impl App {
     /// Assembles the gateway.
-    ///
-    /// # Errors
-    /// Returns a [`StartError`] if a component cannot be created.
     pub fn new(config: &Config, parts: Parts) -> Result<Arc<Self>, StartError> {
         let pools = Pools::new(config)?;
         let firewall = Arc::<Firewall>::default();
@@ -364,13 +361,6 @@ impl App {
         });
     }
 
-    /// Returns whether admission decisions should be written to the usage journal at the boot clock time `now_us`. They
-    /// are written only after the cluster's upgrade to gateway release 3 has been finalized, because older builds
-    /// cannot read a journal that contains them.
-    pub fn writes_decisions(&self, now_us: u64) -> bool {
-        self.activity.decisions.is_recording(now_us) && self.admission.has_release(3)
-    }
-
     /// Exports the queued trace spans to the trace collector. They are not delivered if the collector does not respond.
     pub async fn flush_traces(&self) {
         self.traces.flush().await;
@@ -394,12 +384,6 @@ impl App {
         if let Some(ask) = self.model_loader.get() {
             ask().await;
         }
-    }
-
-    /// Returns whether models without a price are charged a reported cost or a fallback price. Earlier releases could
-    /// not refund such charges.
-    pub fn uses_fallback_prices(&self) -> bool {
-        self.prices.uses_fallback_prices() && self.admission.has_release(5)
     }
 
     /// Returns the messages of the notices that need an operator's attention, by kind.

@@ -353,6 +353,9 @@ pub enum Error {
     /// The node was short of CPU, and rejected the request without reading its body.
     #[error("This gateway node is overloaded and did not process the request. Try again in 1 s.")]
     Shed,
+    /// The cluster is below the feature level at which nodes serve.
+    #[error("This gateway node cannot serve requests until every node in the cluster is upgraded. Try again later.")]
+    Upgrading,
     /// The provider closed the connection just as the request was sent on it, before any response arrived.
     #[error("The provider of this model closed the connection before responding. Try again.")]
     UpstreamClosed,
@@ -456,7 +459,7 @@ impl Error {
             | Self::NoMemory { retry_after, .. }
             | Self::CountRateLimited { retry_after }
             | Self::CircuitOpen { retry_after } => Some(*retry_after),
-            Self::Rejected(Rejection::UpgradePending)
+            Self::Upgrading
             | Self::KeysUnavailable
             | Self::IdempotencyUnavailable
             | Self::ReplayCheckUnavailable

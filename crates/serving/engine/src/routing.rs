@@ -48,7 +48,7 @@ use dialects::{FailureRules, Wire};
 pub(crate) use failures::FailureKind;
 pub use failures::{CallFailure, Cause, FailureStats, UnprocessedReason};
 use gateway_config::catalog::Seller;
-use gateway_config::{Api, Dialect, HeaderPattern, Location, OnDisconnect, Tokenizer};
+use gateway_config::{Api, Dialect, HeaderPattern, Location, ModelPattern, OnDisconnect, Tokenizer};
 pub use outcome_counters::{CallEnd, OutcomeCounters};
 pub use pacing::Pacer;
 pub use pools::{BadPool, Pools, ServedConfig};
@@ -144,8 +144,8 @@ pub struct Target {
     /// The upstream model name, if it differs from the requested name. A `*` is replaced by the text that the pool's
     /// wildcard matched.
     model: Option<Arc<str>>,
-    /// The text before and after the `*` in the pool's pattern.
-    wildcard_affixes: Option<(Box<str>, Box<str>)>,
+    /// The pool's name, if it has a wildcard.
+    wildcard_name: Option<Box<str>>,
     pub output_field: &'static str,
     /// Whether the target is OpenAI itself or a cloud that hosts OpenAI's API. Such a target supports both the Chat
     /// Completions API and the Responses API. Other OpenAI-compatible servers support only the API that is configured
@@ -360,11 +360,8 @@ impl Target {
     /// Returns the upstream name of the model that a client requested.
     pub fn upstream_model(&self, requested: &Arc<str>) -> Arc<str> {
         let Some(model) = &self.model else { return requested.clone() };
-        let (Some((head, tail)), Some((before, behind))) = (&self.wildcard_affixes, model.split_once('*')) else {
-            return model.clone();
-        };
-        let within = requested.strip_prefix(&**head).and_then(|rest| rest.strip_suffix(&**tail)).unwrap_or(requested);
-        format!("{before}{within}{behind}").into()
+        let Some(name) = self.wildcard_name.as_ref().filter(|_| model.contains('*')) else { return model.clone() };
+        ModelPattern::new(model).fill(ModelPattern::new(name).capture(requested).unwrap_or(requested)).into()
     }
 
     /// Returns whether the provider processes requests for `model` within a single region. Providers can charge more
@@ -468,7 +465,7 @@ impl Target {
 
     /// Returns whether the operator chose the upstream model. With a wildcard, each client does.
     pub fn has_fixed_model(&self) -> bool {
-        self.wildcard_affixes.is_none() || self.model.as_ref().is_some_and(|model| !model.contains('*'))
+        self.wildcard_name.is_none() || self.model.as_ref().is_some_and(|model| !model.contains('*'))
     }
 
     /// Returns the cloud identity that supplies access tokens, if the target uses the machine's identity.
@@ -490,7 +487,6 @@ impl Target {
         let without_vendor = of_vendor.and_then(|vendor| label.strip_prefix(vendor.name)?.strip_prefix('/'));
         let model = Some(target.upstream_model.as_str()).filter(|model| !model.is_empty()).or(without_vendor);
         let model: Option<Arc<str>> = model.map(Into::into);
-        let around = label.split_once('*').map(|(head, tail)| (head.into(), tail.into()));
         let preset = target.preset();
         let cached_percent = target.cached_input_percent.percent_for(target.dialect, preset);
         let (has_openai, is_at_openai) = match &cloud {
@@ -522,7 +518,7 @@ impl Target {
             location: target.location(),
             seller: Seller::for_target(target),
             model,
-            wildcard_affixes: around,
+            wildcard_name: label.contains('*').then(|| label.into()),
             output_field,
             is_at_openai,
             client_headers: target.client_headers.clone(),

@@ -1,4 +1,4 @@
-//! Admits, charges and records one MCP tool call, from its arrival until it ends in any way (decision 0067).
+//! Admits, charges and records one MCP tool call, from its arrival until it ends in any way.
 //!
 //! A tool call is one request with a price and no tokens. It passes through the same admission, usage journal and
 //! request log as a model request.

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// The client for all MCP servers. Clones share its connections.
 ///
-/// Its functions return boxed futures, so that their bodies are compiled only in this crate (decision 0028).
+/// Its functions return boxed futures, so that their bodies are compiled only in this crate.
 #[derive(Clone)]
 pub struct Client(pub(crate) Arc<Transport>);
 
@@ -29,9 +29,6 @@ impl Client {
     /// Creates the client. `new_builder` supplies the TLS, proxy and connection settings, and `message_bytes_max` is
     /// the maximum size of one message from a server. `new_memory` creates an empty reservation for a message to the
     /// given [`Context::account`].
-    ///
-    /// # Errors
-    /// Returns an error if the HTTP client cannot be built.
     pub fn new(
         new_builder: impl Fn() -> reqwest::ClientBuilder + Send + Sync + 'static,
         message_bytes_max: usize,

@@ -135,7 +135,7 @@ fn reject(node: &NodeState, head: &Parts, context: &mut RequestContext, error: E
     let failure = envelope::to_failure(&error);
     let (mut response, _) = api::batches::finish_response(&node.app, context, Err(error)).into_parts();
     if response.status == StatusCode::UNAUTHORIZED {
-        response.headers.insert(WWW_AUTHENTICATE, node.metadata.challenge(&node.app, head, has_credential));
+        response.headers.insert(WWW_AUTHENTICATE, node.metadata.challenge(head, has_credential));
     }
     let reply = Reply::from_http_error(None, response.status, &failure.code.unwrap_or_default(), &failure.message);
     Box::new(Response::from_parts(response, reply.json.into()))

@@ -117,7 +117,7 @@ async fn handle_notification(client: &ClientRequest, notification: &Notification
     if notification.method == method::CANCELLED
         && let Some(session) = &client.session
         && let Some(id) = notification.params.decode::<Id>("requestId")
-        // A node of the previous release would mistake the peer request for another message.
+        // Without servers, there is no call to cancel and no reason to contact the other nodes.
         && client.node.app.mcp_servers.has_servers()
     {
         client.node.app.activity.tool_cancellations.cancel(&client.node.group, CallKey::new(&session.id, &id)).await;

@@ -1,4 +1,4 @@
-//! The MCP gateway: serves `/mcp` and `/mcp/NAME` (decision 0066).
+//! The MCP gateway: serves `/mcp` and `/mcp/NAME`.
 //!
 //! `client_request` authenticates a request and reads its message. `dispatch` responds to the handshake and to
 //! `tools/list` from the `catalog`, and passes the other requests to `call`, which lists the steps of a forwarded

@@ -1,6 +1,5 @@
 //! Publishes the protected resource metadata (RFC 9728), from which a client learns where to get an access token.
 
-use engine::App;
 use gateway_config::{Config, KUBERNETES, PublicUrl};
 use http::HeaderValue;
 use http::request::Parts;
@@ -40,36 +39,27 @@ impl ResourceMetadata {
         self.address.for_request(&head.headers, &head.uri)
     }
 
-    fn authorization_servers(&self, app: &App, head: &Parts) -> Vec<String> {
+    /// Returns the document that a request to [`PATH`] receives. It does not reveal whether a server exists.
+    pub(crate) fn document(&self, head: &Parts) -> Value {
         let mut servers = self.issuers.clone();
-        // Nodes of earlier releases reject the gateway's own tokens.
-        if app.admission.has_release(5) {
-            servers.insert(if self.prefers_issuers { servers.len() } else { 0 }, self.base_url(head));
-        }
-        servers
-    }
-
-    /// Returns the document that a request to [`PATH`] receives, or `None` if the gateway accepts only API keys. The
-    /// document does not reveal whether a server exists.
-    pub(crate) fn document(&self, app: &App, head: &Parts) -> Option<Value> {
-        let servers = self.authorization_servers(app, head);
-        let endpoint = head.uri.path().strip_prefix(PATH).filter(|_| !servers.is_empty())?;
-        Some(json!({
+        servers.insert(if self.prefers_issuers { servers.len() } else { 0 }, self.base_url(head));
+        let endpoint = head.uri.path().strip_prefix(PATH).unwrap_or_default();
+        json!({
             "resource": format!("{}{endpoint}", self.base_url(head)),
             "resource_name": "Tokligence Gateway",
             "authorization_servers": servers,
             "bearer_methods_supported": ["header"],
-        }))
+        })
     }
 
     /// Returns the `WWW-Authenticate` header of a 401 response from an MCP endpoint.
-    pub(crate) fn challenge(&self, app: &App, head: &Parts, has_credential: bool) -> HeaderValue {
+    pub(crate) fn challenge(&self, head: &Parts, has_credential: bool) -> HeaderValue {
         let mut challenge = r#"Bearer realm="mcp""#.to_owned();
         if has_credential {
             challenge.push_str(r#", error="invalid_token""#);
         }
         let url = format!("{}{PATH}{}", self.base_url(head), head.uri.path());
-        if !self.authorization_servers(app, head).is_empty() && !url.contains(['"', '\\']) {
+        if !url.contains(['"', '\\']) {
             challenge.push_str(&format!(r#", resource_metadata="{url}""#));
         }
         HeaderValue::try_from(challenge).unwrap_or(HeaderValue::from_static("Bearer"))

@@ -69,10 +69,5 @@ async fn wrong_method(State(node): Node, request: Request) -> Response<Body> {
 }
 
 async fn serve_metadata(State(node): Node, request: Request) -> Response<Body> {
-    let Some(document) = node.metadata.document(&node.app, &request.into_parts().0) else {
-        let message = "MCP sign-in is unavailable until the cluster upgrade is finalized. Send an API key in the \
-                       `Authorization: Bearer KEY` header.";
-        return Reply::from_http_error(None, StatusCode::NOT_FOUND, "not_found", message).into_response();
-    };
-    Json(document).into_response()
+    Json(node.metadata.document(&request.into_parts().0)).into_response()
 }

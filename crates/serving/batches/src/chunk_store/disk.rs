@@ -69,9 +69,6 @@ impl Disk {
 }
 
 /// Encrypts the plaintext chunks in `root`, and returns their number. This function does blocking I/O.
-///
-/// # Errors
-/// Returns an error if a chunk cannot be read or replaced.
 pub fn encrypt_plaintext(root: &Path) -> io::Result<u64> {
     atomic_file::convert_files(root, |path, packed| {
         let _exclusive = CHUNK_FILES.write().unwrap_or_else(PoisonError::into_inner);

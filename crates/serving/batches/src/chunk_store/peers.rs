@@ -22,7 +22,7 @@ pub(super) trait FileCall: Copy {
     const TIMEOUT: Duration;
 
     /// Returns the request name that identifies this call and its arguments on the wire. The format must stay stable,
-    /// because older releases depend on it.
+    /// because nodes of different releases call each other during a rolling upgrade.
     fn name(self) -> String;
 
     /// Encodes the body of the response to this call.

@@ -2,8 +2,7 @@
 
 use super::objects::file_object;
 use super::{
-    DEFAULT_PURPOSE, INPUT_PURPOSE, PROMPT_PURPOSES, check_prompt_files_enabled, clean_name, empty_file_error,
-    file_retention_us, is_for_prompts,
+    DEFAULT_PURPOSE, INPUT_PURPOSE, PROMPT_PURPOSES, clean_name, empty_file_error, file_retention_us, is_for_prompts,
 };
 use crate::api_request::{BatchApiRequest, json_reply};
 use crate::content::Writer;
@@ -40,7 +39,6 @@ pub(crate) async fn upload(request: &BatchApiRequest, body: Body) -> Result<Resp
         (None, _) => return Err(purpose_error()),
     };
     if is_for_prompts(&writer.file) {
-        check_prompt_files_enabled(request)?;
         if writer.file.bytes == 0 {
             return Err(empty_file_error());
         }

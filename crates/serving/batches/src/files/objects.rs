@@ -1,7 +1,7 @@
 //! Describes a file in the format of each API.
 
 use super::{format_file_id, is_for_prompts};
-use crate::context::SECOND_US;
+use base::clock::SECOND_US;
 use dialects::Family;
 use dialects::files::format_id;
 use gateway_config::request_base_url;

@@ -4,12 +4,13 @@
 //! without the key, so the URL contains a secret token that authorizes this one upload.
 
 use super::objects::{base_url, file_object};
-use super::{DEFAULT_PURPOSE, check_prompt_files_enabled, clean_name, empty_file_error};
+use super::{DEFAULT_PURPOSE, clean_name, empty_file_error};
 use crate::api_request::{BatchApiRequest, json_reply};
 use crate::chunk_store::CHUNK_BYTES;
 use crate::content::Writer;
-use crate::context::{BatchContext, DAY_US, database_error, now};
+use crate::context::{BatchContext, database_error, now};
 use axum::body::Body;
+use base::clock::DAY_US;
 use dialects::Family;
 use dialects::files::detect_media_type;
 use engine::error::Error;
@@ -63,7 +64,6 @@ pub(crate) async fn start_upload(request: &BatchApiRequest, body: Body) -> Resul
     let BatchApiRequest { shared, head, .. } = request;
     let size = declared_size(head)?;
     let metadata = read_metadata(request, body).await?;
-    check_prompt_files_enabled(request)?;
     request.check_storage_limit().await?;
     let name = metadata.display_name.as_deref().or_else(|| header(head, "x-goog-upload-file-name"));
     let declared_type = header(head, "x-goog-upload-header-content-type").or(metadata.mime_type.as_deref());

@@ -40,10 +40,7 @@ impl Admission {
             | Rejection::NeverFits { dimension, owner: LimitOwner::Caller(scope), .. } => {
                 self.binding_tenant_limit(scope, dimension, tenants)
             }
-            Rejection::NeverFits { .. }
-            | Rejection::SessionEnded { .. }
-            | Rejection::UpgradePending
-            | Rejection::Unavailable { .. } => None,
+            Rejection::NeverFits { .. } | Rejection::SessionEnded { .. } | Rejection::Unavailable { .. } => None,
         }
     }
 

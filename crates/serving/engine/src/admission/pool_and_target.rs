@@ -7,7 +7,7 @@
 //! in one message and grants both in one reply. A nearby leader can be just as slow, e.g. because of its disk, so a
 //! request also switches to one message if it could not get its admissions one after the other.
 //!
-//! Both admissions are provisional until the request is sent, so that either can be given back (decision 0024).
+//! Both admissions are provisional until the request is sent, so that either can be given back.
 
 use super::waiting::SharedAdmission;
 use super::{Admission, AdmissionPath, AdmissionPermit, AdmissionRequest, Rejection};
@@ -42,9 +42,6 @@ pub trait AlternativeTargets {
 impl Admission {
     /// Waits until both the model's limits and the current target's own limits have capacity for the request. If the
     /// target is full, switches to another of `targets` that might have capacity.
-    ///
-    /// # Errors
-    /// Returns a [`Rejection`] if the request is rejected.
     pub async fn admit_with_target(
         &self,
         admission_request: AdmissionRequest,

@@ -30,7 +30,7 @@ const TOLERANCE_DIVISOR: u64 = 128;
 impl Admission {
     /// Returns whether requests queue in the gateway when a provider has reached its rate limit.
     pub fn waits_for_providers(&self) -> bool {
-        self.shared.is_some() && self.has_release(2)
+        self.shared.is_some()
     }
 
     /// Returns whether the ledger has a pool with this name.
@@ -43,7 +43,7 @@ impl Admission {
     /// If the provider rejected a request and the cluster has a leader, this function waits until the ledger has
     /// recorded the backoff. This ensures that the next request is held until the provider accepts requests again.
     pub(crate) async fn report_provider(&self, pool: &Arc<str>, request_max: Duration, observed: ProviderReport) {
-        let Some(shared) = self.shared.as_ref().filter(|_| self.waits_for_providers()) else { return };
+        let Some(shared) = &self.shared else { return };
         let Some(leader) = shared.leader() else { return };
         let now = leader.ledger_time();
         let Some(report) =

@@ -1,4 +1,4 @@
-//! Renewal of an admission that expired before its request was sent (decision 0050).
+//! Renewal of an admission that expired before its request was sent.
 
 use super::{Admission, AdmissionPermit};
 use ledger::holder::LeaseHolder;

@@ -1,6 +1,5 @@
 //! Raises the cluster to the lowest feature level at which a node serves requests.
 
-use super::start::StartError;
 use super::waiting::SharedAdmission;
 use ledger::SERVING_LEVEL;
 use ledger::entry::Op;
@@ -13,11 +12,14 @@ use std::time::Duration;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Waits until the cluster is at [`SERVING_LEVEL`] or higher. While members prevent that, the node is unready.
-pub(super) async fn reach(shared: &SharedAdmission, leader: &Leader) -> Result<(), StartError> {
+///
+/// # Errors
+/// Returns the reason that this node left the cluster while it waited.
+pub(super) async fn reach(shared: &SharedAdmission, leader: &Leader) -> Result<(), String> {
     let is_below = || leader.with_state(State::level) < SERVING_LEVEL;
     while is_below() {
         if let Some(reason) = leader.group().watch_fatal_error().borrow().clone() {
-            return Err(StartError::Ledger(reason));
+            return Err(reason);
         }
         let is_current = leader.catch_up().await;
         // Without a leader, a low level can mean that the node has not applied its log yet.

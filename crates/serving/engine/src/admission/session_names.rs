@@ -7,7 +7,6 @@ use ledger::state::SessionView;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use store::batches::BatchParams;
-use time::OffsetDateTime;
 
 /// The maximum length of a session name, in bytes.
 const NAME_MAX: usize = 256;
@@ -17,14 +16,11 @@ const NAME_MAX: usize = 256;
 const AGENT_SESSION_HEADERS: [&str; 5] =
     ["x-claude-code-session-id", "session-id", "session_id", "x-litellm-session-id", "x-litellm-trace-id"];
 
-const SECONDS_PER_DAY: i64 = 86_400;
-
 /// Returns the display name of a session. The per-day session that collects requests without a session name is shown as
 /// `shared-YYYY-MM-DD`.
 pub fn display_name(session: &SessionView) -> String {
     let Some(day) = session.shared_day else { return session.name.to_string() };
-    let at = i64::try_from(day).ok().and_then(|day| OffsetDateTime::from_unix_timestamp(day * SECONDS_PER_DAY).ok());
-    format!("shared-{}", at.map(|at| at.date().to_string()).unwrap_or_default())
+    format!("shared-{}", store::format::format_day(day))
 }
 
 /// The session settings that a request specifies.
@@ -44,10 +40,6 @@ pub struct RequestedSession {
 impl RequestedSession {
     /// Reads a new batch's parent session, budget and token limit from the session headers of the request that creates
     /// the batch. All other batch parameters keep their defaults.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`Self::read`].
     pub fn read_batch_terms(headers: &HeaderMap) -> Result<BatchParams, Error> {
         const LIMIT_HEADERS: [&str; 2] = ["x-tokligence-session-budget-usd", "x-tokligence-session-tokens"];
         let mut of_parent = headers.clone();

@@ -42,8 +42,8 @@ impl Admission {
     /// Finds or starts the agent session `named` of the API key `key`. Returns `None` if scheduling is disabled.
     ///
     /// # Errors
-    /// Returns [`Rejection::SessionEnded`] if the session has ended, [`Rejection::Unavailable`] if there is no leader,
-    /// and `Rejection::UpgradePending` if the cluster upgrade has not been finalized.
+    /// Returns [`Rejection::SessionEnded`] if the session has ended, and [`Rejection::Unavailable`] if there is no
+    /// leader.
     pub async fn resolve_session(
         &self,
         key: KeyId,
@@ -52,8 +52,7 @@ impl Admission {
     ) -> Result<Option<Session>, Rejection> {
         let Some(shared) = &self.shared else { return Ok(None) };
         let unavailable = || Rejection::Unavailable { retry_after: Duration::from_secs(1) };
-        let leader = shared.leader().ok_or_else(unavailable)?;
-        shared.require_release(2, "session limits cannot be enforced")?;
+        let leader = shared.leader().filter(|_| shared.has_ledger_state()).ok_or_else(unavailable)?;
         let day = leader.with_state(State::windows).day;
         let day_scope = Scope::session(key, [0; 8]).shared_session(day);
         let scope = named.name.as_ref().map_or(day_scope, |name| Scope::session(key, hash_session_name(name)));
@@ -138,7 +137,7 @@ impl Admission {
     /// left. Repeated rejections propose nothing.
     pub fn record_exhausted(&self, scope: Scope, kind: QuotaKind) {
         let Some(leader) = self.shared.as_ref().and_then(|shared| shared.leader()) else { return };
-        if leader.with_state(|state| !state.has_release(2) || !state.needs_rejection_report(scope, kind)) {
+        if !leader.with_state(|state| state.needs_rejection_report(scope, kind)) {
             return;
         }
         let leader = leader.clone();

@@ -38,9 +38,6 @@ struct PoolFromLedger {
 
 impl Shares {
     /// Loads from `dir` the fixed shares of pool capacity that the node owned when it last stopped.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read or written, or is corrupt.
     pub(super) fn open(dir: PathBuf, node: NodeId) -> io::Result<Self> {
         let within = u64::try_from(LEADER_WAIT_TIMEOUT.as_micros()).unwrap_or(u64::MAX);
         let ledger_wait_until = BootTime(clock_now().0.saturating_add(within));
@@ -70,7 +67,7 @@ impl Shares {
     /// Updates the node's shares from the ledger. Uses the shares on disk while the ledger is unavailable.
     pub(super) async fn refresh(&mut self, shared: &SharedAdmission) {
         let is_first_refresh = !self.is_active;
-        if is_first_refresh && !shared.is_registered() && clock_now() < self.ledger_wait_until {
+        if is_first_refresh && !shared.has_joined() && clock_now() < self.ledger_wait_until {
             return;
         }
         self.is_active = true;
@@ -83,7 +80,7 @@ impl Shares {
     /// Applies any new share changes from the ledger.
     async fn apply_ledger_changes(&mut self, shared: &SharedAdmission) {
         let Some(leader) = shared.leader() else { return };
-        let fresh = self.stored.pools_version > 0 || shared.is_registered();
+        let fresh = self.stored.pools_version > 0 || shared.has_joined();
         let (version, from_ledger) = leader.with_state(|state| {
             let version = state.pools_version();
             let is_new = fresh && version >= self.stored.pools_version && self.applied_version != Some(version);

@@ -194,8 +194,7 @@ impl Admission {
                 // elected.
                 Err(_) => tracing::warn!("the cluster has no leader yet; requests will wait until one is elected"),
             }
-            let shared = enabled.then_some(shared);
-            Ok((Self { shared }, ledger))
+            Ok((Self { shared: enabled.then(|| shared.clone()), node: Some(shared) }, ledger))
         })
     }
 }
@@ -224,7 +223,7 @@ async fn join_ledger(
     options: Options,
     journal: Journal,
 ) -> Result<(), StartError> {
-    serving_level::reach(&shared, &leader).await?;
+    serving_level::reach(&shared, &leader).await.map_err(StartError::Ledger)?;
     options.has_serving_level.send_replace(true);
     let incarnation = register_process(&leader, &options).await?;
     wait_for_registration(&leader, options.node, incarnation).await?;

@@ -1,4 +1,4 @@
-//! Keeps the ledger pool of each MCP server in line with the server's definition (decision 0067).
+//! Keeps the ledger pool of each MCP server in line with the server's definition.
 //!
 //! The node that admits a call creates or updates the pool, so no call is admitted under limits that are older than the
 //! node's own definition of the server.

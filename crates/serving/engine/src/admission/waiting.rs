@@ -12,10 +12,12 @@ use super::{LimitOwner, Rejection, clock_now};
 use crate::error::is_quota;
 use base::clock;
 use gateway_config::calendar::Calendar;
+use ledger::SERVING_LEVEL;
 use ledger::entry::{Reply, Retry};
 use ledger::holder::{Estimate, LeaseHolder, Request, WaitId, WaitOutcome};
-use ledger::model::{DegradedMode, Dimension, Incarnation, NodeId, PoolId, Scope, ScopeKind, Windows};
+use ledger::model::{DegradedMode, Dimension, Incarnation, NodeId, PoolId, Scope, ScopeKind};
 use ledger::policy::Config;
+use ledger::state::State;
 use ledger::time::Stamp;
 use parking_lot::{Mutex, MutexGuard};
 use raft::Leader;
@@ -23,7 +25,7 @@ use raft::shares::OwnPool;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
@@ -44,8 +46,12 @@ pub struct SharedAdmission {
     leader: OnceLock<Leader>,
     incarnation: OnceLock<Incarnation>,
     aged_grants: AtomicU64,
-    /// The cached feature level of the cluster, which determines which gateway release's features are enabled.
-    level: AtomicU32,
+    /// Caches that the upgrade is finalized, which can never be undone.
+    is_finalized: AtomicBool,
+    /// The reason that the cluster stays below [`ledger::SERVING_LEVEL`].
+    upgrade_blocker: Mutex<Option<String>>,
+    /// Whether `upgrade_blocker` is set, so that requests need no lock to find out.
+    has_upgrade_blocker: AtomicBool,
     queue_depth: usize,
     pub(super) calendar: Calendar,
     pub(super) reported_providers: ReportedProviders,
@@ -139,7 +145,9 @@ impl SharedAdmission {
             leader: OnceLock::new(),
             incarnation: OnceLock::new(),
             aged_grants: AtomicU64::new(0),
-            level: AtomicU32::new(0),
+            is_finalized: AtomicBool::new(false),
+            upgrade_blocker: Mutex::new(None),
+            has_upgrade_blocker: AtomicBool::new(false),
             queue_depth,
             calendar,
             reported_providers: ReportedProviders::default(),
@@ -171,35 +179,36 @@ impl SharedAdmission {
         self.incarnation.get().copied().unwrap_or_default()
     }
 
-    /// Returns whether the features that were introduced in gateway release number `release` are enabled cluster-wide.
-    /// The cluster's feature level never decreases, so the ledger is only read until the cached level is high enough.
-    pub(crate) fn has_release(&self, release: u8) -> bool {
-        let level = ledger::LEVELS[usize::from(release) - 1];
-        self.level.load(Ordering::Relaxed) >= level
-            || self.leader().is_some_and(|leader| {
-                self.level.store(leader.with_state(ledger::state::State::level), Ordering::Relaxed);
-                self.level.load(Ordering::Relaxed) >= level
-            })
+    /// Returns whether the upgrade to this release is finalized.
+    pub(crate) fn is_finalized(&self) -> bool {
+        if !self.is_finalized.load(Ordering::Relaxed)
+            && self.leader().is_some_and(|leader| leader.with_state(State::is_finalized))
+        {
+            self.is_finalized.store(true, Ordering::Relaxed);
+        }
+        self.is_finalized.load(Ordering::Relaxed)
     }
 
-    /// Returns whether this process has registered with the cluster. Until then, the node may not know the cluster's
-    /// feature level.
+    /// Returns the reason that the cluster cannot reach the feature level at which nodes serve, if there is one.
+    pub fn upgrade_blocker(&self) -> Option<String> {
+        self.has_upgrade_blocker.load(Ordering::Relaxed).then(|| self.upgrade_blocker.lock().clone())?
+    }
+
+    /// Sets or clears the upgrade blocker. While it is set, the node is unready and rejects client requests.
+    pub fn set_upgrade_blocker(&self, reason: Option<String>) {
+        let mut blocker = self.upgrade_blocker.lock();
+        self.has_upgrade_blocker.store(reason.is_some(), Ordering::Relaxed);
+        *blocker = reason;
+    }
+
+    /// Returns whether this process has registered with the cluster.
     pub fn has_joined(&self) -> bool {
         self.incarnation.get().is_some()
     }
 
-    /// Rejects a request unless the features of release number `release` are enabled. `problem` starts the log message.
-    pub(crate) fn require_release(&self, release: u8, problem: &str) -> Result<(), Rejection> {
-        // Read this first, because the node can join between the two checks.
-        let has_joined = self.has_joined();
-        if self.has_release(release) {
-            return Ok(());
-        }
-        if !has_joined {
-            return Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) });
-        }
-        tracing::error!("{problem} until the cluster upgrade is finalized; run `gateway cluster upgrade finalize`");
-        Err(Rejection::UpgradePending)
+    /// Returns whether this node has loaded the cluster state, from a snapshot or from the log.
+    pub(crate) fn has_ledger_state(&self) -> bool {
+        self.has_joined() || self.leader().is_some_and(|leader| leader.with_state(State::level) >= SERVING_LEVEL)
     }
 
     pub(crate) fn set_leader(&self, leader: Leader) {
@@ -282,11 +291,6 @@ impl SharedAdmission {
         }
     }
 
-    /// Returns whether this process has been registered with the ledger, which assigns it an incarnation ID at startup.
-    pub(crate) fn is_registered(&self) -> bool {
-        self.incarnation.get().is_some()
-    }
-
     /// Returns the degraded mode of each pool if the node is cut off from a majority, and `None` otherwise.
     pub fn degraded_modes(&self) -> Option<Vec<DegradedMode>> {
         let state = self.lock();
@@ -341,15 +345,10 @@ impl SharedAdmission {
     pub(crate) fn update_quota_windows(&self) {
         let Some(leader) = self.leader() else { return };
         let shown = self.calendar.windows(clock::wall_us());
-        // The first release has no quarter-hour windows, and supports slices for only some caller limits.
-        let is_later = self.has_release(2);
-        let shown = if is_later { shown } else { Windows { quarter: 0, ..shown } };
-        let ledger = leader.with_state(ledger::state::State::windows);
+        let ledger = leader.with_state(State::windows);
         let mut state = self.lock();
         state.holder.set_windows(shown, ledger);
-        if is_later {
-            state.holder.enable_all_slice_kinds();
-        }
+        state.holder.enable_all_slice_kinds();
     }
 
     /// Returns how long the background loop that renews the node's lease can sleep before its next iteration. A change
@@ -516,6 +515,9 @@ mod tests {
         };
         let up = Op::NodeUp { node: NodeId(1), boot_id: "boot".into(), life: 1 };
         let begun = async {
+            while nodes[0].propose(vec![Op::Finalize { level: ledger::LEVEL }]).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
             loop {
                 match nodes[0].propose(vec![pool.clone(), up.clone()]).await.as_deref() {
                     Ok([Outcome::Pool(pool), Outcome::Up(incarnation)]) => return (*pool, *incarnation),

@@ -52,7 +52,7 @@ async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
     let mut watched: BTreeMap<Arc<str>, (Arc<Pool>, AbortOnDropHandle<()>)> = BTreeMap::new();
     loop {
         let pools: Vec<Arc<Pool>> = app.pools.all().into_iter().filter(|pool| pool.replicas.is_some()).collect();
-        let is_leader = reporter.may_run() && leader.with_state(|state| state.has_release(3));
+        let is_leader = reporter.may_run() && app.admission.upgrade_blocker().is_none();
         watched.retain(|_, (known, _)| is_leader && pools.iter().any(|pool| Arc::ptr_eq(pool, known)));
         for pool in pools.iter().filter(|_| is_leader) {
             let Some(config) = pool.replicas.clone().filter(|_| !watched.contains_key(&pool.label)) else {

@@ -75,7 +75,8 @@ pub fn record_disconnect(app: &App, context: &RequestContext) {
 /// decision.
 pub fn record_error(app: &App, context: &RequestContext, error: &Error) {
     let stored = log_error(error);
-    let decision = app.writes_decisions(boot_us()).then(|| error_decision(context, error, stored.message.clone()));
+    let decision =
+        app.activity.decisions.is_recording(boot_us()).then(|| error_decision(context, error, stored.message.clone()));
     report(app, context, failed_record(app, context, error, stored), decision, Some(error));
 }
 
@@ -131,10 +132,9 @@ fn report(
     app.activity.decisions.record_rejection(decision, record.filter(|_| writes_entries(app)), error);
 }
 
-/// Returns whether entries are written to the journal. The previous release cannot read them, so they are written only
-/// after the cluster's upgrade has been finalized.
+/// Returns whether request log entries are written to the journal.
 fn writes_entries(app: &App) -> bool {
-    app.activity.decisions.has_disk_space(boot_us()) && app.admission.has_release(4)
+    app.activity.decisions.has_disk_space(boot_us())
 }
 
 /// Builds an entry from the fields that do not change between attempts.

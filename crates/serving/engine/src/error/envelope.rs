@@ -254,6 +254,7 @@ fn classify(error: &Error) -> ErrorClass {
         | Error::NodeOverloaded
         | Error::ResponseMemory(ResponseError::NoMemory)
         | Error::Shed
+        | Error::Upgrading
         | Error::Draining => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded")),
         Error::UpstreamBusy { .. } => (StatusCode::TOO_MANY_REQUESTS, "requests", Some("rate_limit_exceeded")),
         Error::UpstreamOutOfCredit => (StatusCode::TOO_MANY_REQUESTS, "insufficient_quota", Some("insufficient_quota")),
@@ -311,7 +312,7 @@ fn classify_rejection(rejection: &Rejection) -> (StatusCode, &'static str, Optio
             (StatusCode::PAYMENT_REQUIRED, "insufficient_quota", Some("session_budget_spent"))
         }
         Rejection::NeverFits { .. } => (StatusCode::BAD_REQUEST, "invalid_request_error", Some("request_exceeds_limit")),
-        Rejection::UpgradePending | Rejection::Unavailable { .. } => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded")),
+        Rejection::Unavailable { .. } => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded")),
     }
 }
 

@@ -2,14 +2,11 @@
 
 use super::{capitalize, truncate_input};
 use crate::error::rejection::{FREE_TIER, LimitOwner, Oversize, Rejection, Shortfall};
-use base::clock::wall_us;
+use base::clock::{MINUTE_US, SECOND_US, wall_us};
 use base::format::{self, money, plural};
 use ledger::model::{BucketLimit, Dimension, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, TenantLimits};
 use std::sync::Arc;
 use std::time::Duration;
-
-const SECOND_US: u64 = 1_000_000;
-const MINUTE_US: u64 = 60 * SECOND_US;
 
 /// The first sentence of OpenAI's quota error message. Clients look for it to distinguish an exhausted quota from a
 /// rate limit.
@@ -139,11 +136,6 @@ fn describe_rejection(rejection: &Rejection, subject: &Subject<'_>) -> String {
         ),
         Rejection::NeverFits { dimension, limit: most, owner: of, oversize } => {
             too_large_message(dimension, most, of, oversize, subject)
-        }
-        Rejection::UpgradePending => {
-            "This request needs a limit or feature that is unavailable until the cluster's upgrade is finalized. Ask \
-             an administrator to run `gateway cluster upgrade finalize`."
-                .to_owned()
         }
         Rejection::Unavailable { .. } => {
             "This gateway node cannot check limits right now because it is starting or has no contact with the \

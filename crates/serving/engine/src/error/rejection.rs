@@ -67,9 +67,6 @@ pub enum Rejection {
         /// A message that gives the cause and the fix.
         reason: String,
     },
-    /// The model or one of the caller's limits uses a feature that is unavailable until the cluster's rolling upgrade
-    /// is finalized.
-    UpgradePending,
     /// This node cannot reach a majority of the cluster, or has left the Raft group.
     Unavailable {
         /// The delay after which a retry may succeed.

@@ -149,10 +149,6 @@ impl Marketplace {
     }
 
     /// Verifies an email address with the code that was sent to it.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the address cannot be verified.
     pub async fn verify_email(&self, id: &str, code: &str) -> Result<Account, AccountError> {
         // The ID becomes part of a URL path, so it must be validated.
         let is_id = !id.is_empty() && id.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');

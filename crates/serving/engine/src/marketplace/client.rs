@@ -45,10 +45,6 @@ impl std::fmt::Debug for MarketplaceClient {
 
 impl MarketplaceClient {
     /// Creates a client that authenticates with the account's API key.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the HTTP client cannot be created.
     pub(super) fn new(base_url: &str, key: &str) -> Result<Self, String> {
         let tls = net::tls::config().map_err(|error| error.to_string())?;
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls);
@@ -57,10 +53,6 @@ impl MarketplaceClient {
     }
 
     /// Sends a request and returns the parsed response.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`MarketplaceError`] if the marketplace is unavailable or rejects the request.
     pub(super) async fn request(
         &self,
         method: Method,
@@ -71,10 +63,6 @@ impl MarketplaceClient {
     }
 
     /// Submits usage reports for billing.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`MarketplaceError`] if the marketplace is unavailable or rejects the request.
     pub(super) async fn send_reports(&self, rows: &Value) -> Result<Value, MarketplaceError> {
         self.request_with_timeout(USAGE_REPORT_TIMEOUT, Method::POST, "/v1/marketplace/usage", Some(rows)).await
     }

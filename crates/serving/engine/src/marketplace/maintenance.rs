@@ -166,11 +166,7 @@ impl Member {
         self.sync_listings().await?;
         if self.is_selling() && is_due(next_heartbeat, HEARTBEAT_INTERVAL) {
             let here = json!({ "endpoint": self.marketplace_config().endpoint });
-            match self.client.request(Method::POST, "/services/alive", Some(&here)).await {
-                // Older marketplace versions reject heartbeats.
-                Ok(_) | Err(MarketplaceError::Rejected(_)) => {}
-                Err(cause) => return Err(cause.to_string()),
-            }
+            self.request(Method::POST, "/services/alive", Some(&here)).await?;
         }
         Ok(())
     }
@@ -226,15 +222,12 @@ impl Member {
                 continue;
             }
             let region = if publication.region.is_empty() { "anywhere" } else { &publication.region };
-            let mut service = json!({
+            let service = json!({
                 "model": pool, "endpoint": endpoint, "region": region, "capacity": publication.tokens_per_sec,
                 "input_usd_per_million": publication.input_usd_per_million,
                 "output_usd_per_million": publication.output_usd_per_million,
+                "reference": publication.reference,
             });
-            // Older marketplace versions do not support references.
-            if !publication.reference.is_empty() {
-                service["reference"] = publication.reference.as_str().into();
-            }
             let response = match self.request(Method::POST, "/services", Some(&service)).await {
                 Ok(response) => response,
                 Err(cause) => {

@@ -1,5 +1,5 @@
-//! The marketplace RPCs between nodes, which reuse the messages with which nodes exchange settings. Older releases
-//! depend on the name and encoding of each call.
+//! The marketplace RPCs between nodes, which reuse the messages with which nodes exchange settings. The name and
+//! encoding of each call must stay stable for rolling upgrades.
 
 use raft::{KnownSetting, Setting, SettingsMessage, Version};
 
@@ -23,8 +23,8 @@ impl AgreementCall {
 /// A node-to-node call that asks a peer to free capacity in a pool by canceling its newest running request from a
 /// marketplace buyer. The peer's reply reports whether it had such a request.
 ///
-/// For compatibility with older releases, this call does not use the envelope of the other calls. It is sent in the
-/// `given` list of a [`SettingsMessage`], and a positive reply is sent in the `known` list.
+/// This call does not use the envelope of the other calls. It is sent in the `updates` list of a [`SettingsMessage`],
+/// and a positive reply is sent in the `known` list.
 #[derive(Debug, PartialEq, Eq)]
 pub struct PreemptionCall {
     /// The name of the pool that needs capacity.

@@ -6,7 +6,7 @@ use crate::routing::{HeldPass, Supplier, Target};
 use base::clock;
 use gateway_config::MarketplaceMode;
 use http::Method;
-use market_protocol::money::{COMMISSION_PERCENT, Price};
+use market_protocol::money::Price;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -64,8 +64,7 @@ struct DiscoveredSupplier {
     left_nano_usd: u64,
     #[serde(default)]
     lasting_pass: Option<String>,
-    /// The commission that the marketplace adds to the price. Older marketplace versions omit the field and charge 5%.
-    #[serde(default = "default_percent")]
+    /// The commission that the marketplace adds to the price.
     commission_percent: u64,
     #[serde(default)]
     region: String,
@@ -82,10 +81,6 @@ impl DiscoveredSupplier {
 
 fn to_nano_usd_per_1k(usd_per_million: f64) -> u64 {
     (usd_per_million.clamp(0.0, 1e6) * 1e6).round() as u64
-}
-
-fn default_percent() -> u64 {
-    COMMISSION_PERCENT
 }
 
 /// The cached suppliers of a model, best first, and the time of their discovery.
@@ -374,6 +369,7 @@ mod tests {
         json!({
             "provider_id": id, "endpoint": endpoint, "model": "llama", "region": region, "pass": pass.sign(&key),
             "input_usd_per_million": usd_per_million[0], "output_usd_per_million": usd_per_million[1],
+            "commission_percent": 5,
         })
     }
 

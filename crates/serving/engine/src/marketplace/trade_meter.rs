@@ -48,7 +48,7 @@ impl TradeMeter {
     /// # Errors
     /// Returns an error if the body is not a valid request in the format `wire`.
     pub fn new(wire: Wire, body: &[u8]) -> Result<Self, dialects::Error> {
-        let outline = Wire::parse_outline(&Route::from_wire(wire), body)?;
+        let outline = dialects::parse_outline(&Route::from_wire(wire), body)?;
         let effort = outline.member(body, "reasoning_effort");
         let asks_for_reasoning = effort.is_some_and(|raw| !["null", "\"none\""].contains(&raw));
         Ok(Self {

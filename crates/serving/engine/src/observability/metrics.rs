@@ -311,10 +311,6 @@ impl Metrics {
     }
 
     /// Renders all metrics except those by target, model and team in the Prometheus text format.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a metric cannot be encoded, which indicates a bug.
     pub fn render(&self, limit_status: &dyn LimitStatus, identity: &Identity) -> prometheus::Result<Vec<u8>> {
         let waiting = limit_status.queued_by_priority();
         for priority in 0..self.waits.len().max(waiting.len()) {

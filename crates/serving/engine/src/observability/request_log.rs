@@ -1,4 +1,4 @@
-//! Reports each finished request exactly once: to in-process observers, and to the request log (decision 0058).
+//! Reports each finished request exactly once: to in-process observers, and to the request log.
 
 mod echoes;
 mod errors;

@@ -7,7 +7,7 @@
 use crate::error::{Error, envelope, truncate_input};
 use crate::observability::request_log::{EntryWindow, is_within_limits};
 use crate::request::context::RequestContext;
-use base::clock::{boot_us, wall_us};
+use base::clock::{SECOND_US, boot_us, wall_us};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,8 +19,6 @@ use store::usage::request_log::{
     ReachedLimit, RejectionDetails, Wait,
 };
 use store::usage::{Journal, LogWrite};
-
-const SECOND_US: u64 = 1_000_000;
 
 /// The minimum free disk space, in bytes, that is required to record admission decisions. Recording also pauses when
 /// the journal data not yet sent to the database exceeds `BACKLOG_BYTES_MAX`.
@@ -78,7 +76,7 @@ impl DecisionRecorder {
 
     /// Returns whether admission decisions should be recorded at the boot clock time `now_us`. Recording must be
     /// enabled, and it pauses while the disk is nearly full or the database is far behind.
-    pub(crate) fn is_recording(&self, now_us: u64) -> bool {
+    pub fn is_recording(&self, now_us: u64) -> bool {
         self.0.is_enabled && self.has_disk_space(now_us)
     }
 

@@ -1,4 +1,4 @@
-//! Sheds load when the node is short of CPU (decision 0054).
+//! Sheds load when the node is short of CPU.
 //!
 //! Each runtime that serves requests has a [`Throttle`]. A request passes it after its headers are read and before its
 //! body is. The throttle limits how many requests start in each round of the runtime's task queue, so that the rounds

@@ -1,4 +1,4 @@
-//! Reports the ends of calls to a circuit breaker, and confirms failures first (decision 0074).
+//! Reports the ends of calls to a circuit breaker, and confirms failures first.
 //!
 //! A request can make a healthy server fail. A failure therefore affects other callers only if the gateway's own fixed
 //! request, the health check, fails too. Model targets and MCP servers each supply their own health check.

@@ -6,7 +6,7 @@
 
 use super::{ConversationAccounts, Pool, ResolvedModel, Target, TargetLocation};
 use crate::routing::cloud::CloudIdentities;
-use gateway_config::{AddedModels, Config, HeaderPattern, Problem};
+use gateway_config::{AddedModels, Config, HeaderPattern, ModelPattern, Problem};
 use parking_lot::{Mutex, RwLock};
 use reqwest::Url;
 use std::collections::HashMap;
@@ -61,9 +61,8 @@ type Aliases = HashMap<Arc<str>, Arc<str>>;
 #[derive(Debug, Default)]
 struct Table {
     exact: HashMap<Arc<str>, Arc<Pool>>,
-    /// The pools whose name is a wildcard pattern, as `(text before the *, text after the *, pool)`, longest pattern
-    /// first.
-    wildcards: Vec<(String, String, Arc<Pool>)>,
+    /// The pools whose name is a wildcard pattern, longest pattern first.
+    wildcards: Vec<Arc<Pool>>,
     aliases: Arc<Aliases>,
     client_headers: Arc<[HeaderPattern]>,
     accounts: Arc<ConversationAccounts>,
@@ -129,10 +128,6 @@ impl Pools {
 
     /// Builds the pool named `label` from the configuration `served` without putting it into service. Returns `None` if
     /// that configuration has no such pool.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the pool cannot be served.
     pub fn build(&self, served: &Config, label: &str) -> Result<Option<Arc<Pool>>, BadPool> {
         let mut only = served.clone();
         only.provider.local.pools.retain(|name, _| name == label);
@@ -181,10 +176,7 @@ impl Pools {
         if let Some(pool) = table.exact.get(name) {
             return Some(ResolvedModel { model: pool.label.clone(), pool: pool.clone(), via_alias: alias.is_some() });
         }
-        let fits = |head: &str, tail: &str| {
-            name.len() >= head.len() + tail.len() && name.starts_with(head) && name.ends_with(tail)
-        };
-        let (_, _, pool) = table.wildcards.iter().find(|(head, tail, _)| fits(head, tail))?;
+        let pool = table.wildcards.iter().find(|pool| ModelPattern::new(&pool.label).matches(name))?;
         Some(ResolvedModel {
             model: alias.cloned().unwrap_or_else(|| model.into()),
             pool: pool.clone(),
@@ -246,8 +238,7 @@ impl Table {
         table.identities = before.1.identities.clone();
         let mut bad = Vec::new();
         let mut client_headers = Vec::new();
-        let patterns: HashMap<&str, &Arc<Pool>> =
-            before.1.wildcards.iter().map(|(.., pool)| (&*pool.label, pool)).collect();
+        let patterns: HashMap<&str, &Arc<Pool>> = before.1.wildcards.iter().map(|pool| (&*pool.label, pool)).collect();
         for (label, configured_as) in config.pools() {
             let known = before.0.provider.local.pools.get(label);
             let known = known.zip(before.1.exact.get(label).or_else(|| patterns.get(label).copied()));
@@ -276,18 +267,18 @@ impl Table {
                     client_headers.push(pattern.clone());
                 }
             }
-            match label.split_once('*') {
-                Some((head, tail)) => table.wildcards.push((head.to_owned(), tail.to_owned(), pool)),
-                None => _ = table.exact.insert(pool.label.clone(), pool),
+            match label.contains('*') {
+                true => table.wildcards.push(pool),
+                false => _ = table.exact.insert(pool.label.clone(), pool),
             }
         }
         table.client_headers = client_headers.into();
-        table.wildcards.sort_by_key(|(head, tail, _)| std::cmp::Reverse(head.len() + tail.len()));
+        table.wildcards.sort_by_key(|pool| std::cmp::Reverse(pool.label.len()));
         (table, bad)
     }
 
     fn all(&self) -> impl Iterator<Item = &Arc<Pool>> {
-        self.exact.values().chain(self.wildcards.iter().map(|(_, _, pool)| pool))
+        self.exact.values().chain(&self.wildcards)
     }
 }
 

@@ -1,5 +1,4 @@
-//! Selects the routing rule that applies to a request (decision 0063). The request path and `route explain` share this
-//! code.
+//! Selects the routing rule that applies to a request. The request path and `model explain` share this code.
 
 use super::{Pool, Pools, ResolvedModel};
 use gateway_config::{RoutingRule, TargetOrder};

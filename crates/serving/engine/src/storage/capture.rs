@@ -1,4 +1,4 @@
-//! Content capture: records the requests and responses of selected keys and teams (decision 0060).
+//! Content capture: records the requests and responses of selected keys and teams.
 //!
 //! A request only copies its bytes into a bounded queue. A background job converts, compresses, encrypts and stores
 //! them.
@@ -19,6 +19,7 @@ pub use recording::{Attempt, Recording};
 pub use storage::Storage;
 
 use crate::upstream::{Bucket, BucketConfigError, Client};
+use base::clock::HOUR_US;
 use cleanup::Cleanup;
 use dialects::endpoints::RequestEncoding;
 use gateway_config::Config;
@@ -39,8 +40,6 @@ pub const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The interval at which each node stores its queued recordings.
 const WRITE_INTERVAL: Duration = Duration::from_millis(500);
-
-const HOUR_US: u64 = 3_600_000_000;
 
 /// An error that prevents content capture from being set up.
 #[derive(Debug, thiserror::Error)]

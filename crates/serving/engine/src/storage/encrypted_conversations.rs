@@ -5,7 +5,7 @@ use gateway_config::encryption;
 use ledger::model::{KeyId, UserId};
 use std::sync::Arc;
 use store::conversations::{Conversations, Cursor, Selection, StoredResponse};
-use store::encrypted_columns::{self, decrypt_text, encrypt_text};
+use store::db::encrypted_text::{self, decrypt_text, encrypt_text};
 use store::identity::Identity;
 
 /// The start of all encrypted text, whether its key is in the keyring or is the guardrail key.
@@ -132,7 +132,7 @@ impl EncryptedConversations {
 
     fn decrypt(&self, response: StoredResponse) -> Result<StoredResponse, sqlx::Error> {
         let opened = |text: String| {
-            let opened = match text.starts_with(encrypted_columns::PREFIX) {
+            let opened = match text.starts_with(encrypted_text::PREFIX) {
                 true => decrypt_text(&response.id, text),
                 false => self.firewall.decrypt(&response.id, text),
             };

@@ -16,7 +16,7 @@ use crate::admission::claims::{ClaimOutcome, propose_claim};
 use crate::error::Error;
 use axum::body::Body;
 use base::atomic_file::{AtomicFile, Durability};
-use base::clock;
+use base::clock::{self, HOUR_US};
 use disk_space::{DiskSpace, Owner, ResponseFileId};
 use gateway_config::encryption;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
@@ -39,7 +39,6 @@ use std::time::Duration;
 use store::usage::RequestId;
 use tokio::sync::watch;
 
-const HOUR_US: u64 = 3_600_000_000;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// A placeholder HTTP status that marks a stored response file as encrypted. It is written to the file's plaintext

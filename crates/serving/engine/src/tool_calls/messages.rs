@@ -5,14 +5,12 @@ use crate::error::rejection::{Rejection, Shortfall};
 use crate::error::{
     Error, Subject, capitalize, describe_quota, describe_rate_limit, envelope, format_amount, retry_hint,
 };
-use base::clock::wall_us;
+use base::clock::{MINUTE_US, wall_us};
 use base::format::{self, money};
 use ledger::model::{Dimension, QuotaKind, Scope, TenantLimits};
 use std::time::Duration;
 use store::identity::TAG_CHARS_MAX;
 use store::tool_limits::server_scope;
-
-const MINUTE_US: u64 = 60_000_000;
 
 impl ToolCall {
     /// Converts `error` into the rejection that the agent receives.

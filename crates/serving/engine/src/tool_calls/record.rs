@@ -346,7 +346,7 @@ impl ToolCall {
             }
         };
         let known = self.context.admission.decision.as_deref().cloned();
-        let decision = known.or_else(|| self.app.writes_decisions(boot_us()).then(before_admission))?;
+        let decision = known.or_else(|| self.app.activity.decisions.is_recording(boot_us()).then(before_admission))?;
         Some(Decision { attempt: FINAL_ATTEMPT, ..decision })
     }
 
@@ -404,7 +404,7 @@ impl ToolCall {
     }
 
     fn writes_entries(&self) -> bool {
-        self.app.activity.decisions.has_disk_space(boot_us()) && self.app.admission.has_release(4)
+        self.app.activity.decisions.has_disk_space(boot_us())
     }
 
     fn report(&self, decision: Option<Decision>, record: LogRecord, error: Option<&Error>) {

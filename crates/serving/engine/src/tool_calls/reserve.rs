@@ -41,7 +41,7 @@ impl ToolCall {
         let quotas = self.app.admission.open_tool_pool(&target.pool, limits, server.timeout).await?;
         let tenants = self.tenants(target, quotas);
         self.context.admission.decision =
-            self.app.writes_decisions(started_us).then(|| Box::new(self.new_decision(target)));
+            self.app.activity.decisions.is_recording(started_us).then(|| Box::new(self.new_decision(target)));
         self.context.log.queued_since_us = Some(started_us);
         let (outcome, has_paused) = self.wait_for_permit(target, &tenants).await;
         self.context.log.queued_since_us = None;

@@ -30,9 +30,6 @@ impl Target {
 
 impl Client {
     /// Sends a request to the batch or file API endpoint `path` of a target, and waits for the response headers.
-    ///
-    /// # Errors
-    /// Returns an error that describes why no response arrived.
     pub async fn call_batch_service(
         &self,
         target: &Target,

@@ -193,11 +193,10 @@ impl CheckedCall {
 
     async fn admit(&self) -> Option<AdmissionPermit> {
         let admission = &self.checker.admission;
-        let output_tokens = if admission.has_release(2) { OUTPUT_TOKENS } else { 0 };
         let request = Request {
             pool: PoolId::default(),
             priority: Priority::default(),
-            spend: Spend { output_tokens, ..Spend::tokens(INPUT_TOKENS + OUTPUT_TOKENS) },
+            spend: Spend { output_tokens: OUTPUT_TOKENS, ..Spend::tokens(INPUT_TOKENS + OUTPUT_TOKENS) },
             weight: 1,
             tenant: None,
             tenants: [].into_iter().collect(),

@@ -126,7 +126,7 @@ impl LoopbackRequest<'_> {
             last_text.clear();
             json::visit_texts(message.get(), &mut |piece| match piece {
                 TokenSource::Text(text) => {
-                    prompt_tokens += TOKENIZER.count(text);
+                    prompt_tokens += dialects::tokens::count(TOKENIZER, text);
                     last_text.push_str(text);
                 }
                 _ => prompt_tokens += 1,
@@ -151,7 +151,7 @@ impl Reply {
         let mut tokens = 0;
         let mut finish = "stop";
         for word in text.split_inclusive(' ') {
-            let more = TOKENIZER.count(word);
+            let more = dialects::tokens::count(TOKENIZER, word);
             if tokens + more > output_max {
                 finish = "length";
                 break;

@@ -15,10 +15,6 @@ pub trait Files: std::fmt::Debug + Send + Sync {
     fn bytes(&self) -> u64;
 
     /// Reads a block of the uploaded files, starting at the byte offset `at`. This function does blocking I/O.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if reading from disk fails.
     fn block_at(&self, at: u64) -> std::io::Result<Bytes>;
 }
 

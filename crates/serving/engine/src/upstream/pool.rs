@@ -1,6 +1,6 @@
 //! The pool of upstream connections.
 //!
-//! Three rules keep network latency from causing failures (decision 0050):
+//! Three rules keep network latency from causing failures:
 //!
 //! 1. A connection is opened by its own task, limited only by `upstream.connect_timeout_ms`. A request that stops
 //!    waiting never cancels it.

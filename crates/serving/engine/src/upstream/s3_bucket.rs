@@ -157,37 +157,21 @@ impl Bucket {
     }
 
     /// Writes an object. `name` must contain only letters, digits and `-./`.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the request fails.
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
         self.upload(name, ObjectBody::Bytes(bytes)).await
     }
 
     /// Writes an object like [`Self::put`], from memory or from a file.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the request fails.
     pub async fn upload(&self, name: &str, payload: ObjectBody) -> Result<(), BucketError> {
         self.send(Method::PUT, name, payload).await?.map(drop).ok_or(BucketError::NotFound)
     }
 
     /// Reads an object. Returns `None` if it does not exist.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the request fails.
     pub async fn get(&self, name: &str) -> Result<Option<Bytes>, BucketError> {
         self.send(Method::GET, name, ObjectBody::Bytes(Bytes::new())).await
     }
 
     /// Deletes an object if it exists.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the request fails.
     pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
         self.send(Method::DELETE, name, ObjectBody::Bytes(Bytes::new())).await.map(drop)
     }

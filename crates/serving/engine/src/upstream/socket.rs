@@ -38,10 +38,6 @@ impl Client {
     ///
     /// Opening a socket is not billed. `gate` is therefore checked only before the handshake, and the request is marked
     /// as sent afterward even if its admission has expired in the meantime.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`Client::send`].
     pub async fn open_socket(
         &self,
         (target, path): (&Target, &str),

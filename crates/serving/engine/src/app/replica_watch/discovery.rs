@@ -131,7 +131,7 @@ impl ReplicaFinder {
 
 /// Parses addresses that are separated by whitespace, commas or semicolons. `#` starts a comment.
 fn parse_addresses(text: &str, port: u16) -> Result<DiscoveredAddresses, String> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.split('#').next().unwrap_or_default());
+    let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default());
     let words = lines.flat_map(|line| line.split([' ', '\t', ',', ';'])).filter(|word| !word.trim().is_empty());
     // The error omits the entry, because a command may have printed a secret by mistake.
     let read = |(at, word)| {
@@ -168,14 +168,17 @@ async fn run_command(command: &str) -> Result<String, String> {
         .kill_on_drop(true)
         .spawn()
         .map_err(failed)?;
-    let mut text = String::new();
+    let mut output = Vec::new();
     if let Some(pipe) = child.stdout.take()
-        && pipe.take(STDOUT_BYTES_MAX).read_to_string(&mut text).await.map_err(failed)? as u64 == STDOUT_BYTES_MAX
+        && pipe.take(STDOUT_BYTES_MAX).read_to_end(&mut output).await.map_err(failed)? as u64 == STDOUT_BYTES_MAX
     {
         return Err("`command` printed more than 1 MB".to_owned());
     }
     let status = child.wait().await.map_err(failed)?;
-    if status.success() { Ok(text) } else { Err(format!("`command` failed with {status}")) }
+    if !status.success() {
+        return Err(format!("`command` failed with {status}"));
+    }
+    base::text_file::decode(&output).map_err(|error| format!("cannot read the output of `command`: {error}"))
 }
 
 /// Returns the name and number of each TCP port of an `EndpointSlice` or of a Service's `spec`.
@@ -265,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_replica_list_is_parsed_from_command_output() {
-        let found = parse_addresses("\u{feff}# the GPUs\r\na:1, b\r\n\r\nhttp://c:3/v1 a:1 # again\n", 2).unwrap();
+        let found = parse_addresses("# the GPUs\r\na:1, b\r\n\r\nhttp://c:3/v1 a:1 # again\n", 2).unwrap();
         assert_eq!(pairs(&found), [("a:1", true), ("b:2", true), ("c:3", true)]);
         let problem = parse_addresses("a:1 token=hunter2", 2).unwrap_err();
         assert_eq!(problem, "entry 2 of the replica list is not in the form HOST:PORT");

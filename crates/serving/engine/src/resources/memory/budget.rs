@@ -121,9 +121,6 @@ impl BufferReservation {
     }
 
     /// Records that the buffer now contains `bytes`. The reservation only grows.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Self::add`].
     pub fn fill_to(&mut self, bytes: usize) -> Result<(), Error> {
         self.bytes = bytes;
         let missing = bytes.saturating_sub(self.reservation.bytes as usize);
@@ -225,9 +222,6 @@ impl BodyMemory {
 
     /// Reserves memory for a body that was assembled from other bodies. The reservation lasts as long as any reference
     /// to the bytes.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Self::acquire`].
     pub fn track_body(&self, key: KeyId, body: Vec<u8>) -> Result<Bytes, Error> {
         if body.len() <= SMALL_BODY_BYTES_MAX {
             return Ok(body.into());
@@ -238,9 +232,6 @@ impl BodyMemory {
 
 impl MemoryReservation {
     /// Increases the reservation by `bytes`.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`BodyMemory::acquire`].
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         let more = bytes as u64;
         let limit = self.budget.limit_bytes;

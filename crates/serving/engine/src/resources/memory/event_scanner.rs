@@ -41,9 +41,6 @@ impl EventScanner {
     }
 
     /// Works like [`Scanner::finish`].
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Self::push`].
     pub fn finish(&mut self, inspector: &mut impl EventInspector) -> Result<Bytes, ResponseError> {
         self.scan(inspector, |scanner, inspector| Ok(scanner.finish(inspector)))
     }

@@ -95,9 +95,6 @@ impl ResponseMemory {
     }
 
     /// Changes the reservation to `bytes`, and waits for memory until `deadline` at the latest.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Self::try_resize`].
     pub async fn resize(&mut self, bytes: usize, deadline: Option<Instant>) -> Result<(), ResponseError> {
         let mut waiting_since = None;
         loop {

@@ -1,8 +1,8 @@
 //! Writes, reads and deletes encrypted content, either on this node's disk or in the bucket. Each request is one file
 //! or object, named `HOUR/REQUEST_ID`, where `HOUR` counts from the Unix epoch.
 
-use super::HOUR_US;
 use crate::upstream::Bucket;
+use base::clock::HOUR_US;
 use bytes::Bytes;
 use jobs::blocking;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -43,18 +43,12 @@ impl Storage {
     }
 
     /// Reads content from this node's disk. Returns `None` if it does not exist.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read.
     pub async fn read_disk(&self, request: RequestId) -> io::Result<Option<Vec<u8>>> {
         let path = self.folder.join(file_name(request));
         none_if_missing(blocking::run(move || fs::read(path)).await)
     }
 
     /// Reads content from the bucket. Returns `None` if it does not exist.
-    ///
-    /// # Errors
-    /// Returns an error if the request fails, or if this node has no bucket.
     pub async fn read_bucket(&self, request: RequestId) -> io::Result<Option<Vec<u8>>> {
         let bucket =
             self.bucket.as_ref().ok_or_else(|| io::Error::other("`capture.s3_url` is not set on this node"))?;

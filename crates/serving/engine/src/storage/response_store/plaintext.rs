@@ -6,9 +6,6 @@ use std::io;
 use std::path::Path;
 
 /// Encrypts the plaintext responses in `folder`, and returns their number. This function does blocking I/O.
-///
-/// # Errors
-/// Returns an error if a file cannot be read or replaced.
 pub fn encrypt_plaintext(folder: &Path) -> io::Result<u64> {
     atomic_file::convert_files(folder, |path, bytes| {
         // The header of an encrypted file is also recognized while the rest is still being written.

@@ -1,4 +1,4 @@
-//! Routes a request to the provider account that has the state to which the request refers (decision 0057).
+//! Routes a request to the provider account that has the state to which the request refers.
 //!
 //! The recorded origin of the state is tried first. If the origin is unknown and a target rejects the state, the
 //! model's other accounts are tried. If no account accepts the request, it is resent without its earlier reasoning.
