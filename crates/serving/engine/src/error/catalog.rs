@@ -272,7 +272,8 @@ pub const ERROR_CODES: &[ErrorCode] = &[
     ErrorCode {
         code: "overloaded",
         status: 503,
-        meaning: "The node is overloaded, shutting down or waiting for an upgrade, or a service that it needs is unavailable.",
+        meaning: "The node is overloaded, shutting down or waiting for an upgrade, or a service that it needs is \
+                  unavailable.",
         action: "Retry after the delay in `Retry-After`, or with backoff if there is none.",
     },
     ErrorCode {
