@@ -4,7 +4,7 @@
 use crate::company::{Application, GUARDRAILS, Guardrail, Model, WORKLOADS, Workload};
 use crate::conversations::CONVERSATIONS;
 use crate::random::Random;
-use base::clock::{DAY_US, HOUR_US, MINUTE_US};
+use base::clock::{DAY_US, MINUTE_US};
 use std::ops::Range;
 
 const DAY_MINUTES: u64 = 1_440;
@@ -177,6 +177,7 @@ impl Traffic {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::clock::HOUR_US;
 
     /// Monday, 2026-12-21, at 00:00 UTC.
     const MONDAY_US: u64 = 20_808 * DAY_US;
