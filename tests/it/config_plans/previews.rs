@@ -1,6 +1,6 @@
 //! Tests what `gateway config apply` accepts, rejects and reports before it changes anything.
 
-use super::{apply, export, get, names, run_on_file, send};
+use super::{apply, export, get, run_on_file, send};
 use crate::command::cli_json;
 use crate::rig::{app, client_with};
 use reqwest::Method;
@@ -8,19 +8,13 @@ use serde_json::json;
 use support::client::chat_body;
 
 #[tokio::test]
-async fn an_outdated_file_creates_users_and_keys_only_with_a_format_and_a_warning() {
+async fn an_outdated_file_creates_users_and_keys_with_a_warning() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     send(&app.client, Method::POST, "/users", json!({ "name": "ann", "email": "ann@example.com" })).await;
     let bot = client_with(&app, json!({ "name": "bot" })).await;
     let file = export(&app.gateway).await;
     cli_json(&app.gateway, &["user", "forget", "ann", "--yes"]).await;
     cli_json(&app.gateway, &["key", "revoke", "bot", "--yes"]).await;
-    for (text, problem) in [("[users.ann]\n", "user was not found"), ("[keys.bot]\n", "key was not found")] {
-        let (code, output) = run_on_file(&app.gateway, &["apply"], text).await;
-        assert!(code != 0 && output.contains(problem), "{output}");
-    }
-    assert_eq!(names(&app.client, "users").await, [""; 0]);
-
     let (_, preview) = run_on_file(&app.gateway, &["apply", "--dry-run"], &file).await;
     assert!(preview.contains("new users: \"ann\"") && preview.contains("need a secret: bot."), "{preview}");
     apply(&app.gateway, &[], &file).await;

@@ -53,7 +53,7 @@ async fn a_rollback_keeps_later_changes_to_models() {
     set_model(&app, "chat", json!({ "base_url": url, "api_key": "sk-old", "max_rpm": 600 })).await;
     let version = get(&app.client, "/config").await["version"].to_string();
     let file = format!(
-        "[provider.local.chat]\nbase_url = \"{url}\"\nmax_rpm = 1200\n\
+        "format = 2\n[provider.local.chat]\nbase_url = \"{url}\"\nmax_rpm = 1200\n\
          [provider.local.applied]\ndialect = \"loopback\"\n"
     );
     apply(&app.gateway, &[], &file).await;

@@ -21,7 +21,7 @@ pub enum WorkbookError {
     /// The report does not fit in one sheet.
     #[error(
         "The report exceeds the spreadsheet limit of {} rows. Choose a shorter period with `from` and `to` \
-         (CLI: --from, --to), or group the rows, e.g. with `by=day` (CLI: --by day).",
+         (CLI: --since, --until), or group the rows, e.g. with `by=day` (CLI: --by day).",
         base::format::count(ROWS_MAX.into())
     )]
     TooManyRows,
@@ -31,9 +31,6 @@ pub enum WorkbookError {
 }
 
 /// Converts a CSV report to the bytes of an Excel (XLSX) file.
-///
-/// # Errors
-/// Returns a `WorkbookError` if the report cannot be read, has too many rows, or cannot be written.
 pub fn from_csv(rows: impl Read) -> Result<Vec<u8>, WorkbookError> {
     let mut reader = csv::Reader::from_reader(rows);
     let describe_error = WorkbookError::Write;

@@ -1,5 +1,5 @@
-//! Routes alerts to destinations and delivers them (decision 0061). The jobs that detect events are in
-//! `background/alerts.rs` and `doctor/finding_alerts.rs`.
+//! Routes alerts to destinations and delivers them. The jobs that detect events are in `background/alerts.rs` and
+//! `doctor/finding_alerts.rs`, and the admin API is in `alerts.rs`.
 
 mod delivery;
 mod dispatcher;

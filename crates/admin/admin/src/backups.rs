@@ -1,4 +1,4 @@
-//! Backups: starts the jobs of the schedule (decision 0069), and reports its status.
+//! Backups: starts the jobs of the schedule, and reports its status.
 
 mod archive;
 mod catalog;

@@ -1,4 +1,4 @@
-//! Changes to the provider catalog at run time, and the warnings that follow from it (decision 0075).
+//! Changes to the provider catalog at run time, and the warnings that follow from it.
 
 mod in_use;
 mod sources;
@@ -92,8 +92,6 @@ impl StoredCatalog {
         (action, summary): (&'static str, String),
         actor: &Actor,
     ) -> Result<(), AdminError> {
-        // Nodes of earlier releases would keep charging their own list prices.
-        admin.require_release("catalog updates", 5)?;
         if self.count_changes(next) == 0 {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Downloads a text file of at most `bytes_max` bytes.
 ///
 /// # Errors
-/// Returns an error if the download fails, or if the file is too large or not UTF-8. The error omits the URL, which
+/// Returns an error if the download fails, or if the file is too large or not text. The error omits the URL, which
 /// might contain a secret.
 pub(crate) fn fetch_text(url: &str, timeout: Duration, bytes_max: usize) -> BoxFuture<'_, Result<String, String>> {
     Box::pin(async move {
@@ -21,6 +21,6 @@ pub(crate) fn fetch_text(url: &str, timeout: Duration, bytes_max: usize) -> BoxF
             ResponseError::TooLarge => format!("the file is larger than {} MB", bytes_max >> 20),
             cause => format!("the response {cause}"),
         })?;
-        str::from_utf8(&text).map(str::to_owned).map_err(|_| "the file is not valid UTF-8".to_owned())
+        base::text_file::decode(&text).map_err(|error| error.to_string())
     })
 }

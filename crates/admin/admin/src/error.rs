@@ -7,7 +7,6 @@ use admin_api::{ErrorDetail, ErrorResponse};
 use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
-use ledger::state::State;
 use store::error::StoreError;
 
 /// The maximum length of a name that an error message may repeat if the name starts like an API key, e.g. with `sk-`. A
@@ -104,6 +103,9 @@ pub(crate) enum AdminError {
          lost, run `gateway cluster recover` to inspect the data on this node's disk."
     )]
     CommitIndexUnknown,
+    /// A member keeps the cluster below [`ledger::SERVING_LEVEL`]. Contains the member, the cause and the fix.
+    #[error("{0}")]
+    UpgradeBlocked(String),
     /// A change may or may not have been applied, e.g. because a connection was lost. Contains advice on how to check
     /// the outcome.
     #[error("The change may or may not have been applied. {0}")]
@@ -148,8 +150,6 @@ impl AdminError {
     /// Returns the error in SCIM's format (RFC 7644, 3.12). The field of an invalid request can be a `scimType`.
     pub(crate) fn into_scim_response(self) -> Response {
         let (status, scim_type) = match self.status_code_and_field() {
-            // A directory would take a conflict to mean that the resource exists.
-            (StatusCode::CONFLICT, _, Some("level")) => (StatusCode::SERVICE_UNAVAILABLE, None),
             (status @ StatusCode::CONFLICT, ..) => (status, Some("uniqueness")),
             (status @ StatusCode::BAD_REQUEST, _, field) => {
                 (status, field.filter(|field| SCIM_TYPES.contains(field)).or(Some("invalidValue")))
@@ -181,7 +181,9 @@ impl AdminError {
             Self::Conflict { field, .. } => (StatusCode::CONFLICT, "conflict", Some(field)),
             Self::Stale(_) => (StatusCode::PRECONDITION_FAILED, "stale", Some("version")),
             Self::Busy { .. } => (StatusCode::SERVICE_UNAVAILABLE, "busy", None),
-            Self::Unavailable(_) | Self::CommitIndexUnknown => (StatusCode::SERVICE_UNAVAILABLE, "unavailable", None),
+            Self::Unavailable(_) | Self::CommitIndexUnknown | Self::UpgradeBlocked(_) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "unavailable", None)
+            }
             Self::Indeterminate(_) => (StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", None),
             Self::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "internal", None),
         }
@@ -258,10 +260,6 @@ impl From<firewall::rules::BadRule> for AdminError {
     }
 }
 
-/// Marks an error response that depends on the feature level in this node's copy of the cluster state.
-#[derive(Clone, Copy)]
-pub(crate) struct LevelConflict;
-
 impl IntoResponse for AdminError {
     fn into_response(self) -> Response {
         let (status, code, field) = self.status_code_and_field();
@@ -272,9 +270,6 @@ impl IntoResponse for AdminError {
             part: if let Self::Unavailable(part) = &self { Some(part.clone()) } else { None },
         };
         let mut response = json(status, &ErrorResponse { error });
-        if status == StatusCode::CONFLICT && field == Some("level") {
-            response.extensions_mut().insert(LevelConflict);
-        }
         if status == StatusCode::UNAUTHORIZED {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
@@ -315,21 +310,6 @@ impl From<StoreError> for AdminError {
 fn database_unavailable(cause: &sqlx::Error) -> AdminError {
     tracing::warn!(%cause, "the database did not respond to an admin request");
     AdminError::Unavailable("the database".to_owned())
-}
-
-/// Returns an error that names `feature` unless the cluster has finalized its upgrade to `release`, the number of the
-/// release that introduced the feature.
-pub(crate) fn require_release(feature: &str, release: u8, state: &State) -> Result<(), AdminError> {
-    if state.has_release(release) {
-        return Ok(());
-    }
-    let problem = format!(
-        "The cluster must be upgraded before you can use {feature} (it is at feature level {}, and level {} is \
-         required). Upgrade every node, then run `gateway cluster upgrade finalize`.",
-        state.level(),
-        ledger::LEVELS[usize::from(release) - 1]
-    );
-    Err(AdminError::Conflict { field: "level".to_owned(), problem })
 }
 
 /// Builds a JSON response that must not be cached.

@@ -3,6 +3,7 @@
 
 mod alert_settings;
 mod alerting;
+mod alerts;
 mod auth;
 pub mod background;
 mod backups;
@@ -18,6 +19,7 @@ mod format;
 mod input;
 mod limits;
 mod mcp;
+mod oauth;
 pub mod oidc;
 mod peers;
 mod personal_data;
@@ -32,6 +34,7 @@ mod startup;
 mod state;
 mod targets;
 pub mod telemetry;
+mod tenants;
 
 pub use crate::router::all_routes::{paths_without_rule, router};
 pub use crate::state::{Admin, AdminKey};

@@ -1,5 +1,5 @@
 //! Manages MCP servers: validates their definitions, checks and pins their tools, and keeps each node's view of them
-//! up to date (decision 0068).
+//! up to date.
 
 pub(crate) mod catalog;
 pub(crate) mod checks;

@@ -19,7 +19,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use store::identity::{FederatedIdentity, KeyExpiry, KeyHash, LookupError};
+use store::identity::{FederatedIdentity, KeyHash, LookupError};
 
 /// The allowed difference between the clocks of a token issuer and this node, in seconds.
 const CLOCK_SKEW_S: u64 = 90;
@@ -130,9 +130,9 @@ impl Issuers {
 
     /// Returns the name of each issuer that supports sign-in, and how long its users' API keys keep working after their
     /// last sign-in.
-    pub fn key_expiries(&self) -> impl Iterator<Item = (&str, KeyExpiry)> {
+    pub fn away_days(&self) -> impl Iterator<Item = (&str, Option<u64>)> {
         let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
-        issuers.map(|issuer| (issuer.name.as_str(), KeyExpiry(issuer.config.away_days)))
+        issuers.map(|issuer| (issuer.name.as_str(), issuer.config.away_days))
     }
 }
 

@@ -1,7 +1,6 @@
 //! Requests that a node sends to other nodes over the peer port while it handles an admin request or runs a check.
 //!
-//! The requests share the channel that replicates settings. Older releases use that channel only for settings and do
-//! not respond to these requests.
+//! The requests share the channel that replicates settings.
 
 use admin_api::diagnostics::activity::Activity;
 use admin_api::diagnostics::rejections::Rejection;
@@ -24,8 +23,8 @@ pub(crate) trait PeerCall {
     /// The type that the responder sends and the caller receives.
     type Response: Serialize + DeserializeOwned;
 
-    /// Returns the name string that identifies this call between nodes. It must not change, because older releases
-    /// depend on it.
+    /// Returns the name string that identifies this call between nodes. It must not change, because two releases
+    /// call each other during a rolling upgrade.
     fn name(&self) -> String;
 
     /// Builds the message that sends this call to another node.

@@ -2,7 +2,7 @@
 //!
 //! The routes list the changes, roll them back in one step, and apply a whole document atomically. Provider API keys
 //! are never shown, and an omitted key keeps its value. [`settings`] builds on them to export and apply all other
-//! settings too (decision 0056).
+//! settings too.
 
 mod alerts;
 mod capacity;
@@ -61,7 +61,7 @@ const OVERRIDE_KEY: &str = "over_file";
 
 pub(crate) async fn export(State(admin): State<Admin>, input: Input<ExportConfigQuery>) -> Outcome<ConfigExport> {
     // The list is opt-in, so that the plain response remains a valid body for `PUT /config`.
-    let ExportConfigQuery { omitted_keys: lists_keys } = input.lenient_query()?;
+    let ExportConfigQuery { omitted_keys: lists_keys } = input.query()?;
     admin.capacity.try_catch_up().await;
     let configured = admin.app.pools.served_config();
     let mut added = with_current_limits(admin.settings.models.limit_writer(), &configured.file, &configured.added);
@@ -116,8 +116,8 @@ pub(crate) async fn apply(
     let ApplyConfigRequest { models, aliases, dry_run, version } = input.body().await?;
     let version = expected_version(version, &input.head.headers)?;
     let edit = replacement(&admin, models, aliases).await?;
-    // Released versions of `config apply` call this route before they remove the settings that refer to a model, so
-    // these references are reported instead of rejected.
+    // A client can call this route before it removes the settings that refer to a model, so these references are
+    // reported instead of rejected.
     let notes = dependents::model_edit_warnings(&admin, &edit.edit).await?;
     let outcome = apply_edit(&admin, principal, edit, version, dry_run, ("config.apply", "all")).await?;
     Ok(Reply::ok(&ConfigOutcome { notes, ..outcome }))

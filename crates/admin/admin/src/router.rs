@@ -3,6 +3,7 @@
 pub(crate) mod all_routes;
 pub(crate) mod audit;
 mod body_limit;
+mod ledger_checks;
 pub(crate) mod openapi;
 pub(crate) mod route;
 pub(crate) mod route_table;

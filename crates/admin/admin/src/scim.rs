@@ -4,6 +4,7 @@ mod edit;
 mod path;
 mod query;
 mod schema;
+pub(crate) mod status;
 
 use crate::error::{AdminError, scim_json};
 use crate::input::fields::read_body;
@@ -26,7 +27,7 @@ use store::error::StoreError;
 use store::format::{parse_id, rfc3339};
 use store::identity::{ScimCondition, ScimKind, ScimQuery, ScimRejection, ScimResource};
 
-const PREFIX: &str = "/scim/v2";
+pub(crate) const PREFIX: &str = "/scim/v2";
 
 /// The maximum time that a response waits until its request is recorded.
 const RECORD_WAIT: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ pub(crate) async fn serve(
     Extension(client): Extension<ScimClient>,
     request: Request,
 ) -> Response {
-    if let Err(error) = admin.require_release("SCIM", 5) {
+    if let Err(error) = admin.capacity.require_ledger_state() {
         return error.into_scim_response();
     }
     let (head, body) = request.into_parts();

@@ -147,9 +147,6 @@ impl SharedSettings {
     }
 
     /// Reads the settings files for a backup. A node that starts with these files has all shared settings.
-    ///
-    /// # Errors
-    /// Returns an error if a file exists but cannot be read.
     pub(crate) async fn read_backup_files(&self) -> io::Result<BTreeMap<String, Vec<u8>>> {
         let mut files = BTreeMap::new();
         for name in SETTING_FILES {

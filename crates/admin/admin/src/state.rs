@@ -4,7 +4,6 @@ pub(crate) mod unpriced_search;
 
 use crate::alerting::{Dispatcher, SecretCipher};
 use crate::backups::Backups;
-use crate::error::AdminError;
 use crate::limits::capacity::Capacity;
 use crate::limits::quotas::QuotaLedger;
 use crate::limits::revocations::KeyLedger;
@@ -104,35 +103,6 @@ impl Admin {
     #[must_use]
     pub fn with_issuers(self, issuers: Issuers) -> Self {
         Self { issuers, ..self }
-    }
-
-    /// Returns an error that names `feature` unless the cluster has finalized its upgrade to release 3. Until then, the
-    /// cluster may contain older nodes that do not support the feature.
-    pub(crate) fn require_upgrade(&self, feature: &str) -> Result<(), AdminError> {
-        self.require_release(feature, 3)
-    }
-
-    /// Returns an error that names `feature` unless the cluster has finalized its upgrade to `release`.
-    pub(crate) fn require_release(&self, feature: &str, release: u8) -> Result<(), AdminError> {
-        // Read this first, because the node can join between the two checks.
-        let has_joined = self.capacity.has_joined();
-        let checked = self.capacity.leader().with_state(|state| crate::error::require_release(feature, release, state));
-        checked.map_err(|error| if has_joined { error } else { AdminError::CommitIndexUnknown })
-    }
-
-    /// Parses the `allowed_ips` field of a request. A non-empty list is rejected until the cluster upgrade is
-    /// finalized, because nodes of earlier releases would not enforce it.
-    pub(crate) fn parse_allowed_ips(
-        &self,
-        entries: admin_api::Patch<Vec<String>>,
-    ) -> Result<Option<AllowedIps>, AdminError> {
-        let Some(entries) = entries.into_value_or_empty() else { return Ok(None) };
-        let list = AllowedIps::parse(&entries);
-        let list = list.map_err(|problem| AdminError::invalid("allowed_ips", problem.to_string()))?;
-        if !list.is_empty() {
-            self.require_release("IP allowlists", 4)?;
-        }
-        Ok(Some(list))
     }
 
     /// Returns a "model not found" warning with a spelling suggestion if the name or pattern `name` matches no served

@@ -2,7 +2,7 @@
 //! `gateway telemetry show` prints.
 
 use admin_api::cluster::telemetry::{TelemetryReport, TelemetryStatus};
-use base::clock;
+use base::clock::{self, DAY_US};
 use ledger::entry::{Op, Outcome};
 use ledger::model::NodeId;
 use parking_lot::Mutex;
@@ -27,7 +27,6 @@ pub const TERMS: &str = "Once a day, the cluster sends a random installation ID,
 const INITIAL_DELAY: Duration = Duration::from_secs(5);
 /// The interval at which the leader checks whether the daily report is due or needs a retry.
 const POLL_INTERVAL: Duration = Duration::from_secs(1_800);
-const DAY_US: u64 = 86_400_000_000;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of bytes to read from the telemetry server's response. The rest of the body is ignored.
 const RESPONSE_BYTES_MAX: usize = 4_096;

@@ -154,6 +154,10 @@ pub struct ClusterStatus {
     /// The cluster's feature level, a number that determines which features are enabled. It increases when you finalize
     /// an upgrade.
     pub level: u32,
+    /// The reason that the responding node cannot serve requests after an upgrade from a release before 0.3.0, e.g. a
+    /// member that is not responding. It is omitted if there is no such reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upgrade_blocker: Option<String>,
     /// The IDs of the unresponsive voting nodes that block a pending membership change. At least one of them must
     /// respond for the change to complete.
     #[serde(skip_serializing_if = "Vec::is_empty")]

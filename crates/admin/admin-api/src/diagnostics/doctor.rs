@@ -14,14 +14,12 @@ pub const LIST_ISSUES: Endpoint<NoQuery, NoBody, DoctorReport> =
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DoctorReport {
-    /// The ID of the responding node. Nodes that run an earlier release omit this field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub node_id: Option<u64>,
+    /// The ID of the responding node.
+    pub node_id: u64,
     /// The active issues, most severe first.
     pub findings: Vec<Issue>,
-    /// The background jobs of the responding node. Nodes that run an earlier release omit this field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub jobs: Option<Vec<BackgroundJob>>,
+    /// The background jobs of the responding node.
+    pub jobs: Vec<BackgroundJob>,
 }
 
 /// A problem that needs an operator's attention.

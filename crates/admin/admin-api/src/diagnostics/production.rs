@@ -41,6 +41,6 @@ pub struct ProductionCheck {
     pub fix: Option<String>,
     /// The IDs of the nodes whose own settings fail the check.
     pub failed_nodes: Vec<u64>,
-    /// The IDs of the nodes that could not be checked, e.g. because they are unreachable or run an earlier release.
+    /// The IDs of the nodes that could not be checked, e.g. because they are unreachable.
     pub unchecked_nodes: Vec<u64>,
 }

@@ -41,12 +41,8 @@ pub struct GuardrailList {
 pub struct Guardrail {
     /// The name of the guardrail.
     pub name: String,
-    /// A legacy description of the guardrail, which keeps the wording of earlier releases for compatibility. Use
-    /// `description` instead.
-    pub title: String,
-    /// A description of what the guardrail detects. Nodes that run an earlier release omit this field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub description: Option<String>,
+    /// A description of what the guardrail detects.
+    pub description: String,
     /// The guardrail's type: `built_in`, `pattern` (regular expression), `words` (word list), or one of the external
     /// services `guardrail` (generic guardrail API), `presidio`, `names` (`tokligence-names`), `prompt_shields`,
     /// `bedrock_guardrail` and `openai_moderation`.

@@ -1,4 +1,4 @@
-//! The endpoints that export, apply and roll back all settings of a cluster (decision 0056).
+//! The endpoints that export, apply and roll back all settings of a cluster.
 
 use super::config::ConfigOutcome;
 use super::settings_document::SettingsDocument;

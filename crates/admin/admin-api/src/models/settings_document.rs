@@ -21,7 +21,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The `format` of a document whose entries are complete.
+/// The `format` that every document must have.
 pub const FORMAT: u8 = 2;
 
 /// The entries of one section, by name.
@@ -31,8 +31,7 @@ pub type Entries<T> = BTreeMap<String, Row<T>>;
 /// except for `models` and `aliases`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingsDocument {
-    /// The document format. With `2`, a setting that an entry omits is reset to its default. Without a format, the
-    /// settings that earlier releases did not export keep their values.
+    /// The document format. It must be `2`. A setting that an entry omits is reset to its default.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 2, max = 2))]
     pub format: Option<u8>,

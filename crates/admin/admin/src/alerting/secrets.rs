@@ -1,7 +1,7 @@
 //! Encrypts the secrets of alert destinations and MCP servers, which must never reach the database in plaintext.
 //!
-//! Earlier releases without `seal.key` can read only secrets whose key is derived from the admin key. That key is used until
-//! the upgrade is finalized, and the keyring retains it, so that the secrets survive a rotation of the admin key.
+//! Without `seal.key`, 0.3.0 can read only secrets whose key is derived from the admin key. That key is used until the
+//! upgrade is finalized, and the keyring retains it, so that the secrets survive a rotation of the admin key.
 
 use engine::observability::webhook::DestinationSecrets;
 use futures_util::future::BoxFuture;

@@ -6,7 +6,7 @@ use crate::routes::spend::usage_report::{as_csv, as_json, as_workbook};
 use crate::routes::spend::{corrections, focus_export};
 use crate::state::Admin;
 use base::atomic_file::{AtomicFile, Durability};
-use base::clock::wall_us;
+use base::clock::{DAY_US, wall_us};
 use base::format::{plural, signed_money};
 use engine::observability::webhook::Webhook;
 use gateway_config::{MonthlyReport, Quotas};
@@ -27,7 +27,6 @@ use store::usage::{
 /// up to `BACKOFF_MAX`.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
-const DAY_US: u64 = 86_400_000_000;
 
 type Failure = Box<dyn Error + Send + Sync>;
 

@@ -15,8 +15,6 @@ use store::backup_files::{self, BACKUP_ROWS_FILE, FileKey, FileKeys, KeyKind, Sa
 use store::db::{DumpError, RowSnapshot};
 use store::error::StoreError;
 
-/// The number of the release that introduced the stream format.
-const STREAM_RELEASE: u8 = 6;
 /// The maximum time to wait for this node's latest usage records to reach the database.
 const SHIPPING_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -117,7 +115,7 @@ impl Archiver {
 
     /// Returns whether the upgrade is finalized. Until then, the previous release must be able to restore a backup.
     fn can_stream(&self) -> bool {
-        self.capacity.leader().with_state(|state| state.has_release(STREAM_RELEASE))
+        self.capacity.leader().with_state(ledger::state::State::is_finalized)
     }
 
     /// Returns this node's current secret of `kind`.
@@ -139,9 +137,7 @@ impl Archiver {
     /// Creates a backup. It is written to the disk first, so that a slow receiver does not keep a transaction open, and
     /// a failure is known before the first byte is sent.
     pub(crate) async fn create(&self) -> Result<Archive, ArchiveError> {
-        if !self.capacity.has_ledger_state() {
-            return Err(AdminError::CommitIndexUnknown.into());
-        }
+        self.capacity.require_ledger_state()?;
         let _running = self.running.lock().await;
         let can_stream = self.can_stream();
         let keys = self.new_keys().await?;

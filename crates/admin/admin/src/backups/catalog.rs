@@ -1,10 +1,9 @@
 //! The record of one cluster's scheduled backups at one destination, and the rules that decide when a backup is due
 //! and which files can be deleted. Time is passed as an argument, in microseconds since the Unix epoch.
 
+use base::clock::MINUTE_US;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-
-const MINUTE_US: u64 = 60_000_000;
 
 /// The maximum duration of one attempt.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -129,8 +128,8 @@ impl Catalog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::clock::HOUR_US;
 
-    const HOUR_US: u64 = 60 * MINUTE_US;
     /// 2027-01-01 00:00 UTC.
     const MIDNIGHT_US: u64 = 1_798_761_600_000_000;
 

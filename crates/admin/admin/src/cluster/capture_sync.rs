@@ -33,11 +33,7 @@ pub(crate) async fn broadcast_change(app: &App, leader: &Leader) -> Vec<String> 
 
 /// Returns the capture statistics of all nodes, ordered by node ID.
 pub(crate) async fn node_stats(app: &App, leader: &Leader) -> Vec<NodeCaptureStats> {
-    // Nodes of earlier releases do not support the call.
-    let mut nodes = match app.admission.has_release(4) {
-        true => peers::query_all(leader, CaptureCountsCall, SIGNAL_TIMEOUT).await,
-        false => Vec::new(),
-    };
+    let mut nodes = peers::query_all(leader, CaptureCountsCall, SIGNAL_TIMEOUT).await;
     nodes.push((leader.group().identity().node_id, Some(app.capture.counts())));
     nodes.sort_by_key(|(node, _)| *node);
     let stats = |(node, counts): (u64, Option<CaptureCounts>)| {

@@ -26,8 +26,8 @@ const LISTED_MAX: usize = 5;
 /// location.
 type ModelHashes = BTreeMap<String, String>;
 
-/// The routing settings of a model that uses none. They are not hashed, so that a node of the previous release, which
-/// lacks these settings, computes the same hash.
+/// The routing settings of a model that uses none. They are not hashed, so that the hash equals the one that
+/// 0.3.0 computes.
 const UNUSED_ROUTING: &str = r#","target_order":"weighted","rules":[]"#;
 
 /// The `provider` setting of a model or a target without a preset. It is not hashed, for the same reason.

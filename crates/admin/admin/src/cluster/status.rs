@@ -67,6 +67,17 @@ impl Capacity {
         self.leader.group().applied_index() > 0
     }
 
+    /// Fails until this node has the ledger. Until then, the node lacks the cluster's revocations and encryption keys,
+    /// and its database might not be the cluster's.
+    pub(crate) fn require_ledger_state(&self) -> Result<(), AdminError> {
+        self.has_ledger_state().then_some(()).ok_or(AdminError::CommitIndexUnknown)
+    }
+
+    /// Returns whether this node has the ledger, and its level is too low to serve requests.
+    pub(crate) fn is_below_serving_level(&self) -> bool {
+        self.has_ledger_state() && self.leader.with_state(|state| state.level() < ledger::SERVING_LEVEL)
+    }
+
     /// Applies a change to the cluster and returns the resulting status.
     pub(crate) async fn change_cluster(&self, change: ClusterChange) -> Result<ClusterStatus, AdminError> {
         let group = self.leader.group();
@@ -191,6 +202,7 @@ pub(crate) async fn query_status(leader: &Leader, thorough: bool) -> ClusterStat
     ClusterStatus {
         file_differences: Vec::new(),
         change_waits_for: unresponsive,
+        upgrade_blocker: None,
         newest_version: None,
         node_id: group.identity().node_id,
         leader_id: metrics.leader,

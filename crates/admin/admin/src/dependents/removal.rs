@@ -1,8 +1,7 @@
 //! Removes the settings that refer to deleted keys, users and teams.
 //!
 //! A key's settings are removed only after the ledger has revoked the key itself, so that it never works without its
-//! guardrails. A background job removes the settings that a request could not, e.g. because its node stopped or ran an
-//! earlier release.
+//! guardrails. A background job removes the settings that a request could not, e.g. because its node stopped.
 
 use super::{Dependent, Subject, catch_up, cluster_references};
 use crate::auth::principal::AdminPrincipal;

@@ -147,13 +147,15 @@ fn check_node(app: &App) -> Vec<KeyedFinding> {
             all.push(new_finding("not_ready", &node, false, text([&summary, impact, &next])));
         }
         Health::NotReady(reason) => {
-            let summary = format!("{node} is not ready: {reason}");
+            let blocker = app.admission.upgrade_blocker();
+            let summary = format!("{node} is not ready: {}", blocker.as_deref().unwrap_or(reason));
             let next = match reason {
                 REMOVED_REASON => {
                     "Stop the node. To bring it back, empty its data directory and add it with a new ID (`gateway \
                      init --join`)"
                 }
                 LEFT_REASON => "Check the node's log for the cause, fix it, and restart the node",
+                _ if blocker.is_some() => "Run `gateway cluster status` to see each member's version",
                 _ => next,
             };
             all.push(new_finding(

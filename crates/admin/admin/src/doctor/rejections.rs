@@ -78,10 +78,6 @@ pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Re
 /// Removes a user's rejections from the memory of all nodes. Returns a note for each node that did not confirm.
 pub(crate) async fn erase_user(app: &App, leader: &Leader, user: UserId) -> Vec<String> {
     app.activity.rejected_requests.erase_user(user);
-    // Nodes of earlier releases do not support the call.
-    if !app.admission.has_release(4) {
-        return Vec::new();
-    }
     let note = |(node, _): (u64, Option<()>)| {
         format!(
             "Node {node} did not respond. If it is running, it can still show the user's recent \

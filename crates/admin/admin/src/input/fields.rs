@@ -1,18 +1,18 @@
 //! Reads the path, query and body of an admin request. [`super::validation`] parses their fields.
 
 use crate::error::AdminError;
-use admin_api::JsonObject;
+use admin_api::{JsonObject, Patch};
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, Query};
 use bytes::Bytes;
 use dialects::json_limits::{self, Input};
+use gateway_config::AllowedIps;
 use http::header::IF_MATCH;
 use http::request::Parts;
 use http::{HeaderMap, Uri};
+use jiff::civil::Date;
 use serde_json::Value;
 use std::borrow::Cow;
-use time::Date;
-use time::macros::format_description;
 
 /// An extractor for the path parameter that names the object of a request, such as an API key or a model.
 pub(crate) struct PathName(pub(crate) String);
@@ -45,10 +45,17 @@ pub(crate) fn payer_name<'a>(headers: &'a HeaderMap, header: Option<&str>) -> Re
         .map_err(|error| AdminError::invalid(header, error.to_string()))
 }
 
+/// Parses the `allowed_ips` field of a request. Returns `None` if the field is omitted.
+pub(crate) fn parse_allowed_ips(entries: Patch<Vec<String>>) -> Result<Option<AllowedIps>, AdminError> {
+    let list = entries.into_value_or_empty().map(|entries| AllowedIps::parse(&entries)).transpose();
+    list.map_err(|problem| AdminError::invalid("allowed_ips", problem.to_string()))
+}
+
 /// Parses a date without a time.
 pub(crate) fn parse_day(field: &str, text: &str) -> Result<Date, AdminError> {
-    let day = Date::parse(text, format_description!("[year]-[month]-[day]"));
-    day.map_err(|_| AdminError::invalid(field, "must be a date in YYYY-MM-DD format, e.g. 2027-01-31"))
+    // The parser also accepts other ISO 8601 forms, and would drop a time of day.
+    let day = text.parse().ok().filter(|day: &Date| day.to_string() == text);
+    day.ok_or_else(|| AdminError::invalid(field, "must be a date in YYYY-MM-DD format, e.g. 2027-01-31"))
 }
 
 /// Returns the request body, which the router has already read within the route's limit.

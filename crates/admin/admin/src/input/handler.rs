@@ -1,7 +1,7 @@
 //! The input and output types of admin handlers. A handler can be routed to an endpoint only if their types match.
 
 use super::fields::{self, body_fields, query_fields};
-use super::validation::{RequestType, parse, request_schema};
+use super::validation::{RequestType, parse};
 use crate::error::{AdminError, json};
 use admin_api::{JsonObject, NoBody, NoQuery};
 use axum::body::Body;
@@ -41,15 +41,6 @@ impl<Q: RequestType, B: RequestType> Input<Q, B> {
     /// Parses the query parameters.
     pub(crate) fn query(&self) -> Result<Q, AdminError> {
         parse(query_fields(&self.head.uri)?)
-    }
-
-    /// Parses the query parameters, ignoring unknown parameters instead of rejecting them. Use this only for endpoints
-    /// that ignored unknown parameters in an earlier release and must stay compatible.
-    pub(crate) fn lenient_query(&self) -> Result<Q, AdminError> {
-        let schema = request_schema::<Q>();
-        let mut fields = query_fields(&self.head.uri)?;
-        fields.retain(|name, _| schema["properties"].get(name).is_some());
-        parse(fields)
     }
 
     /// Reads and parses the body.
@@ -130,7 +121,7 @@ impl<R> IntoResponse for Reply<R> {
 /// takes a tuple of axum `Extractors` followed by an `Input<Q, B>`, and returns an `Outcome<R>`.
 ///
 /// Unlike axum's `Handler`, this trait does not require the future to be `Send`. The compiler would repeat that proof,
-/// which visits every nested future, each time it selects the implementation (decision 0028).
+/// which visits every nested future, each time it selects the implementation.
 #[diagnostic::on_unimplemented(
     message = "the handler does not match the endpoint's types",
     note = "its last argument must be `Input<{Q}, {B}>`, and it must return `Outcome<{R}>`"

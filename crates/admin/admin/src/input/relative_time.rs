@@ -87,7 +87,7 @@ pub(crate) fn read_range(
             .to_owned();
         return Err(AdminError::Conflict { field: "usage.decisions_days".to_owned(), problem });
     }
-    admin.require_upgrade("request history")?;
+    admin.capacity.require_ledger_state()?;
     parse_range(admin, range, days)
 }
 
@@ -114,8 +114,8 @@ pub(crate) fn parse_range(
         _ => {
             return Err(AdminError::invalid(
                 "from",
-                "A time range is required. Set `from` to a start time (CLI: --from), or `last_s` to a duration in \
-                 seconds (CLI: --since).",
+                "A time range is required. Set `from` to a start time, or `last_s` to a duration in seconds \
+                 (CLI: --since).",
             ));
         }
     };

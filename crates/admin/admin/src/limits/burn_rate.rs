@@ -2,7 +2,7 @@
 //! raised while there is still time to act.
 
 use crate::limits::quotas::{QuotaLedger, QuotaUse};
-use base::clock::wall_us;
+use base::clock::{DAY_US, wall_us};
 use engine::App;
 use gateway_config::calendar::Calendar;
 use jobs::{Job, Schedule};
@@ -15,7 +15,6 @@ use store::format::shell_quote;
 pub(crate) const FINDING: &str = "budget_pace";
 
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
-const DAY_US: u64 = 86_400_000_000;
 /// The maximum number of teams whose budgets are forecast. Teams are taken in order of ID.
 const TEAMS_MAX: usize = 2_000;
 /// The maximum number of teams for which a budget warning is reported.

@@ -66,7 +66,7 @@ impl Capacity {
     /// Creates the handle from `ledger`, this node's copy of the replicated cluster state.
     pub fn new(ledger: NodeLedger) -> Self {
         let NodeLedger { shared, leader, node, share_percent, pools } = ledger;
-        let keys = KeyLedger::new(leader.clone()).with_admission(shared.clone());
+        let keys = KeyLedger::new(leader.clone());
         let seeds = SeedTable::default();
         seeds.replace_all(pools);
         let cluster_use = Arc::new(ClusterUsage::new(shared.clone(), leader.clone()));
@@ -82,8 +82,7 @@ impl Capacity {
         }
     }
 
-    /// Returns whether this process has registered with the cluster. Until then, it can be replaying log entries from
-    /// before an upgrade.
+    /// Returns whether this process has registered with the cluster.
     pub(crate) fn has_joined(&self) -> bool {
         self.shared.has_joined()
     }

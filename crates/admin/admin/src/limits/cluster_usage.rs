@@ -84,7 +84,6 @@ impl ClusterUsage {
         }
         let mut all = LeasesByPool::new();
         for (id, rows) in peers::query_all(&self.leader, LeasedCapacityCall, PEER_TIMEOUT).await {
-            // Older builds do not support this request.
             let leases = rows.and_then(|rows| decode(&rows)).unwrap_or_else(|| self.estimate_leases(id));
             add_leases(&mut all, &leases);
         }

@@ -36,7 +36,7 @@ impl OutboxRelay {
     async fn run(&self) -> Outcome {
         // The rows are read first, so that the ledger's mark covers every change before the ledger has that change.
         let rows = self.identity.outbox_rows().await?;
-        if self.keys.leader.with_state(|state| state.has_release(6)) {
+        if self.keys.leader.with_state(ledger::state::State::is_finalized) {
             if !database_rewind::check(&self.keys, &self.identity).await? {
                 return Ok(());
             }

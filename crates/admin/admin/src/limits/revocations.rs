@@ -4,7 +4,7 @@
 //! database, and `outbox_relay` then copies them to the ledger.
 
 use crate::error::AdminError;
-use engine::admission::waiting::SharedAdmission;
+use base::clock::DAY_US;
 use jobs::{Job, Outcome};
 use ledger::entry::Op;
 use ledger::model::{Credential, Scope, ScopeKind, Suspension, TenantLimits};
@@ -15,7 +15,6 @@ use std::sync::Arc;
 use store::error::StoreError;
 use store::identity::{Identity, KeyHash, LedgerView, TenantState};
 
-const DAY_US: u64 = 86_400_000_000;
 /// The number of days for which a revocation is kept after the key has expired.
 const RETENTION_DAYS: u64 = 366;
 
@@ -24,8 +23,6 @@ const RETENTION_DAYS: u64 = 366;
 #[derive(Clone, Debug)]
 pub struct KeyLedger {
     pub(super) leader: Leader,
-    /// The node's admission state, or `None` in a handle that only revokes keys.
-    admission: Option<Arc<SharedAdmission>>,
     /// The credentials whose revocation this node has sent to the Raft leader but may not have applied locally yet. The
     /// list lets the node reject these credentials immediately, even if the node is removed from the cluster and never
     /// receives the log entry.
@@ -34,11 +31,7 @@ pub struct KeyLedger {
 
 impl KeyLedger {
     pub(crate) fn new(leader: Leader) -> Self {
-        Self { leader, admission: None, unapplied_revocations: Arc::default() }
-    }
-
-    pub(super) fn with_admission(self, admission: Arc<SharedAdmission>) -> Self {
-        Self { admission: Some(admission), ..self }
+        Self { leader, unapplied_revocations: Arc::default() }
     }
 
     /// Permanently revokes `credentials` on every node. `expires_wall_us` is the time at which the key expires anyway,
@@ -56,8 +49,8 @@ impl KeyLedger {
 
     /// Revokes the API keys among the deleted `tenants`. Call this function before you remove any of their settings.
     ///
-    /// Deleting a user or team revokes only the owner. Its keys would work again under another owner, which a node of
-    /// the previous release or a restored database allows.
+    /// Deleting a user or team revokes only the owner. Its keys would work again under another owner, which a restored
+    /// database or a node of 0.3.0 allows.
     pub(crate) async fn revoke_deleted_keys(&self, tenants: &BTreeSet<Scope>) -> Result<(), AdminError> {
         let keys = tenants.iter().filter(|&&scope| scope.kind == ScopeKind::Key && !self.is_scope_revoked(scope));
         let keys: Vec<Credential> = keys.copied().map(Credential::Scope).collect();
@@ -142,7 +135,7 @@ impl KeyLedger {
     pub(super) fn suspension_change(&self, scope: Scope, state: TenantState) -> Option<Op> {
         let TenantState { version, suspension: sources, .. } = state;
         let stored = sources.map(|sources| Suspension { version, sources });
-        let differs = self.leader.with_state(|ledger| ledger.has_release(6) && ledger.suspension(scope) != stored);
+        let differs = self.leader.with_state(|ledger| ledger.is_finalized() && ledger.suspension(scope) != stored);
         differs.then_some(Op::SetSuspension { scope, version, sources })
     }
 
@@ -178,10 +171,8 @@ impl LedgerView for KeyLedger {
         self.leader.with_state(|state| state.is_suspended_since(scope, version))
     }
 
-    fn supports_sign_in(&self) -> Option<bool> {
-        let has_joined = self.admission.as_ref().is_some_and(|admission| admission.has_joined());
-        let is_supported = self.leader.with_state(|state| state.has_release(3));
-        (has_joined || is_supported).then_some(is_supported)
+    fn has_state(&self) -> bool {
+        self.leader.group().applied_index() > 0
     }
 
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits> {

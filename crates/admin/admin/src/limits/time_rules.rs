@@ -4,7 +4,7 @@
 //! active schedules to its targets and priorities. A schedule in the configuration is added to the ledger if the ledger
 //! has no schedule of that name.
 
-use crate::error::{AdminError, require_release};
+use crate::error::AdminError;
 use crate::limits::revocations::KeyLedger;
 use crate::limits::time_rule_subjects::{Definition, rule_tenants, set_subject, subject};
 use crate::limits::time_rule_views::{ManualLimits, apply_edit, parse_hours, view};
@@ -161,7 +161,7 @@ impl TimeRules {
     /// has them. A schedule that cannot be added yet stays in `missing`. `logged` records the warnings that were
     /// already logged, so that they are not repeated.
     async fn add_configured(&self, missing: &mut Vec<String>, logged: &mut BTreeSet<String>) {
-        if !self.0.leader.with_state(|state| state.has_release(2)) || !self.0.leader.catch_up().await {
+        if !self.0.app.admission.has_joined() || !self.0.leader.catch_up().await {
             return;
         }
         let mut left = Vec::new();
@@ -400,7 +400,6 @@ impl TimeRules {
     pub(crate) async fn set(&self, name: &str, edit: SetScheduleRequest, by: &str) -> Result<Schedule, AdminError> {
         for _ in 0..ATTEMPTS_MAX {
             self.catch_up().await?;
-            self.0.leader.with_state(|state| require_release("schedules", 2, state))?;
             let (version, count, known) =
                 self.with_rules(|rules| (rules.version(), rules.rules().len(), definition(rules, name)));
             if known.is_none() && count >= TIME_RULES_MAX {

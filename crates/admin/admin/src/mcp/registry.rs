@@ -109,10 +109,6 @@ impl Registry {
 
     /// Loads the servers that have changed through a node that can read the database. Returns `None` if that fails.
     async fn reload_through_peer(&self) -> Option<()> {
-        // Nodes of earlier releases do not support the calls.
-        if !self.0.app.admission.has_release(4) {
-            return None;
-        }
         let reload = self.0.entries.start_reload().await;
         let responses = peers::query_all(&self.0.leader, McpVersionsCall, VERSIONS_TIMEOUT).await;
         let (node, versions) = responses.into_iter().find_map(|(node, versions)| Some((node, versions.flatten()?)))?;

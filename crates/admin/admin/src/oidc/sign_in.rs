@@ -4,13 +4,12 @@
 
 use super::{CLOCK_SKEW_S, Issuer, Issuers, claims, discovery, token, vendors};
 use admin_api::access::sign_in::IdentityProvider;
-use base::clock::cluster_wall_us;
+use base::clock::{HOUR_US, cluster_wall_us};
 use futures_util::future::join_all;
 use serde_json::Value;
 use std::time::Duration;
-use store::identity::{FederatedIdentity, KeyExpiry};
+use store::identity::FederatedIdentity;
 
-const HOUR_US: u64 = 3_600_000_000;
 /// The maximum time that the sign-in page waits for an issuer's discovery document and keys. A slower fetch continues
 /// in the background.
 ///
@@ -24,8 +23,8 @@ pub struct SignedInUser {
     pub identity: FederatedIdentity,
     /// The time at which the sign-in expires, in Unix microseconds.
     pub expires_at: u64,
-    /// The policy for how long the user's API keys keep working without another sign-in.
-    pub key_expiry: KeyExpiry,
+    /// The number of days that the user's API keys keep working without another sign-in, if the issuer sets one.
+    pub away_days: Option<u64>,
 }
 
 /// The reason why a sign-in failed.
@@ -70,9 +69,6 @@ impl Issuers {
     }
 
     /// Completes a sign-in by exchanging the authorization code for the user's identity.
-    ///
-    /// # Errors
-    /// Returns [`SignInError`] if the issuer is unknown or the sign-in fails.
     pub async fn complete_sign_in(
         &self,
         name: &str,
@@ -91,7 +87,7 @@ impl Issuers {
         Ok(SignedInUser {
             identity: self.complete_identity(FederatedIdentity { is_interactive: true, ..identity }),
             expires_at: cluster_wall_us().saturating_add(issuer.config.sign_in_hours.saturating_mul(HOUR_US)),
-            key_expiry: KeyExpiry(issuer.config.away_days),
+            away_days: issuer.config.away_days,
         })
     }
 }

@@ -4,9 +4,9 @@
 use super::entries::{Section, Settings, Step, entry_error, items, to_object};
 use super::local_api::LocalApi;
 use crate::alerting::{self, Rule};
+use crate::alerts;
 use crate::error::AdminError;
 use crate::input::validation::parse;
-use crate::routes::diagnostics::alerts;
 use crate::state::Admin;
 use admin_api::JsonObject;
 use admin_api::diagnostics::alert_destinations::{self, AlertDestinationSettings};

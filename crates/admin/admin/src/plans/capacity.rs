@@ -6,7 +6,7 @@ use crate::error::AdminError;
 use crate::input::period::parse_instant;
 use crate::input::validation::{parse, request_schema};
 use crate::limits::model_limits::FileDeclarations;
-use crate::routes::limits::replicas::QUARTER_HOUR_US;
+use crate::limits::quota_history::QUARTER_HOUR_US;
 use crate::state::Admin;
 use admin_api::limits::pools::ModelLimitValues;
 use admin_api::limits::replicas::{self, CapacityReservation, ReserveCapacityRequest};
@@ -93,17 +93,9 @@ pub(super) fn normalize_reservations(admin: &Admin, fields: JsonObject) -> Resul
     Ok(compact(&ReservationsEntry { teams }))
 }
 
-/// Validates the fields of a schedule and converts them to normal form. `kept` contains the settings that apply if the
-/// entry omits them.
-pub(super) fn normalize_schedule(
-    admin: &Admin,
-    fields: JsonObject,
-    kept: Option<&JsonObject>,
-) -> Result<JsonObject, AdminError> {
+/// Validates the fields of a schedule and converts them to normal form.
+pub(super) fn normalize_schedule(admin: &Admin, fields: JsonObject) -> Result<JsonObject, AdminError> {
     let mut fields = compact(&parse::<SetScheduleRequest>(fields)?);
-    for (field, value) in kept.into_iter().flatten().filter(|(field, _)| *field != "days") {
-        fields.entry(field).or_insert_with(|| value.clone());
-    }
     fields
         .entry("time_zone")
         .or_insert_with(|| admin.app.pools.served_config().served.quotas.time_zone.as_str().into());

@@ -167,7 +167,6 @@ pub(super) fn normalize_rule(
     name: &str,
     mut fields: JsonObject,
     current: Option<&JsonObject>,
-    is_complete: bool,
 ) -> Result<Option<JsonObject>, AdminError> {
     let detector = DETECTOR_FIELDS.into_iter().find(|field| fields.contains_key(*field));
     for (field, value) in current.into_iter().flatten() {
@@ -175,10 +174,7 @@ pub(super) fn normalize_rule(
             *given = value.clone();
         }
     }
-    // Earlier releases exported only the pattern of a detector.
-    let is_same =
-        |current: &&JsonObject| detector.is_none_or(|field| !is_complete && current.get(field) == fields.get(field));
-    for (field, value) in current.filter(is_same).into_iter().flatten() {
+    for (field, value) in current.filter(|_| detector.is_none()).into_iter().flatten() {
         if !COMMON_FIELDS.contains(&field.as_str()) {
             fields.entry(field).or_insert_with(|| value.clone());
         }
@@ -322,8 +318,8 @@ mod tests {
             "service_url": "https://bedrock.test",
             "looks_at": "answers",
         });
-        let entry = normalize_rule("aws", to_object(&given), None, true).unwrap().unwrap();
+        let entry = normalize_rule("aws", to_object(&given), None).unwrap().unwrap();
         to_object(&given).iter().for_each(|(field, value)| assert_eq!(&entry[field], value));
-        assert_eq!(normalize_rule("aws", entry.clone(), None, true).unwrap(), Some(entry));
+        assert_eq!(normalize_rule("aws", entry.clone(), None).unwrap(), Some(entry));
     }
 }

@@ -16,9 +16,6 @@ use admin_api::spend::builtin_prices::SetBuiltinPricesRequest;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of characters of a key's name that the names of its end users contain.
-const KEY_NAME_CHARS: usize = 16;
-
 /// The settings that a plan leads to.
 #[derive(Default)]
 pub(super) struct Target {
@@ -31,7 +28,6 @@ pub(super) struct Target {
 
 struct Planner<'a> {
     admin: &'a Admin,
-    is_complete: bool,
     declarations: FileDeclarations,
     directory: Directory,
     resumed: Resumed,
@@ -47,16 +43,9 @@ pub(super) fn plan(
     document: &SettingsDocument,
     prune: bool,
 ) -> Result<Target, AdminError> {
-    let is_complete = document.format.is_some();
-    if prune && !is_complete {
-        let problem = "Pruning needs a file with `format = 2`, because earlier releases did not export every team, \
-                       user and API key. Export the settings again, or add `format = 2` as the first line.";
-        return Err(AdminError::invalid("prune", problem));
-    }
-    let mut sections = sections(document, current);
+    let sections = sections(document, current);
     let mut target = Target { settings: current.clone(), ..Target::default() };
-    skip_unknown_end_users(current, &mut sections, &mut target.notes);
-    let listed_users = sections.get(&Section::Users).filter(|_| is_complete);
+    let listed_users = sections.get(&Section::Users);
     target.notes.extend(listed_users.and_then(|listed| warnings::for_unlisted_users(current, listed, prune)));
     for (section, entries) in sections.iter().filter(|(section, _)| prune || !section.needs_prune()) {
         target.settings.entries_mut(*section).retain(|name, entry| {
@@ -72,14 +61,14 @@ pub(super) fn plan(
     }
     // A model that overrides the file has its limits in its own settings.
     let declarations = FileDeclarations::new(&admin.app.pools.served_config().file, &Default::default());
-    let mut planner = Planner { admin, is_complete, declarations, directory, resumed: Resumed::new(), target };
+    let mut planner = Planner { admin, declarations, directory, resumed: Resumed::new(), target };
     for (section, entries) in sections {
         for (name, fields) in entries {
             planner.add(section, &name, fields).map_err(|error| entry_error(section, &name, error))?;
         }
     }
     let Planner { mut target, resumed, .. } = planner;
-    suspensions::keep(current, &mut target, &resumed);
+    target.notes.extend(suspensions::keep(current, &mut target.settings, &resumed));
     tenants::drop_profile_limits(current, &mut target.settings);
     check_dependencies(&target.settings)?;
     check_references(&target.settings)?;
@@ -104,19 +93,6 @@ fn sections(document: &SettingsDocument, current: &Settings) -> Sections {
     sections
 }
 
-/// Removes the end users that this cluster lacks. Earlier releases exported them, but only a request can create one.
-fn skip_unknown_end_users(current: &Settings, sections: &mut Sections, notes: &mut Vec<String>) {
-    let keys = current.entries(Section::Keys).filter(|(_, key)| key.fields.contains_key("people_by"));
-    let keys: BTreeSet<String> = keys.map(|(name, _)| name.chars().take(KEY_NAME_CHARS).collect()).collect();
-    let Some(users) = sections.get_mut(&Section::Users) else { return };
-    users.retain(|name, _| {
-        let key = name.strip_suffix(')').and_then(|name| name.rsplit_once(" (")).map(|(_, key)| key);
-        let is_skipped = key.is_some_and(|key| keys.contains(key)) && current.get(Section::Users, name).is_none();
-        notes.extend(is_skipped.then(|| format!("Skipped end user \"{name}\", who has not used this cluster yet.")));
-        !is_skipped
-    });
-}
-
 impl Planner<'_> {
     fn add(&mut self, section: Section, name: &str, mut fields: JsonObject) -> Result<(), AdminError> {
         if let Some(only) = section.only_entry().filter(|only| *only != name) {
@@ -124,16 +100,6 @@ impl Planner<'_> {
                 "name",
                 format!("This section has only one entry. Rename it to \"{only}\"."),
             ));
-        }
-        let is_new = self.target.settings.get(section, name).is_none();
-        if is_new && !self.is_complete && matches!(section, Section::Users | Section::Keys) {
-            // Earlier releases did not export the restrictions of a user or key.
-            let kind = section.tenant_kind().unwrap_or_default();
-            let problem = format!(
-                "The {kind} was not found, and a file without `format = 2` cannot create users or API keys. If the \
-                 {kind} was deleted, remove the entry. To create the {kind}, use a file with `format = 2`."
-            );
-            return Err(AdminError::invalid("name", problem));
         }
         if let Some((target, reference)) = self.directory.use_names(section, &mut fields).pop() {
             return Err(missing_error(target, &reference));
@@ -168,12 +134,12 @@ impl Planner<'_> {
         name: &str,
         fields: JsonObject,
     ) -> Result<Option<JsonObject>, AdminError> {
-        let Self { admin, is_complete, .. } = *self;
+        let admin = self.admin;
         let settings = &self.target.settings;
         let current = settings.fields(section, name);
         Ok(Some(match section {
             Section::Profiles | Section::Teams | Section::Users | Section::Keys => {
-                let wanted = tenants::normalize(admin, settings, (section, name), fields, is_complete)?;
+                let wanted = tenants::normalize(admin, settings, (section, name), fields)?;
                 let owner = format!("{}:{name}", section.name().trim_end_matches('s'));
                 let current = current.filter(|_| section != Section::Profiles);
                 self.target
@@ -186,12 +152,9 @@ impl Planner<'_> {
             }
             Section::Prices => {
                 let is_marked_free = fields.contains_key("free");
-                let price = prices::normalize(admin, fields, current, is_complete)?;
+                let price = prices::normalize(admin, fields, current)?;
                 if price.contains_key("free") && !is_marked_free && current != Some(&price) {
-                    self.target.notes.push(format!(
-                        "All prices of model \"{name}\" are 0, so the model is free. Earlier releases did not export \
-                         the prices of images, audio, pages and requests."
-                    ));
+                    self.target.notes.push(format!("All prices of model \"{name}\" are 0, so the model is free."));
                 }
                 price
             }
@@ -201,11 +164,11 @@ impl Planner<'_> {
                 all
             }
             Section::Reservations => capacity::normalize_reservations(admin, fields)?,
-            Section::Schedules => capacity::normalize_schedule(admin, fields, current.filter(|_| !is_complete))?,
+            Section::Schedules => capacity::normalize_schedule(admin, fields)?,
             Section::AlertDestinations => super::alerts::normalize_destination(name, fields, current)?,
             Section::AlertRules => super::alerts::normalize_rule(name, fields)?,
             Section::McpServers => super::mcp::normalize(admin, name, fields)?,
-            Section::Guardrails => return guardrails::normalize_rule(name, fields, current, is_complete),
+            Section::Guardrails => return guardrails::normalize_rule(name, fields, current),
             Section::GuardrailSettings => guardrails::normalize_settings(fields)?,
         }))
     }

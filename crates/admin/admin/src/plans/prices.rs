@@ -17,19 +17,6 @@ use std::collections::BTreeMap;
 use store::format::rfc3339;
 use store::prices::StoredPrice;
 
-/// The parts of a price that earlier releases exported, other than those that every price has.
-const RELEASED_FIELDS: [&str; 9] = [
-    "cached_input_nano_usd_per_1k",
-    "cache_write_nano_usd_per_1k",
-    "cache_write_1h_nano_usd_per_1k",
-    "region_percent",
-    "web_search_nano_usd",
-    "file_search_nano_usd",
-    "code_run_nano_usd",
-    "rates",
-    "free",
-];
-
 /// The current and future prices of one model.
 #[derive(Default)]
 struct Timeline {
@@ -111,24 +98,14 @@ pub(super) fn is_imported(fields: &JsonObject) -> bool {
     fields.contains_key("imported")
 }
 
-/// Validates a price entry and converts it to normal form. If `is_complete` is false, the parts that earlier releases
-/// did not export keep their `current` values.
+/// Validates a price entry and converts it to normal form.
 pub(super) fn normalize(
     admin: &Admin,
-    mut fields: JsonObject,
+    fields: JsonObject,
     current: Option<&JsonObject>,
-    is_complete: bool,
 ) -> Result<JsonObject, AdminError> {
     if fields.is_empty() {
         return Err(AdminError::invalid("input_nano_usd_per_1k", "is required"));
-    }
-    let is_free = fields.get("free").is_some_and(|free| free == true);
-    for (field, value) in current.filter(|_| !is_complete).into_iter().flatten() {
-        let is_released = RELEASED_FIELDS.contains(&field.as_str())
-            || ["input_nano_usd_per_1k", "output_nano_usd_per_1k", "imported"].contains(&field.as_str());
-        if field == "later" || !is_released && !is_free {
-            fields.entry(field).or_insert_with(|| value.clone());
-        }
     }
     let mut wanted = Timeline::parse(admin, Some(&fields))?;
     let current = Timeline::parse(admin, current)?.current;

@@ -1,4 +1,4 @@
-//! Runs a stored plan until it is either applied or undone (decision 0056).
+//! Runs a stored plan until it is either applied or undone.
 //!
 //! The node that runs a plan renews a lease in the database. If the lease expires, any node takes the plan over. It
 //! completes the plan if the irreversible steps have started, and otherwise undoes it.

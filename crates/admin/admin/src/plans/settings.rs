@@ -62,6 +62,12 @@ pub(crate) async fn apply(
     mut input: BodyInput<ApplySettingsRequest>,
 ) -> Outcome<PlanOutcome> {
     let ApplySettingsRequest { settings, prune, delete_all_models, dry_run, digest } = input.body().await?;
+    if settings.format.is_none() {
+        let problem = "The file has no `format = 2`. Run `gateway config export` to get a current file, and repeat \
+                       your edits there. Add `format = 2` as the first line only if every entry in the file is \
+                       complete, because omitted settings are reset to their defaults. Nothing was changed.";
+        return Err(AdminError::invalid("format", problem));
+    }
     let api = LocalApi::new(admin, principal);
     snapshot::catch_up(&api.admin).await?;
     let request = ModelRequest::replace(&api.admin, &settings).await?;
@@ -111,7 +117,7 @@ pub(crate) async fn roll_back(
     }
     let mut target = reversal::reverse(&current, &steps, &KnownSecrets::read(&api.admin).await);
     target.notes.extend(notes);
-    suspensions::keep(&current, &mut target, &suspensions::Resumed::new());
+    target.notes.extend(suspensions::keep(&current, &mut target.settings, &suspensions::Resumed::new()));
     let draft = Draft { kind: "rollback", request, models, configured, current, target };
     draft.submit(api, dry_run, digest).await
 }

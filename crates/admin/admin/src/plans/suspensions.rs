@@ -4,7 +4,6 @@
 //! about. Only an entry with `suspended = false` lifts it.
 
 use super::entries::{Section, Settings};
-use super::planner::Target;
 use crate::format::join_list;
 use admin_api::JsonObject;
 use ledger::model::ANCESTORS_MAX;
@@ -20,42 +19,45 @@ pub(super) fn is_suspended(fields: &JsonObject) -> bool {
     fields.get(FIELD).is_some_and(|value| value == true)
 }
 
-/// Suspends everything in `target` that would otherwise work again without being `resumed`.
-pub(super) fn keep(current: &Settings, target: &mut Target, resumed: &Resumed) {
+/// Suspends everything in `target` that would otherwise work again without being `resumed`. Returns the notes for the
+/// operator.
+pub(super) fn keep(current: &Settings, target: &mut Settings, resumed: &Resumed) -> Vec<String> {
     let is_resumed = |section: Section, name: &str| resumed.contains(&(section, name.to_owned()));
     let mut kept = Vec::new();
+    let mut notes = Vec::new();
     // Owners come first, because their suspension covers what belongs to them.
     for section in [Section::Teams, Section::Users, Section::Keys] {
         let kind = section.tenant_kind().unwrap_or_default();
         for (name, entry) in current.entries(section) {
-            let Some(wanted) = target.settings.fields(section, name).filter(|wanted| !is_suspended(wanted)) else {
+            let Some(wanted) = target.fields(section, name).filter(|wanted| !is_suspended(wanted)) else {
                 continue;
             };
             // A new owner would end the suspension of the old one, e.g. if the file has the old owner's former name.
             let escapes_owner = || {
                 ["parent", "team", "user"].iter().any(|field| entry.fields.get(*field) != wanted.get(*field))
                     && suspended_owners(current, &entry.fields).any(|(section, name)| !is_resumed(section, name))
-                    && suspended_owners(&target.settings, wanted).next().is_none()
+                    && suspended_owners(target, wanted).next().is_none()
             };
             if section == Section::Users && current.deactivated_users.contains(name) {
                 let note = format!("User \"{name}\" stays suspended until the SCIM directory reactivates the user.");
-                target.notes.extend(is_resumed(section, name).then_some(note));
+                notes.extend(is_resumed(section, name).then_some(note));
             } else if (is_suspended(&entry.fields) || escapes_owner()) && !is_resumed(section, name) {
                 kept.push(format!("{kind} \"{name}\""));
             } else {
                 continue;
             }
-            let wanted = target.settings.entries_mut(section).entry(name.clone()).or_default();
+            let wanted = target.entries_mut(section).entry(name.clone()).or_default();
             wanted.fields.insert(FIELD.to_owned(), true.into());
         }
     }
     if !kept.is_empty() {
-        target.notes.push(format!(
+        notes.push(format!(
             "Suspensions stay in effect for {}. To lift one, apply `suspended = false`, or run `gateway key resume`, \
              `gateway user resume` or `gateway team resume`.",
             join_list(&kept, LISTED_MAX)
         ));
     }
+    notes
 }
 
 /// Returns the suspended user, team and parent teams of an entry.

@@ -2,15 +2,15 @@
 
 use super::audit::audit_middleware;
 use super::body_limit::limit_body;
+use super::ledger_checks::{require_ledger, require_serving_level};
 use super::route::{ADMIN_PREFIX, Route, method_filter, serve, user_route};
 use super::{openapi, route_table};
 use crate::auth::access_rule::AccessRule;
 use crate::auth::authentication::guard;
-use crate::error::{AdminError, LevelConflict};
+use crate::error::AdminError;
+use crate::oauth::{self, device_login};
 use crate::routes::access::owners::invitations;
-use crate::routes::access::{
-    device_login, litellm, me, oauth, oauth_clients, oauth_consent, own_budget, own_keys, sign_in,
-};
+use crate::routes::access::{litellm, me, own_budget, own_keys, sign_in};
 use crate::routes::diagnostics::explain_request;
 use crate::routes::limits::budget_requests;
 use crate::routes::mcp::{clients, connect};
@@ -21,10 +21,7 @@ use admin_shared::route_rules::{
     BodyLimit, CONSOLE_ROUTES, PUBLIC_BODY_BYTES_MAX, PUBLIC_CONSOLE_ROUTES, Requirement, RouteRule,
 };
 use axum::Router;
-use axum::extract::{Request, State};
-use axum::middleware::Next;
 use axum::middleware::from_fn_with_state;
-use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, on, post};
 use dialects::endpoints::{KINDS, RequestEncoding};
 use store::role::Role;
@@ -54,7 +51,7 @@ fn user_routes() -> Vec<Route> {
         serve(connections::START, connect::start),
         serve(connections::FINISH, connect::finish),
         serve(connections::LIST_CLIENTS, clients::list_own),
-        serve(connections::AUTHORIZE_CLIENT, oauth_consent::decide),
+        serve(connections::AUTHORIZE_CLIENT, oauth::consent::decide),
         serve(connections::DISCONNECT_CLIENT, clients::disconnect),
         serve(api::sign_in::APPROVE_DEVICE, device_login::approve),
         serve(admin_api::cluster::instance::GET, crate::routes::cluster::instance::show),
@@ -91,14 +88,14 @@ fn protocol_routes() -> Vec<Route> {
             "get",
             "/.well-known/oauth-authorization-server",
             "Get OAuth metadata",
-            get(oauth::metadata),
+            get(oauth::tokens::metadata),
         ),
         user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(device_login::start)),
-        user_route(Public, "post", "/oauth/register", "Register an MCP client", post(oauth_clients::register)),
-        user_route(Public, "get", "/oauth/authorize", "Sign in an MCP client", get(oauth_consent::open_console)),
+        user_route(Public, "post", "/oauth/register", "Register an MCP client", post(oauth::clients::register)),
+        user_route(Public, "get", "/oauth/authorize", "Sign in an MCP client", get(oauth::consent::open_console)),
         user_route(Public, "get", "/oauth/clients/{server}", "Get client metadata", get(connect::client_metadata)),
-        user_route(Public, "post", "/oauth/token", "Get or refresh an access token", post(oauth::issue_token)),
-        user_route(Public, "post", "/oauth/revoke", "Revoke a program's tokens", post(oauth::revoke)),
+        user_route(Public, "post", "/oauth/token", "Get or refresh an access token", post(oauth::tokens::issue)),
+        user_route(Public, "post", "/oauth/revoke", "Revoke a program's tokens", post(oauth::tokens::revoke)),
         user_route(AnyKey, "get", "/me/status", "Show the caller's budget in one line", get(own_budget::status_line)),
         user_route(
             AnyKey,
@@ -167,7 +164,8 @@ pub fn router(admin: Admin) -> Router {
         .method_not_allowed_fallback(async || AdminError::MethodNotAllowed)
         .layer(from_fn_with_state(admin.clone(), require_ledger))
         .layer(rule(AccessRule::Roles(admin_route_roles())));
-    user_routes().into_iter().fold(admin_api, add).with_state(admin.clone())
+    let routes = user_routes().into_iter().fold(admin_api, add);
+    routes.route_layer(from_fn_with_state(admin.clone(), require_serving_level)).with_state(admin.clone())
 }
 
 /// The URL prefixes under which the inference routes, such as `/chat/completions`, are served.
@@ -288,37 +286,6 @@ pub fn paths_without_rule(router: &Router) -> Vec<String> {
     let listed = format!("{router:?}");
     let paths = listed.split('"').filter(|text| text.starts_with('/'));
     paths.filter(|path| !has_rule(path)).map(str::to_owned).collect()
-}
-
-/// The first path segment of each admin route that reads the replicated cluster state (the ledger).
-const LEDGER_ROUTES: [&str; 10] = [
-    "budget-requests",
-    "circuits",
-    "events",
-    "firewall",
-    "guarantees",
-    "pools",
-    "quotas",
-    "replicas",
-    "sessions",
-    "time-rules",
-];
-
-/// Middleware that rejects requests to `LEDGER_ROUTES` until this node has received the replicated cluster state.
-/// Otherwise, the node would report its empty initial state as real data.
-async fn require_ledger(State(admin): State<Admin>, request: Request, next: Next) -> Response {
-    let path = request.uri().path().strip_prefix("/api/v1/admin/").unwrap_or_default();
-    let is_ledger_route = path.split('/').next().is_some_and(|first| LEDGER_ROUTES.contains(&first));
-    if is_ledger_route && !admin.capacity.has_ledger_state() {
-        return AdminError::CommitIndexUnknown.into_response();
-    }
-    let has_joined = admin.capacity.has_joined();
-    let response = next.run(request).await;
-    // A node that is replaying the log can be at a lower feature level than the cluster.
-    match response.extensions().get::<LevelConflict>() {
-        Some(_) if !has_joined => AdminError::CommitIndexUnknown.into_response(),
-        _ => response,
-    }
 }
 
 #[cfg(test)]

@@ -367,7 +367,7 @@ async fn usage_is_paginated_or_streamed() {
     assert!(lines[0].starts_with("request_id,status,started_at,"));
     assert!(lines[2].contains(",2026-09-21T14:13:21Z,") && lines[2].contains(",\"a,b\","), "{}", lines[2]);
     assert!(lines[0].ends_with(",findings,tag,provider_request_id,kind,units"), "{}", lines[0]);
-    assert!(lines[2].ends_with(",,email=redact:2,,\"'=theirs\",,"), "{}", lines[2]);
+    assert!(lines[2].ends_with(",,email=redact:2,,'=theirs,,"), "{}", lines[2]);
     assert_eq!(fixture.get("/usage?format=json&to=2026-01-01").await.1, json!([]));
 }
 

@@ -2,7 +2,6 @@
 
 pub(crate) mod access_findings;
 pub(crate) mod audit_log;
-pub(crate) mod device_login;
 pub(crate) mod key_grants;
 pub(crate) mod keys;
 pub(crate) mod listing;
@@ -10,12 +9,8 @@ pub(crate) mod litellm;
 pub(crate) mod mcp_delegation;
 pub(crate) mod me;
 pub(crate) mod member_keys;
-pub(crate) mod oauth;
-pub(crate) mod oauth_clients;
-pub(crate) mod oauth_consent;
 pub(crate) mod own_budget;
 pub(crate) mod own_keys;
 pub(crate) mod owners;
 pub(crate) mod profiles;
-pub(crate) mod scim_status;
 pub(crate) mod sign_in;

@@ -1,7 +1,6 @@
-//! The routes for findings, alerts, explanations, previews, the request log and statistics.
+//! The routes for findings, explanations, previews, the request log and statistics.
 
 pub(crate) mod advice;
-pub(crate) mod alerts;
 pub(crate) mod cache_misses;
 pub(crate) mod doctor;
 pub(crate) mod explain_request;

@@ -3,5 +3,4 @@
 pub(crate) mod callers;
 pub(crate) mod limit_fields;
 pub(crate) mod new_quotas;
-pub(crate) mod tenants;
 pub(crate) mod unpriced;

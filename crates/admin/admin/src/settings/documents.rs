@@ -349,20 +349,18 @@ impl<K: Kind> Documents<K> {
     }
 
     /// Edits the current settings document with `edit` and replicates the new document to all nodes. Returns whether
-    /// `edit` produced a new document. Fails without editing if `precheck` returns an error, or if `version` is given
-    /// and is not the current version.
+    /// `edit` produced a new document. Fails without editing if `version` is given and is not the current version.
     pub(crate) async fn change(
         &self,
         version: Option<u64>,
         by: &str,
-        precheck: impl FnOnce(&State) -> Result<(), AdminError>,
         edit: impl FnOnce(CurrentDocument) -> Result<Option<NextDocument>, AdminError> + Send + 'static,
     ) -> Result<bool, AdminError> {
         let _one = self.0.change_lock.lock().await;
         if !self.0.leader.catch_up().await {
             return Err(AdminError::Unavailable("a majority of the group".to_owned()));
         }
-        let reference = self.0.leader.with_state(|state| precheck(state).map(|()| K::current_ref(state)))?;
+        let reference = self.0.current_ref();
         if version.is_some_and(|version| version != reference.number) {
             return Err(stale_error::<K>());
         }

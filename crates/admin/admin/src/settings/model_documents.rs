@@ -1,7 +1,7 @@
 //! Models that are added at runtime, replicated to all nodes as a document that the ledger refers to. A node that lacks
 //! the latest document continues to use the previous version.
 
-use crate::error::{AdminError, require_release};
+use crate::error::AdminError;
 use crate::limits::declared_limits::SeedTable;
 use crate::limits::model_limits::{EditPlan, FileLimits, LimitWriter, SpecifiedKeys, cluster_entries};
 use crate::settings::documents::{CurrentDocument, DocumentRef, Documents, Kind, NextDocument, NodeSyncStatus};
@@ -250,21 +250,7 @@ impl ModelDocuments {
     /// configuration file.
     pub(crate) fn check(&self, after: &AddedModels) -> Result<(), AdminError> {
         let configured = self.documents.kind().app.pools.served_config();
-        check(&configured.file, &configured.added, after)?;
-        self.release_check()(&configured.file, &configured.added, after)
-    }
-
-    /// Returns a check that rejects models with new settings until every node can serve them.
-    fn release_check(&self) -> impl FnOnce(&Config, &AddedModels, &AddedModels) -> Result<(), AdminError> + use<> {
-        let require =
-            |feature, release| self.documents.leader().with_state(|state| require_release(feature, release, state));
-        let converse = require("Bedrock's Converse API", 4);
-        let new_settings = require("Setting `on_disconnect`, `failure_rules` or this value of `takes` or `cache`", 5);
-        move |file, before, after| match (converse, new_settings) {
-            (Err(error), _) if super::model_validation::needs_converse_support(file, before, after) => Err(error),
-            (_, Err(error)) if super::model_validation::has_new_settings(after) => Err(error),
-            _ => Ok(()),
-        }
+        check(&configured.file, &configured.added, after)
     }
 
     /// Returns the history of changes, oldest first.
@@ -284,16 +270,7 @@ impl ModelDocuments {
             let mut added = before.added.clone();
             edit(&mut added, &before)?;
             let (served, _) = before.file.with_added_models(&added);
-            if super::model_presets::uses_presets(&added, &served) {
-                self.documents.leader().with_state(|state| require_release("provider presets", 4, state))?;
-            }
-            self.release_check()(&before.file, &before.added, &added)?;
             self.create_pools(&served).await;
-            let has_setting = |key| added.models.values().any(|model| model.fields.contains_key(key));
-            if has_setting("rules") || has_setting("target_order") {
-                let feature = "routing rules and target orders";
-                self.documents.leader().with_state(|state| require_release(feature, 4, state))?;
-            }
             let outcome = self.commit(edit.clone(), named.clone(), version, by).await;
             attempts += 1;
             match outcome {
@@ -318,9 +295,7 @@ impl ModelDocuments {
             let body = serde_json::to_string(&document).map_err(|_| AdminError::Internal)?;
             Ok(Some(NextDocument { body, is_required: false }))
         };
-        self.documents
-            .change(Some(current), by, |state| require_release("configuration versions", 3, state), next)
-            .await?;
+        self.documents.change(Some(current), by, next).await?;
         Ok(self.documents.leader().with_state(State::models).number)
     }
 
@@ -333,7 +308,6 @@ impl ModelDocuments {
         version: Option<u64>,
         by: &str,
     ) -> Result<EditPlan, AdminError> {
-        let check_converse = self.release_check();
         let limits = self.limits.clone();
         let (send_plan, plan) = tokio::sync::oneshot::channel();
         let app = self.documents.kind().app.clone();
@@ -352,20 +326,12 @@ impl ModelDocuments {
                 return Ok(None);
             }
             check(&configured.file, &before, &document.added)?;
-            check_converse(&configured.file, &before, &document.added)?;
             document.number = number;
             document.history.record(number, clock::wall_us(), &actor, &replaced, &document.added);
             let body = serde_json::to_string(&document).map_err(|_| AdminError::Internal)?;
             Ok(Some(NextDocument { body, is_required: false }))
         };
-        self.documents
-            .change(
-                version,
-                by,
-                |state| require_release("models that are created with the CLI or the admin API", 3, state),
-                next,
-            )
-            .await?;
+        self.documents.change(version, by, next).await?;
         plan.await.map_err(|_| AdminError::Internal)
     }
 

@@ -2,17 +2,7 @@
 
 use crate::error::AdminError;
 use gateway_config::presets::{Preset, process_variable};
-use gateway_config::{AddedModel, AddedModels, Config, Pool, ReplicaDiscovery};
-
-/// Returns whether a model in `added` depends on a preset, which nodes of earlier releases cannot serve. `served` is
-/// the configuration that results from `added`.
-pub(crate) fn uses_presets(added: &AddedModels, served: &Config) -> bool {
-    let has_provider =
-        |pool: &Pool| !pool.provider.is_empty() || pool.targets.iter().any(|target| !target.provider.is_empty());
-    added.models.iter().any(|(name, model)| {
-        model.fields.contains_key("provider") || served.provider.local.pools.get(name).is_some_and(has_provider)
-    })
-}
+use gateway_config::{AddedModel, Config, Pool, ReplicaDiscovery};
 
 /// Stores the preset that the name of an existing model has selected, so that a new base URL or a second target does
 /// not change the model's provider and upstream name.

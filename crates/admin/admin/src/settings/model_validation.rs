@@ -25,29 +25,6 @@ pub(crate) fn check(file: &Config, before: &AddedModels, after: &AddedModels) ->
     Err(AdminError::invalid(&problem.key, describe(&problem, in_use.map(String::as_str))))
 }
 
-/// Returns whether a change from `before` to `after` adds or edits a model that needs Converse support. The previous
-/// release cannot read such a model, or would call it in another API format.
-pub(crate) fn needs_converse_support(file: &Config, before: &AddedModels, after: &AddedModels) -> bool {
-    let (served, _) = file.with_added_models(after);
-    let changed = after.models.iter().filter(|(name, model)| before.models.get(*name) != Some(model));
-    let needs_support = |dialect, takes: &[String]| {
-        dialect == gateway_config::Dialect::Converse || dialects::profile_overrides::has_converse_capability(takes)
-    };
-    changed.filter_map(|(name, _)| served.provider.local.pools.get_key_value(name)).any(|(name, pool)| {
-        needs_support(pool.dialect, &pool.takes)
-            || pool.targets(name).iter().any(|target| needs_support(target.dialect, &target.takes))
-    })
-}
-
-/// Returns whether any model or target in `added` has a setting that the previous release rejects.
-pub(crate) fn has_new_settings(added: &AddedModels) -> bool {
-    // A key in JSON text cannot be confused with a value, whose quotes are escaped.
-    let keys = ["\"on_disconnect\":", "\"failure_rules\":", r#""cache":"1h""#];
-    let lines_of_takes = ["\"stream_options", "\"cache_lifetime_s", r#""off = \"\"""#];
-    serde_json::to_string(&added.models)
-        .is_ok_and(|models| keys.iter().chain(&lines_of_takes).any(|key| models.contains(key)))
-}
-
 /// Returns the aliases and models whose references a change from `before` to `after` would break. Each item is the
 /// configuration key of the reference and a description, e.g. `alias "best"`.
 pub(crate) fn broken_references(file: &Config, before: &AddedModels, after: &AddedModels) -> Vec<(String, String)> {

@@ -1,7 +1,7 @@
 //! Guardrail rules, replicated to all nodes as a document that the ledger refers to. A node that lacks the latest
 //! document rejects the requests that the rules may cover.
 
-use crate::error::{AdminError, require_release};
+use crate::error::AdminError;
 use crate::settings::documents::{CurrentDocument, DocumentRef, Documents, Kind, NextDocument, NodeSyncStatus};
 use admin_api::guardrails::rules::GuardrailNode;
 use engine::App;
@@ -173,7 +173,7 @@ impl RuleDocuments {
             }
             Ok(Some(NextDocument { body, is_required }))
         };
-        self.0.change(version, &by, |state| require_release("guardrails", 2, state), edit).await?;
+        self.0.change(version, &by, edit).await?;
         Ok(self.state().await)
     }
 
@@ -194,7 +194,7 @@ impl RuleDocuments {
             let is_required = is_enforcing(&next.rules);
             Ok((next.rules != current.rules).then(|| NextDocument { body: encode(&next), is_required }))
         };
-        self.0.change(None, by, |state| require_release("guardrails", 2, state), edit).await.map(drop)
+        self.0.change(None, by, edit).await.map(drop)
     }
 }
 

@@ -49,7 +49,7 @@ impl KeyringSync {
     async fn apply_feature_level(&self) -> io::Result<()> {
         let known = encryption::generated_keys();
         let mut wanted = known.clone();
-        if self.app.admission.has_release(keyring::RELEASE) {
+        if self.app.admission.is_finalized() {
             wanted.is_mandatory = true;
         } else if self.app.admission.has_joined() && !encryption::is_enabled() {
             wanted.admin_ciphers.insert(self.cipher.admin_cipher_key());

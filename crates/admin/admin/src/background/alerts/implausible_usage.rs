@@ -4,14 +4,13 @@
 //! problem use the same alert `id`, so that the receiver can deduplicate them.
 
 use crate::alerting::{Alert, Dispatcher, alert_id};
+use base::clock::DAY_US;
 use jobs::Reporter;
 use serde_json::json;
 use std::collections::HashSet;
 use store::usage::{Intent, SettledAttempt};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
-
-const DAY_US: u64 = 86_400_000_000;
 
 /// Receives upstream requests with implausible usage and publishes their alerts. Runs until the process exits.
 pub(super) async fn run(

@@ -1,7 +1,7 @@
 //! Reports a usage feed that is behind. Every node with `[usage_feed]` checks, because the leader might lack it.
 
 use crate::doctor::findings::{USAGE_FEED_DELAYED, USAGE_FEED_RETENTION};
-use base::clock::cluster_wall_us;
+use base::clock::{DAY_US, cluster_wall_us};
 use base::format::{plural, time};
 use engine::App;
 use jobs::{Job, Outcome, Schedule};
@@ -11,7 +11,6 @@ use store::usage::feed::FeedState;
 
 /// The delay from which the feed is reported. It exceeds the longest `usage_feed.interval_ms`.
 const DELAY_US_MAX: u64 = 15 * 60_000_000;
-const DAY_US: u64 = 86_400_000_000;
 
 pub(super) fn start(app: &Arc<App>, interval: Duration, retention_days: u64) {
     let check =

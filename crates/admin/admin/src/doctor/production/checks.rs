@@ -107,10 +107,10 @@ impl ClusterFacts {
             return failure.unwrap_or_else(|| passed(success));
         }
         let nodes = node_list(&unchecked_nodes);
-        let note = format!("Could not check {nodes} (unreachable, or running an earlier release).");
+        let note = format!("Could not check {nodes} (unreachable).");
         let check = match failure {
             Some(check) => ProductionCheck { detail: format!("{} {note}", check.detail), ..check },
-            None => result(NOT_CHECKED, &note, Some(&format!("Start or upgrade {nodes}, and run the check again."))),
+            None => result(NOT_CHECKED, &note, Some(&format!("Start {nodes}, and run the check again."))),
         };
         ProductionCheck { unchecked_nodes, ..check }
     }

@@ -105,12 +105,10 @@ impl LimitWriter {
             let rules = state.time_rules();
             if let Some(hold) = override_op(rules, name, &change) {
                 ops.push(hold);
-                // Unlike a value from `pool set`, a declared value outlasts the rule.
-                if state.has_release(4) {
-                    let limits = change.apply_to(base_limits(rules, name, pool.limits))?;
-                    let change = TimeRuleChange::SetBase { pool: pool.name.clone(), limits };
-                    ops.push(Op::TimeRules { change, by: "".into() });
-                }
+                // Unlike a value from `model limits update`, a declared value outlasts the rule.
+                let limits = change.apply_to(base_limits(rules, name, pool.limits))?;
+                let change = TimeRuleChange::SetBase { pool: pool.name.clone(), limits };
+                ops.push(Op::TimeRules { change, by: "".into() });
             }
             Ok::<_, AdminError>((ops, change.degraded_mode))
         })?;

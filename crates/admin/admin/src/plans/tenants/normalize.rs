@@ -23,18 +23,14 @@ use store::identity::{LIMITS, Limits, Scopes, Tier};
 pub(super) const EXPIRED_KEY_LIFETIME_US: u64 = 2_000_000;
 
 /// Returns the normal form of the entry `fields`. `wanted` has the entry's current settings, and the final settings of
-/// all earlier sections. If `is_complete` is false, the entry may come from an earlier release.
+/// all earlier sections.
 pub(in crate::plans) fn normalize(
     admin: &Admin,
     wanted: &Settings,
     (section, name): (Section, &str),
     mut fields: JsonObject,
-    is_complete: bool,
 ) -> Result<JsonObject, AdminError> {
     let current = wanted.fields(section, name);
-    if let Some(current) = current.filter(|_| !is_complete) {
-        keep_omitted(&mut fields, current);
-    }
     // TOML has no null, and 0 is a valid priority.
     fields.retain(|field, value| field != "member_priority" || value != "");
     let mut fields = match section {
@@ -53,31 +49,6 @@ pub(in crate::plans) fn normalize(
         normalize_value(admin, field, value)?;
     }
     Ok(compact(&fields))
-}
-
-/// Copies the settings that `fields` omits from `current`, except for the limits and the profile. Earlier releases
-/// exported only those, so their files must not lift any other restriction.
-fn keep_omitted(fields: &mut JsonObject, current: &JsonObject) {
-    let has_any = |names: &[&str]| names.iter().any(|name| fields.contains_key(*name));
-    let mut kept = current.clone();
-    kept.retain(|field, _| {
-        !admin_api::Limits::NAMES.contains(&field.as_str())
-            && !["soft_quotas", "time_zone", "profile"].contains(&field.as_str())
-    });
-    if has_any(&["tier", "priority"]) {
-        kept.retain(|field, _| field != "priority" && field != "priority_ceiling");
-    }
-    // As in an update of the key, the admin's explicit grant replaces the team's bound.
-    if let Some(Value::Object(bounds)) = kept.get_mut("bounds") {
-        let is_granted = |field: &&str| fields.get(*field).is_some_and(|value| current.get(*field) != Some(value));
-        bounds.retain(|bound, _| match bound.as_str() {
-            "priority" => !["tier", "priority", "priority_ceiling"].iter().any(is_granted),
-            other => !is_granted(&other),
-        });
-    }
-    for (field, value) in kept {
-        fields.entry(field).or_insert(value);
-    }
 }
 
 /// Converts a setting to the form in which it is stored, or to null if it has its default value.
@@ -182,7 +153,11 @@ fn normalize_expiry(
         let team = follow(fields, "team", Section::Teams)
             .or_else(|| follow(follow(fields, "user", Section::Users)?, "team", Section::Teams));
         let calendar = team.and_then(|team| Calendar::for_zone(team.get("time_zone")?.as_str()?).ok());
-        let end = calendar.as_ref().unwrap_or(admin.calendar()).end_of_day(day.year(), day.month().into(), day.day());
+        let end = calendar.as_ref().unwrap_or(admin.calendar()).end_of_day(
+            day.year().into(),
+            day.month().cast_unsigned(),
+            day.day().cast_unsigned(),
+        );
         at = Some(end.ok_or_else(|| AdminError::invalid("expires_on", "is out of range"))?);
     }
     // All expiration times in the past are equivalent.

@@ -2,7 +2,7 @@
 
 use crate::router::route::{Route, serve};
 use crate::routes::access::owners::{self, teams, users};
-use crate::routes::access::{audit_log, keys, profiles, scim_status};
+use crate::routes::access::{audit_log, keys, profiles};
 use admin_api::access as api;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -34,7 +34,7 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::profiles::LIST, profiles::list),
         serve(api::profiles::SET, profiles::set).self_audited(),
         serve(api::profiles::DELETE, profiles::remove).self_audited(),
-        serve(api::scim::GET_STATUS, scim_status::show),
+        serve(api::scim::GET_STATUS, crate::scim::status::show),
         serve(api::audit::LIST, audit_log::list),
     ]
 }

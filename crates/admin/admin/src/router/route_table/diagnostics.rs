@@ -1,7 +1,8 @@
 //! The routes for active issues, explanations and previews.
 
+use crate::alerts;
 use crate::router::route::{Route, serve};
-use crate::routes::diagnostics::{advice, alerts, doctor, explain_request, limit_impact, preview, request_logs};
+use crate::routes::diagnostics::{advice, doctor, explain_request, limit_impact, preview, request_logs};
 use admin_api::diagnostics as api;
 
 pub(super) fn routes() -> Vec<Route> {

@@ -13,7 +13,7 @@ const LISTED_MAX: usize = 50;
 /// Returns `gateway doctor` warnings about SCIM, personal API keys that never expire, and keys with more access than
 /// their team.
 pub(crate) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> {
-    let mut found = super::scim_status::findings(admin).await?;
+    let mut found = crate::scim::status::findings(admin).await?;
     let warning = |kind: &str, summary: String, impact: &str, next: String| Finding {
         kind: kind.to_owned(),
         severity: "warning".to_owned(),
@@ -23,8 +23,8 @@ pub(crate) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> 
         next,
         ..Finding::default()
     };
-    let is_upgraded = admin.identity.is_upgraded_install().await?;
-    for (issuer, _) in admin.issuers.key_expiries().filter(|(_, expiry)| expiry.days(is_upgraded) == 0) {
+    let default_days = admin.identity.default_away_days().await?;
+    for (issuer, _) in admin.issuers.away_days().filter(|(_, days)| days.unwrap_or(default_days) == 0) {
         found.push(warning(
             "personal_keys_never_expire",
             format!("Personal API keys of users who sign in with \"{issuer}\" never expire"),

@@ -1,5 +1,5 @@
 //! Records the role that granted an API key's rights, and the restrictions that follow from that role, whenever the key
-//! is created, updated or rotated (decision 0052).
+//! is created, updated or rotated.
 
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;

@@ -17,9 +17,9 @@ use crate::input::fields::{PathName, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
 use crate::routes::limits::{quotas, time_rules};
 use crate::routes::models::rule_tenants;
-use crate::routes::shared::tenants::effective_team;
 use crate::routes::shared::{new_quotas, unpriced};
 use crate::state::Admin;
+use crate::tenants::effective_team;
 use admin_api::access::keys::{
     ApiKey, CreateKeyRequest, KeyList, KeyRevocation, KeyWithSecret, ListKeysQuery, PendingRevocation,
     RotateKeyRequest, UpdateKeyRequest,

@@ -8,8 +8,8 @@ use crate::auth::principal::{Action, AdminPrincipal, covers_models, is_sign_in_o
 use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
-use crate::routes::shared::tenants::effective_team;
 use crate::state::Admin;
+use crate::tenants::effective_team;
 use admin_api::access::keys::{ApiKey, KeyRevocation, KeySettings, KeyWithSecret, RotateKeyRequest};
 use admin_api::access::me::{ChooseTeamRequest, CreatePersonalKeyRequest, PersonalKeyList, TeamChoice};
 use axum::extract::State;

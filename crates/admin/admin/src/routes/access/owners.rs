@@ -62,7 +62,6 @@ async fn find_created(
 /// Builds a new user or team from the settings in `change`, without storing it. Fails if the caller is not allowed to
 /// assign the requested team or role.
 fn new_owner(
-    admin: &Admin,
     principal: &AdminPrincipal,
     kind: ScopeKind,
     name: String,
@@ -89,7 +88,7 @@ fn new_owner(
     }
     let role = role.unwrap_or(Role::GatewayUser);
     if role != Role::GatewayUser {
-        authorize_role_grant(admin, principal, role)?;
+        principal.authorize(Action::GrantRole(role))?;
     }
     Ok(NewOwner {
         kind,
@@ -106,16 +105,6 @@ fn new_owner(
         regions: regions.unwrap_or_default(),
         allowed_ips: allowed_ips.unwrap_or_default(),
     })
-}
-
-/// Checks that the caller is allowed to grant `role`. The `team_lead`, `auditor` and `finance` roles also require a
-/// fully upgraded cluster, because older releases do not support them.
-fn authorize_role_grant(admin: &Admin, principal: &AdminPrincipal, role: Role) -> Result<(), AdminError> {
-    principal.authorize(Action::GrantRole(role))?;
-    match role {
-        Role::GatewayUser | Role::GatewayAdmin | Role::RootAdmin => Ok(()),
-        _ => admin.require_upgrade("the team_lead, auditor and finance roles"),
-    }
 }
 
 /// Returns one page of users or teams. If the request has the `used` query parameter, each comes with the status of its

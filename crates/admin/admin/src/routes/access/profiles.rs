@@ -2,7 +2,7 @@
 
 use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
-use crate::input::fields::PathName;
+use crate::input::fields::{PathName, parse_allowed_ips};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::routes::shared::limit_fields;
 use crate::state::Admin;
@@ -22,7 +22,7 @@ pub(crate) async fn set(
 ) -> Outcome<LimitProfile> {
     let SetProfileRequest { allowed_ips, limits } = input.body().await?;
     let limits = limit_fields::parse(&limits)?;
-    let allowed_ips = admin.parse_allowed_ips(allowed_ips)?;
+    let allowed_ips = parse_allowed_ips(allowed_ips)?;
     if let Some(list) = &allowed_ips {
         let current = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name);
         if current.is_some_and(|profile| profile.allowed_ips != *list) {

@@ -1,16 +1,16 @@
 //! `/api/v1/sign-in`: lists the identity providers, and exchanges an authorization code for a key that expires with the
 //! sign-in. A code from the identity provider is the only credential required.
 
-use super::oauth;
 use crate::auth::authentication::bearer;
 use crate::error::AdminError;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::oauth::tokens::revoke_grants;
 use crate::oidc::SignInError;
 use crate::state::Admin;
 use admin_api::JsonObject;
 use admin_api::access::sign_in::{IdentityProviderList, SignInRequest, SignOutResult, SsoSession};
 use axum::extract::State;
-use base::clock::cluster_wall_us;
+use base::clock::{DAY_US, cluster_wall_us};
 use http::StatusCode;
 use jobs::{Job, Schedule};
 use ledger::model::UserId;
@@ -19,7 +19,6 @@ use store::audit::ExternalChange;
 use store::format::rfc3339;
 use store::identity::{ConsoleSession, GrantRef, KeyHash, LedgerView, RouteGroup, SignInSecret};
 
-const DAY_US: u64 = 86_400_000_000;
 /// The delay before a sign-out retries its database write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -36,14 +35,17 @@ pub(crate) async fn complete_sign_in(
     mut input: BodyInput<SignInRequest>,
 ) -> Outcome<SsoSession> {
     let SignInRequest { issuer, code, verifier, redirect_uri, nonce } = input.body().await?;
-    admin.require_upgrade("SSO")?;
+    admin.capacity.require_ledger_state()?;
     let done = admin.issuers.complete_sign_in(&issuer, &code, &verifier, &redirect_uri, &nonce).await;
     let done = done.map_err(|error| match error {
         SignInError::UnknownIssuer(_) => AdminError::invalid("issuer", error.to_string()),
         SignInError::Rejected { .. } => AdminError::Forbidden(error.to_string()),
     })?;
-    let is_upgraded = done.key_expiry.0.is_none() && admin.identity.is_upgraded_install().await?;
-    let days = Some(done.key_expiry.days(is_upgraded)).filter(|days| *days > 0);
+    let days = match done.away_days {
+        Some(days) => days,
+        None => admin.identity.default_away_days().await?,
+    };
+    let days = Some(days).filter(|days| *days > 0);
     let keys_expire_at =
         days.map(|days| cluster_wall_us().saturating_add(days.saturating_mul(DAY_US)).max(done.expires_at));
     let (user, secret) = admin.identity.sign_in(&done.identity, done.expires_at, keys_expire_at).await?;
@@ -123,7 +125,7 @@ async fn revoke_sign_in(admin: &Admin, hash: KeyHash) -> Result<bool, AdminError
     let Some(SignInSecret { key, user, actor, expires_at }) = admin.identity.sign_in_secret(&hash).await? else {
         return Ok(false);
     };
-    oauth::revoke_grants(admin, GrantRef::Session(key, expires_at), &actor, "signed_out").await?;
+    revoke_grants(admin, GrantRef::Session(key, expires_at), &actor, "signed_out").await?;
     let mut secrets = admin.identity.cancel_device_logins(user, expires_at).await?;
     secrets.push(hash);
     secrets.retain(|secret| !admin.keys.is_revoked(&secret.0, &[]));

@@ -7,8 +7,8 @@ use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::input::relative_time;
-use crate::routes::shared::tenants::find_tenant;
 use crate::state::Admin;
+use crate::tenants::find_tenant;
 use admin_api::capture::{CapturePolicy, CaptureStatus, CaptureSubject, SetCapturePolicyRequest};
 use axum::extract::State;
 use base::clock::cluster_wall_us;
@@ -42,7 +42,7 @@ pub(crate) async fn set_policy(
     mut input: BodyInput<SetCapturePolicyRequest>,
 ) -> Outcome<CapturePolicy> {
     let SetCapturePolicyRequest { sample_percent, duration_s, until } = input.body().await?;
-    require_upgrade(&admin)?;
+    admin.capacity.require_ledger_state()?;
     let (scope, name) = find(&admin, &scope, ScopeKind::Team).await?;
     dependents::reject_deleted(&admin, "scope", scope).await?;
     let now_us = cluster_wall_us();
@@ -85,7 +85,6 @@ pub(crate) async fn delete_policy(
 }
 
 pub(crate) async fn grant(State(admin): State<Admin>, PathName(scope): PathName, _: Input) -> Outcome<CaptureSubject> {
-    require_upgrade(&admin)?;
     let (scope, name) = find(&admin, &scope, ScopeKind::User).await?;
     dependents::reject_deleted(&admin, "scope", scope).await?;
     let mut notes = Vec::new();
@@ -141,11 +140,6 @@ pub(crate) async fn notices(admin: &Admin, caller: &Caller) -> Result<Vec<Captur
     let mut active: Vec<_> = scopes.into_iter().filter_map(|scope| policies.active(scope)).collect();
     active.sort_by_key(|policy| policy.scope.id);
     describe_all(admin, &active).await
-}
-
-/// Fails until the upgrade is finalized, because nodes of earlier releases would record nothing.
-fn require_upgrade(admin: &Admin) -> Result<(), AdminError> {
-    admin.require_release("content capture", 4)
 }
 
 /// Looks up `scope`, which must be an API key or of the kind `other_kind`.

@@ -28,7 +28,7 @@ pub(crate) async fn state_at(
     PathName(at): PathName,
     input: Input<PastClusterStateQuery>,
 ) -> Outcome<PastClusterState> {
-    let PastClusterStateQuery { all_quotas, names } = input.lenient_query()?;
+    let PastClusterStateQuery { all_quotas, names } = input.query()?;
     let problem = || {
         AdminError::invalid(
             "index",

@@ -7,8 +7,8 @@ use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::routes::shared::limit_fields::parse_dollars;
-use crate::routes::shared::tenants::find_tenant;
 use crate::state::Admin;
+use crate::tenants::find_tenant;
 use admin_api::Dollars;
 use admin_api::cluster::marketplace::{
     CreateMarketplaceAccountRequest, MarketplaceSignUp, MarketplaceStatus, PublishMarketplaceModelRequest,

@@ -25,7 +25,9 @@ pub(crate) async fn status(State(admin): State<Admin>, input: Input<ClusterStatu
     let ClusterStatusQuery { thorough } = input.query()?;
     let newest_version = admin.telemetry.newest_version();
     let file_differences = admin.app.notices().remove(FINDING).unwrap_or_default();
-    Ok(Reply::ok(&ClusterStatus { newest_version, file_differences, ..admin.capacity.query_status(thorough).await }))
+    let upgrade_blocker = admin.app.admission.upgrade_blocker();
+    let status = admin.capacity.query_status(thorough).await;
+    Ok(Reply::ok(&ClusterStatus { newest_version, file_differences, upgrade_blocker, ..status }))
 }
 
 /// Returns the telemetry data that is sent to the gateway's developers.

@@ -12,7 +12,7 @@ use admin_api::diagnostics::cache_misses::{
     CacheLifetimeAdvice, CacheMissCause, CacheMissGroup, CacheMissQuery, CacheMissReport,
 };
 use axum::extract::State;
-use base::clock::wall_us;
+use base::clock::{DAY_US, wall_us};
 use dialects::prompt_cache::Cause;
 use ledger::model::{Scope, ScopeKind};
 use std::cmp::Reverse;
@@ -21,8 +21,6 @@ use store::format::{rfc3339, shell_quote};
 use store::identity::ReportSize;
 use store::usage::request_log::{CacheLoss, CacheLossGroups, CacheReport, CallerIds, ModelTurns};
 
-const DAY_US: u64 = 86_400_000_000;
-
 pub(crate) async fn show(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
@@ -30,7 +28,6 @@ pub(crate) async fn show(
 ) -> Outcome<CacheMissReport> {
     let CacheMissQuery { key, user, team, model, time } = input.query()?;
     let time = relative_time::read_range(&admin, &time, Some(super::preview::DEFAULT_DAYS))?;
-    admin.require_release("the report of prompt cache misses", 5)?;
     let names = [&key, &user, &team].map(Option::as_deref);
     let mut caller = find_callers(&admin, Viewer::with_role(&principal)?, names).await?;
     caller.team = caller.team.or(principal.restricted_team()?);

@@ -34,7 +34,7 @@ pub(crate) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<Do
     let leader = admin.capacity.leader();
     let (mcp, alerts, access, prices, others, cluster) = tokio::join!(
         crate::routes::mcp::findings::findings(&admin),
-        super::alerts::findings::findings(&admin),
+        crate::alerts::findings::findings(&admin),
         access_findings::findings(&admin),
         unpriced::findings(&admin),
         peers::query_all(leader, FindingsCall, PEER_TIMEOUT),
@@ -45,8 +45,8 @@ pub(crate) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<Do
     for (subject, result) in [("API keys", access), ("prices", prices), ("alerts", alerts), ("MCP servers", mcp)] {
         match result {
             Ok(findings) => found.extend(findings),
-            // The outage has its own finding.
-            Err(_) if admin.identity.database_is_down() => {}
+            // An outage has its own finding, and so has a node that waits to migrate the database.
+            Err(_) if admin.identity.database_is_down() || admin.capacity.is_below_serving_level() => {}
             Err(error) => {
                 tracing::warn!(subject, %error, "a check of `gateway doctor` failed");
                 found.push(failed_check(subject));
@@ -56,9 +56,9 @@ pub(crate) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<Do
     let mut findings: Vec<_> = found.into_iter().map(issues::from_finding).collect();
     admin_shared::issues::sort(&mut findings);
     Ok(Reply::ok(&DoctorReport {
-        node_id: Some(leader.group().identity().node_id),
+        node_id: leader.group().identity().node_id,
         findings,
-        jobs: Some(job_findings::list(&admin.app)),
+        jobs: job_findings::list(&admin.app),
     }))
 }
 
@@ -90,7 +90,7 @@ pub(crate) async fn list_rejections(
 
 /// Returns the API keys with the most running, queued and rejected requests.
 pub(crate) async fn activity(State(admin): State<Admin>, input: Input<ActivityQuery>) -> Outcome<Activity> {
-    let ActivityQuery { all_nodes } = input.lenient_query()?;
+    let ActivityQuery { all_nodes } = input.query()?;
     Ok(Reply::ok(&match all_nodes {
         true => activity::collect_cluster(&admin.app, admin.capacity.leader()).await,
         false => activity::collect_local(&admin.app).await,

@@ -169,9 +169,6 @@ pub(crate) fn owner_phrase(viewer: Viewer<'_>) -> &'static str {
 }
 
 fn not_found_error(admin: &Admin, problem: &str) -> AdminError {
-    if let Err(not_yet) = admin.require_upgrade("request history") {
-        return not_yet;
-    }
     AdminError::NotFoundWithMessage(match admin.app.pools.served_config().served.usage.decisions_days {
         0 => format!("{problem}. Request history is turned off, because `usage.decisions_days` is 0."),
         days => format!("{problem}. Request history is kept for {}.", format::several(days, "day")),

@@ -13,11 +13,11 @@ use crate::input::relative_time;
 use crate::limits::quota_history::window_at;
 use crate::limits::tenant_cache::TenantCache;
 use crate::reports::decision_reader::DecisionReader;
-use crate::routes::shared::tenants;
 use crate::state::Admin;
+use crate::tenants;
 use admin_api::diagnostics::impact::{ImpactReport, ImpactSelection, KeyImpact, QuotaRefund};
 use axum::extract::State;
-use base::clock::wall_us;
+use base::clock::{MINUTE_US, wall_us};
 use ledger::model::{CountedQuotas, KeyId, QuotaKind, Scope, TenantLimits};
 use serde_json::json;
 use std::cmp::Reverse;
@@ -33,7 +33,6 @@ use store::usage::request_log::{self, AttemptEnd, CallDetails, Entry, Head, Reac
 /// The maximum delay between the end of an upstream request and its record appearing in the database. An allowance for
 /// the measured database latency is added to this value.
 const RECORD_DELAY_MAX: Duration = Duration::from_millis(1_500);
-const MINUTE_US: u64 = 60_000_000;
 /// The maximum number of quotas that one refund can adjust. It is capped because a refund is applied as a single Raft
 /// log entry.
 const QUOTAS_MAX: usize = 1_000;

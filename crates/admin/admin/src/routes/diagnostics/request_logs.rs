@@ -143,7 +143,7 @@ fn require_log(admin: &Admin) -> Result<(), AdminError> {
                        14 in the configuration file of every node.";
         return Err(AdminError::Conflict { field: "usage.decisions_days".to_owned(), problem: problem.to_owned() });
     }
-    admin.require_release("the request log", 4)
+    admin.capacity.require_ledger_state()
 }
 
 fn invalid_cursor() -> AdminError {

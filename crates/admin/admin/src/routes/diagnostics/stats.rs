@@ -13,6 +13,7 @@ use crate::state::Admin;
 use admin_api::TimeRange;
 use admin_api::diagnostics::stats::{Stats, StatsGrouping, StatsOptions, StatsQuery};
 use axum::extract::State;
+use base::clock::SECOND_US;
 use base::format::{duration, time};
 use std::ops::Range;
 use store::error::StoreError;
@@ -23,7 +24,6 @@ use store::usage::stats::{self, Grouping, StatsError, StatsFilter, StatsReport};
 
 const DEFAULT_RANGE_S: u64 = 3_600;
 const DEFAULT_TOP: u64 = 20;
-const SECOND_US: u64 = 1_000_000;
 
 pub(crate) async fn show(
     State(admin): State<Admin>,
@@ -79,7 +79,7 @@ async fn load(
     };
     let report = run(admin, query.clone()).await?;
     let stats = view::stats(admin, &report, query.by, shows_model_limits).await;
-    Ok(Stats { notes: notes(admin, &report, query.step_us), ..stats })
+    Ok(Stats { notes: notes(&report, query.step_us), ..stats })
 }
 
 fn grouping(by: StatsGrouping) -> Grouping {
@@ -111,19 +111,11 @@ async fn run(admin: &Admin, query: stats::StatsQuery) -> Result<StatsReport, Adm
 }
 
 /// Returns the remarks about data that `report` lacks, and about a step that differs from the requested `step_us`.
-fn notes(admin: &Admin, report: &StatsReport, step_us: Option<u64>) -> Vec<String> {
+fn notes(report: &StatsReport, step_us: Option<u64>) -> Vec<String> {
     let mut notes = Vec::new();
-    if admin.capacity.has_ledger_state() && !admin.capacity.leader().with_state(|state| state.has_release(4)) {
-        notes.push(
-            "Request counts and percentiles are not recorded until the upgrade is finalized. Upgrade all nodes, then \
-             run `gateway cluster upgrade finalize`."
-                .to_owned(),
-        );
-    }
     if report.from_us < report.recorded_since_us {
         notes.push(format!(
-            "Statistics start with the upgrade to this release, after {}. For earlier usage, run `gateway usage \
-             export`.",
+            "Statistics start after {}. For earlier usage, run `gateway usage export`.",
             time(report.recorded_since_us)
         ));
     }

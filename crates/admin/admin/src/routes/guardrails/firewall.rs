@@ -3,7 +3,6 @@
 mod change;
 mod dry_run;
 mod external_filter;
-mod released_title;
 mod view;
 
 pub(crate) use dry_run::test_text;

@@ -11,7 +11,8 @@ use admin_api::guardrails::stats::{
     GuardrailCounts, GuardrailExample, GuardrailModeCount, GuardrailStats, GuardrailStatsQuery,
 };
 use axum::extract::State;
-use engine::screening::counts::{HOUR_US, RuleCount, counts_by_rule};
+use base::clock::HOUR_US;
+use engine::screening::counts::{RuleCount, counts_by_rule};
 use engine::screening::examples::{EACH, Example};
 use engine::screening::match_report::{MatchGrouping, counts_by_group};
 use firewall::rules::Mode;

@@ -9,10 +9,11 @@ use crate::format::period;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::limits::burn_rate::forecast;
+use crate::limits::quota_history::QUARTER_HOUR_US;
 use crate::limits::quotas::QuotaUse;
 use crate::reports::to_store_error;
-use crate::routes::shared::tenants::{Tenant, find_tenant};
 use crate::state::Admin;
+use crate::tenants::{Tenant, find_tenant};
 use admin_api::limits::budget_requests::{self as api, BudgetRequestList, BudgetSpend, RequestBudget};
 use axum::extract::State;
 use base::clock::{cluster_wall_us, wall_us};
@@ -31,7 +32,6 @@ use store::role::Role;
 use store::usage::{Bound, GroupBy, Period, ReportFilter, usage_report};
 
 const REASON_CHARS_MAX: usize = 500;
-const QUARTER_HOUR_US: u64 = 900_000_000;
 const WEEK_US: u64 = 7 * 86_400_000_000;
 
 pub(crate) async fn create(

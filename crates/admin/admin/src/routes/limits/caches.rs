@@ -5,8 +5,8 @@ use crate::dependents;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
-use crate::routes::shared::tenants::find_tenant;
 use crate::state::Admin;
+use crate::tenants::find_tenant;
 use admin_api::limits::caches::{CacheDeletion, CacheList, ResponseCache, SetCacheRequest};
 use axum::extract::State;
 use base::clock::wall_us;
@@ -41,7 +41,6 @@ pub(crate) async fn set(
 ) -> Outcome<ResponseCache> {
     let SetCacheRequest { ttl_s, price_percent, models } = input.body().await?;
     let models = models.into_value_or_empty().map(ModelPatterns::new);
-    admin.require_upgrade("response caching")?;
     let (scope, name, before) = lookup(&admin, &scope).await?;
     dependents::reject_deleted(&admin, "scope", scope).await?;
     let ttl_max_s = admin.app.response_store.store().map_or(DEFAULT_TTL_S, |store| store.retention_s());

@@ -10,9 +10,9 @@ use crate::input::fields::{PathName as Path, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::limits::burn_rate::exhausted_in_us;
 use crate::limits::quotas::QuotaUse;
-use crate::routes::shared::tenants::{Tenant, find_tenant, parse_scope_kind};
 use crate::routes::shared::{limit_fields, new_quotas, unpriced};
 use crate::state::Admin;
+use crate::tenants::{Tenant, find_tenant, parse_scope_kind};
 use admin_api::limits::quotas::{
     AdjustQuotaRequest, ListQuotasQuery, QuotaExtra, QuotaList, QuotaListEntry, QuotaStatus, ScopeQuotas,
     SetQuotasRequest,
@@ -126,7 +126,6 @@ pub(crate) async fn set(
         ));
     }
     if !models.is_empty() {
-        admin.require_upgrade("per-model quotas")?;
         if version.is_some_and(|version| version != tenant.version) {
             return Err(store::error::StoreError::Stale { now: tenant.version }.into());
         }

@@ -6,8 +6,9 @@ use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::input::relative_time;
-use crate::routes::shared::tenants::find_tenant;
+use crate::limits::quota_history::QUARTER_HOUR_US;
 use crate::state::Admin;
+use crate::tenants::find_tenant;
 use admin_api::limits::replicas::{CapacityReservation, ModelReplicas, Replica, ReplicaList, ReserveCapacityRequest};
 use axum::extract::State;
 use base::clock::wall_us;
@@ -16,8 +17,6 @@ use ledger::model::Scope;
 use ledger::state::{GUARANTEES_MAX, ReplicaSet};
 use std::sync::Arc;
 use store::format::{self, rfc3339};
-
-pub(crate) const QUARTER_HOUR_US: u64 = 900_000_000;
 
 pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ReplicaList> {
     let mut labels: Vec<_> =
@@ -53,7 +52,6 @@ pub(crate) async fn reserve_capacity(
         )
     })?;
     let pool = replica_pool_name(&admin, &model)?;
-    admin.require_upgrade("capacity shares and bookings")?;
     let (from_quarter, until_quarter) = match (from, until) {
         (None, None) => (0, u64::MAX),
         (Some(from), _) if percent == 0 => (from / QUARTER_HOUR_US, u64::MAX),
@@ -135,14 +133,12 @@ async fn view(admin: &Admin, pool: &str) -> ModelReplicas {
         (replica_set_view(pool, set), guarantees.collect::<Vec<_>>())
     });
     let Some((mut model, guarantees)) = known else {
-        let upgrade_error = admin.require_upgrade("replicas").err();
-        let problem = upgrade_error.map_or("replica discovery has not run yet".to_owned(), |error| error.to_string());
         return ModelReplicas {
             model: pool.to_owned(),
             ready: 0,
             wanted: 0,
             waiting: 0,
-            problem: Some(problem),
+            problem: Some("replica discovery has not run yet".to_owned()),
             replicas: Vec::new(),
             guarantees: Vec::new(),
         };

@@ -12,6 +12,7 @@ use admin_api::limits::sessions::{
     AgentSession, ExtendSessionRequest, ListSessionsQuery, SessionList, SessionQuery, SessionQuota,
 };
 use axum::extract::State;
+use base::clock::DAY_US;
 use engine::admission::session_names::display_name;
 use ledger::model::{KeyId, QuotaKind, QuotaWindow, Scope, ScopeKind};
 use ledger::state::{QuotaView, SessionView};
@@ -21,8 +22,6 @@ use store::identity::KeyRef;
 
 /// The number of sessions per page.
 const PAGE_SIZE: usize = 500;
-
-const DAY_US: u64 = 86_400_000_000;
 
 pub(crate) async fn list(State(admin): State<Admin>, input: Input<ListSessionsQuery>) -> Outcome<SessionList> {
     let ListSessionsQuery { key, after } = input.query()?;

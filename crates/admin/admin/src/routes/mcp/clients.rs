@@ -4,7 +4,7 @@ use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{Input, Outcome, Reply};
-use crate::routes::access::oauth::revoke_grants;
+use crate::oauth::tokens::revoke_grants;
 use crate::state::Admin;
 use admin_api::mcp::connections::{McpConnection, McpConnectionList};
 use axum::extract::State;

@@ -43,7 +43,7 @@ pub(crate) async fn create(
     let CreateMcpServerRequest { name, settings, secrets, skip_test } = input.body().await?;
     check_name(&name)?;
     let mut definition = Definition::default().apply(settings, secrets, true)?;
-    admin.require_release("MCP servers", 4)?;
+    admin.capacity.require_ledger_state()?;
     let entries = admin.settings.mcp.reload().await?;
     if entries.contains_key(&name) {
         return Err(conflict("name", format!("An MCP server named \"{name}\" already exists.")));
@@ -215,14 +215,13 @@ async fn test_connection(
             }
         }
     }
-    if let Some(client) = definition.settings.user_oauth() {
-        admin.require_release("OAuth connections to MCP servers", 5)?;
-        if !skip_test || client.client_id.is_some() && client.issuer.is_none() {
-            let found = admin.app.client.mcp.discover(&connect(definition)?, timeout).await;
-            let issuer = found.map_err(|failure| failed(checks::describe(&failure, false)))?.issuer;
-            if let Some(client) = definition.user_oauth_mut().filter(|client| client.client_id.is_some()) {
-                client.issuer.get_or_insert(issuer);
-            }
+    if let Some(client) = definition.settings.user_oauth()
+        && (!skip_test || client.client_id.is_some() && client.issuer.is_none())
+    {
+        let found = admin.app.client.mcp.discover(&connect(definition)?, timeout).await;
+        let issuer = found.map_err(|failure| failed(checks::describe(&failure, false)))?.issuer;
+        if let Some(client) = definition.user_oauth_mut().filter(|client| client.client_id.is_some()) {
+            client.issuer.get_or_insert(issuer);
         }
     }
     if skip_test || definition.is_checked_as_user() {

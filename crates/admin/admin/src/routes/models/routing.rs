@@ -5,10 +5,10 @@ use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
-use crate::routes::shared::tenants;
 use crate::state::Admin;
 use crate::targets::rule_view::SampleRequest;
 use crate::targets::{circuits, route_view};
+use crate::tenants;
 use admin_api::models::circuits::{CircuitBreaker, CircuitList, SetCircuitRequest};
 use admin_api::models::routes::{ExplainRouteQuery, RouteExplanation};
 use axum::extract::State;
@@ -47,7 +47,7 @@ pub(crate) async fn explain(
     PathName(model): PathName,
     input: Input<ExplainRouteQuery>,
 ) -> Outcome<RouteExplanation> {
-    let request = sample_request(&admin, input.lenient_query()?).await?;
+    let request = sample_request(&admin, input.query()?).await?;
     Ok(Reply::ok(&route_view::explain(&admin.app, &model, &request)))
 }
 

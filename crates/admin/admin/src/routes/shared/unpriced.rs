@@ -28,7 +28,7 @@ impl UnpricedModels {
             return Self(models, BTreeSet::new());
         }
         let is_hosted = |name: &&String| {
-            let found = admin.app.pools.find(name).filter(|_| admin.app.uses_fallback_prices());
+            let found = admin.app.pools.find(name).filter(|_| admin.app.prices.uses_fallback_prices());
             found.is_some_and(|found| found.pool.targets.iter().all(|target| target.on_disconnect.is_hosted()))
         };
         let with_fallback = models.keys().filter(is_hosted).cloned().collect();

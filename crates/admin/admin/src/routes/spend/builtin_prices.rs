@@ -69,13 +69,7 @@ pub(crate) async fn set(
     if enabled.or(fallback).is_none() {
         return Err(AdminError::invalid("enabled", "is required"));
     }
-    let changes =
-        [(PriceSwitch::List, enabled, "built-in prices", 4), (PriceSwitch::Fallback, fallback, "fallback prices", 5)];
-    for (.., feature, release) in changes.iter().filter(|(_, is_enabled, ..)| *is_enabled == Some(true)) {
-        // Nodes of earlier releases would keep charging nothing.
-        admin.require_release(feature, *release)?;
-    }
-    for (switch, is_enabled, ..) in changes {
+    for (switch, is_enabled) in [(PriceSwitch::List, enabled), (PriceSwitch::Fallback, fallback)] {
         let Some(is_enabled) = is_enabled else { continue };
         admin.identity.set_price_setting(switch, is_enabled, &principal.actor).await?;
     }

@@ -139,7 +139,6 @@ pub(crate) async fn close(
 }
 
 pub(crate) async fn close_through(admin: &Admin, month: Month) -> Result<(), AdminError> {
-    admin.require_upgrade("month closing")?;
     let from = month.period.to.wall_us + CLOSED_AFTER_US;
     if wall_us() < from {
         return Err(AdminError::invalid(

@@ -11,8 +11,8 @@ use crate::input::fields::{PathName, parse_day};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::input::validation::parse_row;
 use crate::routes::limits::quotas::adjust_once;
-use crate::routes::shared::tenants::find_tenant;
 use crate::state::Admin;
+use crate::tenants::find_tenant;
 use admin_api::spend::external_usage::{
     ExternalSpend, ExternalSpendResult, ExternalUsage, ImportBaseline, ImportUsageRequest, RecordExternalSpendRequest,
     SetImportBaselineRequest, UsageImport,
@@ -141,9 +141,8 @@ fn parse_usage(row: ExternalUsage) -> Result<(Option<KeyHash>, ImportedDay), Adm
     let is_key = hex::decode_to_slice(&sha256, &mut hash).is_ok();
     let mut key = [0; 16];
     key.copy_from_slice(&Sha256::digest(sha256.as_bytes())[..16]);
-    let epoch = time::Date::from_ordinal_date(1970, 1).map_err(|_| AdminError::Internal)?;
     let usage = ImportedDay {
-        day: u64::try_from((parse_day("day", &day)? - epoch).whole_days()).unwrap_or(0),
+        day: u64::try_from((parse_day("day", &day)? - jiff::civil::date(1970, 1, 1)).get_days()).unwrap_or(0),
         key: KeyId(key),
         user: None,
         team: None,

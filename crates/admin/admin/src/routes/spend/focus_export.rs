@@ -1,8 +1,8 @@
 //! Usage as a cost and usage file in the FOCUS 1.2 format.
 
-use crate::reports::csv_writer::{Cell, CsvWriter};
 use crate::reports::to_store_error;
 use crate::state::Admin;
+use base::csv::CsvWriter;
 use dialects::endpoints::Unit;
 use engine::routing::price_lookup::first_target_price;
 use gateway_config::calendar::Calendar;
@@ -52,7 +52,8 @@ fn as_csv(
     cluster: &str,
     is_priced_by_tokens: impl Fn(&str, Unit) -> bool,
 ) -> String {
-    let mut csv = CsvWriter::new(Some(CSV_HEADER));
+    let mut csv = CsvWriter::default();
+    csv.write_row(CSV_HEADER.split(','));
     let mut periods: HashMap<&str, [String; 4]> = HashMap::new();
     for row in rows.iter().filter(|row| row.sum.has_usage()) {
         let [day, team, key, model, provider, tag] = &row.group[..] else { continue };
@@ -71,43 +72,43 @@ fn as_csv(
         let (consumed, consumed_unit) = format_quantity(measured.unwrap_or(tokens));
         let (priced, priced_unit) =
             format_quantity(measured.filter(|(unit, _)| !is_priced_by_tokens(model, *unit)).unwrap_or(tokens));
-        let cells: [Cell<'_>; 35] = [
-            Cell::Plain(&cost),
-            Cell::Plain(cluster),
-            Cell::Plain("Tokligence Gateway"),
-            Cell::Plain("USD"),
-            Cell::Plain(month_end),
-            Cell::Plain(month),
-            Cell::Plain("Usage"),
-            Cell::Plain(if corrected.is_some() { "Correction" } else { "" }),
-            Cell::Text(&description),
-            Cell::Plain("Usage-Based"),
-            Cell::Plain(day_end),
-            Cell::Plain(day),
-            Cell::Plain(&consumed),
-            Cell::Plain(consumed_unit),
-            Cell::Plain(&cost),
-            Cell::Plain(&cost),
-            Cell::Text(provider),
-            Cell::Plain(&cost),
-            Cell::Plain(&priced),
-            Cell::Plain(priced_unit),
-            Cell::Text(provider),
-            Cell::Text(provider),
-            Cell::Plain(key),
-            Cell::Text(name(2)),
-            Cell::Plain("API key"),
-            Cell::Plain("AI and Machine Learning"),
-            Cell::Text(model),
-            Cell::Plain("Generative AI"),
-            Cell::Text(model),
-            Cell::Text(model),
-            Cell::Plain(team),
-            Cell::Text(name(1)),
-            Cell::Plain(if team.is_empty() { "" } else { "Team" }),
-            Cell::Text(&tags),
+        let cells: [&str; 35] = [
+            &cost,
+            cluster,
+            "Tokligence Gateway",
+            "USD",
+            month_end,
+            month,
+            "Usage",
+            if corrected.is_some() { "Correction" } else { "" },
+            &description,
+            "Usage-Based",
+            day_end,
+            day,
+            &consumed,
+            consumed_unit,
+            &cost,
+            &cost,
+            provider,
+            &cost,
+            &priced,
+            priced_unit,
+            provider,
+            provider,
+            key,
+            name(2),
+            "API key",
+            "AI and Machine Learning",
+            model,
+            "Generative AI",
+            model,
+            model,
+            team,
+            name(1),
+            if team.is_empty() { "" } else { "Team" },
+            &tags,
             // The gateway does not know the provider's invoices, so InvoiceId is null.
-            Cell::Plain(""),
+            "",
         ];
         csv.write_row(cells);
     }
@@ -181,7 +182,7 @@ mod tests {
         let start = "15E-4,c1,Tokligence Gateway,USD,2026-12-31T23:00:00Z,2026-11-30T23:00:00Z,Usage,,2 calls to gpt-5,Usage-Based,\
                      2026-12-31T23:00:00Z,2026-12-30T23:00:00Z,30E0,Tokens,15E-4,15E-4,azure,";
         assert!(line.starts_with(start), "{line}");
-        assert!(line.contains("\"'=app\"") && line.ends_with(r#"0a,Süd,Team,"{""tag"":""center, 7""}","#), "{line}");
+        assert!(line.contains(",'=app,") && line.ends_with(r#"0a,Süd,Team,"{""tag"":""center, 7""}","#), "{line}");
         let dollars = [0, 250_000_000_000, -12_345_000_000, 1].map(|nano| format_e_notation(nano, 9));
         assert_eq!(dollars, ["0E0", "250E0", "-12345E-3", "1E-9"]);
     }

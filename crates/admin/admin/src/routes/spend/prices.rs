@@ -58,9 +58,7 @@ pub(crate) async fn set(
     let history = corrections::load_price_history(&admin).await?;
     let price = view(&new.model, &new.price, Some(new.valid_from));
     let mut notes: Vec<String> = unserved_warning(&admin, &new.model).into_iter().collect();
-    let may_correct = admin.require_upgrade("price corrections for past requests");
     if is_past {
-        notes.extend(may_correct.as_ref().err().map(ToString::to_string));
         notes.extend(corrections::repricing_warnings(&admin, &history, &new).await?);
     }
     if dry_run {
@@ -68,8 +66,7 @@ pub(crate) async fn set(
         return Ok(Reply::ok(&SetPriceResult { price, preview, correction: None, notes }));
     }
     let before = history.price_at(&new.model, false, new.valid_from);
-    let correction =
-        admin.identity.replace_price(&new, before, is_past && may_correct.is_ok(), &principal.actor).await?;
+    let correction = admin.identity.replace_price(&new, before, is_past, &principal.actor).await?;
     reload_prices(&admin).await;
     Ok(Reply::ok(&SetPriceResult { price, preview: None, correction, notes }))
 }

@@ -3,13 +3,13 @@
 use crate::error::AdminError;
 use crate::input::handler::{Input, Outcome, Reply};
 use crate::input::period::parse_period;
-use crate::reports::csv_writer::{CSV, Cell, CsvWriter};
 use crate::state::Admin;
 use admin_api::Patch;
 use admin_api::spend::usage::{ListUsageQuery, RequestUsage, UsageRecord, UsageRecordList};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
+use base::csv::CsvWriter;
 use futures_util::StreamExt;
 use gateway_config::calendar::Calendar;
 use http::header::CONTENT_TYPE;
@@ -23,6 +23,8 @@ use store::usage::{
 };
 
 const PAGE_DEFAULT: u32 = 100;
+/// The `Content-Type` of a CSV response.
+pub(super) const CSV: &str = "text/csv; charset=utf-8";
 const CSV_HEADER: &str = "request_id,status,started_at,key_id,user_id,team_id,pool,model,provider,priority,reserved_tokens,\
                     prompt_tokens,completion_tokens,charged_tokens,cost_nano_usd,http_status,streamed,latency_us,\
                     queue_wait_us,session_id,incomplete,findings,tag,provider_request_id,kind,units";
@@ -286,36 +288,39 @@ fn json_page(rows: Vec<UsageRow>, is_first: bool, is_last: bool, calendar: &Cale
 }
 
 fn csv_page(rows: &[UsageRow], is_first: bool) -> String {
-    let mut csv = CsvWriter::new(is_first.then_some(CSV_HEADER));
+    let mut csv = CsvWriter::default();
+    if is_first {
+        csv.write_row(CSV_HEADER.split(','));
+    }
     for row in rows {
         let cost = row.cost_nano_usd.map(|cost| cost.to_string()).unwrap_or_default();
         csv.write_row([
-            Cell::Plain(&row.request_id),
-            Cell::Plain(&row.status),
-            Cell::Plain(&rfc3339(row.started_at)),
-            Cell::Plain(&row.key_id),
-            Cell::Plain(row.user_id.as_deref().unwrap_or("")),
-            Cell::Plain(row.team_id.as_deref().unwrap_or("")),
-            Cell::Text(&row.pool),
-            Cell::Text(&row.model),
-            Cell::Text(&row.provider),
-            Cell::Scalar(&row.priority),
-            Cell::Scalar(&row.reserved_tokens),
-            Cell::Scalar(&row.prompt_tokens),
-            Cell::Scalar(&row.completion_tokens),
-            Cell::Scalar(&row.charged_tokens),
-            Cell::Plain(&cost),
-            Cell::Scalar(&row.http_status),
-            Cell::Scalar(&row.streamed),
-            Cell::Scalar(&row.latency_us),
-            Cell::Scalar(&row.queue_wait_us),
-            Cell::Plain(row.session_id.as_deref().unwrap_or("")),
-            Cell::Plain(row.incomplete.as_deref().unwrap_or("")),
-            Cell::Text(row.findings.as_deref().unwrap_or("")),
-            Cell::Text(row.tag.as_deref().unwrap_or("")),
-            Cell::Text(row.provider_request_id.as_deref().unwrap_or("")),
-            Cell::Plain(row.kind.as_deref().unwrap_or("")),
-            Cell::Plain(row.units.as_deref().unwrap_or("")),
+            row.request_id.as_str(),
+            &row.status,
+            &rfc3339(row.started_at),
+            &row.key_id,
+            row.user_id.as_deref().unwrap_or(""),
+            row.team_id.as_deref().unwrap_or(""),
+            &row.pool,
+            &row.model,
+            &row.provider,
+            &row.priority.to_string(),
+            &row.reserved_tokens.to_string(),
+            &row.prompt_tokens.to_string(),
+            &row.completion_tokens.to_string(),
+            &row.charged_tokens.to_string(),
+            &cost,
+            &row.http_status.to_string(),
+            &row.streamed.to_string(),
+            &row.latency_us.to_string(),
+            &row.queue_wait_us.to_string(),
+            row.session_id.as_deref().unwrap_or(""),
+            row.incomplete.as_deref().unwrap_or(""),
+            row.findings.as_deref().unwrap_or(""),
+            row.tag.as_deref().unwrap_or(""),
+            row.provider_request_id.as_deref().unwrap_or(""),
+            row.kind.as_deref().unwrap_or(""),
+            row.units.as_deref().unwrap_or(""),
         ]);
     }
     csv.finish()

@@ -1,9 +1,9 @@
 //! The rows of a usage report as JSON, CSV and a spreadsheet.
 
 use crate::error::AdminError;
-use crate::reports::csv_writer::{Cell, CsvWriter};
 use admin_api::Patch;
 use admin_api::spend::usage_summary::{UsageGroup, UsageTotals};
+use base::csv::CsvWriter;
 use store::usage::{GroupBy, ReportRow, UsageSum};
 
 fn has_id(by: GroupBy) -> bool {
@@ -101,12 +101,12 @@ fn totals(sum: &UsageSum) -> UsageTotals {
 }
 
 pub(crate) fn as_csv(by: &[GroupBy], rows: &[ReportRow]) -> String {
-    let names: Vec<&str> = by.iter().map(|by| by.as_str()).collect();
-    let mut csv = CsvWriter::new(Some(&format!("{},{COLUMNS}", names.join(","))));
+    let mut csv = CsvWriter::default();
+    csv.write_row(by.iter().map(|by| by.as_str()).chain(COLUMNS.split(',')));
     for row in rows {
         let groups = by.iter().zip(&row.group).zip(&row.names);
-        let labels: Vec<String> = groups.map(|((by, id), name)| group_label(*by, id, name.as_ref())).collect();
-        csv.write_row(labels.iter().map(|label| Cell::Text(label)).chain(sum_cells(&row.sum)));
+        let labels = groups.map(|((by, id), name)| group_label(*by, id, name.as_ref()));
+        csv.write_row(labels.chain(sum_cells(&row.sum)));
     }
     csv.finish()
 }
@@ -123,20 +123,20 @@ pub(crate) const COLUMNS: &str = "calls,ok,cut,lost,prompt_tokens,completion_tok
                                   provider_errors,interrupted,rejected,unreachable";
 
 /// Returns the CSV cells for the totals in `sum`, in the order of [`COLUMNS`].
-pub(crate) fn sum_cells(sum: &UsageSum) -> [Cell<'_>; 13] {
+pub(crate) fn sum_cells(sum: &UsageSum) -> [String; 13] {
     [
-        Cell::Scalar(&sum.calls),
-        Cell::Scalar(&sum.ok),
-        Cell::Scalar(&sum.cut),
-        Cell::Scalar(&sum.lost),
-        Cell::Scalar(&sum.prompt_tokens),
-        Cell::Scalar(&sum.completion_tokens),
-        Cell::Scalar(&sum.charged_tokens),
-        Cell::Scalar(&sum.cost_nano_usd),
-        Cell::Scalar(&sum.incomplete),
-        Cell::Scalar(&sum.provider_errors),
-        Cell::Scalar(&sum.interrupted),
-        Cell::Scalar(&sum.rejected),
-        Cell::Scalar(&sum.unreachable),
+        sum.calls.to_string(),
+        sum.ok.to_string(),
+        sum.cut.to_string(),
+        sum.lost.to_string(),
+        sum.prompt_tokens.to_string(),
+        sum.completion_tokens.to_string(),
+        sum.charged_tokens.to_string(),
+        sum.cost_nano_usd.to_string(),
+        sum.incomplete.to_string(),
+        sum.provider_errors.to_string(),
+        sum.interrupted.to_string(),
+        sum.rejected.to_string(),
+        sum.unreachable.to_string(),
     ]
 }

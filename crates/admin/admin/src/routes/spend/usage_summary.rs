@@ -1,6 +1,6 @@
 //! `/api/v1/admin/usage/summary`: usage totals, grouped by dimensions from [`GroupBy::ALL`].
 
-use super::usage::{Format, parse_format};
+use super::usage::{CSV, Format, parse_format};
 use super::usage_report::{COLUMNS, sum_cells};
 use super::{focus_export, usage_report as report};
 use crate::auth::principal::AdminPrincipal;
@@ -8,13 +8,13 @@ use crate::auth::viewer::Viewer;
 use crate::error::AdminError;
 use crate::input::handler::{Input, Outcome, Reply};
 use crate::input::period::parse_period;
-use crate::reports::csv_writer::{CSV, Cell, CsvWriter};
 use crate::reports::to_store_error;
 use crate::routes::shared::callers::find_callers;
 use crate::state::Admin;
 use admin_api::spend::usage_summary::{UsageFilter, UsageSummary, UsageSummaryQuery};
 use axum::extract::State;
 use axum::response::IntoResponse;
+use base::csv::CsvWriter;
 use http::header::CONTENT_TYPE;
 use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use store::identity::{KeyRef, OwnerRef, ReportSize};
@@ -155,10 +155,10 @@ fn file_reply(content_type: &'static str, content: impl IntoResponse) -> Reply<U
 }
 
 fn csv_totals(by: GroupBy, sums: &[UsageSum]) -> String {
-    let mut csv = CsvWriter::new(Some(&format!("{},name,{COLUMNS}", by.as_str())));
+    let mut csv = CsvWriter::default();
+    csv.write_row([by.as_str(), "name"].into_iter().chain(COLUMNS.split(',')));
     for sum in sums {
-        let labels = [Cell::Text(&sum.of), Cell::Text(sum.name.as_deref().unwrap_or(""))];
-        csv.write_row(labels.into_iter().chain(sum_cells(sum)));
+        csv.write_row([sum.of.clone(), sum.name.clone().unwrap_or_default()].into_iter().chain(sum_cells(sum)));
     }
     csv.finish()
 }

@@ -2,11 +2,11 @@
 
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
-use crate::input::fields::parse_day;
+use crate::input::fields::{parse_allowed_ips, parse_day};
 use crate::routes::access::mcp_delegation;
 use crate::routes::shared::limit_fields;
-use crate::routes::shared::tenants::{effective_team, resolve_key_user, team_id};
 use crate::state::Admin;
+use crate::tenants::{effective_team, resolve_key_user, team_id};
 use admin_api::Patch;
 use admin_api::access::keys::{self as api, KeySettings};
 use base::clock::cluster_wall_us;
@@ -61,7 +61,7 @@ pub(crate) async fn parse_settings(
         suspended,
         end_user_source: people_by.into_value_or_empty().map(|source| source.trim().to_lowercase()),
         end_user_profile: people_profile.into_value_or_empty(),
-        allowed_ips: admin.parse_allowed_ips(allowed_ips)?,
+        allowed_ips: parse_allowed_ips(allowed_ips)?,
         name: None,
         delegation: None,
         version: None,
@@ -95,14 +95,10 @@ async fn authorize(
         };
         principal.authorize(Action::GrantScope(RouteGroup::Admin, role))?;
     }
-    if change.end_user_source.as_ref().is_some_and(|source| !source.is_empty()) {
-        admin.require_upgrade("keys that identify end users")?;
-    }
-    if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::SelfService)) {
-        if !current.is_some_and(|key| key.caller.scopes.allows(RouteGroup::SelfService)) {
-            principal.authorize(Action::GrantScope(RouteGroup::SelfService, None))?;
-        }
-        admin.require_upgrade("keys with the scope `own`")?;
+    if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::SelfService))
+        && !current.is_some_and(|key| key.caller.scopes.allows(RouteGroup::SelfService))
+    {
+        principal.authorize(Action::GrantScope(RouteGroup::SelfService, None))?;
     }
     Ok(())
 }
@@ -174,7 +170,7 @@ fn expiry_time(expires_in_s: Patch<u64>) -> Patch<u64> {
 /// of the key's team, or `quotas.time_zone` if the team has none.
 async fn end_of_day(
     admin: &Admin,
-    day: time::Date,
+    day: jiff::civil::Date,
     team: Option<TeamId>,
     user: Option<UserId>,
 ) -> Result<u64, AdminError> {
@@ -182,7 +178,7 @@ async fn end_of_day(
     let zone = team.and_then(|team| team.limits.time_zone.name().map(str::to_owned));
     let calendar = zone.and_then(|zone| Calendar::for_zone(&zone).ok());
     let calendar = calendar.as_ref().unwrap_or(&admin.quotas.calendar);
-    let end = calendar.end_of_day(day.year(), u8::from(day.month()), day.day());
+    let end = calendar.end_of_day(day.year().into(), day.month().cast_unsigned(), day.day().cast_unsigned());
     let end = end.filter(|end| *end > cluster_wall_us());
     end.ok_or_else(|| AdminError::invalid("expires_on", "The expiration date must be today or later."))
 }

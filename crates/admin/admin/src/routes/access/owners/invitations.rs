@@ -7,8 +7,8 @@ use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::routes::access::mcp_delegation;
-use crate::routes::shared::tenants::effective_team;
 use crate::state::Admin;
+use crate::tenants::effective_team;
 use admin_api::Patch;
 use admin_api::access::invitations::{self as api, InvitationList, InviteRequest};
 use admin_api::access::sign_in::SsoSession;
@@ -33,10 +33,9 @@ pub(crate) async fn create(
     mut input: BodyInput<InviteRequest>,
 ) -> Outcome<InvitationList> {
     let InviteRequest { users, role, team, owner } = input.body().await?;
-    admin.require_release("invitations", 5)?;
     let settings = UserSettings { email: Patch::Keep, role, team: Patch::set_if_some(team), owner };
     let change = parse_user_settings(&admin, settings).await?;
-    let template = new_owner(&admin, &principal, ScopeKind::User, String::new(), change.clone())?;
+    let template = new_owner(&principal, ScopeKind::User, String::new(), change.clone())?;
     mcp_delegation::check_profile(&admin, &principal, None, Some(&template.profile)).await?;
     let mut invitees = Vec::new();
     for person in parse_people(&users)? {

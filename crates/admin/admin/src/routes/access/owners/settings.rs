@@ -1,9 +1,10 @@
 //! Validates the settings in a request to create or update a user or team, and converts them to their stored form.
 
 use crate::error::AdminError;
+use crate::input::fields::parse_allowed_ips;
 use crate::routes::shared::limit_fields;
-use crate::routes::shared::tenants::team_id;
 use crate::state::Admin;
+use crate::tenants::team_id;
 use admin_api::Patch;
 use admin_api::access::owners::OwnerSettings;
 use admin_api::access::teams::TeamSettings;
@@ -56,24 +57,14 @@ pub(super) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -
         max_keys: member_keys,
     };
     let regions = regions.into_value_or_empty();
-    if regions.as_ref().is_some_and(|regions| !regions.is_empty()) {
-        // A node of an earlier release would route the team's requests anywhere.
-        admin.require_upgrade("team regions")?;
-    }
     let parent = parse_parent(admin, parent).await?;
-    Ok(OwnerChange { parent, members, regions, allowed_ips: admin.parse_allowed_ips(allowed_ips)?, ..change })
+    Ok(OwnerChange { parent, members, regions, allowed_ips: parse_allowed_ips(allowed_ips)?, ..change })
 }
 
 pub(super) async fn parse_parent(admin: &Admin, parent: Patch<String>) -> Result<Option<Option<TeamId>>, AdminError> {
     let change = parent.into_text_change();
     let Some(Some(name)) = change else { return Ok(change.map(|_| None)) };
-    require_parents(admin)?;
     Ok(Some(Some(team_id(admin, &name).await?)))
-}
-
-/// A node of an earlier release would ignore the parent's limits.
-pub(super) fn require_parents(admin: &Admin) -> Result<(), AdminError> {
-    admin.require_release("parent teams", 5)
 }
 
 fn stored_role(role: api::Role) -> Role {

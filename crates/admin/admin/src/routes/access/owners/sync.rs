@@ -10,11 +10,10 @@ mod merge;
 mod parents;
 mod rows;
 
-use super::authorize_role_grant;
 use super::settings::{parse_owner_settings, parse_parent, parse_user_settings};
 use super::view::{team_view, user_view};
 use crate::auth::permissions;
-use crate::auth::principal::AdminPrincipal;
+use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::input::handler::{BodyInput, Outcome, Reply};
 use crate::input::period::parse_instant;
@@ -372,7 +371,7 @@ impl SyncPlanner<'_> {
             return Err(AdminError::invalid("name", "is required"));
         }
         if let Some(role) = change.role.filter(|role| *role != Role::GatewayUser) {
-            authorize_role_grant(self.admin, self.principal, role)?;
+            self.principal.authorize(Action::GrantRole(role))?;
         }
         if let Some(owner) = found.filter(|_| !changes.is_empty()) {
             permissions::check_owner_change(self.admin, self.principal, owner).await?;

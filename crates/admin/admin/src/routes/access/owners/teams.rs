@@ -31,7 +31,7 @@ pub(crate) async fn create(
     if let Some(team) = find_created(&admin, &principal, ScopeKind::Team, idempotency.as_ref()).await? {
         return Ok(Reply::ok(&team_view(&team)));
     }
-    let new = new_owner(&admin, &principal, ScopeKind::Team, name, parse_team_settings(&admin, settings).await?)?;
+    let new = new_owner(&principal, ScopeKind::Team, name, parse_team_settings(&admin, settings).await?)?;
     let team = admin.identity.create_owner(new, idempotency.as_ref(), &principal.actor).await?;
     Ok(Reply::with_status(StatusCode::CREATED, &team_view(&team)))
 }

@@ -2,7 +2,7 @@
 
 use super::settings::parse_user_settings;
 use super::view::user_view;
-use super::{apply_change, authorize_role_grant, find, find_created, find_visible, list_page, new_owner, remove_owner};
+use super::{apply_change, find, find_created, find_visible, list_page, new_owner, remove_owner};
 use crate::auth::permissions;
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::input::fields::{PathName, expected_version};
@@ -28,7 +28,7 @@ pub(crate) async fn create(
     if let Some(user) = find_created(&admin, &principal, ScopeKind::User, idempotency.as_ref()).await? {
         return Ok(Reply::ok(&user_view(&user)));
     }
-    let new = new_owner(&admin, &principal, ScopeKind::User, name, parse_user_settings(&admin, settings).await?)?;
+    let new = new_owner(&principal, ScopeKind::User, name, parse_user_settings(&admin, settings).await?)?;
     mcp_delegation::check_profile(&admin, &principal, None, Some(&new.profile)).await?;
     let user = admin.identity.create_owner(new, idempotency.as_ref(), &principal.actor).await?;
     Ok(Reply::with_status(StatusCode::CREATED, &user_view(&user)))
@@ -90,7 +90,7 @@ async fn apply_update(
         mcp_delegation::check_new_email(&admin, &principal, &current).await?;
     }
     if let Some(role) = change.role.filter(|role| *role != current.role) {
-        authorize_role_grant(&admin, &principal, role)?;
+        principal.authorize(Action::GrantRole(role))?;
     }
     mcp_delegation::check_profile(&admin, &principal, current.profile.as_deref(), change.profile.as_deref()).await?;
     let (user, notes) = apply_change(&admin, &principal, &current, &change, keep).await?;

@@ -1,12 +1,12 @@
 //! `/api/v1/admin/doctor/production`: collects the facts for the production checklist from all nodes.
 
 use super::PEER_TIMEOUT;
+use crate::alerts;
 use crate::doctor::production::backup_source::FINGERPRINT_TIME_MAX;
 use crate::doctor::production::checks::{self, ClusterFacts};
 use crate::doctor::production::node_facts::{NodeFacts, StartupSettings};
 use crate::input::handler::{Input, Outcome, Reply};
 use crate::peers::{self, CaptureCountsCall, ProductionFactsCall};
-use crate::routes::diagnostics::alerts;
 use crate::routes::shared::unpriced;
 use crate::state::Admin;
 use admin_api::diagnostics::production::ProductionReport;

@@ -3,16 +3,17 @@
 //! The usage of a quota's current window is computed backward from the ledger's counter. It therefore includes manual
 //! adjustments and usage that is older than the statistics, and ends at the value that `gateway budget show` reports.
 
-use super::{SECOND_US, notes, run, time_range, view};
+use super::{notes, run, time_range, view};
 use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::format::describe_limit;
 use crate::input::handler::{Input, Outcome, Reply};
 use crate::limits::quota_history::{window_at, window_start_us};
-use crate::routes::shared::tenants::find_tenant;
 use crate::state::Admin;
+use crate::tenants::find_tenant;
 use admin_api::diagnostics::stats::{LimitPoint, LimitStats, LimitStatsQuery, LimitUsage};
 use axum::extract::State;
+use base::clock::{HOUR_US, MINUTE_US, SECOND_US};
 use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, TenantLimits};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -21,12 +22,11 @@ use store::format::{kind, rfc3339};
 use store::identity::ReportSize;
 use store::model_patterns::ModelPatterns;
 use store::usage::request_log::ReachedLimit;
-use store::usage::stats::{self, MINUTE_US, Measures, StatsFilter, StatsQuery};
+use store::usage::stats::{self, Measures, StatsFilter, StatsQuery};
 
 /// The default intervals between points, in minutes. The shortest one that gives at most `DEFAULT_POINTS_MAX` is used.
 const DEFAULT_STEPS: [u64; 7] = [1, 5, 15, 60, 360, 1_440, 16 * 1_440];
 const DEFAULT_POINTS_MAX: u64 = 100;
-const HOUR_US: u64 = 60 * MINUTE_US;
 
 /// The key, user, team, model or target whose limits are shown.
 struct Subject {
@@ -112,7 +112,7 @@ pub(crate) async fn show(
         to: rfc3339(report.to_us),
         step_s: report.step_us.unwrap_or(0) / SECOND_US,
         limits,
-        notes: notes(&admin, &report, wanted_step_us),
+        notes: notes(&report, wanted_step_us),
     }))
 }
 

@@ -5,6 +5,7 @@ use crate::format::describe_limit;
 use crate::state::Admin;
 use admin_api::diagnostics::limit_description::LimitDescription;
 use admin_api::diagnostics::stats::{Percentiles, RejectionStats, Stats, StatsFigures, StatsGroup, StatsPoint};
+use base::clock::SECOND_US;
 use ledger::model::{Scope, ScopeKind};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -45,7 +46,7 @@ pub(super) async fn stats(
     Stats {
         from: rfc3339(report.from_us),
         to: rfc3339(report.to_us),
-        step_s: report.step_us.map(|us| us / super::SECOND_US),
+        step_s: report.step_us.map(|us| us / SECOND_US),
         total: figures(&report.total.total, elapsed_us),
         points: points(&report.total, &intervals),
         groups,
@@ -63,7 +64,7 @@ pub(super) fn intervals(report: &StatsReport) -> Vec<Range<u64>> {
 
 /// Returns the length of the part of `interval` that is in the past, but at least a second.
 fn elapsed_us(interval: &Range<u64>) -> u64 {
-    interval.end.min(base::clock::wall_us()).saturating_sub(interval.start).max(super::SECOND_US)
+    interval.end.min(base::clock::wall_us()).saturating_sub(interval.start).max(SECOND_US)
 }
 
 fn points(series: &Series, intervals: &[Range<u64>]) -> Vec<StatsPoint> {

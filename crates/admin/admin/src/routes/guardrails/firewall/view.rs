@@ -1,6 +1,5 @@
 //! The admin API representation of guardrail rules. For a word list, only the number of words is shown.
 
-use super::released_title::released_title;
 use crate::settings::rule_documents::FirewallState;
 use crate::state::Admin;
 use admin_api::Patch;
@@ -74,8 +73,7 @@ fn rule_view(
     };
     Guardrail {
         name: name.to_owned(),
-        title: title(name, rule),
-        description: Some(description(name, rule)),
+        description: description(name, rule),
         kind: rule.finds.kind().to_owned(),
         modes: std::iter::once((&RuleScope::Cluster, &cluster_mode)).chain(overrides).map(mode_view).collect(),
         looks_at: looks_at.to_owned(),
@@ -131,11 +129,6 @@ fn policy_name(policy: UnreadablePolicy) -> String {
         UnreadablePolicy::Pass => "pass".to_owned(),
         UnreadablePolicy::Refuse => "refuse".to_owned(),
     }
-}
-
-fn title(name: &str, rule: &Rule) -> String {
-    let url = rule.finds.service().map(|service| redact::url(&service.url)).unwrap_or_default();
-    released_title(name, &rule.finds, &url).unwrap_or_else(|| description(name, rule))
 }
 
 fn description(name: &str, rule: &Rule) -> String {

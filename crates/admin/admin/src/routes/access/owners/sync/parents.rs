@@ -3,7 +3,6 @@
 use super::rows::SourceRow;
 use super::{FieldChanges, SyncPlanner};
 use crate::error::AdminError;
-use crate::routes::access::owners::settings::require_parents;
 use admin_api::{JsonObject, Row};
 use ledger::model::{ANCESTORS_MAX, ScopeKind, TeamId};
 use std::collections::{HashMap, HashSet};
@@ -70,7 +69,6 @@ impl SyncPlanner<'_> {
             changes.remove("parent");
             return Ok(None);
         }
-        require_parents(self.admin)?;
         Ok(Some(parent))
     }
 }

@@ -3,16 +3,19 @@
 //! A refresh token works only while its user has a console session. With SSO, only a sign-in at the identity provider
 //! can confirm that the user still has access. The MCP clients of a user that SCIM manages are the exception.
 
-use super::{device_login, oauth_consent};
+use super::consent::{self, CodeRequest};
+use super::device_login;
+use super::error::{ErrorCode, TokenError};
 use crate::error::{AdminError, json};
 use crate::state::Admin;
+use admin_api::JsonObject;
 use axum::Form;
 use axum::extract::State;
 use axum::response::Response;
 use base::clock::cluster_wall_us;
 use http::{HeaderMap, StatusCode, Uri};
+use serde::Deserialize;
 use serde_json::json as value;
-use std::collections::HashMap;
 use store::audit::Actor;
 use store::error::StoreError;
 use store::identity::{GrantRef, IssuedTokens, KeyHash, LedgerView, MCP_TOKEN_PREFIX, Refresh};
@@ -37,27 +40,35 @@ pub(crate) async fn metadata(State(admin): State<Admin>, headers: HeaderMap, uri
     json(StatusCode::OK, &body)
 }
 
-pub(crate) async fn issue_token(
-    State(admin): State<Admin>,
-    Form(form): Form<HashMap<String, String>>,
-) -> Result<Response, AdminError> {
-    let field = |name: &str| form.get(name).map_or("", String::as_str);
-    let issued = match field("grant_type") {
-        device_login::GRANT_TYPE => device_login::redeem(&admin, field("device_code")).await?,
-        "refresh_token" => {
-            let token = field("refresh_token");
-            let outcome = admin.identity.refresh_grant(token, field("client_id"), !admin.issuers.has_sso()).await;
-            tokens_or_error(&admin, outcome, token).await?
-        }
-        "authorization_code" => match oauth_consent::read_code(&admin, &form) {
-            Ok(consent) => {
-                tokens_or_error(&admin, admin.identity.redeem_mcp_consent(&consent).await, &consent.family).await?
-            }
-            Err(error) => Err(error),
-        },
-        _ => Err("unsupported_grant_type"),
+/// The form of a token request. A missing parameter is empty, and so matches no grant.
+#[derive(Deserialize)]
+#[serde(tag = "grant_type", rename_all = "snake_case")]
+enum TokenRequest {
+    #[serde(rename = "urn:ietf:params:oauth:grant-type:device_code")]
+    DeviceCode {
+        #[serde(default)]
+        device_code: String,
+    },
+    RefreshToken {
+        #[serde(default)]
+        refresh_token: String,
+        #[serde(default)]
+        client_id: String,
+    },
+    AuthorizationCode(CodeRequest),
+}
+
+#[derive(Deserialize)]
+struct RevocationRequest {
+    token: String,
+}
+
+/// Issues tokens. The form is read as a map first, so that a repeated parameter is accepted.
+pub(crate) async fn issue(State(admin): State<Admin>, Form(form): Form<JsonObject>) -> Result<Response, AdminError> {
+    let Ok(request) = TokenRequest::deserialize(form) else {
+        return Ok(ErrorCode::UnsupportedGrantType.response(StatusCode::BAD_REQUEST));
     };
-    Ok(match issued {
+    match redeem(&admin, &request).await {
         Ok(IssuedTokens { access, ends_at, refresh, user_name }) => {
             let mut body = value!({
                 "access_token": access.expose(), "token_type": "Bearer", "refresh_token": refresh.expose(),
@@ -67,43 +78,50 @@ pub(crate) async fn issue_token(
             if !access.expose().starts_with(MCP_TOKEN_PREFIX) {
                 body["email"] = user_name.into();
             }
-            json(StatusCode::OK, &body)
+            Ok(json(StatusCode::OK, &body))
         }
-        // Claude Code repeats its device login only after a 401.
-        Err(error)
-            if field("grant_type") == "refresh_token" && !field("refresh_token").starts_with(MCP_TOKEN_PREFIX) =>
-        {
-            json(StatusCode::UNAUTHORIZED, &value!({ "error": error }))
-        }
-        Err(error) => json(StatusCode::BAD_REQUEST, &value!({ "error": error })),
-    })
+        Err(TokenError::Rejected(code)) => Ok(code.response(match request {
+            // Claude Code repeats its device login only after a 401.
+            TokenRequest::RefreshToken { refresh_token, .. } if !refresh_token.starts_with(MCP_TOKEN_PREFIX) => {
+                StatusCode::UNAUTHORIZED
+            }
+            _ => StatusCode::BAD_REQUEST,
+        })),
+        Err(TokenError::Failed(error)) => Err(error),
+    }
 }
 
-/// Returns the issued tokens or an OAuth error code. A replay revokes the grant of `token`, because the token or the
-/// code has leaked.
-async fn tokens_or_error(
-    admin: &Admin,
-    outcome: Result<Refresh, StoreError>,
-    token: &str,
-) -> Result<Result<IssuedTokens, &'static str>, AdminError> {
+/// Exchanges a grant for tokens. A replay revokes the grant, because the token or the code has leaked.
+async fn redeem(admin: &Admin, request: &TokenRequest) -> Result<IssuedTokens, TokenError> {
+    let (outcome, token) = match request {
+        TokenRequest::DeviceCode { device_code } => return device_login::redeem(admin, device_code).await,
+        TokenRequest::RefreshToken { refresh_token, client_id } => {
+            let outcome = admin.identity.refresh_grant(refresh_token, client_id, !admin.issuers.has_sso()).await;
+            (outcome, refresh_token.clone())
+        }
+        TokenRequest::AuthorizationCode(request) => {
+            let consent = consent::read_code(admin, request)?;
+            (admin.identity.redeem_mcp_consent(&consent).await, consent.family)
+        }
+    };
     match outcome {
-        Ok(Refresh::Issued(tokens)) => return Ok(Ok(tokens)),
+        Ok(Refresh::Issued(tokens)) => return Ok(tokens),
         Ok(Refresh::Rejected) | Err(StoreError::SignIn(_)) => {}
-        Ok(Refresh::Replayed) => revoke_grants(admin, GrantRef::Token(token), &Actor::node(), "replayed").await?,
+        Ok(Refresh::Replayed) => {
+            let grant = GrantRef::Token(&token);
+            revoke_grants(admin, grant, &Actor::node(), "replayed").await.map_err(TokenError::Failed)?;
+        }
         Err(error) => return Err(error.into()),
     }
-    Ok(Err("invalid_grant"))
+    Err(ErrorCode::InvalidGrant.into())
 }
 
 /// Revokes an access token or a refresh token, together with all other tokens of its grant.
-pub(crate) async fn revoke(
-    State(admin): State<Admin>,
-    Form(form): Form<HashMap<String, String>>,
-) -> Result<Response, AdminError> {
-    let Some(token) = form.get("token") else {
-        return Ok(json(StatusCode::BAD_REQUEST, &value!({ "error": "invalid_request" })));
+pub(crate) async fn revoke(State(admin): State<Admin>, Form(form): Form<JsonObject>) -> Result<Response, AdminError> {
+    let Ok(RevocationRequest { token }) = RevocationRequest::deserialize(form) else {
+        return Ok(ErrorCode::InvalidRequest.response(StatusCode::BAD_REQUEST));
     };
-    revoke_grants(&admin, GrantRef::Token(token), &Actor::node(), "revoked_by_client").await?;
+    revoke_grants(&admin, GrantRef::Token(&token), &Actor::node(), "revoked_by_client").await?;
     Ok(json(StatusCode::OK, &value!({})))
 }
 

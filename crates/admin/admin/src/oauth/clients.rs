@@ -3,6 +3,7 @@
 //! A registration stores nothing, because the client ID contains the client's name and redirect URIs. The ID needs no
 //! signature: anyone can register any values, and every use validates them again.
 
+use super::error::ErrorCode;
 use crate::error::{AdminError, json};
 use crate::mcp::checks::CHECK_TIMEOUT;
 use crate::state::Admin;
@@ -97,18 +98,18 @@ impl OAuthClient {
 }
 
 pub(crate) async fn register(body: Bytes) -> Response {
-    let reject = |error: &str, description: &str| {
+    let reject = |error: ErrorCode, description: &str| {
         json(StatusCode::BAD_REQUEST, &value!({ "error": error, "error_description": description }))
     };
     let Ok(document) = Object::parse(&String::from_utf8_lossy(&body)) else {
-        return reject("invalid_client_metadata", "The body must be a JSON object.");
+        return reject(ErrorCode::InvalidClientMetadata, "The body must be a JSON object.");
     };
     let OAuthClient { name, redirect_uris, .. } = OAuthClient::from_metadata(&document);
     let bytes: usize = redirect_uris.iter().map(String::len).sum();
     if !(1..=REDIRECT_BYTES_MAX).contains(&bytes) || redirect_uris.iter().any(|uri| parse_redirect(uri).is_none()) {
         let description = "List redirect URIs of at most 600 bytes in total. Each must use https://, a loopback \
                            address or an application's own scheme, and have no fragment.";
-        return reject("invalid_redirect_uri", description);
+        return reject(ErrorCode::InvalidRedirectUri, description);
     }
     let client = value!({
         "client_id": URL_SAFE_NO_PAD.encode(value!([name, redirect_uris]).to_string()),

@@ -5,6 +5,7 @@
 //!
 //! Source: RFC 8628, and the gateway protocol of Claude Code 2.1.358.
 
+use super::error::{ErrorCode, TokenError};
 use crate::auth::principal::AdminPrincipal;
 use crate::error::{AdminError, json};
 use crate::input::handler::{BodyInput, Outcome, Reply};
@@ -55,16 +56,16 @@ pub(crate) async fn start(State(admin): State<Admin>, headers: HeaderMap, uri: U
     json(StatusCode::OK, &body)
 }
 
-/// Exchanges an approved device code for tokens. The inner error is an OAuth error code.
-pub(super) async fn redeem(admin: &Admin, device_code: &str) -> Result<Result<IssuedTokens, &'static str>, AdminError> {
+/// Exchanges an approved device code for tokens.
+pub(super) async fn redeem(admin: &Admin, device_code: &str) -> Result<IssuedTokens, TokenError> {
     match code_cipher(admin).decrypt(device_code).and_then(|until_s| until_s.parse::<u64>().ok()) {
-        None => return Ok(Err("invalid_grant")),
-        Some(until_s) if until_s <= cluster_wall_us() / 1_000_000 => return Ok(Err("expired_token")),
+        None => return Err(ErrorCode::InvalidGrant.into()),
+        Some(until_s) if until_s <= cluster_wall_us() / 1_000_000 => return Err(ErrorCode::ExpiredToken.into()),
         Some(_) => {}
     }
     match admin.identity.redeem_device_code(&user_code(device_code)).await {
-        Ok(tokens) => Ok(tokens.ok_or("authorization_pending")),
-        Err(StoreError::Invalid { .. } | StoreError::SignIn(_)) => Ok(Err("access_denied")),
+        Ok(tokens) => Ok(tokens.ok_or(ErrorCode::AuthorizationPending)?),
+        Err(StoreError::Invalid { .. } | StoreError::SignIn(_)) => Err(ErrorCode::AccessDenied.into()),
         Err(error) => Err(error.into()),
     }
 }

@@ -36,11 +36,6 @@ pub(crate) async fn stored_settings(admin: &Admin) -> Result<StoredAlertSettings
     query(admin, admin.identity.database().alert_settings()).await
 }
 
-/// Fails until the cluster upgrade is finalized, because a leader of an earlier release would ignore these settings.
-fn require_upgrade(admin: &Admin) -> Result<(), AdminError> {
-    admin.require_release("alert destinations and rules", 4)
-}
-
 /// Validates the name of a destination or rule.
 pub(crate) fn check_name(name: &str) -> Result<(), AdminError> {
     let problem = "must have 1 to 64 characters, and can contain only letters, digits, `-` and `_`";

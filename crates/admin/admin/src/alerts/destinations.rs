@@ -1,6 +1,6 @@
 //! `/api/v1/admin/alert-destinations`: creates, lists, tests and deletes the receivers of alerts.
 
-use super::{check_name, delivery_view, require_upgrade, stored_settings, test_id};
+use super::{check_name, delivery_view, stored_settings, test_id};
 use crate::alert_settings::{query, refresh};
 use crate::alerting::Rule;
 use crate::error::AdminError;
@@ -39,7 +39,7 @@ pub(crate) async fn set(
     let request = input.body().await?;
     let kind = request.settings.kind.as_str();
     let secrets = parse_secrets(request)?;
-    require_upgrade(&admin)?;
+    admin.capacity.require_ledger_state()?;
     let stored = stored_settings(&admin).await?.destinations;
     let current = stored.get(&name);
     if current.is_none() && stored.len() >= DESTINATIONS_MAX {

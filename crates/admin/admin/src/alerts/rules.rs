@@ -1,6 +1,6 @@
 //! `/api/v1/admin/alert-rules`: creates, lists and deletes the rules that send events to destinations.
 
-use super::{check_name, require_upgrade, stored_settings};
+use super::{check_name, stored_settings};
 use crate::alert_settings::{delete_alert_rule, query, refresh};
 use crate::alerting::rule::MODEL_HEALTH_SOURCE;
 use crate::alerting::{Rule, normalize_rule, stored_open_alerts};
@@ -8,8 +8,8 @@ use crate::dependents;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
-use crate::routes::shared::tenants;
 use crate::state::Admin;
+use crate::tenants;
 use admin_api::diagnostics::alert_destinations::AlertDeletion;
 use admin_api::diagnostics::alert_rules::{AlertRule, AlertRuleList, AlertRuleSettings, OpenModelAlert};
 use axum::extract::State;
@@ -31,7 +31,6 @@ pub(crate) async fn set(
 ) -> Outcome<AlertRule> {
     check_name(&name)?;
     let mut rule = normalize_rule(input.body().await?)?;
-    require_upgrade(&admin)?;
     if let Some(team) = &mut rule.team {
         let id = tenants::team_id(&admin, team).await?;
         dependents::reject_deleted(&admin, "team", id.scope()).await?;
