@@ -30,6 +30,10 @@ pub(crate) fn parse_number(cell: &str) -> Option<Number> {
         return None;
     }
     if rest.len() == 3 && is_leading_group(whole) {
+        // A leading dollar sign with a comma is the US currency format.
+        if cell.starts_with('$') && separator == ',' {
+            return Some(Number::Exact(format!("{whole}{rest}")));
+        }
         return Some(Number::Ambiguous { whole: whole.to_owned(), separator, rest: rest.to_owned() });
     }
     let whole = if whole.is_empty() { "0".to_owned() } else { join_groups(whole, other)? };
@@ -109,6 +113,7 @@ mod tests {
             ("5", "5"),
             (".5", "0.5"),
             ("0,125", "0.125"),
+            ("$1,250", "1250"),
             ("1.2500", "1.2500"),
             ("1200,750", "1200.750"),
             ("1.250.000", "1250000"),
@@ -127,7 +132,7 @@ mod tests {
 
     #[test]
     fn an_amount_with_two_meanings_is_rejected() {
-        for cell in ["1,250", "1.250", "$1.250", "$1,250"] {
+        for cell in ["1,250", "1.250", "$1.250", "1,250 $"] {
             assert!(parse_amount(cell).unwrap_err().contains("could mean 1250 or 1.250"), "{cell}");
         }
     }
