@@ -151,7 +151,7 @@ impl World {
     /// Lets the client of a running request leave, which frees its tenant's permit while the upstream continues.
     pub(super) fn abandon(&mut self, node: usize, life: u64, id: u64) {
         let here = &mut self.nodes[node];
-        let is_serving = here.life == life && here.state.level() >= ledger::SERVING_LEVEL;
+        let is_serving = here.life == life && here.state.level() >= crate::SERVING_LEVEL;
         if let Some(running) = here.running.get_mut(&id).filter(|_| is_serving) {
             here.holder.release_caller_permit(&mut running.ticket);
             self.tenant.upstream.remove(&id);

@@ -292,13 +292,6 @@ impl TenantLimits {
         !has_rates && self.allows_slices() && self.quotas.iter().all(|(kind, _)| kind.unit() == QuotaUnit::Tokens)
     }
 
-    /// Returns the number of the oldest gateway release (1 or 2) that supports every kind of limit that is set here.
-    pub fn min_release(&self) -> u8 {
-        let is_later = |kind: QuotaKind| !matches!(kind.number(), 0..4) && self.scope.kind != ScopeKind::Session;
-        let has_halves = self.input_tokens.is_some() || self.output_tokens.is_some();
-        if has_halves || self.clock.is_some() || self.quotas.iter().any(|(kind, _)| is_later(kind)) { 2 } else { 1 }
-    }
-
     /// Returns whether a node can reserve part of these limits in advance (a slice) to admit requests locally. If not,
     /// the leader decides every request.
     ///
