@@ -58,7 +58,7 @@ pub(crate) async fn assert_all_survive_an_outage(console: &ConsoleClient) {
         ("/console/models", ">m</a>"),
         ("/console/guardrails", ">Email address</a>"),
         ("/console/cluster", ">Healthy<"),
-        ("/console/cluster?tab=checklist", "No encryption key is set on node 1."),
+        ("/console/cluster?tab=checklist", "The encryption key is stored in the data directory on node 1."),
     ] {
         let (_, page) = pages.iter().find(|page| page.0 == url).unwrap();
         assert!(page.contains(expected), "{url}: {page}");

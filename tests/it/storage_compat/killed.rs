@@ -6,9 +6,10 @@ use super::{client_for, config, recorded_state, start_at};
 use crate::access::company::Caller;
 use crate::rig::{TEST_TIMEOUT, prompt_tokens, usage_rows};
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use support::client::chat_body;
 use support::{Reply, StorageFixture, Upstream};
+use tokio::time::Instant;
 
 /// The requests that were served. Only five of their usage records had reached the database.
 const SERVED: usize = 12;
