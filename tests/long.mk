@@ -237,7 +237,7 @@ bench-distance: ## Measure decision time, usable concurrency and failover with n
 
 bench-logs: services ## Measure searches of REQUESTS (10000000) logged requests in SQLite and PostgreSQL (needs 5 GB in TMPDIR)
 	LOG_REQUESTS=$(or $(REQUESTS),10000000) ONLY="$(ONLY)" $(CARGO) test --profile queries -p tokligence-store --lib -- --include-ignored \
-		log_search::tests::benchmark --nocapture
+		request_log::search::tests::benchmark --nocapture
 
 bench-reports: services ## Measure monthly reports over ROWS (10000000) records in SQLite and PostgreSQL (needs 15 GB in TMPDIR)
 	REPORT_ROWS=$(or $(ROWS),10000000) $(CARGO) test --config 'profile.dev.package.libsqlite3-sys.opt-level=3' -p tokligence-store --lib -- --include-ignored \

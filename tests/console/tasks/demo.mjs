@@ -19,7 +19,7 @@ export const interactions = [
     name: 'a demo fills every page',
     gateway: 'demo',
     async run(page) {
-      const paths = ['logs', 'logs/sessions', 'usage', 'models', 'mcp', 'guardrails', 'batches', 'keys', 'teams', 'users'];
+      const paths = ['logs', 'logs?tab=sessions', 'usage', 'models', 'mcp', 'guardrails', 'batches', 'keys', 'teams', 'users'];
       for (const path of [...paths, 'alerts?tab=rules', 'alerts?tab=destinations', 'audit', 'cluster']) {
         await page.goto(`/console/${path}`);
         assert.ok(await page.locator('main tbody tr').count() > 0, path);

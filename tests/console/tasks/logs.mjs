@@ -66,19 +66,19 @@ export const pages = () => [
   view('logs-more-filters', '/logs?min_latency_us=100000', follow('.more summary', '.more [open]')),
   view('logs-drawer', '/logs?errors=true', follow('.requests a', '#drawer .why')),
   { name: 'logs-demo', path: '/logs?errors=true', gateway: 'demo' },
-  { name: 'logs-sessions-demo', path: '/logs/sessions', gateway: 'demo' },
-  view('logs-sessions', '/logs/sessions'),
-  view('logs-session', '/logs/sessions?key=travel-agent', follow('tbody a[href*="session="]', '.session-timeline li')),
-  view('logs-capture', '/logs/capture'),
-  view('logs-capture-dialog', '/logs/capture?dialog=create&team=search'),
+  { name: 'logs-sessions-demo', path: '/logs?tab=sessions', gateway: 'demo' },
+  view('logs-sessions', '/logs?tab=sessions'),
+  view('logs-session', '/logs?tab=sessions&key=travel-agent', follow('tbody a[href*="session="]', '.session-timeline li')),
+  view('logs-capture', '/logs?tab=capture'),
+  view('logs-capture-dialog', '/logs?tab=capture&dialog=create&team=search'),
   view('logs-conversation', '/logs?model=primary', async page => {
     await follow('.requests a', '.timeline')(page);
     await follow('.content-offer button', '.transcript')(page);
   }, 'auditor'),
   view('audit-entry', '/audit?action=key.update&target=travel-agent', follow('td a', 'dialog:modal')),
   view('audit-versions', '/audit?tab=versions'),
-  view('audit-limits', '/audit/limits', async page => {
-    await page.goto(`/console/audit/limits?at=${new Date().toISOString().slice(0, 19)}`);
+  view('audit-limits', '/audit?tab=limits', async page => {
+    await page.goto(`/console/audit?tab=limits&at=${new Date().toISOString().slice(0, 19)}`);
   }),
   view('batch-list', '/batches'),
   view('batch-details', '/batches', follow('td a', '.log-figures')),
@@ -245,7 +245,7 @@ export const interactions = [
       const key = await createKey(gateway, 'runaway', { session_tokens: 10_000 });
       const send = async () => (await gateway.chat(key, 'gpt-6-sol', 'Hello', { max_tokens: 20 })).status;
       assert.equal(await send(), 200);
-      await page.goto('/console/logs/sessions?key=runaway');
+      await page.goto('/console/logs?tab=sessions&key=runaway');
       await page.getByRole('button', { name: 'Stop' }).click();
       await page.getByText('Stopped', { exact: true }).waitFor();
       assert.equal(await send(), 402);

@@ -67,8 +67,8 @@ async fn signing_out_revokes_on_all_nodes() {
     cluster.nodes[2].kill9().await.unwrap();
     cluster.restart(3).await.unwrap();
     for client in &cluster.clients {
-        wait_until(async || page(client.url("/console/people"), &cookie).await == 401).await;
-        assert_eq!(page(client.url("/console/people"), &other_cookie).await, 200);
+        wait_until(async || page(client.url("/console/keys"), &cookie).await == 401).await;
+        assert_eq!(page(client.url("/console/keys"), &other_cookie).await, 200);
     }
 
     // Signing out does not need the database.
