@@ -210,9 +210,6 @@ impl EncodingParams {
 
 impl PreparedRequest {
     /// Encodes a large request for a target, and for the other targets that it may switch to while it waits.
-    ///
-    /// # Errors
-    /// Returns an error if `target` cannot accept the request.
     pub(crate) async fn encode(&mut self, source: EncodingInput<'_>, target: &Target) -> Result<(), Error> {
         self.add_encoding(source, target).await?;
         if target.own_pool.is_some() {
@@ -243,9 +240,6 @@ impl PreparedRequest {
     }
 
     /// Returns the admitted request, encoded for its target.
-    ///
-    /// # Errors
-    /// Returns an error if the target cannot accept the request.
     pub(crate) async fn encode_for(&self, source: EncodingInput<'_>, target: &Target) -> Result<EncodedRequest, Error> {
         let form = EncodingParams::for_target(source, target)?;
         match self.forms.iter().find(|(known, _)| *known == form) {

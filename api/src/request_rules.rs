@@ -19,9 +19,6 @@ use engine::request::context::RequestContext;
 use std::sync::Arc;
 
 /// Runs the checks on a request's content that precede admission: tag validation and tool call loop detection.
-///
-/// # Errors
-/// Returns the error of the first rule that rejects the request.
 pub(crate) async fn check(
     app: &App,
     outline: &Arc<RequestOutline>,

@@ -113,9 +113,6 @@ struct SocketContext {
 
 impl Handshake {
     /// Validates a client's WebSocket handshake request.
-    ///
-    /// # Errors
-    /// Returns [`Error::Invalid`] if the request is not a valid WebSocket handshake.
     fn from_request(app: Arc<App>, request: Request<Body>) -> Result<Self, Error> {
         let (mut head, _) = request.into_parts();
         let is_known = head.headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");

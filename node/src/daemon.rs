@@ -185,10 +185,6 @@ fn warn_about_connection_limit(connections: usize, wanted: usize, files_max: Opt
 }
 
 /// Serves requests until a signal arrives or a fatal error occurs.
-///
-/// # Errors
-///
-/// Returns an error if the node cannot start. Later failures are reported through the exit code.
 async fn serve(
     mut plan: StartupPlan,
     files_max: Option<u64>,

@@ -25,9 +25,6 @@ pub struct DiskHistograms {
 
 impl DiskHistograms {
     /// Creates and registers the append and fsync histograms.
-    ///
-    /// # Errors
-    /// Returns an error if the registry already has a metric with the same name.
     pub fn new(registry: &Registry) -> prometheus::Result<Self> {
         let histogram = |name: &str, help: &str| {
             let histogram = Histogram::with_opts(HistogramOpts::new(name, help).buckets(DISK_BUCKETS.to_vec()))?;
@@ -70,9 +67,6 @@ struct MemberGauges {
 }
 
 /// Registers the gauges of a running member.
-///
-/// # Errors
-/// Returns an error if the registry already has a metric with the same name.
 pub fn register(registry: &Registry, group: &Participant) -> prometheus::Result<()> {
     registry.register(Box::new(MemberGauges {
         group: group.clone(),

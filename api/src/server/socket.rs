@@ -86,9 +86,6 @@ impl Socket {
     }
 
     /// Waits until the first bytes reveal the HTTP version.
-    ///
-    /// # Errors
-    /// Returns an error if the bytes do not arrive in time or the connection fails.
     pub(super) async fn detect_version(&mut self) -> io::Result<Version> {
         tokio::time::timeout(self.timeouts.first_bytes, self.read_preface()).await?
     }

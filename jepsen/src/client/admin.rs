@@ -41,9 +41,6 @@ impl Admin {
     }
 
     /// Sends one request to one node and returns the status and body, even if the status is an error.
-    ///
-    /// # Errors
-    /// Returns an error if no complete response arrives.
     pub(crate) async fn request(
         &self,
         node: &Node,
@@ -64,9 +61,6 @@ impl Admin {
 
     /// Sends a GET request for `path` to the first node's admin API and returns the JSON response. Retries while the
     /// node returns 503 because the database is unavailable.
-    ///
-    /// # Errors
-    /// Returns an error if the database stays unavailable or the request is rejected.
     pub(crate) async fn read(&self, path: &str) -> anyhow::Result<Value> {
         let node = self.nodes.first().context("there is no node")?;
         let until = Instant::now() + DATABASE_BUSY_TIMEOUT;
@@ -102,9 +96,6 @@ impl Admin {
     }
 
     /// Creates a user or a team with limits.
-    ///
-    /// # Errors
-    /// Returns an error if the request is rejected.
     pub(crate) async fn create_owner(&self, owner: &Tenant) -> anyhow::Result<()> {
         let node = self.nodes.first().context("there is no node")?;
         let mut fields = serde_json::json!({"name": owner.name});
@@ -191,9 +182,6 @@ impl Admin {
     }
 
     /// Returns all usage records.
-    ///
-    /// # Errors
-    /// Returns an error if the records cannot be read.
     pub(crate) async fn usage_rows(&self) -> anyhow::Result<Vec<Row>> {
         let mut rows: Vec<Row> = Vec::new();
         loop {
@@ -211,9 +199,6 @@ impl Admin {
     }
 
     /// Returns a node's view of the cluster and of its own state.
-    ///
-    /// # Errors
-    /// Returns an error if the node does not respond.
     pub(crate) async fn state(&self, node: &Node) -> anyhow::Result<NodeState> {
         let (status, reply) = self.request(node, reqwest::Method::GET, "/cluster", None).await?;
         anyhow::ensure!(status == 200, "cannot read the cluster status: {status} {reply}");
@@ -242,9 +227,6 @@ impl Admin {
 
     /// Returns the metric lines that show reserved capacity or waiting requests on a node. The list is empty if the
     /// node is idle.
-    ///
-    /// # Errors
-    /// Returns an error if the node does not respond.
     pub(crate) async fn outstanding_work(&self, node: &Node) -> anyhow::Result<Vec<String>> {
         let text = shared_client()?
             .get(format!("http://{}/metrics", node.http))

@@ -53,18 +53,12 @@ pub(crate) struct ChatClient {
 
 impl ChatClient {
     /// Creates a client with its own connection pool.
-    ///
-    /// # Errors
-    /// Returns an error if the HTTP client cannot be built.
     pub(crate) fn new() -> anyhow::Result<Self> {
         Ok(Self { http: super::http()?, links: None })
     }
 
     /// Creates a client that sends its chat requests through `links`, which apply the test run's simulated network
     /// delay and TLS settings.
-    ///
-    /// # Errors
-    /// Returns an error if the HTTP client cannot be built.
     pub(crate) fn with_links(links: Arc<ExternalLinks>) -> anyhow::Result<Self> {
         let builder = reqwest::Client::builder().tcp_nodelay(true).no_proxy();
         let http = builder.tls_backend_preconfigured(links.certificates.client.clone()).build()?;

@@ -28,9 +28,6 @@ struct ClockSkew {
 impl Clocks {
     /// Creates the simulated clocks of the node with the ID `node`. Its boot clock gets an offset that is unique to the
     /// node, and a drift of 450 ppm, which is within what the gateway supports.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be written.
     pub(super) fn new(data: &Path, node: u64) -> anyhow::Result<Self> {
         let rate_ppm = if node.is_multiple_of(2) { -450 } else { 450 };
         let ahead_us = i64::try_from(node)? * 1_000_000_000;

@@ -51,9 +51,6 @@ pub(crate) fn unsupported_reason() -> Option<String> {
 
 /// Compiles `shim/disk.c`, the `LD_PRELOAD` library that simulates disk faults, into `dir` and returns the library's
 /// path. All nodes use the same library.
-///
-/// # Errors
-/// Returns an error if compilation fails.
 pub(super) fn build_shim(dir: &Path) -> anyhow::Result<PathBuf> {
     let source = dir.join("disk.c");
     let shim = dir.join("disk.so");
@@ -66,9 +63,6 @@ pub(super) fn build_shim(dir: &Path) -> anyhow::Result<PathBuf> {
 impl Disk {
     /// Creates the disk for the node with the given data directory. The disk's control files are stored next to that
     /// directory.
-    ///
-    /// # Errors
-    /// Returns an error if the control files cannot be created.
     pub(super) fn new(shim: &Path, data: &Path) -> anyhow::Result<Self> {
         let sibling_path = |ending: &str| data.with_extension(ending);
         let disk = Self {
@@ -102,9 +96,6 @@ impl Disk {
     }
 
     /// Injects or clears a disk fault.
-    ///
-    /// # Errors
-    /// Returns an error if the control file cannot be written.
     pub(crate) fn set_fault(&self, fault_kind: DiskFault) -> anyhow::Result<()> {
         let (mode, ms) = match fault_kind {
             DiskFault::None => (0_u32, 0),
@@ -118,9 +109,6 @@ impl Disk {
     }
 
     /// Returns the number of times that an injected fault has taken effect.
-    ///
-    /// # Errors
-    /// Returns an error if the control file cannot be read.
     pub(crate) fn fault_count(&self) -> anyhow::Result<u64> {
         let bytes = fs::read(&self.control)?;
         let count =
@@ -129,9 +117,6 @@ impl Disk {
     }
 
     /// Discards the undo logs, so that all current data counts as durable.
-    ///
-    /// # Errors
-    /// Returns an error if the logs cannot be removed.
     pub(crate) fn discard_undo_logs(&self) -> anyhow::Result<()> {
         fs::remove_dir_all(&self.undo)?;
         Ok(fs::create_dir_all(&self.undo)?)
@@ -148,9 +133,6 @@ impl Disk {
 
     /// Simulates a power loss and a reboot. Reverts some or all of the unsynced writes at random, and returns the
     /// number of reverted writes. The gateway must not be running.
-    ///
-    /// # Errors
-    /// Returns an error if a file cannot be modified.
     pub(crate) fn lose_power(&self, rng: &mut Rng) -> anyhow::Result<usize> {
         let lives: Vec<Vec<UndoRecord>> =
             self.undo_logs().iter().map(|log| Ok(parse_undo_log(&fs::read(log)?))).collect::<std::io::Result<_>>()?;

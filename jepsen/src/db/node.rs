@@ -66,9 +66,6 @@ pub(crate) struct Node {
 
 impl Node {
     /// Writes the node's configuration file without starting the node.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be written.
     pub(super) fn new(
         setup: &Setup,
         dir: &Path,
@@ -131,18 +128,12 @@ impl Node {
     }
 
     /// Deletes all of the node's data. The node must not be running.
-    ///
-    /// # Errors
-    /// Returns an error if a file cannot be removed.
     pub(crate) fn lose_data(&self) -> anyhow::Result<()> {
         std::fs::remove_dir_all(&self.data)?;
         self.disk.as_ref().map_or(Ok(()), Disk::discard_undo_logs)
     }
 
     /// Configures the node to join a running cluster under a new member ID at its next start.
-    ///
-    /// # Errors
-    /// Returns an error if the configuration cannot be updated.
     pub(crate) fn configure_join(&self, id: u64) -> anyhow::Result<()> {
         let file = self.config_path();
         let old = self.member.swap(id, Ordering::Relaxed);
@@ -167,9 +158,6 @@ impl Node {
 
     /// Changes the port on which the node listens for peers, with effect from its next start. Successive calls
     /// alternate between the original port and that port plus one.
-    ///
-    /// # Errors
-    /// Returns an error if the configuration cannot be updated.
     pub(crate) fn change_address(&self) -> anyhow::Result<()> {
         let file = self.config_path();
         let old = self.peer();
@@ -224,17 +212,11 @@ impl Node {
     }
 
     /// Starts the node without waiting for it to be ready.
-    ///
-    /// # Errors
-    /// Returns an error if the process cannot be started.
     pub(crate) async fn spawn(&self) -> anyhow::Result<()> {
         self.spawn_with_env(&[]).await
     }
 
     /// Starts the node with extra environment variables, without waiting for it to be ready.
-    ///
-    /// # Errors
-    /// Returns an error if the process cannot be started.
     pub(crate) async fn spawn_with_env(&self, env: &[(&str, String)]) -> anyhow::Result<()> {
         let mut child = self.child.lock().await;
         // A file from an earlier start would wrongly indicate that the node is ready.
@@ -278,9 +260,6 @@ impl Node {
     }
 
     /// Kills the node with SIGKILL and waits until it has exited.
-    ///
-    /// # Errors
-    /// Returns an error if the node is not running.
     pub(crate) async fn kill(&self) -> anyhow::Result<()> {
         let mut guard = self.child.lock().await;
         let child = guard.as_mut().with_context(|| format!("node {} is not running", self.id))?;
@@ -291,9 +270,6 @@ impl Node {
     }
 
     /// Sends a signal to the node.
-    ///
-    /// # Errors
-    /// Returns an error if the node is not running.
     pub(crate) async fn signal(&self, number: Signal) -> anyhow::Result<()> {
         let child = self.child.lock().await;
         signal(child.as_ref().with_context(|| format!("node {} is not running", self.id))?, number)

@@ -27,9 +27,6 @@ pub(crate) struct ProcessSpec {
 impl ProcessSpec {
     /// Starts the process. The process is killed when the handle is dropped, or by the kernel when the harness is
     /// killed.
-    ///
-    /// # Errors
-    /// Returns an error if the process cannot be started.
     pub(crate) fn spawn(&self) -> anyhow::Result<Child> {
         let mut command = self.command();
         let log = OpenOptions::new().create(true).append(true).open(&self.log);

@@ -83,9 +83,6 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts Redis.
-    ///
-    /// # Errors
-    /// Returns an error if the server does not start.
     pub(super) async fn redis(dir: &Path, addresses: &AddressBlock) -> anyhow::Result<Self> {
         let address = addresses.redis();
         let args =
@@ -103,9 +100,6 @@ impl Server {
     }
 
     /// Creates a database and starts PostgreSQL on it.
-    ///
-    /// # Errors
-    /// Returns an error if the server does not start.
     pub(super) async fn postgres(
         dir: &Path,
         addresses: &AddressBlock,
@@ -161,9 +155,6 @@ impl Server {
 
     /// Replaces the PostgreSQL database with an empty one if `is_empty` is `true`, and restores the original database
     /// otherwise. The server must not be running.
-    ///
-    /// # Errors
-    /// Returns an error if the database is already in the requested state or a folder cannot be renamed.
     pub(crate) fn set_empty(&self, is_empty: bool) -> anyhow::Result<()> {
         let [data, empty, original] = ["data", "empty", "own"].map(|name| temporary_dir().join(name));
         let renames =
@@ -176,9 +167,6 @@ impl Server {
     }
 
     /// Starts the server if it is not running, and waits until it accepts connections.
-    ///
-    /// # Errors
-    /// Returns an error if the server does not start.
     pub(crate) async fn start(&self) -> anyhow::Result<()> {
         let mut child = self.child.lock().await;
         if let Some(running) = child.as_mut()
@@ -196,9 +184,6 @@ impl Server {
     }
 
     /// Terminates the server and its children, as a crash would.
-    ///
-    /// # Errors
-    /// Returns an error if the server is not running.
     pub(crate) async fn kill(&self) -> anyhow::Result<()> {
         let mut child = self.child.lock().await;
         let mut child = child.take().context("the server is not running")?;
@@ -211,9 +196,6 @@ impl Server {
     }
 
     /// Sends a signal to the server and its children, to pause or resume them.
-    ///
-    /// # Errors
-    /// Returns an error if the server is not running.
     pub(crate) async fn signal(&self, number: Signal) -> anyhow::Result<()> {
         let child = self.child.lock().await;
         let child = child.as_ref().context("the server is not running")?;

@@ -53,9 +53,6 @@ struct Call {
 
 impl Upstream {
     /// Starts the mock upstream and loads its script, which is the set of rules that determine its responses.
-    ///
-    /// # Errors
-    /// Returns an error if the upstream does not start.
     pub(super) async fn start(
         binaries: &Binaries,
         dir: &Path,
@@ -113,9 +110,6 @@ impl Upstream {
     }
 
     /// Moves the records of all completed requests from the upstream into the history.
-    ///
-    /// # Errors
-    /// Returns an error if the upstream does not respond.
     pub(crate) async fn collect_arrivals(&self, recorder: &Recorder) -> anyhow::Result<()> {
         let _collecting = self.collecting.lock().await;
         let reply = self.http.post(self.url("take")).send().await?.error_for_status()?;
@@ -127,17 +121,11 @@ impl Upstream {
     }
 
     /// Returns the number of requests that the mock upstream has received.
-    ///
-    /// # Errors
-    /// Returns an error if the upstream does not respond.
     pub(crate) async fn arrival_count(&self) -> anyhow::Result<u64> {
         self.read_counter("requests").await
     }
 
     /// Returns the number of requests in flight.
-    ///
-    /// # Errors
-    /// Returns an error if the upstream does not respond.
     pub(crate) async fn in_flight(&self) -> anyhow::Result<u64> {
         self.read_counter("in_flight").await
     }

@@ -46,9 +46,6 @@ pub(super) fn delayed_packets() -> anyhow::Result<u64> {
 impl Delay {
     /// Inserts a slow link between a node and the bridge that connects it to its peers. The link delays each packet by
     /// `ms` milliseconds, with a jitter of `jitter_ms`.
-    ///
-    /// # Errors
-    /// Returns an error if a device cannot be created or a program cannot be started.
     pub(super) async fn start(node: u64, ms: u64, jitter_ms: u64, dir: &Path) -> anyhow::Result<Self> {
         // Socket paths must be short.
         let socket = temporary_dir().join(format!("slow{node}"));

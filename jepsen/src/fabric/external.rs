@@ -54,9 +54,6 @@ fn latency(distance: Distance) -> Latency {
 
 impl ExternalLinks {
     /// Starts the proxies that the run needs.
-    ///
-    /// # Errors
-    /// Returns an error if an address cannot be bound or a certificate cannot be generated.
     pub(crate) fn open(setup: &Setup, addresses: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
         let ip = addresses.upstream().ip();
         let certificates = Certificates::generate(dir, ip)?;

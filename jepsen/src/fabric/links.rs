@@ -30,9 +30,6 @@ fn one_way(distance: Distance) -> Latency {
 
 impl Links {
     /// Opens a proxy from every node to each of its peers.
-    ///
-    /// # Errors
-    /// Returns an error if an address cannot be bound.
     pub(super) fn open(
         nodes: u64,
         addresses: &AddressBlock,

@@ -49,9 +49,6 @@ pub(crate) enum Fabric {
 impl Fabric {
     /// Creates the network between the nodes. It uses network namespaces if the harness itself runs in a private
     /// namespace, and TCP proxies otherwise.
-    ///
-    /// # Errors
-    /// Returns an error if an address cannot be bound or a namespace cannot be created.
     pub(crate) async fn open(setup: &Setup, addresses: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
         if is_inside() {
             return Ok(Self::Namespaces(Namespaces::open(setup.nodes, addresses, dir).await?));
@@ -81,17 +78,11 @@ impl Fabric {
     }
 
     /// Generates a certificate for a new member if peers use TLS.
-    ///
-    /// # Errors
-    /// Returns an error if openssl fails.
     pub(crate) fn issue_certificate(&self, member: u64) -> anyhow::Result<()> {
         self.certificates().map_or(Ok(()), |dir| namespaces::generate_certificates(&dir, member))
     }
 
     /// Replaces a member's certificate and returns the new certificate.
-    ///
-    /// # Errors
-    /// Returns an error if peers do not use certificates or openssl fails.
     pub(crate) fn renew_certificate(&self, member: u64) -> anyhow::Result<String> {
         let dir = self.certificates().context("peers do not use certificates in this run")?;
         namespaces::renew_certificate(&dir, member)
@@ -106,9 +97,6 @@ impl Fabric {
     }
 
     /// Blocks traffic from the nodes in `from` to the nodes in `to`.
-    ///
-    /// # Errors
-    /// Returns an error if a rule cannot be added.
     pub(crate) fn cut(&self, from: &[u64], to: &[u64]) -> anyhow::Result<()> {
         match self {
             Self::Proxies(links) => links.cut(from, to),
@@ -148,9 +136,6 @@ impl Fabric {
     }
 
     /// Removes all partitions and injected delays.
-    ///
-    /// # Errors
-    /// Returns an error if a rule cannot be removed.
     pub(crate) async fn heal(&self) -> anyhow::Result<()> {
         match self {
             Self::Proxies(links) => links.heal(),
@@ -161,9 +146,6 @@ impl Fabric {
 
     /// Returns the total number of packets, chunks or connections that faults have blocked or delayed on all links.
     /// Nemeses use it to confirm that a network fault actually affected traffic.
-    ///
-    /// # Errors
-    /// Returns an error if the counters cannot be read.
     pub(crate) fn affected_count(&self) -> anyhow::Result<u64> {
         match self {
             Self::Proxies(links) => Ok(links.affected_count()),

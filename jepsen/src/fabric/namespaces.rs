@@ -98,9 +98,6 @@ pub(crate) struct Namespaces {
 
 impl Namespaces {
     /// Creates the bridges and one namespace for each node.
-    ///
-    /// # Errors
-    /// Returns an error if one of the tools fails.
     pub(super) async fn open(nodes: u64, addresses: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
         let certificates = dir.join("certificates");
         generate_certificates(&certificates, nodes)?;

@@ -115,9 +115,6 @@ pub(super) struct Link {
 
 impl Link {
     /// Starts a proxy that listens at `address`.
-    ///
-    /// # Errors
-    /// Returns an error if the address cannot be bound.
     pub(super) fn open(address: SocketAddr, route: Route) -> std::io::Result<Self> {
         let _runtime = RUNTIME.enter();
         let socket = TcpSocket::new_v4()?;

@@ -21,9 +21,6 @@ pub(crate) struct Certificates {
 
 impl Certificates {
     /// Generates a CA and a certificate for `ip`, and writes the CA's certificate to `dir`.
-    ///
-    /// # Errors
-    /// Returns an error if a key cannot be generated or the file cannot be written.
     pub(super) fn generate(dir: &Path, ip: IpAddr) -> anyhow::Result<Self> {
         let mut params = CertificateParams::new(Vec::new())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -27,9 +27,6 @@ struct RecorderState {
 
 impl Recorder {
     /// Starts a history in a new file.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be created.
     pub(crate) fn new(path: &Path) -> anyhow::Result<Self> {
         let file = File::create(path).with_context(|| format!("cannot create {}", path.display()))?;
         let state = RecorderState { file: BufWriter::new(file), events: Vec::new(), write_error: None };

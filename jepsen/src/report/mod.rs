@@ -16,9 +16,6 @@ pub(crate) const HISTORY: &str = "history.jsonl";
 
 /// Writes the verdict files and the plots to the report directory `dir`, which already contains the history and the
 /// logs. Returns the overall verdict.
-///
-/// # Errors
-/// Returns an error if a file cannot be written.
 pub(crate) fn write(dir: &Path, history: &RunHistory, findings: &[Finding], command: &str) -> anyhow::Result<Verdict> {
     let verdict = verdict(findings);
     let header = &history.header;

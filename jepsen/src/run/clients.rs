@@ -20,9 +20,6 @@ const CONNECT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Starts one task for each client of the plan's workloads and returns the tasks. The clients stop once `is_over`
 /// becomes `true`.
-///
-/// # Errors
-/// Returns an error if an HTTP client cannot be built.
 pub(super) fn start_clients(
     plan: &Plan,
     db: &Arc<Db>,

@@ -238,9 +238,6 @@ fn keep_logs(out: &Path, nodes_dir: &Path) {
 
 /// Runs the checkers again on the history in the report directory `dir` and rewrites the report. Returns the verdict
 /// and the report text.
-///
-/// # Errors
-/// Returns an error if the history cannot be read or the report cannot be written.
 pub(crate) fn recheck(dir: &Path, command: &str) -> anyhow::Result<(Verdict, String)> {
     let history = RunHistory::read(&dir.join(report::HISTORY))?;
     let findings = checker::check_all(&history);

@@ -88,10 +88,6 @@ impl DataDir {
 }
 
 /// Atomically writes a file that only its owner can read.
-///
-/// # Errors
-///
-/// Returns an error if a file system operation fails. The error includes the file name.
 pub(super) fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {
     AtomicFile::new(path, Durability::SyncFile)
         .mode(0o600)

@@ -57,9 +57,6 @@ pub fn client_config(ca_file: &Path) -> anyhow::Result<rustls::ClientConfig> {
 
 impl TestCa {
     /// Creates a certificate authority.
-    ///
-    /// # Errors
-    /// Returns an error if key generation fails.
     pub fn new() -> anyhow::Result<Self> {
         let key = KeyPair::generate()?;
         let params = Self::params()?;
@@ -85,9 +82,6 @@ impl TestCa {
     }
 
     /// Issues a certificate for a node and returns it with its private key.
-    ///
-    /// # Errors
-    /// Returns an error if key generation fails.
     pub fn issue_for_node(&self, node: usize) -> anyhow::Result<(String, String)> {
         self.sign(CertificateParams::new(vec![format!("node-{node}")])?)
     }

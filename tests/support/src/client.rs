@@ -66,9 +66,6 @@ impl GatewayClient {
     }
 
     /// Sends a request and reads the whole response.
-    ///
-    /// # Errors
-    /// Returns an error if no complete response arrives.
     pub async fn send(&self, request: RequestBuilder) -> anyhow::Result<ChatReply> {
         let sent_us = clock::boot_us();
         let response = request.send().await?;
@@ -95,17 +92,11 @@ impl GatewayClient {
     }
 
     /// Sends a chat completion request with `stream` set and reads the stream to its end.
-    ///
-    /// # Errors
-    /// Returns an error if no response headers arrive.
     pub async fn chat_stream(&self, body: &Value) -> anyhow::Result<StreamReply> {
         Ok(self.open_stream(body, &[]).await?.finish().await)
     }
 
     /// Sends a chat completion request with `stream` set and returns as soon as the response headers arrive.
-    ///
-    /// # Errors
-    /// Returns an error if no response headers arrive.
     pub async fn open_stream(&self, body: &Value, headers: &[(&str, &str)]) -> anyhow::Result<LiveStream> {
         let mut body = body.clone();
         body["stream"] = Value::Bool(true);
@@ -140,9 +131,6 @@ impl GatewayClient {
     }
 
     /// Sets the limits of the pool that serves `model`.
-    ///
-    /// # Errors
-    /// Returns an error if the request is rejected.
     pub async fn set_pool(&self, model: &str, limits: &Value) -> anyhow::Result<Value> {
         let (status, reply) = self.admin(Method::PUT, &format!("/pools/{model}"), Some(limits)).await?;
         anyhow::ensure!((200..300).contains(&status), "cannot set the pool's limits: {status} {reply}");
@@ -150,9 +138,6 @@ impl GatewayClient {
     }
 
     /// Scrapes the metrics.
-    ///
-    /// # Errors
-    /// Returns an error if no complete response arrives.
     pub async fn metrics(&self) -> anyhow::Result<Metrics> {
         let reply = self.send(self.http.get(self.url("/metrics"))).await?;
         Ok(Metrics::parse(&String::from_utf8_lossy(&reply.body)))

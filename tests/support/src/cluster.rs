@@ -254,9 +254,6 @@ impl Cluster {
     }
 
     /// Restarts a node with its existing data and points its client at the new port.
-    ///
-    /// # Errors
-    /// Returns an error if [`GatewayProcess::restart`] fails.
     pub async fn restart(&mut self, node: usize) -> anyhow::Result<()> {
         self.nodes[node - 1].restart().await?;
         self.refresh_clients();

@@ -121,9 +121,6 @@ impl GatewayProcess {
     }
 
     /// Returns the API key that `gatewayd dev` generated.
-    ///
-    /// # Errors
-    /// Returns an error if the key file cannot be read.
     pub fn key(&self) -> anyhow::Result<String> {
         read_key(&self.dir.join("key"))
     }
@@ -177,9 +174,6 @@ impl GatewayProcess {
     }
 
     /// Kills the gateway with `SIGKILL` and waits for it to exit.
-    ///
-    /// # Errors
-    /// Returns an error if the gateway is not running.
     pub async fn kill9(&mut self) -> anyhow::Result<()> {
         let child = self.child.as_mut().context("the gateway is not running")?;
         child.kill().await?;
@@ -188,25 +182,16 @@ impl GatewayProcess {
     }
 
     /// Requests a shutdown with `SIGTERM`.
-    ///
-    /// # Errors
-    /// Returns an error if the gateway is not running.
     pub fn sigterm(&self) -> anyhow::Result<()> {
         self.signal(rustix::process::Signal::TERM)
     }
 
     /// Suspends the gateway with `SIGSTOP`.
-    ///
-    /// # Errors
-    /// Returns an error if the gateway is not running.
     pub fn pause(&self) -> anyhow::Result<()> {
         self.signal(rustix::process::Signal::STOP)
     }
 
     /// Resumes the gateway after [`GatewayProcess::pause`].
-    ///
-    /// # Errors
-    /// Returns an error if the gateway is not running.
     pub fn resume(&self) -> anyhow::Result<()> {
         self.signal(rustix::process::Signal::CONT)
     }

@@ -19,9 +19,6 @@ impl OpenIdProvider {
     /// Starts the provider.
     ///
     /// The provider needs Node.js. `tests/install-services.sh` installs the package.
-    ///
-    /// # Errors
-    /// Returns an error if the package is missing or the provider does not start.
     pub async fn start() -> anyhow::Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let folder = root.join("target/npm");
@@ -34,17 +31,11 @@ impl OpenIdProvider {
     }
 
     /// Stops the provider.
-    ///
-    /// # Errors
-    /// Returns an error if the process cannot be killed.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
         self.process.kill().await.context("the OpenID provider did not exit")
     }
 
     /// Restarts the provider at the same address with new keys.
-    ///
-    /// # Errors
-    /// Returns an error if the provider does not start.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.stop().await?;
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -60,9 +51,6 @@ impl OpenIdProvider {
     /// Returns a token with the given claims.
     ///
     /// `by` selects the signer: `itself`, `another` (a key that the provider does not have) or `nobody`.
-    ///
-    /// # Errors
-    /// Returns an error if the request to the provider fails.
     pub async fn sign(&self, claims: Value, by: &str) -> anyhow::Result<String> {
         let body = json!({ "claims": claims, "by": by }).to_string();
         let response = reqwest::Client::new().post(format!("{}/sign", self.issuer())).body(body).send().await?;

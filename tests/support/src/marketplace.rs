@@ -61,9 +61,6 @@ impl MarketplaceProcess {
     }
 
     /// Kills the marketplace process.
-    ///
-    /// # Errors
-    /// Returns an error if the marketplace is not running.
     pub async fn kill9(&mut self) -> anyhow::Result<()> {
         self.child.take().context("the marketplace is not running")?.kill().await?;
         Ok(())

@@ -29,9 +29,6 @@ pub struct Nginx {
 impl Nginx {
     /// Starts nginx in front of `backend`. `directives` are added to its `server` block. `make services` installs
     /// nginx.
-    ///
-    /// # Errors
-    /// Returns an error if nginx is not installed or does not start.
     pub fn start(backend: SocketAddr, version: HttpVersion, directives: &str) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir()?;
         let certificates = TestCa::new()?.write_for(dir.path(), "127.0.0.1")?;

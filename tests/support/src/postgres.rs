@@ -24,9 +24,6 @@ pub struct PostgresServer {
 
 impl PostgresServer {
     /// Initializes a database cluster and starts the server. `make services` installs PostgreSQL.
-    ///
-    /// # Errors
-    /// Returns an error if PostgreSQL is not installed or does not start.
     pub fn start() -> anyhow::Result<Self> {
         let mut server = Self::empty()?;
         server.initialize()?;
@@ -55,9 +52,6 @@ impl PostgresServer {
     }
 
     /// Starts a standby that replicates this server and is read-only until it is promoted.
-    ///
-    /// # Errors
-    /// Returns an error if the data cannot be copied or the standby does not start.
     pub fn standby(&self) -> anyhow::Result<Self> {
         let mut standby = Self::empty()?;
         let copy =
@@ -96,9 +90,6 @@ impl PostgresServer {
     }
 
     /// Restarts the server with TLS enabled.
-    ///
-    /// # Errors
-    /// Returns an error if the certificate cannot be installed or the server does not start.
     pub fn enable_tls(&mut self, files: &CertificateFiles) -> anyhow::Result<()> {
         let owner = std::fs::metadata(self.data_dir())?;
         for (source, name) in [(&files.cert, "server.crt"), (&files.key, "server.key")] {
@@ -117,18 +108,12 @@ impl PostgresServer {
     }
 
     /// Creates an empty database and returns its connection URL.
-    ///
-    /// # Errors
-    /// Returns an error if the database cannot be created.
     pub fn create_database(&self, database: &str) -> anyhow::Result<String> {
         self.run(self.client("createdb").arg(database))?;
         Ok(self.url(database))
     }
 
     /// Runs SQL statements in a database and returns their unformatted output.
-    ///
-    /// # Errors
-    /// Returns an error if a statement fails.
     pub fn sql(&self, database: &str, statements: &str) -> anyhow::Result<String> {
         let text = self.run(
             self.client("psql")
@@ -139,9 +124,6 @@ impl PostgresServer {
     }
 
     /// Gives a database a new owner who must authenticate with a password. Returns a URL with these credentials.
-    ///
-    /// # Errors
-    /// Returns an error if any step fails.
     pub fn set_owner(&self, database: &str, owner: &str, password: &str) -> anyhow::Result<String> {
         let create_role =
             format!("CREATE ROLE {owner} LOGIN PASSWORD '{password}'; ALTER DATABASE {database} OWNER TO {owner}");
@@ -154,17 +136,11 @@ impl PostgresServer {
     }
 
     /// Returns an SQL dump of a database.
-    ///
-    /// # Errors
-    /// Returns an error if `pg_dump` fails.
     pub fn dump(&self, database: &str) -> anyhow::Result<String> {
         self.run(self.client("pg_dump").args(["--clean", "--if-exists", database]))
     }
 
     /// Replaces the contents of a database with a dump.
-    ///
-    /// # Errors
-    /// Returns an error if the dump cannot be restored.
     pub fn restore(&self, database: &str, dump: &str) -> anyhow::Result<()> {
         let file = self.dir.path().join("dump.sql");
         std::fs::write(&file, dump)?;
@@ -173,9 +149,6 @@ impl PostgresServer {
     }
 
     /// Kills the server to simulate a crash.
-    ///
-    /// # Errors
-    /// Returns an error if the server is not running.
     pub fn kill(&mut self) -> anyhow::Result<()> {
         // SIGQUIT stops all server processes immediately, without a checkpoint.
         signal(self.postmaster_pid()?, Signal::QUIT)?;
@@ -184,9 +157,6 @@ impl PostgresServer {
     }
 
     /// Restarts the server with the same data and port.
-    ///
-    /// # Errors
-    /// Returns an error if the server does not start.
     pub fn restart(&mut self) -> anyhow::Result<()> {
         if self.child.is_some() {
             self.kill()?;
@@ -195,17 +165,11 @@ impl PostgresServer {
     }
 
     /// Suspends all server processes.
-    ///
-    /// # Errors
-    /// Returns an error if the server is not running.
     pub fn pause(&self) -> anyhow::Result<()> {
         self.signal_all(Signal::STOP)
     }
 
     /// Resumes all server processes.
-    ///
-    /// # Errors
-    /// Returns an error if the server is not running.
     pub fn resume(&self) -> anyhow::Result<()> {
         self.signal_all(Signal::CONT)
     }

@@ -41,9 +41,6 @@ impl RawReply {
 
 impl RawConn {
     /// Connects to `ADDR:PORT`.
-    ///
-    /// # Errors
-    /// Returns an error if the connection fails.
     pub async fn open(address: &str) -> io::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
@@ -94,9 +91,6 @@ impl RawConn {
     }
 
     /// Closes the connection with a TCP reset.
-    ///
-    /// # Errors
-    /// Returns an error if the socket option cannot be set.
     pub fn reset(self) -> io::Result<()> {
         self.reader.reunite(self.writer).map_err(io::Error::other)?.set_zero_linger()
     }

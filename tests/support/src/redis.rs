@@ -19,17 +19,11 @@ pub struct RedisServer {
 
 impl RedisServer {
     /// Starts the server. `make services` installs Redis.
-    ///
-    /// # Errors
-    /// Returns an error if Redis is not installed or does not start.
     pub fn start() -> anyhow::Result<Self> {
         Self::start_with(None)
     }
 
     /// Starts the server. If `tls` is set, the server accepts only TLS and requires client certificates.
-    ///
-    /// # Errors
-    /// Returns an error if Redis is not installed or does not start.
     pub fn start_with(tls: Option<CertificateFiles>) -> anyhow::Result<Self> {
         let mut server = Self { dir: tempfile::tempdir()?, port: free_port()?, child: None, tls };
         server.launch()?;
@@ -53,9 +47,6 @@ impl RedisServer {
     }
 
     /// Makes the server reject new keys, as if its memory were full.
-    ///
-    /// # Errors
-    /// Returns an error if the server does not respond.
     pub fn simulate_full_memory(&self) -> anyhow::Result<()> {
         let words = ["config", "set", "maxmemory", "1"];
         let output = self.cli().args(words).output()?;
@@ -64,18 +55,12 @@ impl RedisServer {
     }
 
     /// Returns the number of stored keys.
-    ///
-    /// # Errors
-    /// Returns an error if the server does not respond.
     pub fn key_count(&self) -> anyhow::Result<u64> {
         let output = self.cli().arg("dbsize").output()?;
         Ok(String::from_utf8_lossy(&output.stdout).trim().parse()?)
     }
 
     /// Kills the server.
-    ///
-    /// # Errors
-    /// Returns an error if the server is not running.
     pub fn kill(&mut self) -> anyhow::Result<()> {
         let mut child = self.child.take().context("Redis is not running")?;
         child.kill()?;
@@ -84,9 +69,6 @@ impl RedisServer {
     }
 
     /// Restarts the server on the same port with no data.
-    ///
-    /// # Errors
-    /// Returns an error if the server does not start.
     pub fn restart(&mut self) -> anyhow::Result<()> {
         if self.child.is_some() {
             self.kill()?;
@@ -95,17 +77,11 @@ impl RedisServer {
     }
 
     /// Suspends the server.
-    ///
-    /// # Errors
-    /// Returns an error if the server is not running.
     pub fn pause(&self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)
     }
 
     /// Resumes the server.
-    ///
-    /// # Errors
-    /// Returns an error if the server is not running.
     pub fn resume(&self) -> anyhow::Result<()> {
         self.signal(Signal::CONT)
     }

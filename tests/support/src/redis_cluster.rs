@@ -61,9 +61,6 @@ impl RedisCluster {
     }
 
     /// Returns the index and key count of each current master.
-    ///
-    /// # Errors
-    /// Returns an error if a running server does not respond.
     pub fn masters(&self) -> anyhow::Result<Vec<(usize, u64)>> {
         let mut masters = Vec::new();
         for at in (0..self.ports.len()).filter(|at| self.children[*at].is_some()) {
@@ -91,9 +88,6 @@ impl RedisCluster {
     }
 
     /// Kills a server.
-    ///
-    /// # Errors
-    /// Returns an error if the server is not running.
     pub fn kill(&mut self, server: usize) -> anyhow::Result<()> {
         let mut child = self.children[server].take().context("this server is not running")?;
         child.kill()?;
@@ -102,9 +96,6 @@ impl RedisCluster {
     }
 
     /// Starts or restarts a server.
-    ///
-    /// # Errors
-    /// Returns an error if the server does not start.
     pub fn launch(&mut self, server: usize) -> anyhow::Result<()> {
         let port = self.ports[server];
         let dir = self.dir.path().join(server.to_string());

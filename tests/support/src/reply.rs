@@ -132,9 +132,6 @@ impl LiveStream {
     }
 
     /// Returns the next event, or `None` at the end of the stream.
-    ///
-    /// # Errors
-    /// Returns an error if the connection fails.
     pub async fn next(&mut self) -> anyhow::Result<Option<SseEvent>> {
         loop {
             if let Some(event) = self.ready.pop_front() {

@@ -35,25 +35,16 @@ impl StorageFixture {
     }
 
     /// Reads one of the fixture's files as text.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read.
     pub fn text(&self, name: &str) -> anyhow::Result<String> {
         std::fs::read_to_string(self.path(name)).with_context(|| format!("{name} of {}", self.folder.display()))
     }
 
     /// Extracts a copy of the fixture's data directory into `to`.
-    ///
-    /// # Errors
-    /// Returns an error if `tar` fails.
     pub fn unpack(&self, to: &Path) -> anyhow::Result<()> {
         self.extract("data.tgz", to)
     }
 
     /// Extracts a copy of the data directory of a node that was killed with open reservations and unshipped usage.
-    ///
-    /// # Errors
-    /// Returns an error if `tar` fails.
     pub fn unpack_killed(&self, to: &Path) -> anyhow::Result<()> {
         self.extract("killed.tgz", to)
     }

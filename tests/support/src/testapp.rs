@@ -61,9 +61,6 @@ impl TestApp {
     }
 
     /// Restarts the gateway with its existing data and points the client at the new port.
-    ///
-    /// # Errors
-    /// Returns an error if [`GatewayProcess::restart`] fails.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.gateway.restart().await?;
         self.client = GatewayClient::new(&self.gateway.base_url(), self.client.key(), ADMIN_KEY);
@@ -114,9 +111,6 @@ impl TestAppBuilder {
     }
 
     /// Starts the upstream and the gateway, and creates an API key.
-    ///
-    /// # Errors
-    /// Returns an error if either server fails to start or the key cannot be created.
     pub async fn start(self) -> anyhow::Result<TestApp> {
         let dir = tempfile::tempdir()?;
         let data = dir.path().join("data");

@@ -32,17 +32,11 @@ impl WallClock {
     }
 
     /// Sets the clock to run `ahead` of the machine's time.
-    ///
-    /// # Errors
-    /// Returns an error if the offset file cannot be written.
     pub fn set_ahead(&self, ahead: Duration) -> anyhow::Result<()> {
         self.set_offset(ahead.as_secs().try_into()?)
     }
 
     /// Sets the clock to the machine's time plus `seconds`, which can be negative.
-    ///
-    /// # Errors
-    /// Returns an error if the offset file cannot be written.
     pub fn set_offset(&self, seconds: i64) -> anyhow::Result<()> {
         // Write in place, because the processes have the file memory-mapped.
         let file = std::fs::OpenOptions::new().write(true).create(true).truncate(false).open(self.file("ahead"))?;

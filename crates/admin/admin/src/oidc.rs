@@ -51,9 +51,6 @@ impl fmt::Debug for Issuers {
 
 impl Issuers {
     /// Creates the configured issuers. Their signing keys are fetched on first use.
-    ///
-    /// # Errors
-    /// Returns an error that names the issuer if one of its files cannot be read.
     pub fn from_config(issuers: &BTreeMap<String, gateway_config::Issuer>) -> Result<Self, IssuerConfigError> {
         let issuers = issuers.iter().map(|(name, config)| {
             let documents = DiscoveryCache::from_config(config)

@@ -42,9 +42,6 @@ pub struct StandardRequest {
 
 /// Returns the standard form of a request, or `None` if it has no known deviation. `outline` is `None` if the body is
 /// not valid in the format `wire`.
-///
-/// # Errors
-/// Returns an error that names the first field that cannot be converted.
 pub fn standardize(
     wire: Wire,
     outline: Option<&RequestOutline>,

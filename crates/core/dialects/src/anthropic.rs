@@ -38,9 +38,6 @@ impl FieldNames for MessagesFields {
 
 /// Parses only the parts of an Anthropic Messages request that the gateway needs for routing and limits, such as the
 /// model and `max_tokens`.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     let outline = parse_count_outline(body)?;
     if outline.params.output_max.is_none() {
@@ -51,9 +48,6 @@ pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
 
 /// Parses only the parts of an Anthropic token counting request that the gateway needs for routing and limits. Unlike a
 /// Messages request, it does not require `max_tokens`.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub fn parse_count_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     request_outline::read::<MessagesFields>(Wire::Anthropic, body)
 }

@@ -60,9 +60,6 @@ impl FieldNames for GeminiBatchFields {
 
 /// Parses only the parts of an embeddings request that the gateway needs for routing and limits, such as the model and
 /// the location of the input.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(super) fn parse_outline(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
     match wire {
         Wire::GeminiEmbed => request_outline::read::<GeminiSingleFields>(wire, body),
@@ -127,9 +124,6 @@ struct Request {
 }
 
 /// Translates an embeddings request from one format to another.
-///
-/// # Errors
-/// Returns an error that names the first field that cannot be translated.
 pub(super) fn translate(from: Wire, to: Wire, body: &str, model: &str) -> Result<Vec<u8>, Error> {
     let request = match from {
         Wire::Embeddings => parse_openai(body)?,

@@ -166,9 +166,6 @@ impl<'a> Fields<'a> {
     /// Removes the field `name`, and rejects the request unless the field is absent or equals the raw JSON value
     /// `default`. Use this for features that cannot be translated and that would break the client if they were silently
     /// dropped.
-    ///
-    /// # Errors
-    /// Returns an error that names the field if it has any other value.
     pub(crate) fn reject_unless(&mut self, name: &str, default: &str) -> Result<(), Error> {
         match self.take(name) {
             Some(raw) if raw != default => Err(self.unsupported_error(name)),

@@ -50,17 +50,11 @@ impl FieldNames for CountTokensFields {
 
 /// Parses only the parts of a Gemini `generateContent` request that the gateway needs for routing and limits, such as
 /// the output token limit.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     request_outline::read::<GenerateFields>(Wire::Gemini, body)
 }
 
 /// Parses only the parts of a Gemini `countTokens` request that the gateway needs, such as the location of the prompt.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub fn parse_count_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     request_outline::read::<CountTokensFields>(Wire::Gemini, body)
 }

@@ -45,9 +45,6 @@ impl FieldNames for ChatFields {
 
 /// Parses a Chat Completions request into a `RequestOutline`, a shallow summary of its top-level fields such as the
 /// model and the stream flag.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     request_outline::read::<ChatFields>(Wire::Chat, body)
 }

@@ -159,9 +159,6 @@ pub fn share_long_strings(body: &Bytes, written: Bytes) -> SegmentedBytes {
 }
 
 /// Parses the request `text`, which is in the API format `from`, into the format-independent `chat::Request`.
-///
-/// # Errors
-/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn read_request(from: Wire, text: &str) -> Result<chat::Request, Error> {
     let text = &*surrogates::replace_unpaired(text);
     match from {

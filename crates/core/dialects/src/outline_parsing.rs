@@ -5,9 +5,6 @@ use crate::{Error, Route, Wire, anthropic, embed, endpoints, gemini, openai, res
 
 /// Parses a request body into a `RequestOutline`, a shallow summary of its top-level fields such as the model and
 /// the stream flag. `route` selects the API format.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub fn parse_outline(route: &Route, body: &[u8]) -> Result<RequestOutline, Error> {
     if let Some(kind) = route.kind {
         return endpoints::parse_outline(kind, body);

@@ -129,9 +129,6 @@ impl<N: FieldNames> Field for KnownTopField<N> {
 
 /// Parses a request body into a [`RequestOutline`] without building a JSON tree. `N` supplies the field names of the
 /// API format.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn read<N: FieldNames>(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
     let text = body_as_str(body)?;
     let mut cuts = ChunkBoundaries::default();

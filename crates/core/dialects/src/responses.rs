@@ -48,9 +48,6 @@ impl FieldNames for ResponsesFields {
 
 /// Parses a Responses request into a `RequestOutline`, a shallow summary of its top-level fields such as the model and
 /// the stream flag.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     request_outline::read::<ResponsesFields>(Wire::Responses, body)
 }

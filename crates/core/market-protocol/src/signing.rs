@@ -54,9 +54,6 @@ pub struct PublicKey([u8; 32]);
 
 impl PublicKey {
     /// Parses a key in the format that [`fmt::Display`] writes.
-    ///
-    /// # Errors
-    /// Returns an error if `text` is not 32 bytes in base64url.
     pub fn parse(text: &str) -> Result<Self, BadSignature> {
         let bytes = BASE64.decode(text).map_err(|_| BadSignature)?;
         bytes.try_into().map(Self).map_err(|_| BadSignature)

@@ -353,10 +353,6 @@ fn add_line_numbers(mut faults: Vec<Fault>, lines: &LineIndex) -> Vec<Fault> {
 
 /// Finds and reads the configuration file. `--config` specifies the file or its directory, and the default is
 /// `config/<env>/gateway.toml`.
-///
-/// # Errors
-///
-/// Returns an error if the file cannot be read.
 pub fn find_file(config: Option<&Path>, env: &str) -> Result<(PathBuf, String), Fault> {
     let path = match config {
         None => config_path(&Path::new("config").join(env)),

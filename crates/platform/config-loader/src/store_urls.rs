@@ -5,10 +5,6 @@ use gateway_config::{Config, Secret};
 use std::path::Path;
 
 /// Returns the configured database URL, or the URL of a SQLite file in the data directory.
-///
-/// # Errors
-///
-/// Returns an error if the secret that contains the URL cannot be read.
 pub fn database_address(config: &Config, data_dir: &Path) -> Result<String, Problem> {
     Ok(match reveal_url("database_url", &config.identity.database_url)?.as_str() {
         "" => format!("sqlite:{}", data_dir.join("identity.db").display()),
@@ -17,10 +13,6 @@ pub fn database_address(config: &Config, data_dir: &Path) -> Result<String, Prob
 }
 
 /// Returns the configured Redis URL, which is empty if the node does not use Redis.
-///
-/// # Errors
-///
-/// Returns an error if the secret that contains the URL cannot be read.
 pub fn redis_address(config: &Config) -> Result<String, Problem> {
     reveal_url("redis_url", &config.identity.redis_url)
 }

@@ -28,9 +28,6 @@ pub struct TimeZoneError(String);
 
 impl Calendar {
     /// Returns the calendar for an IANA time zone name.
-    ///
-    /// # Errors
-    /// Returns an error if the time zone is unknown.
     pub fn for_zone(name: &str) -> Result<Self, TimeZoneError> {
         let zone = TimeZone::get(name).map_err(|_| TimeZoneError(name.to_owned()))?;
         Ok(Self { zone })

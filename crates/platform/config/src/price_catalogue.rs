@@ -111,9 +111,6 @@ impl<'a> Catalogue<'a> {
 
     /// Returns the parsed catalog entry of the model `name`, or `None` if the catalog has no price for it that the
     /// gateway can use.
-    ///
-    /// # Errors
-    /// Returns an error if a field cannot be parsed. The message contains the field's name.
     pub(crate) fn entry(&self, name: &str) -> Result<Option<Entry>, String> {
         let entry = self.direct_entry(name)?;
         let is_by_tokens = entry.as_ref().is_some_and(|entry| entry.price.has_token_price());

@@ -4,9 +4,6 @@ use std::net::SocketAddr;
 use tokio::net::TcpListener;
 
 /// Binds a listener to an address that a restarted process can reuse immediately.
-///
-/// # Errors
-/// Returns an error if the address is in use or does not belong to this machine.
 pub fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     let domain = socket2::Domain::for_address(address);
     let socket = socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;

@@ -67,9 +67,6 @@ impl Identity {
     }
 
     /// Returns one version of the catalog.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Invalid`] if the version is not stored.
     pub async fn catalog_version(&self, number: u64) -> Result<CatalogVersion, StoreError> {
         if number == 0 {
             return Ok(CatalogVersion::default());

@@ -94,9 +94,6 @@ pub fn read_keys(path: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Encrypts the node's private files with the current key.
-///
-/// # Errors
-/// Returns an error that names the file.
 pub fn reencrypt_files(data_dir: &Path) -> io::Result<()> {
     for name in essential_files().chain(CACHE_FILES) {
         let path = data_dir.join(name);

@@ -180,9 +180,6 @@ impl Identity {
     }
 
     /// Deletes an MCP server with its grants and personal tokens.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::NotFound`] if the server does not exist.
     pub async fn remove_mcp_server(&self, server: &McpDefinition, actor: &Actor) -> Result<(), StoreError> {
         self.write(async {
             let mut tx = self.store().begin().await?;

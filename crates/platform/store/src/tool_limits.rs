@@ -54,9 +54,6 @@ impl ToolLimits {
     }
 
     /// Validates the limits and the price.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Invalid`] for the first invalid field.
     pub fn check(&self) -> Result<(), StoreError> {
         if self.price_nano_usd.is_some_and(|price| price > LIMIT_MAX) {
             let problem = format!("The price `price_nano_usd` must be at most {LIMIT_MAX}.");

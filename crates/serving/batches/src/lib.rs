@@ -46,9 +46,6 @@ pub struct Batches(Arc<BatchContext>);
 impl Batches {
     /// Creates the subsystem, which stores files under the node's data directory and serves file requests from other
     /// nodes.
-    ///
-    /// # Errors
-    /// Returns an error if the configured bucket cannot be used.
     pub fn new(config: &Config, app: Arc<App>, group: Participant, data_dir: &Path) -> Result<Self, BucketConfigError> {
         let shared = BatchContext::new(config, app, group, data_dir)?;
         prompt_files::register(&shared);

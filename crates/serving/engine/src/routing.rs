@@ -535,10 +535,6 @@ impl Target {
     }
 
     /// Creates the target for a supplier, with a display name and the supplier's declared region.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the supplier's endpoint is not a valid URL.
     pub(crate) fn for_supplier(name: &str, supplier: Supplier, region: String) -> Result<Self, String> {
         let target = gateway_config::Target {
             region,

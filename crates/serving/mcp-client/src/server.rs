@@ -101,9 +101,6 @@ pub struct Server {
 
 impl Server {
     /// Validates the settings. It does not contact the server.
-    ///
-    /// # Errors
-    /// Returns an error if a URL or a header is invalid.
     pub fn new(settings: ServerSettings) -> Result<Self, SettingsError> {
         let url = parse_url(&settings.url).ok_or(SettingsError::InvalidUrl("server URL"))?;
         let mut headers = HeaderMap::new();

@@ -70,9 +70,6 @@ impl Upstream {
     }
 
     /// Starts an upstream with the given options.
-    ///
-    /// # Errors
-    /// Returns an error if the address cannot be bound.
     pub async fn start_with(options: Options) -> io::Result<Self> {
         let listen = options.listen.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)));
         let socket = tokio::net::TcpSocket::new_v4()?;

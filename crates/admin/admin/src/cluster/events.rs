@@ -55,9 +55,6 @@ impl Capacity {
 
     /// Returns the state of the ledger after the entry at `index` was applied. Unless `all_quotas` is set, the quotas
     /// are limited to `QUOTAS_MAX` keys, users and teams.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Self::events_since`].
     pub(crate) async fn ledger_at(&self, index: u64, all_quotas: bool) -> Result<PastClusterState, AdminError> {
         let past = self.leader.group().state_at(index).await.map_err(to_admin_error)?;
         Ok(self.past_state_view(index, &past, if all_quotas { usize::MAX } else { QUOTAS_MAX }))

@@ -71,9 +71,6 @@ impl PoolChange {
     }
 
     /// Converts limits from their API form.
-    ///
-    /// # Errors
-    /// Returns [`AdminError::Invalid`] if the degraded mode is unknown.
     pub(crate) fn parse(values: ModelLimitValues) -> Result<Self, AdminError> {
         let ModelLimitValues {
             tokens_per_sec,

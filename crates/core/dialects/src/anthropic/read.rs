@@ -9,9 +9,6 @@ use crate::fields::{Fields, JsonNode, type_error, type_field};
 
 /// Parses a complete Anthropic Messages request into the format-independent `Request`, for translation to another API
 /// format.
-///
-/// # Errors
-/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     let mut top = JsonNode::root(body).fields()?;
     // Settings for Anthropic's own processing speed and caching do not apply to other providers.

@@ -14,9 +14,6 @@ use crate::schema::{NO_ARGUMENTS, close_objects};
 const BUDGET_MIN: u64 = 1_024;
 
 /// Serializes a request in the Messages format.
-///
-/// # Errors
-/// Returns an error that names the field if the Messages format cannot express part of the request.
 pub(crate) fn write_request(
     request: &Request,
     head: &RequestParams,

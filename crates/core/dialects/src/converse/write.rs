@@ -51,9 +51,6 @@ pub(crate) fn remove_unsupported(request: &mut Request, profile: Profile, omitte
 }
 
 /// Serializes a request whose turns have been arranged by [`super::turns::arrange`].
-///
-/// # Errors
-/// Returns an error that names the field if Converse cannot express part of the request.
 pub(crate) fn write_request(request: &Request, changes: RequestChanges<'_>) -> Result<Vec<u8>, Error> {
     if let Some(logprobs) = &request.logprobs {
         return Err(unsupported_error(logprobs.field.clone()));

@@ -12,9 +12,6 @@ use crate::signatures;
 
 /// Parses a complete Gemini `generateContent` request into the format-independent `Request`, for translation to another
 /// API format.
-///
-/// # Errors
-/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     let mut top = JsonNode::root(body).proto_fields()?;
     // These fields concern only Google's own accounting.

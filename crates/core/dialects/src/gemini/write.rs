@@ -15,9 +15,6 @@ use std::collections::HashMap;
 type ToolNamesById<'a> = HashMap<&'a str, &'a str>;
 
 /// Serializes a request in the Gemini format.
-///
-/// # Errors
-/// Returns an error that names the field if the Gemini format cannot express part of the request.
 pub(crate) fn write_request(request: &Request, changes: RequestChanges<'_>) -> Result<Vec<u8>, Error> {
     let called = request.tool_names_by_call_id();
     let system = request.system_parts();

@@ -30,9 +30,6 @@ const CONSTRAINT_FIELDS: [&str; 7] =
     ["structured_outputs", "guided_json", "guided_regex", "guided_choice", "guided_grammar", "grammar", "json_schema"];
 
 /// Parses a Chat Completions request body into the format-independent `Request` that is used for translation.
-///
-/// # Errors
-/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     let mut top = JsonNode::root(body).fields()?;
     top.ignore(&["model", "max_tokens", "max_completion_tokens"]);

@@ -14,9 +14,6 @@ use std::borrow::Cow;
 const USER_BYTES_MAX: usize = 64;
 
 /// Serializes a request in the Chat Completions format.
-///
-/// # Errors
-/// Returns an error that names the field if the format cannot express part of the request.
 pub(crate) fn write_request(
     request: &Request,
     head: &RequestParams,

@@ -55,9 +55,6 @@ const SERVICE_FIELDS: [&str; 12] = [
 ];
 
 /// Parses a Responses request body into the format-independent `Request` that is used for translation.
-///
-/// # Errors
-/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     let mut top = JsonNode::root(body).fields()?;
     top.ignore(&["model", "max_output_tokens"]);

@@ -12,9 +12,6 @@ use crate::json_writer::{self, Array, Object};
 use crate::openai::write::shorten_user_id;
 
 /// Serializes a request in the Responses format.
-///
-/// # Errors
-/// Returns an error that names the field if the format cannot express part of the request.
 pub(crate) fn write_request(
     request: &Request,
     head: &RequestParams,

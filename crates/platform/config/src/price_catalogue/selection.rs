@@ -41,9 +41,6 @@ pub struct Selection {
 
 impl Selection {
     /// Selects every model in the catalog.
-    ///
-    /// # Errors
-    /// Returns an error if a field cannot be parsed. The message contains the field's name.
     pub fn for_all(catalogue: &Catalogue<'_>) -> Result<Self, CatalogueError> {
         let mut selection = Self::default();
         for name in catalogue.names() {
@@ -55,9 +52,6 @@ impl Selection {
     }
 
     /// Selects the models that the gateway serves.
-    ///
-    /// # Errors
-    /// Returns an error if a field cannot be parsed. The message contains the field's name.
     pub fn for_served(catalogue: &Catalogue<'_>, served: &[ServedModel]) -> Result<Self, CatalogueError> {
         let mut selection = Self::default();
         let served_names: BTreeSet<&str> = served.iter().map(|served| served.model.as_str()).collect();

@@ -257,17 +257,11 @@ pub enum Row {
 
 impl Row {
     /// Reads a non-negative integer.
-    ///
-    /// # Errors
-    /// Returns an error if the column contains any other value.
     pub fn unsigned(&self, column: &str) -> Result<u64, sqlx::Error> {
         self.optional_unsigned(column)?.ok_or_else(|| decode_error(column, "is null"))
     }
 
     /// Reads a nullable, non-negative integer.
-    ///
-    /// # Errors
-    /// Returns an error if the column contains any other value.
     pub fn optional_unsigned(&self, column: &str) -> Result<Option<u64>, sqlx::Error> {
         match self.get::<Option<i64>>(column)? {
             None => Ok(None),
@@ -276,33 +270,21 @@ impl Row {
     }
 
     /// Reads a string.
-    ///
-    /// # Errors
-    /// Returns an error if the column contains any other value.
     pub fn text(&self, column: &str) -> Result<String, sqlx::Error> {
         self.optional_text(column)?.ok_or_else(|| decode_error(column, "is null"))
     }
 
     /// Reads a nullable string.
-    ///
-    /// # Errors
-    /// Returns an error if the column contains any other value.
     pub fn optional_text(&self, column: &str) -> Result<Option<String>, sqlx::Error> {
         self.get(column)
     }
 
     /// Reads exactly `N` bytes.
-    ///
-    /// # Errors
-    /// Returns an error if the column contains any other value.
     pub fn bytes<const N: usize>(&self, column: &str) -> Result<[u8; N], sqlx::Error> {
         self.optional_bytes(column)?.ok_or_else(|| decode_error(column, "is null"))
     }
 
     /// Reads a nullable value of exactly `N` bytes.
-    ///
-    /// # Errors
-    /// Returns an error if the column contains any other value.
     pub fn optional_bytes<const N: usize>(&self, column: &str) -> Result<Option<[u8; N]>, sqlx::Error> {
         let Some(bytes) = self.get::<Option<Vec<u8>>>(column)? else { return Ok(None) };
         bytes.try_into().map(Some).map_err(|_| decode_error(column, "has an unexpected length"))
@@ -319,9 +301,6 @@ impl Row {
     }
 
     /// Reads a signed integer.
-    ///
-    /// # Errors
-    /// Returns an error if the column contains any other value.
     pub fn signed(&self, column: &str) -> Result<i64, sqlx::Error> {
         self.optional_signed(column)?.ok_or_else(|| decode_error(column, "is null"))
     }

@@ -102,9 +102,6 @@ impl Identity {
 
     /// Returns the user that `which` identifies, followed by the end users and deleted users with the same email
     /// address. The list is never empty.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::NotFound`] if there is no such user.
     pub async fn personal_accounts(&self, which: &OwnerRef) -> Result<Vec<Owner>, StoreError> {
         self.read(self.store().personal_accounts(which)).await
     }

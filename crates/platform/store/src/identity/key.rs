@@ -108,9 +108,6 @@ impl NewKey {
     }
 
     /// Validates the key's settings.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Invalid`] for the first invalid field.
     pub fn check(&self, now_wall_us: u64) -> Result<(), StoreError> {
         match self.expires_at {
             Some(at) if at <= now_wall_us => {

@@ -158,9 +158,6 @@ impl Limits {
     }
 
     /// Validates the limits.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Invalid`] for the first invalid field.
     pub fn check(&self) -> Result<(), StoreError> {
         if let Some(row) = LIMITS.iter().find(|row| row.get(self) > LIMIT_MAX) {
             return Err(StoreError::invalid(

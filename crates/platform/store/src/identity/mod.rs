@@ -223,9 +223,6 @@ impl Identity {
 
     /// Starts the service by opening the database, Redis and the key snapshot, and spawning their background jobs.
     /// Redis and PostgreSQL may be down at startup, in which case they are used as soon as they respond.
-    ///
-    /// # Errors
-    /// Returns a [`DatabaseError`] if the Redis URL is invalid or the database cannot be opened.
     pub fn start(options: Options) -> BoxFuture<'static, Result<Self, DatabaseError>> {
         Box::pin(async move {
             let embedded = options.database_url.starts_with("sqlite:");

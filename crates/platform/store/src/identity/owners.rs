@@ -220,9 +220,6 @@ impl NewOwner {
     }
 
     /// Validates the settings and normalizes the email address and regions for storage.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Invalid`] for the first invalid field.
     pub fn validate(mut self) -> Result<Self, StoreError> {
         check_name(&self.name)?;
         self.email = self.email.map(|email| normalize_email(&email)).transpose()?;

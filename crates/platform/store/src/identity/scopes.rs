@@ -64,9 +64,6 @@ pub struct Scopes(u8);
 
 impl Scopes {
     /// Parses a list of group names.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Invalid`] if a name is unknown.
     pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, StoreError> {
         let mut bits = 0;
         for name in names {

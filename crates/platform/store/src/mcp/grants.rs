@@ -32,9 +32,6 @@ pub struct GrantChange<'a> {
 
 impl Identity {
     /// Applies a change to a grant. Only the difference is written, so concurrent changes to other tools are kept.
-    ///
-    /// # Errors
-    /// Returns a [`StoreError`] if the server or the profile does not exist.
     pub async fn change_mcp_grant(
         &self,
         server: &McpDefinition,

@@ -150,9 +150,6 @@ pub enum StartError {
 impl Admission {
     /// Starts admission control on this node. It registers this process with the ledger, settles the reservations that
     /// earlier runs left open, creates missing pools and starts renewing the node's capacity lease.
-    ///
-    /// # Errors
-    /// Returns an error if this node has left the Raft cluster or cannot use its own files.
     pub fn start<'a>(
         group: Group<Replica>,
         options: Options,

@@ -125,10 +125,6 @@ impl Marketplace {
     }
 
     /// Creates a node's marketplace handle, using the configured account if there is one.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the API key cannot be read or the HTTP client cannot be created.
     pub fn new(config: &Config, identity: Identity, leader: Leader, data_dir: &Path) -> Result<Self, SetupError> {
         let key = config.provider.marketplace.api_key.provider_key().reveal();
         let key = key.map_err(|error| SetupError(format!("provider.marketplace.api_key: {error}")))?;

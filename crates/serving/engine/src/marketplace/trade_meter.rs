@@ -44,9 +44,6 @@ impl EventInspector for Response {
 
 impl TradeMeter {
     /// Counts the request `body` that the buyer signed, which can take long.
-    ///
-    /// # Errors
-    /// Returns an error if the body is not a valid request in the format `wire`.
     pub fn new(wire: Wire, body: &[u8]) -> Result<Self, dialects::Error> {
         let outline = dialects::parse_outline(&Route::from_wire(wire), body)?;
         let effort = outline.member(body, "reasoning_effort");

@@ -85,10 +85,6 @@ pub struct Metrics {
 
 impl Metrics {
     /// Creates and registers all metrics for `levels` priority levels.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if two metrics have the same name.
     pub fn new(levels: u8) -> prometheus::Result<Self> {
         let registry = Registry::new();
         let counters = |name: &str, help: &str, labels: &[&str]| {

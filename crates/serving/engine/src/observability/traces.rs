@@ -107,10 +107,6 @@ struct Exporter {
 
 impl Traces {
     /// Starts exporting spans to the configured collector, if there is one.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a secret cannot be read.
     pub(crate) fn start(config: &gateway_config::Traces, identity: &Identity) -> Result<Self, String> {
         let Some(collector) = otlp::Collector::from_config(config, identity)? else { return Ok(Self::default()) };
         let (messages, waiting) = mpsc::channel(QUEUED_SPANS_MAX);

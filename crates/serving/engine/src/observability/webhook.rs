@@ -114,10 +114,6 @@ pub enum DeliveryError {
 
 impl Webhook {
     /// Creates the client from the configuration. Returns `None` if no URL is configured.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a secret cannot be read or the HTTP client cannot be created.
     pub fn from_config(config: &Quotas) -> Result<Option<Self>, WebhookConfigError> {
         let reveal = |name: &'static str, secret: &gateway_config::Secret| {
             secret.reveal().map_err(|error| WebhookConfigError::Secret(name, error))
@@ -152,10 +148,6 @@ impl Webhook {
     }
 
     /// Sends one alert. Does nothing if no alert URL is configured.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the request fails or the receiver returns a non-2xx status.
     pub async fn send(&self, alert: &Value) -> Result<(), DeliveryError> {
         if !self.has_alert_url() {
             return Ok(());

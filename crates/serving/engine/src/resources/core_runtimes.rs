@@ -56,9 +56,6 @@ pub struct CoreThreads {
 
 impl CoreThreads {
     /// Starts the threads.
-    ///
-    /// # Errors
-    /// Returns an error if the operating system cannot create a thread.
     pub fn start() -> io::Result<Self> {
         let stop = CancellationToken::new();
         let (running, ended) = mpsc::channel();

@@ -177,10 +177,6 @@ impl Credentials {
 }
 
 /// Resolves a configured API key and builds its header.
-///
-/// # Errors
-///
-/// Returns an error if the secret cannot be read or is not a valid header value.
 pub(crate) fn resolve_key(header_format: &KeyHeaderFormat, key: &Secret) -> Result<Option<Credential>, String> {
     let key = key.provider_key().reveal().map_err(|cause| format!("api_key: {cause}"))?;
     header_format.credential(&key).map_err(|problem| format!("api_key: {problem}"))

@@ -71,10 +71,6 @@ struct Table {
 
 impl Pools {
     /// Builds the pools of a configuration file.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a target's address or secret is unusable.
     pub fn new(config: &Config) -> Result<Self, BadPool> {
         let (table, bad) = Table::build(config, (&Config::default(), &Table::default()));
         if let Some(bad) = bad.into_iter().next() {

@@ -46,10 +46,6 @@ struct Batch {
 
 impl Counts {
     /// Creates the counters and registers their metrics.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a metric name is already registered.
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let counters = |name: &str, help: &str, labels: &[&str]| {
             let counter = IntCounterVec::new(Opts::new(name, help), labels)?;

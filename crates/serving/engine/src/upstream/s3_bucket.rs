@@ -119,10 +119,6 @@ pub enum BucketError {
 
 impl Bucket {
     /// Returns the bucket that `settings` describe, if any.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the URL is invalid or an access key cannot be read.
     pub fn from_config(
         settings: BucketSettings<'_>,
         variables: &CloudVariables,

@@ -11,9 +11,6 @@ pub fn quota_name(kind: QuotaKind) -> &'static str {
 }
 
 /// Parses a quota name.
-///
-/// # Errors
-/// Returns [`StoreError::Invalid`] for `field` if the name is unknown.
 pub fn parse_quota(field: &'static str, name: &str) -> Result<QuotaKind, StoreError> {
     let known = QuotaKind::ALL.map(quota_name).join(", ");
     let kind = QuotaKind::ALL.into_iter().find(|&kind| quota_name(kind) == name);
@@ -34,9 +31,6 @@ impl SoftQuotas {
     }
 
     /// Parses a list of quota names.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Invalid`] if a name is unknown.
     pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, StoreError> {
         let kinds = names.into_iter().map(|name| parse_quota("soft_quotas", name.as_ref()));
         Ok(Self::from_kinds(kinds.collect::<Result<Vec<_>, _>>()?))

@@ -24,9 +24,6 @@ pub struct ZoneName(Option<&'static str>);
 
 impl ZoneName {
     /// Parses a time zone name, ignoring case. An empty string means no time zone.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Invalid`] if the time zone is unknown.
     pub fn parse(name: &str) -> Result<Self, StoreError> {
         let name = name.trim();
         if name.is_empty() {

@@ -6,10 +6,6 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntCounterVec, IntGaugeVec, Opts, Registry};
 
 /// Registers the metrics of a node's jobs.
-///
-/// # Errors
-///
-/// Returns an error if the registry already has a metric with one of the names.
 pub fn register(registry: &Registry, jobs: Jobs) -> prometheus::Result<()> {
     let descriptions = JobMetrics::new()?.all().into_iter().flat_map(Collector::desc).cloned().collect();
     registry.register(Box::new(JobCollector { jobs, descriptions }))

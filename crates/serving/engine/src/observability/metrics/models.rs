@@ -125,10 +125,6 @@ impl ModelMetrics {
     }
 
     /// Returns the metrics that a scrape with these request headers can read.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the metrics token cannot be read from its file or command.
     pub async fn authorize(&self, headers: &HeaderMap) -> Result<ScrapeAccess, SecretError> {
         access::authorize(&self.config.token, headers).await
     }

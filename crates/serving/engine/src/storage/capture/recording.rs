@@ -114,9 +114,6 @@ impl Recording {
     }
 
     /// Records the outcome of the request. A response is wrapped, so that its body is copied as the client reads it.
-    ///
-    /// # Errors
-    /// Returns the error in `outcome` unchanged.
     pub fn finish(mut self: Box<Self>, outcome: Result<Response<Body>, Error>) -> Result<Response<Body>, Error> {
         let Some(exchange) = &mut self.exchange else { return outcome };
         let response = outcome.inspect_err(|error| {
