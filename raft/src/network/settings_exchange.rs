@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use proto::peer;
 use proto::peer::members_client::MembersClient;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::MESSAGE_BYTES_MAX;
 use super::dialer::Lane;
@@ -113,9 +113,6 @@ pub enum ExchangeError {
     /// The message was not sent, because the node is not in the cluster.
     #[error("the node is not a cluster member")]
     NotMember,
-    /// The node runs an older release that does not support the settings exchange.
-    #[error("the node runs an older release that does not support this request")]
-    Unsupported,
     /// The node did not respond in time.
     #[error("the request to the node timed out")]
     TimedOut,
@@ -153,21 +150,14 @@ impl Participant {
                 let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
                 let request =
                     self.dialer().credentials.add_headers(Request::new(peer::Settings::from(message)), node, None);
-                Ok(client.exchange(request).await?.into_inner())
+                Ok::<_, Status>(client.exchange(request).await?.into_inner())
             };
             match tokio::time::timeout(self.dialer().round_trips().timeout(node, timeout), call).await {
                 Ok(Ok(response)) => Ok(response.into()),
-                Ok(Err(status)) => Err(exchange_error(&status)),
+                Ok(Err(status)) => Err(ExchangeError::Failed(status.message().to_owned())),
                 Err(_) => Err(ExchangeError::TimedOut),
             }
         })
-    }
-}
-
-fn exchange_error(status: &Status) -> ExchangeError {
-    match status.code() {
-        Code::Unimplemented => ExchangeError::Unsupported,
-        _ => ExchangeError::Failed(status.message().to_owned()),
     }
 }
 
@@ -263,15 +253,6 @@ mod tests {
     fn only_a_setting_with_the_name_of_the_call_is_its_body() {
         assert_eq!(SettingsMessage::response("call", vec![7]).into_body("call"), Some(vec![7]));
         assert_eq!(SettingsMessage::response("other", vec![7]).into_body("call"), None);
-    }
-
-    #[test]
-    fn a_member_with_an_older_build_is_recognized() {
-        assert_eq!(
-            exchange_error(&Status::unimplemented("")).to_string(),
-            "the node runs an older release that does not support this request"
-        );
-        assert_eq!(exchange_error(&Status::unavailable("this node is starting")).to_string(), "this node is starting");
     }
 
     #[test]
