@@ -54,7 +54,7 @@ def objects(s3: Any, bucket: str) -> list[str]:
 def spend_budget(programs: Path, node: nodes.Node) -> tuple[str, int]:
     """Returns a key that has spent a part of its budget, and that amount."""
     price = ["model", "price", "set", "m", "--input-price", "1000", "--output-price", "1000"]
-    command = [programs / "gateway", "--endpoint", node.url, "--admin-key", nodes.ADMIN_KEY, *price]
+    command = [str(programs / "gateway"), "--endpoint", node.url, "--admin-key", nodes.ADMIN_KEY, *price]
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     key = node.create_key("budgeted", budget_nano_usd=BUDGET_NANO_USD)
     assert chat_status(node, key) == 200
@@ -76,7 +76,7 @@ def check_backup(programs: Path, folder: Path, s3: Any, key: str, spent: int) ->
     (folder / "backup").write_bytes(stored["Body"].read())
     (folder / "passphrase").write_text(PASSPHRASE, encoding="utf-16")
     config = nodes.write_config(folder, TABLES)
-    restore = ["cluster", "restore", folder / "backup", "--config", config, "--passphrase-file", folder / "passphrase"]
+    restore = ["cluster", "restore", f"{folder}/backup", f"--config={config}", f"--passphrase-file={folder}/passphrase"]
     subprocess.run([programs / "gateway", *restore], check=True, stdout=subprocess.DEVNULL)
     with nodes.serve(programs, folder, TABLES) as node:
         assert spend(node) == spent
