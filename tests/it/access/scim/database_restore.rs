@@ -137,6 +137,29 @@ async fn suspensions_and_revocations_survive_a_restore_and_a_restart_on_three_no
 }
 
 #[tokio::test]
+async fn an_interrupted_repair_reports_the_whole_loss_once() {
+    let (postgres, Company { root, app: _app, .. }) = start().await;
+    root.key("POST ~/keys", json!({ "name": "leaked" })).await;
+    let dump = postgres.dump("gateway").unwrap();
+    root.send_ok("DELETE ~/keys/leaked", Value::Null).await;
+    root.send_ok("PATCH ~/teams/red", json!({ "suspended": true })).await;
+
+    // The repair suspends first and revokes last. The sequence counts the revocations that fail.
+    let obstacle = "CREATE SEQUENCE public.attempts; \
+        CREATE FUNCTION public.fail() RETURNS trigger LANGUAGE plpgsql \
+        AS 'BEGIN PERFORM nextval(''public.attempts''); RAISE ''interrupted''; END'; \
+        CREATE TRIGGER fail BEFORE UPDATE OF revoked_at ON public.api_keys FOR EACH ROW EXECUTE FUNCTION public.fail();";
+    restore(&postgres, &format!("{dump}\n{obstacle}")).await;
+    wait_until(async || postgres.sql("gateway", "SELECT last_value > 1 FROM attempts").unwrap() == "t").await;
+    wait_until(async || postgres.sql("gateway", "DROP TRIGGER fail ON api_keys").is_ok()).await;
+
+    let summary = wait_for_finding(&root).await;
+    assert!(summary.contains("team 'red'") && summary.contains("key 'leaked'"), "{summary}");
+    let events = postgres.sql("gateway", "SELECT count(*) FROM audit_events WHERE action = 'database.rewind'");
+    assert_eq!(events.unwrap(), "1");
+}
+
+#[tokio::test]
 async fn a_row_that_goes_back_without_the_audit_log_neither_serves_nor_hides_later_changes() {
     let (postgres, Company { root, mut app, .. }) = start().await;
     let key = root.key("POST ~/keys", json!({ "name": "app", "team": "red" })).await;

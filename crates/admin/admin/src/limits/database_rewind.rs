@@ -93,8 +93,11 @@ async fn repair(
         }
     }
     loss.after = (shared.id > 0).then(|| rfc3339(shared.at_us));
-    repair.loss = (loss != LostChanges::default()).then(|| LostChanges { until: rfc3339(seen.at_us), ..loss });
-    let event = identity.repair_rewind(&repair).await?;
+    let until = rfc3339(seen.at_us);
+    // A repair that was interrupted has recorded the whole loss, of which only a part is still visible.
+    let recorded = identity.rewind_event(&until).await?;
+    repair.loss = (recorded.is_none() && loss != LostChanges::default()).then_some(LostChanges { until, ..loss });
+    let event = identity.repair_rewind(&repair).await?.or(recorded);
     delete_again(identity, revived).await?;
     Ok(event)
 }

@@ -193,6 +193,13 @@ impl Identity {
         .await
     }
 
+    /// Returns the audit event that records the loss of the changes up to the time `until`, if there is one.
+    pub async fn rewind_event(&self, until: &str) -> Result<Option<AuditRef>, StoreError> {
+        let query = sql("SELECT id, at FROM audit_events WHERE action = $1 AND detail LIKE $2 ORDER BY id LIMIT 1");
+        let query = query.bind(ACTION).bind(format!("%\"until\":\"{until}\"%").as_str());
+        self.read(self.store().fetch_all(query)).await?.first().map(read_event).transpose()
+    }
+
     /// Returns the loss that `event` records, unless the database no longer has that event.
     pub async fn lost_changes(&self, event: AuditRef) -> Result<Option<LostChanges>, StoreError> {
         let query = sql("SELECT detail FROM audit_events WHERE id = $1 AND action = $2").bind(event.id).bind(ACTION);
