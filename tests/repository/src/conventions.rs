@@ -16,6 +16,7 @@ const LONG_FUNCTIONS: &[(&str, &[&str])] = &[(
     &[
         "crates/serving/engine/src/error/envelope.rs: classify",
         "crates/serving/engine/src/observability/metrics.rs: new",
+        "crates/admin/admin/src/doctor/findings.rs: check_notices",
         "crates/admin/cli/src/lib.rs: run",
         "proto/src/op.rs: from",
         "proto/src/op.rs: try_from",

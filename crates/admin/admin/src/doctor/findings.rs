@@ -96,6 +96,7 @@ pub(crate) fn check_local(app: &App) -> Vec<KeyedFinding> {
     let mut all = check_node(app);
     all.extend(check_peer_latency(app));
     all.extend(check_quota_period(app));
+    all.extend(check_upgrade(app));
     all.extend(check_duplicates(app));
     all.extend(check_notices(app));
     all.extend(check_incidents(app));
@@ -214,6 +215,17 @@ fn check_quota_period(app: &App) -> Option<KeyedFinding> {
     Some(new_finding("period_overdue", "", true, texts.map(str::to_owned)))
 }
 
+/// Returns a `doctor` finding while the protections that need the current feature level are disabled.
+fn check_upgrade(app: &App) -> Option<KeyedFinding> {
+    let texts = [
+        "The upgrade to this release is not finalized",
+        "New features are disabled, including encryption without `seal.key` and protection from a database restore",
+        "Once all nodes are upgraded and you no longer need a rollback, run `gateway cluster upgrade finalize`",
+    ];
+    let is_pending = app.admission.has_joined() && !app.admission.is_finalized();
+    is_pending.then(|| new_finding("upgrade_pending", "", false, texts.map(str::to_owned)))
+}
+
 /// Returns `doctor` findings about a second cluster that uses the same database, or a second running copy of a node.
 /// Such a duplicate enforces limits independently, so usage can reach twice each limit.
 fn check_duplicates(app: &App) -> Vec<KeyedFinding> {
@@ -285,8 +297,8 @@ fn check_notices(app: &App) -> Vec<KeyedFinding> {
             rewind_finding::DATABASE_REWOUND => (
                 "Keys, users, teams, limits, prices and other settings from that time are lost. Suspensions and \
                  revocations still apply",
-                "Repeat the lost changes, and have your SCIM directory send all users and groups again. The audit event \
-                 `database.rewind` lists the affected IDs",
+                "Repeat the lost changes, including key rotations, which leave a key without a valid secret. Have your \
+                 SCIM directory send all users and groups again. The audit event `database.rewind` lists the affected IDs",
             ),
             REPORT_UNSENT => (
                 "The report's recipients have not received it",
