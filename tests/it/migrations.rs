@@ -281,7 +281,10 @@ async fn a_spreadsheet_stays_the_source_of_truth_across_monthly_imports() {
         let args = ["user", "sync", file.to_str().unwrap()];
         gateway(&app.gateway, &[&args, more].concat()).await
     };
-    let first = "Name;E-Mail;Team;Budget USD\nAnn Lee;ann@example.com;Süd;75,50\nTom Weiß;tom@example.com;Süd;1.000\n";
+    let first =
+        "Name;E-Mail;Team;Budget USD\nAnn Lee;ann@example.com;Süd;75,50\nTom Weiß;tom@example.com;Süd;1.000,00\n";
+    let ambiguous = output_text(&sync(&first.replace(",00", ""), &["--dry-run"]).await);
+    assert!(ambiguous.contains("could mean 1000 or 1.000"), "{ambiguous}");
     let planned = output_text(&sync(first, &["--dry-run"]).await);
     assert!(planned.contains("Tom Weiß") && planned.contains("$1,000.00"), "{planned}");
     assert!(output_text(&sync(first, &[]).await).contains("not confirmed"), "no user is changed without confirmation");

@@ -53,15 +53,15 @@ fn is_split_amount(left: &str, right: &str) -> bool {
 
 /// Returns the rows of `text` that are not empty.
 fn records(text: &str, separator: u8) -> impl Iterator<Item = Record> {
-    let mut reader =
-        csv::ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes());
+    let text = std::io::Cursor::new(trim_before_quotes(text, separator));
+    let mut reader = csv::ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(text);
     let mut record = csv::StringRecord::new();
     let records = std::iter::from_fn(move || {
         let start = reader.position().clone();
         if !reader.read_record(&mut record).expect("the text is in memory and is valid UTF-8") {
             return None;
         }
-        let source = &text[start.byte() as usize..reader.position().byte() as usize];
+        let source = &reader.get_ref().get_ref()[start.byte() as usize..reader.position().byte() as usize];
         let line = start.line() + source.bytes().take_while(|byte| *byte == b'\n').count() as u64;
         if !record.iter().all(|cell| is_intact(cell, source, separator)) {
             return Some(Err(format!(
@@ -73,6 +73,14 @@ fn records(text: &str, separator: u8) -> impl Iterator<Item = Record> {
         Some(Ok((line, record.iter().map(|cell| cell.replace('\u{a0}', " ").trim().to_owned()).collect::<Vec<_>>())))
     });
     records.filter(|record| !record.as_ref().is_ok_and(|(_, cells)| cells.iter().all(String::is_empty)))
+}
+
+/// Removes the spaces that people type before a quoted cell, which the `csv` crate would read as unquoted text. Inside
+/// a cell, a single quotation mark ends the cell, so such spaces are trimmed in any case.
+fn trim_before_quotes(text: &str, separator: u8) -> String {
+    let is_quoted = |part: &&str| part.starts_with('"') && !part.starts_with("\"\"");
+    let parts = text.split_inclusive([separator.into(), '\n']);
+    parts.map(|part| Some(part.trim_start_matches(' ')).filter(is_quoted).unwrap_or(part)).collect()
 }
 
 /// Returns whether `cell` appears in its row's `source` as plain or correctly quoted text. The `csv` crate accepts any
@@ -101,7 +109,6 @@ mod tests {
             "\"2,\"Yes\"\n",
             "\"2,Yes",
             "2,\"Yes\" or \"No\"?\n",
-            "2, \"Yes, no\"\n",
         ] {
             let error = prompts(&format!("id,prompt\n1,\"two\nlines\"\n{rows}")).unwrap_err();
             assert!(error.contains("on line 4 is not closed"), "{rows:?}: {error}");
@@ -112,6 +119,12 @@ mod tests {
     fn quotation_marks_in_typed_text_are_kept() {
         let text = "\"A\" title\nid,prompt\n1,Say \"Yes\"\n2,A 5\" disk\n\n3,\"a, b\" \n";
         assert_eq!(prompts(text).unwrap(), ["3 1|Say \"Yes\"", "4 2|A 5\" disk", "6 3|a, b"]);
+    }
+
+    #[test]
+    fn a_space_can_precede_a_quoted_cell() {
+        let text = "id, \"prompt\"\n1, \"Yes, no\"\n \"2\",\"Say, \"\"Hi\"\"\"\n";
+        assert_eq!(prompts(text).unwrap(), ["2 1|Yes, no", "3 2|Say, \"Hi\""]);
     }
 
     #[test]
