@@ -24,7 +24,9 @@ impl CsvWriter {
     /// Appends a row. A cell that a spreadsheet would run as a formula gets a leading apostrophe.
     pub fn write_row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
         for cell in cells {
-            self.0.write_field(escape_formula(cell.as_ref()).as_bytes()).expect(INFALLIBLE);
+            // In many locales, a spreadsheet splits rows at semicolons, even inside quotation marks.
+            let parts: Vec<_> = cell.as_ref().split(';').map(escape_formula).collect();
+            self.0.write_field(parts.join(";")).expect(INFALLIBLE);
         }
         self.0.write_record(None::<&[u8]>).expect(INFALLIBLE);
     }
@@ -58,6 +60,7 @@ mod tests {
             ("a\nb", "\"a\nb\""),
             ("=1+1", "'=1+1"),
             ("@A1", "'@A1"),
+            ("x;=4+4;y; -z", "x;'=4+4;y; -z"),
             ("\t=1", "'\t=1"),
             ("-1+A1", "'-1+A1"),
             ("+SUM(A1,A2)", "\"'+SUM(A1,A2)\""),
