@@ -14,11 +14,16 @@ const VERBS: [(&[&str], &[&str]); 6] = [
 ];
 
 /// The nouns of the admin API, each with its command.
-const NOUNS: [(&[&str], &[&str]); 3] =
-    [(&["quota", "quotas"], &["budget"]), (&["firewall"], &["guardrail"]), (&["pool", "pools"], &["limits"])];
+const NOUNS: [(&[&str], &[&str]); 4] = [
+    (&["quota", "quotas"], &["budget"]),
+    (&["firewall"], &["guardrail"]),
+    (&["pool", "pools"], &["limits"]),
+    (&["time-rule", "time-rules"], &["schedule"]),
+];
 
 /// The guesses whose command has another structure.
-const PHRASES: [(&str, &str); 14] = [
+const PHRASES: [(&str, &str); 15] = [
+    ("route explain", "model explain MODEL"),
     ("backup", "cluster backup FILE"),
     ("backup create", "cluster backup FILE"),
     ("team add-member", "user update USER --team TEAM"),
@@ -36,7 +41,14 @@ const PHRASES: [(&str, &str); 14] = [
 ];
 
 /// The options of other tools, each with its equivalent.
-const OPTIONS: [(&str, &str); 3] = [("--json", "output json"), ("--tail", "limit"), ("--amount", "budget-usd")];
+const OPTIONS: [(&str, &str); 6] = [
+    ("--json", "output json"),
+    ("--tail", "limit"),
+    ("--amount", "budget-usd"),
+    ("--from", "since"),
+    ("--to", "until"),
+    ("--usd", "extra-usd"),
+];
 
 /// Returns the option that `unknown` probably means, without its dashes, if the command in `words` has that option.
 pub(super) fn suggest_option(root: &Command, words: &[&str], unknown: &str) -> Option<&'static str> {
@@ -82,7 +94,10 @@ fn resolve(command: &Command, words: &[&str]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     /// Commands as a user of `gh` or `kubectl` would type them, each with its suggestion, or with none if it works.
-    const GUESSES: [(&str, &str); 37] = [
+    const GUESSES: [(&str, &str); 40] = [
+        ("time-rule list", "gateway schedule list"),
+        ("route explain m", "gateway model explain"),
+        ("usage export --from 7d", "`--since`"),
         ("key ls", "gateway key list"),
         ("keys list", "gateway key list"),
         ("get keys", "gateway key list"),

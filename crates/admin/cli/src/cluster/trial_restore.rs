@@ -61,7 +61,7 @@ impl TrialReport {
             ("models with limits", self.models.to_string()),
             ("database", rows),
             ("guardrails", rules),
-            ("provider API keys", self.target_keys.to_string()),
+            ("rotated provider API keys", self.target_keys.to_string()),
             ("startup time", duration(u64::try_from(self.ready_after_ms * 1_000).unwrap_or(u64::MAX))),
         ]);
         let verdict = if self.coverage.is_partial { "partial" } else { "valid" };
