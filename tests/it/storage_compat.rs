@@ -81,11 +81,16 @@ async fn start(data: &Path, config: Config) -> (GatewayProcess, GatewayClient) {
     launch(GatewayBuilder::serve(GATEWAYD, data, config)).await
 }
 
-/// Starts a node whose clock shows one minute after `recorded_at`, so that quotas have not been reset since then.
-async fn start_at(recorded_at: &Value, data: &Path, config: Config) -> (GatewayProcess, Caller, WallClock) {
+/// Returns a clock that shows one minute after `recorded_at`, so that quotas have not been reset since then.
+fn clock_at(recorded_at: &Value) -> WallClock {
     let recorded_at: jiff::Timestamp = recorded_at.as_str().unwrap().parse().unwrap();
     let clock = WallClock::new().unwrap();
     clock.set_offset(recorded_at.as_second() + 60 - jiff::Timestamp::now().as_second()).unwrap();
+    clock
+}
+
+async fn start_at(recorded_at: &Value, data: &Path, config: Config) -> (GatewayProcess, Caller, WallClock) {
+    let clock = clock_at(recorded_at);
     let builder = GatewayBuilder::serve(GATEWAYD, data, config);
     let (node, client) =
         launch(clock.env().iter().fold(builder, |builder, (name, value)| builder.env(name, value))).await;
@@ -200,13 +205,20 @@ fn sqlite_url(data: &Path) -> String {
     format!("sqlite:{}/identity.db", data.display())
 }
 
-/// The data of every release is served at level 8. Only an operator ends the rollback to 0.3.0.
+/// The data of every release is served at level 8. Only an operator ends the rollback to 0.3.0, and is reminded to.
 async fn assert_serving_level(client: &GatewayClient) {
     assert_eq!(client.admin(Method::GET, "/cluster", None).await.unwrap().1["level"], 8);
+    let findings = async || client.admin(Method::GET, "/doctor", None).await.unwrap().1["findings"].to_string();
+    wait_until(async || findings().await.contains("upgrade_pending")).await;
 }
 
 fn recorded_state(stored: &StorageFixture, name: &str) -> Value {
-    serde_json::from_str(&stored.text(name).unwrap()).unwrap()
+    let mut state: Value = serde_json::from_str(&stored.text(name).unwrap()).unwrap();
+    // A guardrail's `title` was never stored, and the admin API no longer has it.
+    for rule in state.pointer_mut("/seen/~1firewall/rules").and_then(Value::as_array_mut).into_iter().flatten() {
+        rule.as_object_mut().unwrap().remove("title");
+    }
+    state
 }
 
 #[tokio::test]

@@ -48,5 +48,6 @@ def record(node: RecordedNode, to: Path) -> None:
         # Closing the connection first would empty the write-ahead log that the node left.
         node.pack(to / "killed.tgz")
         assert database.execute("SELECT count(*) FROM usage_entries").fetchall() == [(SHIPPED,)]
+    (to / "boot_id").write_text(Path("/proc/sys/kernel/random/boot_id").read_text())
     killed = {"at": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}", "keys": node.keys}
     (to / "killed.json").write_text(json.dumps(killed, indent=2) + "\n")

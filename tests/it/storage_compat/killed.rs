@@ -2,14 +2,16 @@
 //!
 //! `tests/upgrade/record_killed.py` recorded each node with the same requests.
 
-use super::{client_for, config, recorded_state, start_at};
+use super::{ADMIN_KEY, client_for, clock_at, config, launch, recorded_state};
 use crate::access::company::Caller;
-use crate::rig::{TEST_TIMEOUT, prompt_tokens, usage_rows};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, prompt_tokens, usage_rows};
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::client::chat_body;
-use support::{Reply, StorageFixture, Upstream};
+use support::{GatewayBuilder, Reply, StorageFixture, Upstream, preload};
 use tokio::time::Instant;
+
+const BOOT_ID_SHIM: &str = include_str!("../../support/shim/boot_id.c");
 
 /// The requests that were served. Only five of their usage records had reached the database.
 const SERVED: usize = 12;
@@ -66,7 +68,15 @@ async fn a_killed_node_of_an_earlier_build_is_charged_its_journal_and_its_open_r
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         stored.unpack_killed(&data).unwrap();
-        let (_node, root, _clock) = start_at(&then["at"], &data, config(&data, &upstream.base_url())).await;
+        let clock = clock_at(&then["at"]);
+        let [(_, clock_shim), (offset_variable, offset_file)] = clock.env();
+        // Another boot ID would mean a power loss, after which the node cannot trust the end of its journal.
+        let builder = GatewayBuilder::serve(GATEWAYD, &data, config(&data, &upstream.base_url()))
+            .env("LD_PRELOAD", &format!("{} {clock_shim}", preload::compile(dir.path(), BOOT_ID_SHIM).unwrap()))
+            .env("BOOT_ID_FILE", stored.path("boot_id").to_str().unwrap())
+            .env(offset_variable, &offset_file);
+        let (_node, client) = launch(builder).await;
+        let root = Caller(client.with_key(ADMIN_KEY));
         assert_charged(&root, SERVED, &stored).await;
         let reply = client_for(&root.0, &then["keys"], "app").chat(&chat_body("slow", "more", 20)).await.unwrap();
         assert_eq!(reply.status, 200, "{}", reply.text());
