@@ -61,8 +61,11 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/metrics", get(scrape_metrics))
         .route(
             scaler::PATH,
-            post(|State(app): AppState, Path(call): Path<String>, body: Body| async move {
-                scaler::handle(app, &call, body).await
+            post(|State(app): AppState, Path(call): Path<String>, mut request: Request| async move {
+                match scaler::read_frame(std::mem::take(request.body_mut())).await {
+                    Ok(frame) => scaler::handle(app, &call, frame),
+                    Err(error) => reject(&app, &request, error),
+                }
             }),
         )
         .fallback(unknown_route)

@@ -4,9 +4,10 @@
 use axum::body::Body;
 use bytes::Bytes;
 use engine::app::App;
+use engine::error::Error;
 use futures_util::stream::{self, Stream, StreamExt};
+use http::Response;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use http::{Response, StatusCode};
 use http_body::{Body as _, Frame};
 use http_body_util::StreamBody;
 use proto::scaler;
@@ -26,17 +27,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// gRPC status codes.
 const INVALID_ARGUMENT: u16 = 3;
 const NOT_FOUND: u16 = 5;
-const RESOURCE_EXHAUSTED: u16 = 8;
 const UNIMPLEMENTED: u16 = 12;
 const UNAVAILABLE: u16 = 14;
 
-/// Handles one gRPC call.
-pub(crate) async fn handle(app: Arc<App>, call: &str, body: Body) -> Response<Body> {
+/// Reads the body of a gRPC call. Returns `None` if it does not arrive in time.
+pub(crate) async fn read_frame(body: Body) -> Result<Option<Bytes>, Error> {
+    let too_large = Error::BodyTooLarge { limit: REQUEST_BYTES_MAX };
     if body.size_hint().lower() > REQUEST_BYTES_MAX as u64 {
-        return too_large();
+        return Err(too_large);
     }
     let frame = tokio::time::timeout(REQUEST_TIMEOUT, axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await;
-    let Ok(frame) = frame.ok().transpose() else { return too_large() };
+    frame.ok().transpose().map_err(|_| too_large)
+}
+
+/// Handles one gRPC call.
+pub(crate) fn handle(app: Arc<App>, call: &str, frame: Option<Bytes>) -> Response<Body> {
     let metadata = frame.and_then(|frame| scaler::decode_metadata(&frame, call == "GetMetrics"));
     let Some(model) = metadata.and_then(|mut metadata| metadata.remove("model")) else {
         return grpc_error(INVALID_ARGUMENT, "Set `model` in the KEDA trigger's metadata to the name of a model.");
@@ -82,12 +87,6 @@ fn grpc_success(messages: impl Stream<Item = Vec<u8>> + Send + 'static) -> Respo
     let frames =
         messages.map(|message| Frame::data(Bytes::from(message))).chain(stream::iter([Frame::trailers(trailers)]));
     grpc_response(Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>))))
-}
-
-fn too_large() -> Response<Body> {
-    let mut response = grpc_error(RESOURCE_EXHAUSTED, "The request is larger than the limit of 16 KiB.");
-    *response.status_mut() = StatusCode::PAYLOAD_TOO_LARGE;
-    response
 }
 
 fn grpc_error(code: u16, message: &'static str) -> Response<Body> {

@@ -109,9 +109,7 @@ impl Node {
         let capacity = Arc::new(Capacity::new(ledger));
         start_limit_jobs(&capacity, &identity);
         let alert_sources = AlertSources { effects, implausible_attempts: journal.subscribe_implausible() };
-        let marketplace = Marketplace::new(&api, identity.clone(), capacity.leader().clone(), data.path());
-        let marketplace = marketplace.map_err(anyhow::Error::msg)?;
-        marketplace.start(&jobs);
+        let marketplace = start_marketplace(&api, &identity, &capacity, &data, &jobs)?;
         let parts = Parts {
             marketplace,
             node: NodeId(raft.node.id),
@@ -375,6 +373,17 @@ fn trust_issuers(api: &gateway_config::Config, identity: &Identity) -> anyhow::R
         identity.set_token_verifier(Arc::new(issuers.clone()));
     }
     Ok(issuers)
+}
+
+fn start_marketplace(
+    api: &gateway_config::Config,
+    identity: &Identity,
+    capacity: &Capacity,
+    data: &DataDir,
+    jobs: &Jobs,
+) -> anyhow::Result<Marketplace> {
+    let marketplace = Marketplace::new(api, identity.clone(), capacity.leader().clone(), data.path());
+    marketplace.map_err(anyhow::Error::msg).inspect(|marketplace| marketplace.start(jobs))
 }
 
 /// Starts the background jobs that sync the limits and quotas in the replicated cluster state with the API keys, users

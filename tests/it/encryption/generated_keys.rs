@@ -76,7 +76,7 @@ async fn wait_for_job(node: &GatewayProcess, name: &str) {
 }
 
 /// One of each type of credential and content.
-struct Stored {
+struct StoredItems {
     api_key: String,
     response: String,
     file: String,
@@ -86,7 +86,7 @@ struct Stored {
     hook: WebhookReceiver,
 }
 
-impl Stored {
+impl StoredItems {
     async fn create(node: &GatewayProcess, upstream: &Upstream) -> Self {
         let admin = GatewayClient::new(&node.base_url(), "", &node.admin_key().unwrap());
         let api_key = admin.create_key(&json!({ "name": "writer" })).await.unwrap();
@@ -224,7 +224,7 @@ async fn start_on_0_3_0_data(data: &Path) -> (GatewayProcess, Upstream) {
     (node, upstream)
 }
 
-/// Undoes the plan that [`Stored::create`] applied, which needs the plan's steps.
+/// Undoes the plan that [`StoredItems::create`] applied, which needs the plan's steps.
 async fn assert_rollback_works(node: &GatewayProcess) {
     let has_team = async || cli_json(node, &["team", "list"]).await.to_string().contains(PLANNED_TEAM);
     assert!(has_team().await);
@@ -237,7 +237,7 @@ async fn a_new_node_stores_no_plaintext_and_its_data_survives_every_change_of_ke
     const FIRST_KEY: &str = "the first key of sixteen";
     let mut app = app().pool("m", |pool| pool).script(script()).start().await.unwrap();
     let node = &mut app.gateway;
-    let stored = Stored::create(node, &app.upstream).await;
+    let stored = StoredItems::create(node, &app.upstream).await;
     cli_json(node, &["capture", "on", "key:writer"]).await;
     assert_eq!(plaintext(&all_files(node.data_dir())), NONE);
     stored.finish_batch(node, &app.upstream).await;
@@ -293,7 +293,7 @@ async fn finalizing_the_upgrade_from_0_3_0_leaves_no_plaintext() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path();
     let (mut node, upstream) = start_on_0_3_0_data(data).await;
-    let stored = Stored::create(&node, &upstream).await;
+    let stored = StoredItems::create(&node, &upstream).await;
     // Until now, the node writes only what 0.3.0 can read.
     let before = all_files(data);
     assert_eq!(plaintext(&before), ONCE_PLAINTEXT);
@@ -323,7 +323,7 @@ async fn finalizing_the_upgrade_from_0_3_0_leaves_no_plaintext() {
 async fn secrets_survive_a_rotation_of_the_admin_key_before_the_upgrade_is_finalized() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, upstream) = start_on_0_3_0_data(dir.path()).await;
-    let stored = Stored::create(&node, &upstream).await;
+    let stored = StoredItems::create(&node, &upstream).await;
     stored.finish_batch(&node, &upstream).await;
     restart_with(&mut node, |config| config.set("identity.admin_key", NEW_ADMIN_KEY)).await.unwrap();
     stored.assert_secrets_are_usable(&node, &upstream).await;
@@ -335,7 +335,7 @@ async fn every_node_reads_what_any_node_wrote_even_if_it_joins_after_the_admin_k
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).script(script());
     let cluster = cluster.set("identity.database_url", postgres.create_database("keys").unwrap());
     let mut cluster = cluster.start().await.unwrap();
-    let stored = Stored::create(&cluster.nodes[1], &cluster.upstream).await;
+    let stored = StoredItems::create(&cluster.nodes[1], &cluster.upstream).await;
     assert_eq!(plaintext(&postgres.dump("keys").unwrap()), NONE);
     stored.finish_batch(&cluster.nodes[1], &cluster.upstream).await;
     for node in &cluster.nodes {

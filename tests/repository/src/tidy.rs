@@ -261,10 +261,10 @@ fn clocks_are_read_in_one_place() {
 
 /// A default feature could put the injected faults into a release.
 #[test]
-fn no_crate_has_default_features() {
+fn the_allocator_is_the_only_default_feature() {
     let by_default = LAYERS.iter().filter(|(folder, _)| {
         let features = crate_manifest(folder).get("features").and_then(Value::as_table).cloned().unwrap_or_default();
-        features.contains_key("default")
+        features.get("default").is_some_and(|default| *default != Value::from(vec!["jemalloc"]))
     });
     assert_none(&by_default.map(|(folder, _)| format!("{folder} has default features")).collect::<Vec<_>>());
 }

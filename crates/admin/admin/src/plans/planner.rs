@@ -2,7 +2,7 @@
 
 use super::entries::{Section, Settings, entry_error, items, to_object};
 use super::references::{Directory, REFERRING_SECTIONS, TENANT_SECTIONS, dependencies, referrers};
-use super::suspensions::{self, Resumed};
+use super::suspensions::{self, ResumedTenants};
 use super::{capacity, guardrails, prices, tenants, warnings};
 use crate::error::AdminError;
 use crate::format::join_list;
@@ -30,7 +30,7 @@ struct Planner<'a> {
     admin: &'a Admin,
     declarations: FileDeclarations,
     directory: Directory,
-    resumed: Resumed,
+    resumed: ResumedTenants,
     target: Target,
 }
 
@@ -61,7 +61,7 @@ pub(super) fn plan(
     }
     // A model that overrides the file has its limits in its own settings.
     let declarations = FileDeclarations::new(&admin.app.pools.served_config().file, &Default::default());
-    let mut planner = Planner { admin, declarations, directory, resumed: Resumed::new(), target };
+    let mut planner = Planner { admin, declarations, directory, resumed: ResumedTenants::new(), target };
     for (section, entries) in sections {
         for (name, fields) in entries {
             planner.add(section, &name, fields).map_err(|error| entry_error(section, &name, error))?;

@@ -117,7 +117,7 @@ pub(crate) async fn roll_back(
     }
     let mut target = reversal::reverse(&current, &steps, &KnownSecrets::read(&api.admin).await);
     target.notes.extend(notes);
-    target.notes.extend(suspensions::keep(&current, &mut target.settings, &suspensions::Resumed::new()));
+    target.notes.extend(suspensions::keep(&current, &mut target.settings, &suspensions::ResumedTenants::new()));
     let draft = Draft { kind: "rollback", request, models, configured, current, target };
     draft.submit(api, dry_run, digest).await
 }

@@ -13,7 +13,7 @@ pub(super) const FIELD: &str = "suspended";
 const LISTED_MAX: usize = 10;
 
 /// The teams, users and keys whose entries have `suspended = false`.
-pub(super) type Resumed = BTreeSet<(Section, String)>;
+pub(super) type ResumedTenants = BTreeSet<(Section, String)>;
 
 pub(super) fn is_suspended(fields: &JsonObject) -> bool {
     fields.get(FIELD).is_some_and(|value| value == true)
@@ -21,7 +21,7 @@ pub(super) fn is_suspended(fields: &JsonObject) -> bool {
 
 /// Suspends everything in `target` that would otherwise work again without being `resumed`. Returns the notes for the
 /// operator.
-pub(super) fn keep(current: &Settings, target: &mut Settings, resumed: &Resumed) -> Vec<String> {
+pub(super) fn keep(current: &Settings, target: &mut Settings, resumed: &ResumedTenants) -> Vec<String> {
     let is_resumed = |section: Section, name: &str| resumed.contains(&(section, name.to_owned()));
     let mut kept = Vec::new();
     let mut notes = Vec::new();
