@@ -63,7 +63,7 @@ async fn every_role_sees_inherited_limits_and_only_its_own_actions() {
         let page = console.get("/console/keys/bot?tab=settings").await.1;
         assert_shows(&page, &["&lt;img src=x"], &["<img", "class=\"trouble\""]);
         assert_eq!(page.contains("Revoke key"), can_edit_key, "{role}");
-        assert_eq!(page.contains("capture?dialog=create&amp;key=bot"), can_edit_team, "{role}");
+        assert_eq!(page.contains("logs?tab=capture&amp;dialog=create&amp;key=bot"), can_edit_team, "{role}");
         let page = console.get("/console/teams/R%26D?tab=keys").await.1;
         assert_shows(&page, &[">bot</a>"], &[">test</a>", "class=\"trouble\""]);
         assert_eq!(page.contains("Edit limits"), can_edit_team, "{role}");

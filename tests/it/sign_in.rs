@@ -189,12 +189,12 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     let browser = Browser::start(false).await;
     let app = start_with_issuer(&provider).await;
     let console = format!("{}/console", app.gateway.base_url());
-    browser.open(&format!("{console}/people")).await;
+    browser.open(&format!("{console}/keys")).await;
     browser.press("Sign in with company").await;
     sign_in_at_provider(&browser, "ann").await;
     // Users see only their own data, create keys within their team's limits, and choose which team is charged.
     browser.wait_for_text("You do not have access to this page").await;
-    assert_eq!(browser.url().await, format!("{console}/people"));
+    assert_eq!(browser.url().await, format!("{console}/keys"));
     browser.open(&console).await;
     let page = browser.wait_for_text("Your requests are charged to").await;
     assert!(page.contains("charged to team search") && !page.contains("Audit log"), "{page}");
@@ -213,7 +213,7 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     browser.wait_for_text("charged to team support").await;
     let created = admin_get(&app, "/keys/my-editor").await;
     assert_eq!((&created["user"], &created["team"]), (&json!("ann"), &json!("support")), "{created}");
-    browser.open(&format!("{console}/people")).await;
+    browser.open(&format!("{console}/keys")).await;
     browser.wait_for_text("This API key does not have admin access").await;
     sign_in_with_device_flow(&app, &browser).await;
     // A team lead sees the same pages, restricted to her own team.

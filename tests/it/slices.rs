@@ -8,15 +8,18 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::clock;
-use support::{ChatReply, Cluster, GatewayClient, Reply};
+use support::{ChatReply, Cluster, ClusterBuilder, GatewayClient, Reply};
 
 /// The number of tokens that each request reserves and uses.
 const COST: u64 = 60;
 
 /// Starts three nodes, and returns a client for each node. The clients share one key with the given quota.
 async fn start_with_quota(tokens_per_day: u64) -> (Cluster, Vec<GatewayClient>) {
-    let cluster =
-        ample_cluster_builder().script(Reply::default().prompt_tokens(prompt_tokens("x"))).start().await.unwrap();
+    start_cluster(ample_cluster_builder(), tokens_per_day).await
+}
+
+async fn start_cluster(cluster: ClusterBuilder, tokens_per_day: u64) -> (Cluster, Vec<GatewayClient>) {
+    let cluster = cluster.script(Reply::default().prompt_tokens(prompt_tokens("x"))).start().await.unwrap();
     let key = json!({"name": "daily", "tokens_per_day": tokens_per_day});
     let key = cluster.clients[0].create_key(&key).await.unwrap();
     let clients = cluster.clients.iter().map(|client| client.with_key(&key)).collect();
@@ -139,9 +142,19 @@ async fn a_node_killed_while_holding_a_quota_slice_is_charged_once_for_its_usage
 
 #[tokio::test]
 async fn a_restarted_node_that_lags_behind_becomes_ready_and_refunds_its_slice_after_catching_up() {
-    let (mut cluster, clients) = start_with_quota(50_000_000).await;
+    let builder = ample_cluster_builder().set("cluster.snapshot_entries", 20);
+    let (mut cluster, clients) = start_cluster(builder, 50_000_000).await;
     let leader = cluster.leader().await.unwrap();
     let node = leader % 3 + 1;
+    // Only a node that knows the feature level from a snapshot registers before it has caught up.
+    let snapshots = cluster.nodes[node - 1].data_dir().join("snapshots");
+    wait_until(async || {
+        for action in ["open", "close"] {
+            cli_json(&cluster.nodes[leader - 1], &["model", "circuit", action, "m"]).await;
+        }
+        std::fs::read_dir(&snapshots).unwrap().any(|file| file.unwrap().path().extension() == Some("snap".as_ref()))
+    })
+    .await;
     wait_until(async || {
         for _ in 0..20 {
             send_chat(&clients[node - 1]).await.unwrap();
