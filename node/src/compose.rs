@@ -95,10 +95,8 @@ impl Node {
         let settings = disk.instrument(Settings { jobs: jobs.clone(), ..Settings::from(&raft) });
         let group = start_raft_member(settings, replica, is_first_start && !raft.cluster.join, &identity).await?;
         let issuers = trust_issuers(&api, &identity)?;
-        let duplicates = DuplicateInstances::default();
-        duplicates.set(DuplicateInstances::COPIED_DATA, data.copy_warning());
         raft::metrics::register(metrics.registry(), &group)?;
-        admin::background::cluster_fencing::start_job(identity.clone(), (*group).clone(), duplicates.clone());
+        let duplicates = watch_for_duplicates(&data, &identity, &group);
         let start_count = raft::incarnation::next(data.path()).context("failed to update the node's start counter")?;
         let file = data.path().join("prices.json");
         let prices = PriceBook::start(&api, identity.clone(), file, metrics.registry())?.await;
@@ -373,6 +371,13 @@ fn trust_issuers(api: &gateway_config::Config, identity: &Identity) -> anyhow::R
         identity.set_token_verifier(Arc::new(issuers.clone()));
     }
     Ok(issuers)
+}
+
+fn watch_for_duplicates(data: &DataDir, identity: &Identity, group: &Group<Replica>) -> DuplicateInstances {
+    let duplicates = DuplicateInstances::default();
+    duplicates.set(DuplicateInstances::COPIED_DATA, data.copy_warning());
+    admin::background::cluster_fencing::start_job(identity.clone(), (**group).clone(), duplicates.clone());
+    duplicates
 }
 
 fn start_marketplace(
