@@ -122,7 +122,7 @@ def lost_majority(cluster: Cluster) -> None:
     wait_for("the usage in the ledger", lambda: cluster.read(1, "/usage/verify")["agree"])
     for node in NODES:
         cluster.shut_down(node)
-    cluster.cli("cluster recover --config node1.toml", build="current")
+    cluster.cli("cluster recover --config node1.toml --apply", build="current")
     cluster.launch(1, "current")
     expect_serving(cluster, (1,))
 
