@@ -70,7 +70,10 @@ def check_live_backup(cluster: Cluster, backup: Backup, with_dump: bool) -> Iter
             cluster.cli(f"cluster fence {lost}", NODE)
         paths = stored_state.SETTINGS + (stored_state.HISTORY if with_dump else [])
         expected = {path: backup.state[path] for path in paths}
-        yield from stored_state.differences(expected, stored_state.read(cluster, NODE, paths))
+        differences = stored_state.differences(expected, stored_state.read(cluster, NODE, paths))
+        # Without its audit log, a finalized cluster cannot tell what the database lost, and raises every version.
+        raises_versions = backup.name == "current" and not with_dump
+        yield from (found for found in differences if not (raises_versions and stored_state.is_raised_version(found)))
         requests = [("probe", model, "hello", 200) for model in ("chat", "best", "keyed")]
         requests += [("revoked", "chat", "hello", 401), ("exhausted", "chat", "hello", 429)]
         requests += [("access-token", "chat", "hello", 200), ("guarded", "chat", "project bluebird", 400)]

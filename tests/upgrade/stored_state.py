@@ -27,6 +27,7 @@ EXPECTED_CHANGES = re.compile(
     | keys\[budgeted\]\.(version|updated_at|budget_total_nano_usd)$   # The test raises this budget.
     | /(models|firewall)\.version$              # The test adds models and guardrail overrides.
     | replicas\[1\]\.ended$                     # This is a count of requests.
+    | firewall\.rules\[[^]]+\]\.title$          # This field was never stored, and `description` replaces it.
     """,
     re.VERBOSE,
 )
@@ -40,6 +41,11 @@ def read(cluster: Cluster, node: int, paths: list[str]) -> State:
 
 def with_reservations_charged(quota: dict[str, Any]) -> dict[str, Any]:
     return quota | {"used": quota["used"] + quota["pending"], "pending": 0}
+
+
+def is_raised_version(difference: str) -> bool:
+    versions = re.search(r"\.version is (\d+) instead of (\d+)$", difference)
+    return versions is not None and int(versions[1]) > int(versions[2])
 
 
 def differences(before: Any, after: Any, path: str = "") -> Iterator[str]:
