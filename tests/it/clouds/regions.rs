@@ -19,9 +19,9 @@ const MODELS: &str = r#"
     [claude]
     fallback = ["global", "unsaid"]
     targets = [
-        { name = "anywhere", auth = "google", upstream_model = "claude-opus-5", max_rpm = 6000 },
-        { name = "frankfurt", auth = "aws", region = "eu-central-1", upstream_model = "eu.anthropic.claude-opus-5", max_rpm = 6000 },
-        { name = "vertex", auth = "google", region = "eu", upstream_model = "claude-opus-5", max_rpm = 6000 },
+        { name = "anywhere", auth = "google", upstream_model = "claude-opus-5" },
+        { name = "frankfurt", auth = "aws", region = "eu-central-1", upstream_model = "eu.anthropic.claude-opus-5" },
+        { name = "vertex", auth = "google", region = "eu", upstream_model = "claude-opus-5" },
     ]
 "#;
 
