@@ -273,9 +273,6 @@ impl Estimator<'_> {
 
     /// Returns the extra amount to reserve for costs that cannot be estimated, in nano-USD. It covers provider-run
     /// tools without a call limit and a file that the request references.
-    ///
-    /// # Errors
-    /// Returns the errors of [`session_reserve`].
     fn unbounded_cost_reserve(&self, estimate: &CostEstimate, file: Option<&str>) -> Result<u64, Error> {
         let CostEstimate { tools, model, price, target_prices, .. } = estimate;
         let uncapped = tools.as_ref().and_then(|tools| tools.uncapped_nano_usd()).or(file.map(|_| 0));

@@ -69,9 +69,6 @@ pub(super) fn command() -> Command {
 }
 
 /// Parses the process arguments.
-///
-/// # Errors
-/// Returns the requested help, or a usage error with a suggestion.
 pub(super) fn parse(arguments: &[OsString], version: &'static str) -> Result<ArgMatches, clap::Error> {
     let words: Vec<&str> = arguments.iter().skip(1).filter_map(|word| word.to_str()).collect();
     let mut root = command().version(version);

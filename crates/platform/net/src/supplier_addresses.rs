@@ -31,9 +31,6 @@ impl Resolve for SupplierAddresses {
 
 /// Resolves a marketplace supplier's host name or IP address, and returns the addresses that are public or in the
 /// allowed private `networks`.
-///
-/// # Errors
-/// Returns an error if the lookup fails or none of the addresses is allowed.
 pub async fn resolve_supplier(host: &str, port: u16, networks: &[IpNet]) -> std::io::Result<Vec<SocketAddr>> {
     let found = tokio::net::lookup_host((host, port)).await?;
     let allowed: Vec<SocketAddr> = found.filter(|address| may_call(address.ip(), networks)).collect();

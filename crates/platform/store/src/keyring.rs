@@ -66,9 +66,6 @@ pub fn export() -> Vec<u8> {
 }
 
 /// Adds the keys that [`export`] returned to the keys of this node.
-///
-/// # Errors
-/// Returns an error if `exported` is malformed, or the file cannot be read or written.
 pub fn restore(data_dir: &Path, exported: &[u8]) -> io::Result<()> {
     let mut keys = parse(exported)?;
     if encryption::has_configured_key() {

@@ -100,9 +100,6 @@ pub fn check_name(name: &str) -> Result<(), ScheduleNameError> {
 
 /// Validates a schedule and returns the overrides that it applies. `zone` is the time zone to use if the schedule
 /// specifies none.
-///
-/// # Errors
-/// Returns every validation error in the schedule.
 pub fn parse_rule(
     rule: &gateway_config::TimeRule,
     zone: &str,

@@ -139,9 +139,6 @@ pub struct PreparedInput {
 
 /// Removes the items that a compaction has replaced, converts the gateway's compaction items to messages, and converts
 /// a compaction request to a summary request if necessary. `decrypt` returns the summary for a ciphertext.
-///
-/// # Errors
-/// Returns an error if a compaction item cannot be decrypted or the compaction request is invalid.
 pub fn prepare(
     body: &[u8],
     options: &Options,

@@ -51,9 +51,6 @@ pub fn public_urls() -> Vec<String> {
 
 impl Sources {
     /// Adds the text of a file from any of the public catalogs.
-    ///
-    /// # Errors
-    /// Returns an error if the file is invalid, or if the update has become too large.
     pub fn add(&mut self, text: &str) -> Result<(), CatalogError> {
         self.bytes += text.len();
         if self.bytes > SOURCE_BYTES_MAX {

@@ -158,10 +158,6 @@ impl Marketplace {
     }
 
     /// Rotates the account's API key. The marketplace rejects the previous key from then on.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if there is no account or the marketplace does not issue a new key.
     pub async fn rotate_key(&self) -> Result<Account, AccountError> {
         let member = self.member().ok_or(AccountError::NoAccount)?;
         let response =

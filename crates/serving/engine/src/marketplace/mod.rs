@@ -225,10 +225,6 @@ impl Marketplace {
     }
 
     /// Returns the suppliers of a model that a caller can use, best first.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::NoSupplier`] if the marketplace is disabled or discovery fails.
     pub async fn suppliers(&self, model: &Arc<str>, caller: &Caller) -> Result<Vec<Arc<Target>>, Error> {
         let none = |reason: String| Error::NoSupplier { reason };
         let member = self.member().ok_or_else(|| none("the marketplace is disabled".to_owned()))?;
@@ -322,10 +318,6 @@ impl Marketplace {
 
     /// Applies `edit` to the cluster's marketplace settings in the database, and notifies the other nodes. The change
     /// takes effect on this node immediately.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if there is no account or the database is unavailable.
     pub async fn update_agreement(&self, edit: impl Fn(&mut Agreement)) -> Result<(), AgreementError> {
         let member = self.member().ok_or(AgreementError::NoAccount)?;
         let agreement = agreement::update(&member.identity, edit).await.map_err(AgreementError::Database)?;
@@ -351,10 +343,6 @@ impl Marketplace {
     }
 
     /// Returns the current suppliers of a model, formatted for display.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if buying is disabled or discovery fails.
     pub async fn list_suppliers(&self, model: &str) -> Result<Vec<Value>, AccountError> {
         let member = self.member().filter(|member| member.is_buying()).ok_or(AccountError::BuyingDisabled)?;
         let (found, _) = member.supplier_cache.get(&model.into()).await.map_err(AccountError::from_request)?;
