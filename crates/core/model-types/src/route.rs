@@ -1,4 +1,4 @@
-//! What the path of a client's request specifies.
+//! The API format and operation that the path of a client's request selects.
 
 use crate::Wire;
 use crate::endpoints::EndpointKind;
