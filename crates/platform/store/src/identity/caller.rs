@@ -127,6 +127,11 @@ impl Caller {
         }
     }
 
+    /// Returns the model lists that restrict the caller. A model must be allowed by every list.
+    pub fn model_lists(&self) -> impl Iterator<Item = &ModelPatterns> {
+        std::iter::once(&self.models).filter(|list| !list.is_empty())
+    }
+
     /// Returns the caller's per-model quotas.
     pub fn model_quota_limits(&self) -> impl Iterator<Item = &TenantLimits> {
         self.details.model_quotas.iter().map(|(_, limits)| limits)
