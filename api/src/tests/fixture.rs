@@ -16,7 +16,7 @@ use ledger::model::NodeId;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use store::audit::Actor;
-use store::identity::{Identity, NewKey};
+use store::identity::{Identity, KeySettings};
 use store::usage::{Journal, JournalOptions, Period, Shipper, UsageQuery, UsageRow, usage_page};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
@@ -171,14 +171,14 @@ impl Gateway {
     }
 }
 
-fn new_key() -> NewKey {
-    NewKey {
+fn new_key() -> KeySettings {
+    KeySettings {
         models: MODELS
             .into_iter()
             .chain(["small", "with-larger", "nowhere", "loop", "nothing*"])
             .map(Into::into)
             .collect(),
-        ..NewKey::named("test")
+        ..KeySettings::named("test")
     }
 }
 

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use store::audit::Actor;
 use store::error::StoreError;
-use store::identity::{Identity, KeyRef, LookupError, NewKey};
+use store::identity::{Identity, KeyRef, KeySettings, LookupError};
 
 /// The name of the API key that dev mode creates.
 const KEY_NAME: &str = "dev";
@@ -232,7 +232,7 @@ pub(super) async fn ensure_api_key(identity: &Identity, data_dir: &Path) -> anyh
         Err(error) => return Err(error).context("failed to revoke the previous dev API key"),
     }
     let (_, secret) = identity
-        .create_key(&NewKey::named(KEY_NAME), None, &Actor::node())
+        .create_key(&KeySettings::named(KEY_NAME), None, &Actor::node())
         .await
         .context("failed to create the dev API key")?;
     write_private(&path, &format!("{}\n", secret.expose()))?;

@@ -26,6 +26,7 @@ fn the_environment_is_read_only_where_documented() {
             "api/",
             "crates/core/dialects/",
             "crates/core/model-types/",
+            "crates/core/tenants/",
             "crates/serving/engine/",
             "crates/core/ledger/",
             "node/",

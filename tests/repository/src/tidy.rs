@@ -9,7 +9,7 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// The workspace crates that each crate may depend on.
-const LAYERS: [(&str, &[&str]); 36] = [
+const LAYERS: [(&str, &[&str]); 37] = [
     ("build_commit", &[]),
     ("base", &[]),
     ("jobs", &["base"]),
@@ -20,6 +20,7 @@ const LAYERS: [(&str, &[&str]); 36] = [
     ("model_types", &[]),
     ("dialects", &["json_string", "model_types", "prompt_cache", "tokenizer"]),
     ("firewall", &["ledger"]),
+    ("tenants", &["ledger", "market_protocol", "model_types"]),
     ("proto", &["ledger"]),
     ("raft", &["base", "jobs", "ledger", "proto"]),
     ("market_protocol", &[]),
@@ -27,8 +28,11 @@ const LAYERS: [(&str, &[&str]); 36] = [
     ("mcp_protocol", &[]),
     ("mcp_client", &["base", "mcp_protocol", "net"]),
     // These two must not use `dialects`, so that a provider fix recompiles neither them nor the CLI and the console.
-    ("gateway_config", &["base", "jobs", "ledger", "market_protocol", "model_types", "prompt_cache"]),
-    ("store", &["gateway_config", "base", "jobs", "ledger", "market_protocol", "model_types", "prompt_cache"]),
+    ("gateway_config", &["base", "jobs", "ledger", "market_protocol", "model_types", "prompt_cache", "tenants"]),
+    (
+        "store",
+        &["gateway_config", "base", "jobs", "ledger", "market_protocol", "model_types", "prompt_cache", "tenants"],
+    ),
     ("replay", &["gateway_config", "ledger", "store"]),
     (
         "engine",
@@ -68,6 +72,7 @@ const LAYERS: [(&str, &[&str]); 36] = [
             "raft",
             "replay",
             "store",
+            "tenants",
         ],
     ),
     ("mcp", &["api", "base", "dialects", "engine", "gateway_config", "mcp_client", "mcp_protocol", "raft", "store"]),

@@ -1,6 +1,7 @@
 //! Endpoints for API keys, users, teams, limit profiles and sign-in.
 
 pub mod audit;
+pub mod effective;
 pub mod invitations;
 pub mod keys;
 pub mod me;

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use store::error::StoreError;
+use tenants::error::SettingsError;
 
 /// The maximum length of a name that an error message may repeat if the name starts like an API key, e.g. with `sk-`. A
 /// longer name could be a complete secret, so it is omitted.
@@ -277,6 +278,12 @@ impl IntoResponse for AdminError {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(retry_after_s));
         }
         response
+    }
+}
+
+impl From<SettingsError> for AdminError {
+    fn from(error: SettingsError) -> Self {
+        StoreError::from(error).into()
     }
 }
 

@@ -65,7 +65,7 @@ pub(super) enum KeyCommand {
         /// API key name, ID or prefix (the first 12 characters of the secret).
         key: String,
     },
-    /// Show an API key's details and limits.
+    /// Show an API key's details, its effective rules, and whether it can make requests.
     Show {
         /// API key name, ID or prefix (the first 12 characters of the secret).
         key: String,

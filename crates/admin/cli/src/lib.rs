@@ -20,6 +20,7 @@ mod describe;
 mod docs;
 mod doctor;
 mod duration;
+mod effective;
 mod events;
 mod failure;
 mod firewall;

@@ -25,7 +25,8 @@ pub(super) fn status(suspended_at: Option<&String>) -> String {
     if suspended_at.is_some() { "suspended" } else { "active" }.to_owned()
 }
 
-/// Prints a key, user or team with its spend and the `extra` fields. Only its `list` endpoint reports the spend.
+/// Prints a key, user or team with its spend, the `extra` fields and its effective rules.
+/// Only its `list` endpoint reports the spend.
 pub(super) async fn show<T, L: DeserializeOwned>(
     context: &Context,
     owner: &Response<T>,
@@ -42,5 +43,8 @@ pub(super) async fn show<T, L: DeserializeOwned>(
         fields["spend_this_month"] = listed.and_then(|listed| listed[FIELD].as_i64()).map(signed_money).into();
         extra.iter().for_each(|(name, count)| fields[name] = count.to_string().into());
     }
-    context.output.show(owner, |_| render_fields(&fields))
+    let effective = fields.as_object_mut().and_then(|fields| fields.remove("effective"));
+    let effective = effective.and_then(|rules| serde_json::from_value(rules).ok());
+    let effective = effective.map(|rules| format!("\n\n{}", super::effective::render(&rules))).unwrap_or_default();
+    context.output.show(owner, |_| render_fields(&fields) + &effective)
 }

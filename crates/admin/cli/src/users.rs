@@ -77,7 +77,7 @@ pub(super) enum UserCommand {
         #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
         sort: Option<String>,
     },
-    /// Show a user's details and limits.
+    /// Show a user's details, their effective rules, and whether they can make requests.
     Show {
         /// User name, ID or email address.
         user: String,

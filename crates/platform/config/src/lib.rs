@@ -5,7 +5,6 @@
 
 mod added_models;
 mod address;
-mod allowed_ips;
 mod aws_partition;
 mod aws_profile;
 mod backups;
@@ -55,7 +54,6 @@ mod vendors;
 mod warnings;
 
 pub use added_models::{AddedAlias, AddedModel, AddedModels, Origin};
-pub use allowed_ips::{AllowedIps, AllowedIpsError};
 pub use aws_partition::aws_host;
 pub use aws_profile::AwsProfile;
 pub use backups::Backups;
@@ -85,11 +83,12 @@ pub use prices::{ImagePrice, Price, Rate};
 pub use public_url::PublicUrl;
 pub use quotas::{AlertFormat, Quotas};
 pub use redis_servers::{RedisServers, TlsFiles};
-pub use regions::{DeploymentType, Location, common_regions};
+pub use regions::{DeploymentType, Location};
 pub use replicas::{ReplicaDiscovery, Replicas, replica_address};
 pub use routing_rules::{RoutingRule, TargetOrder};
 pub use secret::{Secret, SecretError};
 pub use suggestions::nearest;
+pub use tenants::allowed_ips::{AllowedIps, AllowedIpsError};
 pub use time_rule::pool_limits;
 pub use time_rule::{TimeRule, TimedSetting};
 pub use traces::{TraceProtocol, TraceUser, Traces};

@@ -1,6 +1,8 @@
 //! The audit log. Each event is written in the same transaction as the change that it describes. No event contains a
 //! secret.
 
+pub(crate) use tenants::change::with_before;
+
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
@@ -9,7 +11,6 @@ use crate::role::Role;
 use base::clock::wall_us;
 use ledger::model::{Scope, ScopeKind};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 use std::fmt;
 
 /// The user, admin key holder or node that makes a change, as recorded in the audit log.
@@ -95,29 +96,6 @@ pub(crate) struct Target<'a> {
     pub(crate) kind: &'static str,
     pub(crate) id: &'a str,
     pub(crate) name: &'a str,
-}
-
-/// Returns the audit event details `new` with an added `before` object, which holds the `old` values of the fields that
-/// changed. Submitting `before` to the same admin route undoes the change.
-pub(crate) fn with_before(mut new: Value, old: &Value) -> Value {
-    let other = |old: &Value, new: &Value| -> Map<String, Value> {
-        let fields = old.as_object().into_iter().flatten().filter(|(name, previous)| new[*name] != **previous);
-        fields.map(|(name, previous)| (name.clone(), previous.clone())).collect()
-    };
-    let mut before = other(old, &new);
-    // Expiration is entered as a duration or a date, so the previous value cannot be submitted again with the same
-    // meaning.
-    before.remove("expires_at");
-    if let Some(previous) = before.remove("suspended_at") {
-        before.insert("suspended".to_owned(), (!previous.is_null()).into());
-    }
-    if before.remove("limits").is_some() {
-        before.extend(other(&old["limits"], &new["limits"]));
-    }
-    if !before.is_empty() {
-        new["before"] = before.into();
-    }
-    new
 }
 
 /// Writes an audit event in `tx`, the transaction that makes the change, so that both are committed together.

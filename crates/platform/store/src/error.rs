@@ -3,6 +3,7 @@
 use ledger::model::ScopeKind;
 use sqlx::error::ErrorKind;
 use std::time::Duration;
+use tenants::error::SettingsError;
 
 /// An error from an operation on the key database.
 #[derive(Debug, thiserror::Error)]
@@ -92,6 +93,15 @@ impl StoreError {
         match duplicate_field(&error) {
             Some(field) => Self::duplicate(field, kind, name),
             None => error.into(),
+        }
+    }
+}
+
+impl From<SettingsError> for StoreError {
+    fn from(error: SettingsError) -> Self {
+        match error {
+            SettingsError::Invalid { field, problem } => Self::Invalid { field, problem },
+            SettingsError::Forbidden(message) => Self::Forbidden(message),
         }
     }
 }

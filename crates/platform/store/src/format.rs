@@ -1,5 +1,7 @@
 //! Formats times and tenants consistently for responses, logs and alerts.
 
+pub use tenants::fields::parse_id;
+
 use ledger::model::{Scope, ScopeKind};
 use std::borrow::Cow;
 
@@ -37,12 +39,6 @@ pub fn kind(kind: ScopeKind) -> &'static str {
         ScopeKind::Team => "team",
         ScopeKind::Session => "session",
     }
-}
-
-/// Parses an ID of 32 hexadecimal digits.
-pub fn parse_id(text: &str) -> Option<[u8; 16]> {
-    let mut id = [0u8; 16];
-    hex::decode_to_slice(text, &mut id).ok().map(|()| id)
 }
 
 #[cfg(test)]

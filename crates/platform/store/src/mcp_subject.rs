@@ -6,6 +6,7 @@ use ledger::model::{KeyId, Scope, TeamId, TenantKind, UserId};
 use serde::Serializer;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use tenants::caller::Caller;
 
 /// The holder of a grant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
@@ -18,6 +19,12 @@ pub enum McpSubject {
 }
 
 impl McpSubject {
+    /// Returns everything whose MCP grants apply to `caller`: its key, user and teams, and their profiles.
+    pub fn for_caller(caller: &Caller) -> impl Iterator<Item = Self> {
+        let owners = caller.owners.scopes().filter(|scope| scope.user().is_none() || caller.mcp_user().is_some());
+        owners.map(Self::Tenant).chain(caller.mcp_profiles().iter().cloned().map(Self::Profile))
+    }
+
     /// Returns the key, user or team, or `None` for a profile.
     pub fn scope(&self) -> Option<Scope> {
         match *self {

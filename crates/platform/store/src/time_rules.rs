@@ -240,10 +240,10 @@ fn parse_tenant_values(line: &TimedSetting, kind: ScopeKind) -> Result<Vec<Timed
         }
     }
     let limits = change.apply_to(Limits::default());
-    if let Err(StoreError::Invalid { field, problem }) = limits.check() {
+    if let Err(StoreError::Invalid { field, problem }) = limits.check().map_err(StoreError::from) {
         return Err((field.to_owned(), problem));
     }
-    let limits = limits.to_tenant_limits(Scope { kind, id: [0; 16] }, 0);
+    let limits = limits.to_tenant_limits(Scope { kind, id: [0; 16] }, 0, 0);
     let mut set: Vec<TimedValue> =
         change.timed_kinds().into_iter().filter_map(|kind| kind.tenant_value(&limits)).collect();
     set.extend(parse_priority(line)?);

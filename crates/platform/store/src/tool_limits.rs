@@ -59,12 +59,12 @@ impl ToolLimits {
             let problem = format!("The price `price_nano_usd` must be at most {LIMIT_MAX}.");
             return Err(StoreError::Invalid { field: "price_nano_usd", problem });
         }
-        self.to_limits().check()
+        Ok(self.to_limits().check()?)
     }
 
     /// Converts the limits to the form that the ledger enforces for `scope`.
     pub fn to_tenant_limits(&self, scope: Scope, version: u64) -> TenantLimits {
-        self.to_limits().to_tenant_limits(scope, version)
+        self.to_limits().to_tenant_limits(scope, version, base::clock::wall_us())
     }
 
     fn to_limits(self) -> Limits {

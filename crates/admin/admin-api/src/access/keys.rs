@@ -1,5 +1,6 @@
 //! The endpoints that manage API keys.
 
+use super::effective::EffectiveRules;
 use crate::limits::quotas::QuotaStatus;
 use crate::{Access, Endpoint, Limits, LimitsUpdate, NoBody, NoQuery, Page, Patch, Tag, is_false};
 use schemars::JsonSchema;
@@ -141,7 +142,8 @@ pub struct KeySettings {
     /// except `admin` and `own`.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub scopes: Patch<Vec<String>>,
-    /// The models that the key can use, each with at most one `*` wildcard. An empty list removes the restriction.
+    /// The models that the key can use, each with at most one `*` wildcard. The lists of the key's team and of the teams
+    /// above it apply too. An empty list removes the key's own restriction.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub models: Patch<Vec<String>>,
     /// The default tag that labels the key's usage in reports, or `null` for no tag. It applies to requests that do not
@@ -280,6 +282,9 @@ pub struct ApiKey {
     /// The key's spend in the current month, in nano-USD. It is included only when you list keys with `spend=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub month_spend_nano_usd: Option<i64>,
+    /// The rules that apply after inheritance. Included only when you get one key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub effective: Option<EffectiveRules>,
     /// The warnings about settings that are valid but may be a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

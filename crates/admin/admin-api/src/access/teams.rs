@@ -1,5 +1,6 @@
 //! The endpoints that manage teams.
 
+use super::effective::EffectiveRules;
 use super::owners::{ListOwnersQuery, OwnerSettings};
 use crate::limits::quotas::QuotaStatus;
 use crate::{Access, Endpoint, Limits, NoBody, NoQuery, Page, Patch, Tag, is_false};
@@ -152,6 +153,9 @@ pub struct Team {
     /// The spend of the team and its subteams in the current month, in nano-USD. It is included only when you list teams with `spend=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub month_spend_nano_usd: Option<i64>,
+    /// The rules that apply after inheritance. Included only when you get one team.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub effective: Option<EffectiveRules>,
     /// The warnings about settings that are valid but may be a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

@@ -1,5 +1,6 @@
 //! The endpoints that manage users.
 
+use super::effective::EffectiveRules;
 use super::owners::{ListOwnersQuery, OwnerSettings};
 use crate::limits::quotas::QuotaStatus;
 use crate::{Access, Endpoint, Limits, NoBody, NoQuery, Page, Patch, Row, Tag, is_false};
@@ -203,6 +204,9 @@ pub struct User {
     /// The user's spend in the current month, in nano-USD. It is included only when you list users with `spend=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub month_spend_nano_usd: Option<i64>,
+    /// The rules that apply after inheritance. Included only when you get one user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub effective: Option<EffectiveRules>,
     /// The warnings about settings that are valid but may be a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

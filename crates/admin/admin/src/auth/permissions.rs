@@ -5,7 +5,7 @@ use super::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
 use ledger::model::{Priority, ScopeKind, TeamId, UserId};
-use store::identity::{Key, Owner, OwnerChange, UserMemberships};
+use store::identity::{Key, Owner, OwnerPatch, UserMemberships};
 use store::role::Role;
 
 const ADMINS_AFFECTED: &str = "This change could lock out an admin. Only a root_admin can suspend or move an admin's team or change an admin's allowed IPs.";
@@ -27,7 +27,7 @@ pub(crate) async fn check_owner_change(
 
 /// Checks that the caller is allowed to modify `key` at all, regardless of which fields change.
 pub(crate) async fn check_key_change(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
-    principal.authorize(Action::ChangeKey(&key.caller))?;
+    principal.authorize(Action::ChangeKey(&key.caller, key.user_role()))?;
     match key.caller.user().filter(|_| principal.role == Role::TeamLead && key.is_sign_in()) {
         Some(user) => principal.authorize(Action::ChangeSignInKey(&admin.identity.user_memberships(user).await?)),
         None => Ok(()),
@@ -40,7 +40,7 @@ pub(crate) async fn check_team_access(
     admin: &Admin,
     principal: &AdminPrincipal,
     team: &Owner,
-    change: &OwnerChange,
+    change: &OwnerPatch,
 ) -> Result<(), AdminError> {
     if team.scope.kind != ScopeKind::Team || principal.role == Role::RootAdmin {
         return Ok(());
@@ -51,7 +51,8 @@ pub(crate) async fn check_team_access(
         || change.allowed_ips.as_ref().is_some_and(|list| *list != team.allowed_ips);
     if let Some(name) = &change.profile {
         let profile = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name.trim());
-        changes_access |= profile.map(|profile| profile.allowed_ips).unwrap_or_default() != team.profile_allowed_ips;
+        changes_access |=
+            profile.map(|profile| profile.settings.allowed_ips).unwrap_or_default() != team.profile_rules.allowed_ips;
     }
     if changes_access && admin.identity.team_has_admin(TeamId(team.scope.id)).await? {
         return principal.require_root(ADMINS_AFFECTED);

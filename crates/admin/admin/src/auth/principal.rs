@@ -6,7 +6,7 @@ use engine::mcp::servers::CredentialError;
 use ledger::model::{Priority, ScopeKind, TeamId};
 use std::sync::Arc;
 use store::audit::Actor;
-use store::identity::{BudgetRequest, Caller, IdempotentRequest, Key, Owner, OwnerChange, RouteGroup, UserMemberships};
+use store::identity::{BudgetRequest, Caller, IdempotentRequest, Key, Owner, OwnerPatch, RouteGroup, UserMemberships};
 use store::model_patterns::ModelPatterns;
 use store::role::Role;
 
@@ -58,7 +58,7 @@ pub(crate) enum Action<'a> {
     /// Change a user's email address, which decides who can sign in as that user.
     ChangeEmail(&'a Owner, &'a UserMemberships),
     /// Change a team's rules, as opposed to its limits. `Priority` is the gateway's default priority.
-    ChangeTeamRules(&'a Owner, &'a OwnerChange, Priority),
+    ChangeTeamRules(&'a Owner, &'a OwnerPatch, Priority),
     /// Make the given team a user's primary team.
     MoveUser(&'a Owner, Option<TeamId>),
     /// Remove a user.
@@ -73,8 +73,8 @@ pub(crate) enum Action<'a> {
     /// Grant an API key the scope for the given route group. The `Role` is the role of the key's user, if the key has a
     /// user.
     GrantScope(RouteGroup, Option<Role>),
-    /// Change or revoke a key.
-    ChangeKey(&'a Caller),
+    /// Change or revoke a key. The `Role` is the role of the key's user, which can exceed the key's own.
+    ChangeKey(&'a Caller, Option<Role>),
     /// Change or revoke the internal key that represents a user's SSO sessions or tokens. `UserMemberships` describes
     /// that user's teams.
     ChangeSignInKey(&'a UserMemberships),
@@ -154,7 +154,7 @@ impl AdminPrincipal {
                 "Only an admin can grant the scope `own`, because it lets a key manage its user's other keys.",
             ),
             Action::GrantScope(..) => Ok(()),
-            Action::ChangeKey(key) => self.check_key(key),
+            Action::ChangeKey(key, user_role) => self.check_key(key, user_role),
             Action::ChangeSignInKey(ties) => self.check_memberships(ties),
             // The user's next sign-in would create the key again, without the admin's restrictions.
             Action::RevokeKey(key) => require(
@@ -193,8 +193,8 @@ impl AdminPrincipal {
 
     fn check_reissue(&self, key: &Key, default_priority: Priority) -> Result<(), AdminError> {
         let acts_as_user = key.caller.scopes.allows(RouteGroup::SelfService);
-        let is_within_team = key.owner_is_member && !acts_as_user && !key.exceeds_team(default_priority);
-        let message = "This key has access that you are not allowed to grant (its models, priority, scopes or user). \
+        let is_within_team = key.owner_is_member() && !acts_as_user && !key.exceeds_team(default_priority);
+        let message = "This key has access that you are not allowed to grant (its priority, scopes or user). \
                        Ask an admin to rotate or reassign it.";
         require(self.role != Role::TeamLead || is_within_team, message)
     }
@@ -293,10 +293,10 @@ impl AdminPrincipal {
 
     /// Checks that the caller can change a key. Only a root admin can change an admin's key. A team lead cannot change
     /// a key that has access to the admin routes.
-    fn check_key(&self, key: &Caller) -> Result<(), AdminError> {
+    fn check_key(&self, key: &Caller, user_role: Option<Role>) -> Result<(), AdminError> {
         self.require_view(key.team())?;
         let opens_admin_routes = key.scopes.allows(RouteGroup::Admin);
-        let needs_root = match key.role {
+        let needs_root = match user_role {
             Some(Role::TeamLead | Role::Auditor | Role::Finance) => opens_admin_routes && self.role == Role::TeamLead,
             role => opens_admin_routes || role.is_some_and(Role::is_admin),
         };
@@ -394,18 +394,18 @@ impl AdminPrincipal {
 
 /// Returns whether `change` gives `team` no access that it lacks. A name counts as access, because identity providers
 /// assign users to teams by name.
-fn only_narrows(team: &Owner, change: &OwnerChange, default_priority: Priority) -> bool {
+fn only_narrows(team: &Owner, change: &OwnerPatch, default_priority: Priority) -> bool {
     let is_within =
         |new: &[String], old: &[String]| old.is_empty() || !new.is_empty() && new.iter().all(|it| old.contains(it));
     let keeps = |new: &Option<String>, old: &str| new.as_ref().is_none_or(|new| new == old);
     let members = change.members.apply_to(team.members.clone());
     keeps(&change.name, &team.name)
-        && keeps(&change.profile, team.profile.as_deref().unwrap_or_default())
+        && keeps(&change.profile, &team.profile)
         && members.profile == team.members.profile
         && change.parent.is_none_or(|parent| parent == team.parent)
         && change.suspended.is_none_or(|is_suspended| is_suspended == team.suspended_at.is_some())
         && members.priority.unwrap_or(default_priority) >= team.members.priority.unwrap_or(default_priority)
-        && covers_models(&ModelPatterns::new(&team.members.models), &members.models)
+        && ModelPatterns::new(&team.members.models).covers(&members.models)
         && change.regions.as_ref().is_none_or(|regions| is_within(regions, &team.regions))
         && change.allowed_ips.as_ref().is_none_or(|list| is_within(&list.to_strings(), &team.allowed_ips.to_strings()))
 }
@@ -417,16 +417,10 @@ pub(crate) fn is_sign_in_or_same(credential: &Key, key: &Key) -> bool {
 }
 
 /// Returns whether `key` has no more access than a new key that `credential` could create. This requires that
-/// `credential` covers the key's allowed IP addresses and models, and that the key stays within the models and priority
-/// that its team allows.
+/// `credential` covers the key's allowed IP addresses and models, and that the key stays within the priority that
+/// its team allows.
 fn is_within_rights(key: &Key, credential: &Key, default_priority: Priority) -> bool {
     let has_same_networks = credential.allowed_ips.is_empty() || credential.allowed_ips == key.allowed_ips;
-    let models: Vec<&str> = key.caller.models.iter().collect();
-    has_same_networks && covers_models(&credential.caller.models, &models) && !key.exceeds_team(default_priority)
-}
-
-/// Returns whether the model list `allowed` permits every model or pattern in `models`. In both arguments, an empty
-/// list means all of the team's models.
-pub(crate) fn covers_models(allowed: &ModelPatterns, models: &[impl AsRef<str>]) -> bool {
-    allowed.is_empty() || !models.is_empty() && models.iter().all(|model| allowed.allows(model.as_ref()))
+    let has_same_models = ModelPatterns::new(&credential.models).covers(&key.models);
+    has_same_networks && has_same_models && !key.exceeds_team(default_priority)
 }

@@ -1,7 +1,7 @@
 //! The job that provides the team names and the remaining team budgets for `/metrics`.
 
 use crate::limits::quotas::QuotaLedger;
-use base::clock::boot_us;
+use base::clock::{boot_us, wall_us};
 use engine::App;
 use engine::observability::metrics::teams::{TeamBudget, TeamNames};
 use jobs::{Job, Schedule};
@@ -99,7 +99,7 @@ impl TeamReader {
 
 /// Returns each general or per-model limit of a team that contains a budget.
 fn limits_with_budgets(owner: &Owner, name: &Arc<str>) -> Vec<TeamLimits> {
-    let general = owner.limits.to_tenant_limits(owner.scope, owner.version);
+    let general = owner.limits.to_tenant_limits(owner.scope, owner.version, wall_us());
     let groups = owner.model_quotas.iter().map(|group| (group.models.join(","), group.to_tenant_limits(&general)));
     std::iter::once((String::new(), general))
         .chain(groups)

@@ -2,6 +2,7 @@
 //! tenant is read once.
 
 use crate::error::AdminError;
+use base::clock::wall_us;
 use ledger::model::{KeyId, Scope, ScopeKind, TeamId, TenantLimits};
 use replay::KeyPriority;
 use std::collections::HashMap;
@@ -54,9 +55,9 @@ impl TenantCache {
         }
         let found = match scope.kind {
             ScopeKind::Key => self.identity.key(&KeyRef::Id(KeyId(scope.id))).await.map(|key| {
-                let key_priority = key.caller.priority.0;
-                let ceiling = key.caller.ceiling.0;
-                let tier = key.caller.tier;
+                let key_priority = key.priority.0;
+                let ceiling = key.ceiling.0;
+                let tier = key.tier;
                 (
                     key.limits,
                     key.version,
@@ -89,13 +90,13 @@ impl Tenant {
     /// The first entry contains the limits for all models, paired with `None`. Each further entry contains a matching
     /// per-model quota, paired with its stored definition.
     pub(crate) fn limits_for(&self, names: &[&str]) -> Vec<(TenantLimits, Option<&ModelQuotas>)> {
-        let own_limits = self.limits.to_tenant_limits(self.scope, self.version);
+        let own_limits = self.limits.to_tenant_limits(self.scope, self.version, wall_us());
         let groups = self.groups.iter().filter(|(group, _)| names.iter().any(|name| group.patterns().allows(name)));
         let group_limits = groups.map(|(group, limits)| {
             (
                 TenantLimits {
                     clock: own_limits.clock,
-                    ..limits.to_tenant_limits(group.scope(self.scope), self.version)
+                    ..limits.to_tenant_limits(group.scope(self.scope), self.version, wall_us())
                 },
                 Some(group),
             )

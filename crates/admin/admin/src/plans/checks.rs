@@ -9,7 +9,7 @@ use gateway_config::{Config, TimeRule};
 use ledger::model::{Priority, ScopeKind, UserId};
 use serde_json::Value;
 use std::collections::HashMap;
-use store::identity::{MemberKeys, NewKey, NewOwner};
+use store::identity::{KeyPatch, KeySettings, MemberKeys, OwnerSettings};
 use store::time_rules::{RuleSubjects, check_name, parse_rule};
 
 /// Fails if a route would reject one of the `steps`. `served` is the configuration with the plan's models.
@@ -45,27 +45,27 @@ fn new_name(step: &Step) -> &str {
 }
 
 fn check_owner(kind: ScopeKind, step: &Step, fields: &JsonObject) -> Result<(), AdminError> {
-    let owner = NewOwner {
+    let owner = OwnerSettings {
         email: text(fields, "email"),
         tag: text(fields, "tag").unwrap_or_default(),
         regions: texts(fields, "regions"),
         members: MemberKeys { models: texts(fields, "member_models"), ..MemberKeys::default() },
-        ..NewOwner::named(kind, new_name(step))
+        ..OwnerSettings::named(kind, new_name(step))
     };
     Ok(owner.validate().map(drop)?)
 }
 
 fn check_key(step: &Step, fields: &JsonObject) -> Result<(), AdminError> {
     let priority = |field: &str| u8::try_from(fields.get(field)?.as_u64()?).ok().map(Priority);
-    let key = NewKey {
-        priority: priority("priority"),
-        ceiling: priority("priority_ceiling"),
+    let priorities =
+        KeyPatch { priority: priority("priority"), ceiling: priority("priority_ceiling"), ..KeyPatch::default() };
+    let key = KeySettings {
         // The validation depends only on whether the key has a user.
         user: fields.contains_key("user").then_some(UserId([0; 16])),
         models: texts(fields, "models"),
         tag: text(fields, "tag").unwrap_or_default(),
         end_user_source: text(fields, "people_by").unwrap_or_default(),
-        ..NewKey::named(new_name(step))
+        ..priorities.create(new_name(step), 0)
     };
     Ok(key.check(0)?)
 }

@@ -107,7 +107,7 @@ pub(crate) enum TeamCommand {
         #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
         sort: Option<String>,
     },
-    /// Show a team's details and limits.
+    /// Show a team's details, its effective rules, and whether its members can make requests.
     Show {
         /// Team name or ID.
         team: String,

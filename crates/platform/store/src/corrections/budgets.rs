@@ -4,6 +4,7 @@ use super::plan::Call;
 use crate::error::StoreError;
 use crate::identity::{Identity, KeyRef, ModelQuotas, OwnerRef};
 use crate::team_tree::TeamLinks;
+use base::clock::wall_us;
 use ledger::model::{CountedQuotas, KeyId, QuotaKind, Scope, ScopeKind, TeamId, TeamQuotas, TenantLimits, Windows};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
@@ -122,7 +123,7 @@ impl<'a> Budgets<'a> {
                 .identity
                 .key(&KeyRef::Id(KeyId(owner.id)))
                 .await
-                .map(|key| (key.limits, key.version, key.model_quotas)),
+                .map(|key| (key.limits, key.version, key.stored.model_quotas)),
             kind => self
                 .identity
                 .owner(kind, &OwnerRef::Id(owner.id))
@@ -130,7 +131,7 @@ impl<'a> Budgets<'a> {
                 .map(|one| (one.limits, one.version, one.model_quotas)),
         };
         Ok(vacant.insert(match found {
-            Ok((limits, version, groups)) => Some((limits.to_tenant_limits(owner, version), groups)),
+            Ok((limits, version, groups)) => Some((limits.to_tenant_limits(owner, version, wall_us()), groups)),
             Err(StoreError::NotFound(_)) => None,
             Err(error) => return Err(error),
         }))

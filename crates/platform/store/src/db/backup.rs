@@ -328,7 +328,7 @@ mod tests {
     use crate::audit::Actor;
     use crate::backup_files::row_lines;
     use crate::db::sql::sql;
-    use crate::identity::{Identity, NewKey};
+    use crate::identity::{Identity, KeySettings};
     use support::PostgresServer;
 
     impl Database {
@@ -346,7 +346,7 @@ mod tests {
         let file = |name: &str| format!("sqlite:{}", dir.path().join(name).display());
         let identity = Identity::open(&file("first.db")).await.unwrap();
         for name in NAMES {
-            identity.create_key(&NewKey::named(name), None, &Actor::node()).await.unwrap();
+            identity.create_key(&KeySettings::named(name), None, &Actor::node()).await.unwrap();
         }
         // The ID of this table is a short integer in PostgreSQL.
         let agreement = sql("INSERT INTO marketplace_agreement (id, version, document) VALUES (1, 2, '{}')");

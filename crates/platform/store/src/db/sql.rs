@@ -44,14 +44,14 @@ pub fn insert_sql(table: &'static str, columns: &str) -> Query {
 ///
 /// The list is padded to a length that is a power of eight by repeating its last value. This limits the number of
 /// distinct prepared statements.
-pub fn sql_with_list<V: Into<Value>>(text: &'static str, values: impl IntoIterator<Item = V>) -> Query {
+pub fn sql_with_list<V: Into<Value>>(text: impl Into<Cow<'static, str>>, values: impl IntoIterator<Item = V>) -> Query {
     let mut values: Vec<Value> = values.into_iter().map(Into::into).collect();
     if let Some(last) = values.last().cloned() {
         let sizes = std::iter::successors(Some(1), |size| Some(8 * size));
         let size = sizes.take_while(|size| size / 8 < values.len()).last().unwrap_or(1);
         values.resize(size, last);
     }
-    Query { list_len: Some(values.len()), values, ..sql(text) }
+    Query { list_len: Some(values.len()), values, ..Query::new(text.into(), None) }
 }
 
 /// Creates a `Query` with a large number of parameters, each used once and in order. `numbered` is the text for

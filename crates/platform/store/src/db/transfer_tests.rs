@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::audit::Actor;
-use crate::identity::{Identity, KeyChange, KeyRef, Limits, LimitsChange, NewKey, NewOwner, OwnerRef};
+use crate::identity::{Identity, KeyPatch, KeyRef, KeySettings, Limits, LimitsChange, OwnerRef, OwnerSettings};
 use crate::usage::{Rejections, UnsentReason, UnsentRequest};
 use ledger::model::{QuotaWindow, ScopeKind, TeamId, UserId};
 use support::PostgresServer;
@@ -54,9 +54,9 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
     let file = |name: &str| format!("sqlite:{}", dir.path().join(name).display());
     let first = opened(&file("first.db")).await;
     let actor = Actor::node();
-    let user = first.create_owner(NewOwner::named(ScopeKind::User, "O'Neil Łódź"), None, &actor).await.unwrap();
+    let user = first.create_owner(OwnerSettings::named(ScopeKind::User, "O'Neil Łódź"), None, &actor).await.unwrap();
     let (key, secret) = first
-        .create_key(&NewKey { user: Some(UserId(user.scope.id)), ..NewKey::named("app") }, None, &actor)
+        .create_key(&KeySettings { user: Some(UserId(user.scope.id)), ..KeySettings::named("app") }, None, &actor)
         .await
         .unwrap();
     usage(first.database(), 0, 40).await;
@@ -80,11 +80,11 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
         let id = KeyRef::Id(key.caller.key_id());
         let mut limits = LimitsChange::default();
         limits.set("rpm", Some(from.key(&id).await.unwrap().limits.rpm + 9));
-        let change = KeyChange { limits, ..KeyChange::default() };
+        let change = KeyPatch { limits, ..KeyPatch::default() };
         let changed = from.update_key(&id, &change, &actor).await.unwrap();
-        let (_, late) = from.create_key(&NewKey::named(&format!("late {round}")), None, &actor).await.unwrap();
+        let (_, late) = from.create_key(&KeySettings::named(&format!("late {round}")), None, &actor).await.unwrap();
         let limits = Limits::default().with_quota(QuotaWindow::Day.tokens(), 100);
-        let team = NewOwner { limits, ..NewOwner::named(ScopeKind::Team, &format!("team {round}")) };
+        let team = OwnerSettings { limits, ..OwnerSettings::named(ScopeKind::Team, &format!("team {round}")) };
         let team = from.create_owner(team, None, &actor).await.unwrap().scope;
         let quota = QuotaWindow::Day.tokens();
         let soon = base::clock::wall_us() + 60_000_000;
@@ -98,11 +98,11 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
         assert_eq!(to.key(&id).await.unwrap().limits, changed.limits);
         to.lookup(late.expose()).await.unwrap();
         // Both databases now receive writes. The newer version in the destination is kept.
-        to.update_key(&id, &KeyChange { tag: Some("new".into()), ..KeyChange::default() }, &actor).await.unwrap();
-        to.update_key(&id, &KeyChange { tag: Some("newer".into()), ..KeyChange::default() }, &actor).await.unwrap();
-        from.update_key(&id, &KeyChange { tag: Some("old".into()), ..KeyChange::default() }, &actor).await.unwrap();
+        to.update_key(&id, &KeyPatch { tag: Some("new".into()), ..KeyPatch::default() }, &actor).await.unwrap();
+        to.update_key(&id, &KeyPatch { tag: Some("newer".into()), ..KeyPatch::default() }, &actor).await.unwrap();
+        from.update_key(&id, &KeyPatch { tag: Some("old".into()), ..KeyPatch::default() }, &actor).await.unwrap();
         assert_eq!(mover.sync_changes(&mut moved.cursor).await.unwrap(), 1);
-        assert_eq!(to.key(&id).await.unwrap().tag.as_deref(), Some("newer"));
+        assert_eq!(to.key(&id).await.unwrap().tag, "newer");
         // The destination updates its totals automatically.
         usage(to.database(), 1_000, 1).await;
         assert_eq!(sums(to.database()).await.len(), sums(from.database()).await.len() + 1);
@@ -166,7 +166,8 @@ async fn a_change_that_commits_after_later_changes_is_copied() {
     let from = opened(&server.create_database("first").unwrap()).await;
     let to = opened(&format!("sqlite:{}", dir.path().join("second.db").display())).await;
     let actor = Actor::node();
-    let create = async |name| from.create_owner(NewOwner::named(ScopeKind::Team, name), None, &actor).await.unwrap();
+    let create =
+        async |name| from.create_owner(OwnerSettings::named(ScopeKind::Team, name), None, &actor).await.unwrap();
     let teams = [create("red").await.scope.id, create("blue").await.scope.id];
     let mover = DatabaseTransfer::start(from.database().clone(), to.database().clone()).await.unwrap();
     let before_copy = begin_tagging(from.database(), TeamId(teams[0])).await;
@@ -183,7 +184,7 @@ async fn a_change_that_commits_after_later_changes_is_copied() {
     assert_eq!(mover.sync_changes(&mut moved.cursor).await.unwrap(), 1);
     assert_eq!(mover.sync_changes(&mut moved.cursor).await.unwrap(), 0);
     for team in teams {
-        assert_eq!(to.owner(ScopeKind::Team, &OwnerRef::Id(team)).await.unwrap().tag.as_deref(), Some("late"));
+        assert_eq!(to.owner(ScopeKind::Team, &OwnerRef::Id(team)).await.unwrap().tag, "late");
     }
     let count = sql("SELECT count(*) AS n FROM audit_events");
     assert_eq!(to.database().fetch_all(count).await.unwrap()[0].unsigned("n").unwrap(), 1_505);

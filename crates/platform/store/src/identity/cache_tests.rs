@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::identity::Tier;
-use crate::model_patterns::ModelPatterns;
 use ledger::model::Priority;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -16,7 +15,6 @@ fn caller(expires_at: Option<u64>) -> Arc<Caller> {
         ceiling: Priority(5),
         tenants: Arc::default(),
         session: None,
-        models: ModelPatterns::default(),
         scopes: Default::default(),
         role: None,
         expires_at,

@@ -7,8 +7,8 @@ use super::breaker::StoreDown;
 use super::report_queue::ReportSize;
 use super::store::{DailyUsage, ListPage, OutboxRow, Store};
 use super::{
-    Database, IdempotentRequest, Identity, Key, KeyChange, KeyHash, KeyRef, NewKey, NewOwner, Owner, OwnerChange,
-    OwnerRef, Secret,
+    Database, IdempotentRequest, Identity, Key, KeyHash, KeyPatch, KeyRef, KeySettings, Owner, OwnerPatch, OwnerRef,
+    OwnerSettings, Secret,
 };
 use crate::audit::Actor;
 use crate::db::{Lane, commit_watch};
@@ -28,7 +28,7 @@ impl Identity {
     /// Creates a key and returns it with its secret. The secret cannot be retrieved later.
     pub fn create_key<'a>(
         &'a self,
-        new: &'a NewKey,
+        new: &'a KeySettings,
         idempotency: Option<&'a IdempotentRequest>,
         actor: &'a Actor,
     ) -> BoxFuture<'a, Result<(Key, Secret), StoreError>> {
@@ -71,7 +71,7 @@ impl Identity {
     }
 
     /// Updates a key.
-    pub async fn update_key(&self, which: &KeyRef, change: &KeyChange, actor: &Actor) -> Result<Key, StoreError> {
+    pub async fn update_key(&self, which: &KeyRef, change: &KeyPatch, actor: &Actor) -> Result<Key, StoreError> {
         let (key, hashes) = self.write(self.store().update_key_settings(which, change, actor)).await?;
         self.evict_from_caches(&hashes).await;
         Ok(key)
@@ -115,7 +115,11 @@ impl Identity {
     /// searches the in-memory cache and the key snapshot instead, so that keys can be revoked during an outage.
     pub async fn key_to_revoke(&self, which: &KeyRef) -> Result<(Arc<Caller>, Vec<KeyHash>), StoreError> {
         let store_error = match self.key_with_hashes(which).await {
-            Ok((key, hashes)) => return Ok((key.caller, hashes)),
+            Ok((key, hashes)) => {
+                // The revocation must outlast a suspension, and the key is protected by its user's role.
+                let caller = Caller { expires_at: key.expires_at, role: key.user_role(), ..Caller::clone(&key.caller) };
+                return Ok((Arc::new(caller), hashes));
+            }
             Err(StoreError::Down(error)) => StoreError::Down(error),
             Err(error) => return Err(error),
         };
@@ -126,8 +130,8 @@ impl Identity {
         };
         let remembered = self.inner.cache.find(is_match);
         let found = remembered.or_else(|| {
-            let (hash, record) = self.inner.layers.snapshot().search(|record| is_match(&record.to_caller(None)))?;
-            Some((hash, Arc::new(record.to_caller(None))))
+            let (hash, record) = self.inner.layers.snapshot().search(|record| is_match(&record.to_caller(None, 0)))?;
+            Some((hash, Arc::new(record.to_caller(None, 0))))
         });
         found.map(|(hash, caller)| (caller, vec![hash])).ok_or(store_error)
     }
@@ -154,7 +158,7 @@ impl Identity {
     /// Creates a user or a team.
     pub async fn create_owner(
         &self,
-        new: NewOwner,
+        new: OwnerSettings,
         idempotency: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<Owner, StoreError> {
@@ -166,7 +170,7 @@ impl Identity {
     /// `should_commit` is `false` (a dry run).
     pub async fn create_users(
         &self,
-        new: Vec<(usize, NewOwner)>,
+        new: Vec<(usize, OwnerSettings)>,
         should_commit: bool,
         actor: &Actor,
     ) -> Result<Vec<(usize, StoreError)>, StoreError> {
@@ -212,7 +216,7 @@ impl Identity {
         &self,
         kind: ScopeKind,
         which: &OwnerRef,
-        change: &OwnerChange,
+        change: &OwnerPatch,
         actor: &Actor,
     ) -> Result<Owner, StoreError> {
         let owner = self.write(self.store().update_owner(kind, which, change, actor)).await?;

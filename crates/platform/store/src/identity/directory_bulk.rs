@@ -1,6 +1,5 @@
 //! Directory operations that affect many entries: profiles, and imports from spreadsheets and other gateways.
 
-use super::owners::OwnerRef;
 use super::store::Store;
 use super::{
     Identity, ImportEntry, Key, KeyHash, LimitsChange, ModelQuotaOwner, Owner, Profile, QuotaIncrease, ReportSize,
@@ -10,6 +9,7 @@ use crate::error::StoreError;
 use futures_util::future::BoxFuture;
 use gateway_config::AllowedIps;
 use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind};
+use tenants::owner::OwnerRef;
 
 impl Identity {
     /// Returns the keys with these IDs, in any order. Pass at most one page of IDs.

@@ -289,9 +289,9 @@ mod tests {
             let now = cluster_wall_us();
             let company = ann("company", true);
             let (person, first) = identity.sign_in(&company, now + HOUR_US, Some(now - 1)).await.unwrap();
-            let new = crate::identity::NewKey {
+            let new = crate::identity::KeySettings {
                 user: Some(UserId(person.scope.id)),
-                ..crate::identity::NewKey::named("laptop")
+                ..crate::identity::KeySettings::named("laptop")
             };
             let (_, own) = identity.create_key(&new, None, &Actor::root()).await.unwrap();
             assert_eq!(identity.lookup(own.expose()).await.unwrap_err(), LookupError::Expired);

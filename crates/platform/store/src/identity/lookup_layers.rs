@@ -7,9 +7,7 @@
 use super::breaker::{Breaker, StoreDown};
 use super::cache::{Cache, CacheEpoch};
 use super::lookup_coalescing::QueryBatcher;
-use super::owner_list::OwnerVersion;
 use super::owner_names::OwnerNames;
-use super::record::Record;
 use super::redis::{CachedRecord, Redis};
 use super::report_queue::ReportQueue;
 use super::secret::KeyHash;
@@ -18,12 +16,15 @@ use super::store::{KeyMatch, Store};
 use super::{Caller, Lookup, LookupCounts, LookupError};
 use crate::db::Lane;
 use crate::role::Role;
+use base::clock::wall_us;
 use ledger::model::{Scope, ScopeKind, TenantLimits};
 use parking_lot::RwLock;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tenants::owner_list::OwnerVersion;
+use tenants::policy::Policy;
 
 /// The value that marks a response as served in degraded mode, because its API key was authenticated from the local key
 /// snapshot while the key stores were down.
@@ -74,7 +75,7 @@ pub(super) struct Layers {
 /// The batch queues for queries to the stores.
 #[derive(Debug, Default)]
 pub(super) struct QueryBatchers {
-    redis: Arc<QueryBatcher<KeyHash, Option<Record>>>,
+    redis: Arc<QueryBatcher<KeyHash, Option<Policy>>>,
     sql: Arc<QueryBatcher<KeyHash, Option<KeyMatch>>>,
     /// The queue of writes to Redis.
     redis_writes: Arc<QueryBatcher<CachedRecord, ()>>,
@@ -84,7 +85,7 @@ pub(super) struct QueryBatchers {
 /// record, to be cached in Redis.
 pub(super) struct LayerResult {
     pub(super) lookup: Lookup,
-    pub(super) promote: Option<Record>,
+    pub(super) promote: Option<Policy>,
     /// Whether the result came from an expired cache entry or the local snapshot, because neither Redis nor the
     /// database responded.
     pub(super) is_unconfirmed: bool,
@@ -151,7 +152,7 @@ impl Layers {
             key = record.prefix,
             "authenticated a key from the local snapshot because the key stores are unavailable"
         );
-        self.apply_ledger(hash, self.without_outdated_role(Arc::new(record.to_caller(Some(FROM_SNAPSHOT)))))
+        self.apply_ledger(hash, self.without_outdated_role(Arc::new(record.to_caller(Some(FROM_SNAPSHOT), wall_us()))))
     }
 
     /// Downgrades a cached caller to the `GatewayUser` role if the ledger shows that its key or user has changed since
@@ -165,7 +166,7 @@ impl Layers {
         Arc::new(Caller { role: Some(Role::GatewayUser), ..Caller::clone(&caller) })
     }
 
-    async fn query_redis(self: &Arc<Self>, hash: &KeyHash) -> Option<Record> {
+    async fn query_redis(self: &Arc<Self>, hash: &KeyHash) -> Option<Policy> {
         self.redis.as_ref()?;
         let layers = Arc::clone(self);
         let run_batch = move |hashes: Vec<KeyHash>| {
@@ -218,8 +219,8 @@ impl Layers {
         self.sql_breaker.query(store.find_keys(hashes)).await
     }
 
-    pub(super) fn resolve_record(&self, hash: &KeyHash, record: &Record, degraded: Option<&'static str>) -> Lookup {
-        self.apply_ledger(hash, Arc::new(record.to_caller(degraded)))
+    pub(super) fn resolve_record(&self, hash: &KeyHash, record: &Policy, degraded: Option<&'static str>) -> Lookup {
+        self.apply_ledger(hash, Arc::new(record.to_caller(degraded, wall_us())))
     }
 
     /// Applies the ledger's state to a caller. Rejects a revoked or suspended caller, and substitutes newer limits if
@@ -249,8 +250,8 @@ impl Layers {
         Ok(Arc::new(caller))
     }
 
-    fn is_current(&self, record: &Record) -> bool {
-        self.are_current(record.to_caller(None).owners.as_slice().iter())
+    fn is_current(&self, record: &Policy) -> bool {
+        self.are_current(record.owner_list().as_slice().iter())
     }
 
     fn are_current<'a>(&self, mut owners: impl Iterator<Item = &'a OwnerVersion>) -> bool {
@@ -275,7 +276,7 @@ impl Layers {
     }
 
     /// Writes a key's record to Redis on a best-effort basis.
-    pub(super) async fn cache_in_redis(self: &Arc<Self>, hash: KeyHash, record: Record) {
+    pub(super) async fn cache_in_redis(self: &Arc<Self>, hash: KeyHash, record: Policy) {
         if self.redis.is_none() {
             return;
         }

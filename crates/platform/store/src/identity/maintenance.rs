@@ -2,14 +2,13 @@
 
 use super::breaker::Probe;
 use super::lookup_layers::{Layers, jittered};
-use super::record::Record;
 use super::redis::Redis;
-use super::secret::KeyHash;
 use super::snapshot::Builder;
 use crate::db::Database;
 use crate::error::StoreError;
 use base::clock::wall_us;
 use jobs::{Job, Jobs, Reporter};
+use ledger::model::KeyId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -123,18 +122,13 @@ async fn refresh(layers: &Layers, watermarks: &mut SnapshotWatermarks) -> Result
         return Ok(());
     }
     let mut builder = Builder::default();
-    let mut after: Option<KeyHash> = None;
-    loop {
-        let page = layers.durable.active_keys(after.as_ref(), PAGE_SIZE).await?;
-        let Some((last, ..)) = page.last() else { break };
-        after = Some(*last);
-        for (hash, record, previous) in page {
-            layers.names.remember(&record);
-            if let Some((previous, until)) = previous.filter(|(_, until)| *until > taken_wall_us) {
-                let ends = record.expires_at.map_or(until, |at| at.min(until));
-                builder.add(&previous, &Record { expires_at: Some(ends), ..record.clone() });
-            }
-            builder.add(&hash, &record);
+    let mut after = Some(KeyId([0; 16]));
+    while let Some(cursor) = after {
+        let (secrets, last) = layers.durable.active_secrets(cursor, PAGE_SIZE, taken_wall_us).await?;
+        after = last;
+        for (hash, policy) in secrets {
+            layers.names.remember(&policy);
+            builder.add(&hash, &policy);
         }
     }
     let snapshot = jobs::blocking::try_run(move || builder.write(&path, taken_wall_us));

@@ -5,70 +5,59 @@
 //! the in-memory cache first, and then Redis, the database and the snapshot. See [`layers`].
 
 mod access;
-mod admin_settings;
 mod breaker;
 #[cfg(test)]
 mod bursts_tests;
 mod cache;
-mod caller;
-mod delegation;
 mod directory;
 mod directory_bulk;
 mod federated;
-mod fields;
-mod key;
-mod limits;
 mod lookup_coalescing;
 mod lookup_counts;
 mod lookup_layers;
 mod maintenance;
-mod model_quotas;
 mod money;
-mod owner_list;
 mod owner_names;
-mod owners;
 mod payers;
 mod record;
 mod redis;
 mod report_queue;
 mod round_trip;
 mod scim;
-mod scopes;
 mod secret;
-mod session_limits;
 mod snapshot;
 mod source;
 pub(crate) mod store;
-mod tag;
-mod tier;
 
 pub use access::{ConsoleSession, SignInSecret, UserMemberships};
-pub use admin_settings::AdminSettings;
-pub use caller::{Caller, CallerDetails};
-pub use delegation::Delegation;
 pub use federated::{FederatedIdentity, TokenVerifier};
-pub use fields::NAME_CHARS_MAX;
-pub use key::{Key, KeyChange, KeyRef, NewKey};
-pub use limits::limit_table::{LIMITS, LimitRow, quota_rows};
-pub use limits::soft_quotas::{SoftQuotas, parse_quota, quota_name};
-pub use limits::time_zone::ZoneName;
-pub use limits::{LIMIT_MAX, Limits, LimitsChange};
 pub use lookup_counts::LookupCounts;
 pub use lookup_layers::LedgerView;
-pub use model_quotas::ModelQuotas;
 pub use money::Dollars;
 pub use money::parse_nano_usd;
-pub use owner_list::{OwnerList, OwnerVersion};
-pub use owners::{MemberKeys, MemberKeysChange, NewOwner, Owner, OwnerChange, OwnerRef};
 pub use payers::{PayerError, TEAM_HEADER};
 pub use scim::{ScimActivity, ScimCondition, ScimDirectory, ScimEdit, ScimKind, ScimPage};
 pub use scim::{ScimQuery, ScimRejection, ScimResource};
-pub use scopes::{RouteGroup, Scopes};
 pub use secret::{KeyHash, Secret};
-pub use session_limits::SessionTerms;
-pub use source::Source;
-pub use store::{IdempotentRequest, ImportEntry, ImportedKey, ImportedOwner, ListPage, PAGE_SIZE, Profile};
-pub use tier::Tier;
+pub use store::{IdempotentRequest, ImportEntry, ImportedKey, ImportedOwner, ListPage, PAGE_SIZE};
+pub use tenants::admin_settings::AdminSettings;
+pub use tenants::caller::{Caller, CallerDetails};
+pub use tenants::delegation::Delegation;
+pub use tenants::fields::NAME_CHARS_MAX;
+pub use tenants::key::{KeyPatch, KeyRef, KeySettings};
+pub use tenants::limits::limit_table::{LIMITS, LimitRow, quota_rows};
+pub use tenants::limits::soft_quotas::{SoftQuotas, parse_quota, quota_name};
+pub use tenants::limits::time_zone::ZoneName;
+pub use tenants::limits::{LIMIT_MAX, Limits, LimitsChange};
+pub use tenants::model_quotas::ModelQuotas;
+pub use tenants::owner::{MemberKeys, MemberKeysPatch, Owner, OwnerPatch, OwnerRef, OwnerSettings};
+pub use tenants::owner_list::{OwnerList, OwnerVersion};
+pub use tenants::profile::Profile;
+pub use tenants::resolve::{Key, Owners};
+pub use tenants::scopes::{RouteGroup, Scopes};
+pub use tenants::session_limits::SessionTerms;
+pub use tenants::source::Source;
+pub use tenants::tier::Tier;
 
 pub use report_queue::ReportSize;
 pub use secret::MCP_TOKEN_PREFIX;
@@ -78,10 +67,9 @@ pub use store::{AuditPosition, LostChanges, Repair, TenantList, TenantState};
 pub use store::{BudgetRequest, BudgetRequestFilter, BudgetRequestStatus};
 pub use store::{ConnectedClient, McpClient, McpConsent};
 pub use store::{DailyUsage, LedgerChange, ModelQuotaOwner, OutboxRow, QuotaIncrease};
-pub use tag::{InvalidTag, TAG_CHARS_MAX, read_tag};
+pub use tenants::tag::{InvalidTag, TAG_CHARS_MAX, read_tag};
 
 use crate::db::{Database, DatabaseError, Schema};
-use crate::model_patterns::ModelPatterns;
 use breaker::Breaker;
 use cache::{Cache, CacheVerdict};
 use federated::TokenCache;
@@ -386,7 +374,7 @@ impl Identity {
         let tenant = |id, requests, tokens_per_day: Option<u64>| TenantLimits {
             requests,
             quotas: Quotas::default().with(QuotaWindow::Day.tokens(), tokens_per_day.map(QuotaLimit::hard)),
-            ..Limits::default().to_tenant_limits(Scope { kind: ScopeKind::Key, id }, 1)
+            ..Limits::default().to_tenant_limits(Scope { kind: ScopeKind::Key, id }, 1, 0)
         };
         let key_id = derived_id(b"key", presented.as_bytes());
         let address = client.map_or_else(|| "unknown".to_owned(), |client| client.to_string());
@@ -403,7 +391,6 @@ impl Identity {
                 tenant(derived_id(b"address", address.as_bytes()), Some(rate), None),
             ]),
             session: None,
-            models: ModelPatterns::default(),
             scopes: Scopes::default(),
             role: None,
             expires_at: None,

@@ -3,14 +3,14 @@
 //! Key records in Redis and in the snapshot contain no such names. A node learns a name whenever it reads one of the
 //! owner's keys from the database. It queries the database for a name alone only if a routing rule needs the name.
 
-use super::owner_list::OwnerVersion;
-use super::record::Record;
 use super::{Caller, Identity};
 use ledger::model::{Scope, ScopeKind};
 use lru::LruCache;
 use parking_lot::Mutex;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use tenants::owner_list::OwnerVersion;
+use tenants::policy::Policy;
 
 const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(20_000).expect("not zero");
 
@@ -30,8 +30,8 @@ impl Identity {
     /// Returns the name of the caller's team, and reads it from the database if this node does not know it yet. Returns
     /// `None` if the caller has no team or the database is unavailable.
     pub async fn team_name(&self, caller: &Caller) -> Option<Arc<str>> {
-        if let Some(name) = &caller.details.team_name {
-            return Some(name.clone());
+        if let Some(name) = caller.team_name() {
+            return Some(name.into());
         }
         let OwnerVersion { scope, version } = caller.owners.find(ScopeKind::Team)?;
         let cache = &self.inner.layers.names.0;
@@ -46,7 +46,7 @@ impl Identity {
 
 impl OwnerNames {
     /// Caches the user name and team name of a key record that was read from the database.
-    pub(super) fn remember(&self, record: &Record) {
+    pub(super) fn remember(&self, record: &Policy) {
         for (kind, owner) in [(ScopeKind::User, &record.user), (ScopeKind::Team, &record.team)] {
             if let Some(owner) = owner
                 && let Some(name) = &owner.name
@@ -58,7 +58,7 @@ impl OwnerNames {
 
     /// Fills in the cached user and team names of a key record from Redis or the snapshot, which do not store names. A
     /// name that was cached for a different version of the user or team is skipped, because it may have changed.
-    pub(super) fn fill_names(&self, mut record: Record) -> Record {
+    pub(super) fn fill_names(&self, mut record: Policy) -> Policy {
         for (kind, owner) in [(ScopeKind::User, &mut record.user), (ScopeKind::Team, &mut record.team)] {
             let Some(owner) = owner else { continue };
             let known = self.0.lock().get(&Scope { kind, id: owner.id }).cloned();

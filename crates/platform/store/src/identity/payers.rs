@@ -4,9 +4,7 @@
 //! The payer replaces the key's own user or team, so later steps need no special handling. Payers have
 //! a separate cache, so that a hundred thousand end users do not evict any keys.
 
-use super::delegation::common_models;
 use super::lookup_layers::jittered;
-use super::record::{OwnerLimits, Record};
 use super::secret::KeyHash;
 use super::store::end_user_identity;
 use super::{Caller, Identity, Owner};
@@ -18,6 +16,9 @@ use parking_lot::Mutex;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
+use tenants::fields::non_empty;
+use tenants::policy::{OwnerPolicy, Policy};
+use tenants::resolve::team_policies;
 
 /// The header with which a member of several teams selects the team to bill.
 pub const TEAM_HEADER: &str = "x-tokligence-team";
@@ -44,9 +45,6 @@ pub enum PayerError {
     /// The key's user is not a member of the team, or the team is suspended.
     #[error("This API key cannot bill the team in the X-Tokligence-Team header. Run `gateway me` to list your teams.")]
     NotMember,
-    /// The team has no access to any of the key's models.
-    #[error("The team in the X-Tokligence-Team header does not have access to any of this API key's models.")]
-    NoModels,
     /// The end user or team cannot be verified because the database is unavailable.
     #[error("The gateway cannot verify the user or team because its key database is unavailable. Try again later.")]
     StoresDown,
@@ -55,58 +53,24 @@ pub enum PayerError {
 /// A user or a team that can be billed.
 #[derive(Clone, Debug)]
 struct Payer {
-    limits: OwnerLimits,
+    limits: OwnerPolicy,
     is_rejected: bool,
     priority: Option<Priority>,
     /// The teams above a team, starting with its parent.
-    ancestors: Vec<OwnerLimits>,
+    ancestors: Vec<OwnerPolicy>,
 }
 
 impl Payer {
-    fn with_ancestors(owner: Owner, ancestors: Vec<Owner>) -> Self {
-        let mut payer = Self::from(owner);
-        for Self { limits, is_rejected, priority, .. } in ancestors.into_iter().map(Self::from) {
-            payer.is_rejected |= is_rejected;
-            payer.ancestors.push(OwnerLimits { member_priority: priority.unwrap_or_default().0, ..limits });
-        }
-        payer
-    }
-}
-
-impl From<Owner> for Payer {
-    fn from(owner: Owner) -> Self {
-        let Owner {
-            scope,
-            name,
-            version,
-            limits,
-            model_quotas,
-            members,
-            regions,
-            allowed_ips,
-            profile_allowed_ips,
-            profile,
-            ..
-        } = owner;
-        let allowed_ips = [allowed_ips, profile_allowed_ips].into_iter().filter(|list| !list.is_empty()).collect();
-        Self {
-            limits: OwnerLimits {
-                id: scope.id,
-                // An end user's stored name includes the name of the API key, which end users do not know.
-                name: (!scope.is_end_user()).then(|| name.into()),
-                version,
-                limits,
-                model_quotas,
-                mcp_profile: profile,
-                member_models: members.models,
-                member_priority: 0,
-                regions,
-                allowed_ips,
-            },
-            is_rejected: owner.removed_at.is_some() || owner.suspended_at.is_some(),
-            priority: members.priority,
-            ancestors: Vec::new(),
-        }
+    fn new(owner: Owner, ancestors: Vec<Owner>) -> Self {
+        let mut limits = OwnerPolicy::from(&owner);
+        // An end user's stored name includes the name of the API key, which end users do not know.
+        limits.name = limits.name.filter(|_| !owner.scope.is_end_user());
+        // End users are not reloaded when their profile gets its first MCP grant.
+        limits.mcp_profile = non_empty(&owner.profile).map(str::to_owned);
+        let priority = owner.members.priority;
+        let all: Vec<_> = [owner].into_iter().chain(ancestors).map(Arc::new).collect();
+        let is_rejected = all.iter().any(|owner| owner.removed_at.is_some() || owner.suspended_at.is_some());
+        Self { limits, is_rejected, priority, ancestors: team_policies(&all).1 }
     }
 }
 
@@ -147,7 +111,7 @@ impl Identity {
     /// # Errors
     /// Returns a [`PayerError`] if the name is too long, or the end user is suspended or was removed.
     pub async fn caller_for_end_user(&self, caller: &Arc<Caller>, name: &str) -> Result<Arc<Caller>, PayerError> {
-        let record = caller.details.record.as_deref();
+        let record = caller.policy();
         let name = name.trim();
         let Some((record, end_users)) = record.and_then(|record| Some((record, record.end_users.as_ref()?))) else {
             return Ok(caller.clone());
@@ -168,9 +132,9 @@ impl Identity {
             Some(payer) => payer.limits.clone(),
             // Without the database, count usage under the same ID with the limits for new end users. Any version in the
             // ledger takes precedence over these limits.
-            None => OwnerLimits { id: scope.id, limits: end_users.limits, ..OwnerLimits::default() },
+            None => OwnerPolicy { id: scope.id, limits: end_users.limits, ..OwnerPolicy::default() },
         };
-        let record = Record { user: Some(user), ..record.clone() };
+        let record = Policy { user: Some(user), ..record.clone() };
         self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::EndUserRejected)
     }
 
@@ -180,7 +144,7 @@ impl Identity {
     /// # Errors
     /// Returns a [`PayerError`] if the key cannot bill this team.
     pub async fn caller_for_team(&self, caller: &Arc<Caller>, team: &str) -> Result<Arc<Caller>, PayerError> {
-        let (Some(record), Some(user)) = (caller.details.record.as_deref(), caller.user()) else {
+        let (Some(record), Some(user)) = (caller.policy(), caller.user()) else {
             return Err(PayerError::NotMember);
         };
         if team.len() > NAME_BYTES_MAX {
@@ -198,8 +162,7 @@ impl Identity {
             _ => return Err(PayerError::NotMember),
         };
         let most_urgent = payer.priority.map_or(0, |priority| priority.0);
-        let record = Record {
-            models: common_models(&record.models, &payer.limits.member_models).ok_or(PayerError::NoModels)?,
+        let record = Policy {
             priority: record.priority.max(most_urgent),
             ceiling: record.ceiling.max(most_urgent),
             team: Some(payer.limits.clone()),
@@ -220,7 +183,7 @@ impl Identity {
     ) -> CachedPayer {
         let layers = &self.inner.layers;
         let payers = &self.inner.payers;
-        let is_outdated = |&OwnerLimits { id, version, .. }: &OwnerLimits| {
+        let is_outdated = |&OwnerPolicy { id, version, .. }: &OwnerPolicy| {
             let newer = layers.ledger.get().and_then(|ledger| ledger.newer_limits(Scope { kind, id }, version));
             newer.is_some_and(|limits| limits.store_version() > version)
         };
@@ -237,7 +200,7 @@ impl Identity {
             let Some(owner) = query.await? else { return Ok(None) };
             let ancestors =
                 if owner.parent.is_some() { self.store().ancestors(TeamId(owner.scope.id)).await? } else { Vec::new() };
-            Ok(Some(Arc::new(Payer::with_ancestors(owner, ancestors))))
+            Ok(Some(Arc::new(Payer::new(owner, ancestors))))
         };
         let (payer, is_unconfirmed) = match tokio::time::timeout(timeout, Box::pin(self.read(load))).await {
             Ok(Ok(payer)) => (payer, false),

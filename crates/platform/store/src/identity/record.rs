@@ -1,21 +1,22 @@
-//! The stored record of a key with all its restrictions, and the binary encoding used by Redis and the snapshot.
+//! The binary record in which Redis and the snapshot store a key's policy.
 //!
 //! Shape: `version u8 | hash 32 | fields`. Integers use LEB128, and strings and lists are length-prefixed. A corrupt
 //! record or one with an unsupported version counts as a miss, and the next layer is queried.
 
-use super::limits::Limits;
-use super::limits::limit_table::VALUE_COUNT;
-use super::limits::time_zone::ZoneName;
-use super::model_quotas::{self, ModelQuotas};
-use super::scopes::Scopes;
 use super::secret::KeyHash;
-use super::tier::Tier;
 use crate::role::Role;
 use gateway_config::AllowedIps;
 use ledger::model::KeyId;
-use std::sync::Arc;
+use tenants::limits::Limits;
+use tenants::limits::limit_table::VALUE_COUNT;
+use tenants::limits::time_zone::ZoneName;
+use tenants::model_patterns::ModelPatterns;
+use tenants::model_quotas;
+use tenants::policy::{EndUserSettings, OwnerPolicy, Policy};
+use tenants::scopes::Scopes;
+use tenants::tier::Tier;
 
-/// The version in which records are written. Each earlier version ends sooner, and `Record::decode` reads them all.
+/// The version in which records are written. Each earlier version ends sooner, and `decode` reads them all.
 const VERSION: u8 = 7;
 const OLDEST_VERSION: u8 = 2;
 
@@ -23,211 +24,158 @@ const OLDEST_VERSION: u8 = 2;
 /// of the limits that were added after version 5 follow it.
 const ZONE_INDEX: usize = 29;
 
-/// The stored data of an active API key, including the limits of its user and team.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Record {
-    pub(super) id: KeyId,
-    pub(super) name: String,
-    pub(super) prefix: String,
-    pub(super) tier: Tier,
-    pub(super) priority: u8,
-    pub(super) ceiling: u8,
-    pub(super) version: u64,
-    pub(super) limits: Limits,
-    pub(super) user: Option<OwnerLimits>,
-    pub(super) team: Option<OwnerLimits>,
-    /// The teams above `team`, starting with its parent.
-    pub(super) ancestors: Vec<OwnerLimits>,
-    pub(super) role: Option<Role>,
-    pub(super) scopes: Scopes,
-    pub(super) models: Vec<String>,
-    /// The time at which the secret that was used to look up this record expires, in microseconds since the Unix epoch.
-    /// It is per secret, because a rotated key's old and new secrets expire at different times.
-    pub(super) expires_at: Option<u64>,
-    pub(super) model_quotas: Vec<ModelQuotas>,
-    pub(super) end_users: Option<EndUserSettings>,
-    /// The key's profile, if the profile has an MCP grant.
-    pub(super) mcp_profile: Option<String>,
-    /// Whether a team lead can know the key's secret.
-    pub(super) is_secret_shared: bool,
-    /// The IP allow-lists of the key, its profile and its user's profile. Empty lists are omitted.
-    pub(super) allowed_ips: Vec<AllowedIps>,
+/// The prefix of a list entry that 0.3.0 must not match. No model name contains it.
+const HIDDEN: char = '\0';
+
+/// Encodes the fields that MCP grants depend on.
+fn encode_mcp(record: &Policy, out: &mut Vec<u8>) {
+    out.push(u8::from(record.is_secret_shared));
+    let owners = record.user.iter().chain(&record.team).map(|owner| &owner.mcp_profile);
+    for profile in owners.chain([&record.mcp_profile]) {
+        put_text(out, profile.as_deref().unwrap_or_default());
+    }
 }
 
-/// The settings of an API key that is shared by many end users: how a request identifies its end user, and which limits
-/// new end users get.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct EndUserSettings {
-    /// The source of the end-user identity in a request: the name of an HTTP header, or `user` for the `user` field of
-    /// the request body.
-    pub(super) source: String,
-    /// The limits for a new end user.
-    pub(super) limits: Limits,
+fn decode_mcp(record: &mut Policy, fields: &mut FieldReader<'_>) -> Option<()> {
+    record.is_secret_shared = fields.byte()? > 0;
+    let owners = record.user.iter_mut().chain(&mut record.team).map(|owner| &mut owner.mcp_profile);
+    for profile in owners.chain([&mut record.mcp_profile]) {
+        *profile = Some(fields.text()?).filter(|name| !name.is_empty());
+    }
+    Some(())
 }
 
-/// The limits and restrictions of a key's user or team.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct OwnerLimits {
-    pub(super) id: [u8; 16],
-    /// The name of the user or team, for use in error messages. It is serialized only for ancestors, so it is otherwise
-    /// `None` in a record decoded from Redis or the snapshot.
-    pub(super) name: Option<Arc<str>>,
-    pub(super) version: u64,
-    pub(super) limits: Limits,
-    pub(super) model_quotas: Vec<ModelQuotas>,
-    /// The owner's profile. It can be omitted if the profile has no MCP grant.
-    pub(super) mcp_profile: Option<String>,
-    /// For a team, the models that its API keys can use if a key has no model list of its own.
-    pub(super) member_models: Vec<String>,
-    /// For an ancestor, the most urgent priority that its subteams' keys can use.
-    pub(super) member_priority: u8,
-    /// The regions in which a team's requests must stay. An empty list allows all regions.
-    pub(super) regions: Vec<String>,
-    /// The IP allow-lists of a team and its profile. Empty lists are omitted.
-    pub(super) allowed_ips: Vec<AllowedIps>,
+/// Encodes the record and its key hash in the binary format that Redis and the snapshot file use.
+pub(super) fn encode(record: &Policy, hash: &KeyHash) -> Vec<u8> {
+    let mut out = Vec::with_capacity(128);
+    out.push(VERSION);
+    out.extend_from_slice(&hash.0);
+    out.extend_from_slice(&record.id.0);
+    put_text(&mut out, &record.name);
+    put_text(&mut out, &record.prefix);
+    let tier = Tier::ALL.iter().position(|tier| *tier == record.tier).unwrap_or_default() as u8;
+    let role = record.role.map_or(0, |role| 1 + role as u8);
+    out.extend_from_slice(&[tier, record.priority, record.ceiling, role, record.scopes.bits()]);
+    put_varint(&mut out, record.expires_at.unwrap_or(0));
+    put_limits(&mut out, record.version, &record.limits);
+    for owner in [&record.user, &record.team] {
+        out.push(u8::from(owner.is_some()));
+        if let Some(owner) = owner {
+            out.extend_from_slice(&owner.id);
+            put_limits(&mut out, owner.version, &owner.limits);
+        }
+    }
+    put_texts(&mut out, &stored_models(record));
+    encode_extended(record, &mut out);
+    encode_mcp(record, &mut out);
+    put_allow_lists(&mut out, &record.allowed_ips);
+    put_allow_lists(&mut out, record.team.as_ref().map_or(&[], |team| &team.allowed_ips));
+    put_varint(&mut out, record.ancestors.len() as u64);
+    record.ancestors.iter().for_each(|ancestor| put_ancestor(&mut out, ancestor));
+    out
 }
 
-impl Record {
-    /// Encodes the fields that MCP grants depend on.
-    fn encode_mcp(&self, out: &mut Vec<u8>) {
-        out.push(u8::from(self.is_secret_shared));
-        let owners = self.user.iter().chain(&self.team).map(|owner| &owner.mcp_profile);
-        for profile in owners.chain([&self.mcp_profile]) {
-            put_text(out, profile.as_deref().unwrap_or_default());
-        }
+/// Encodes the per-model quotas, the teams' models and regions, and the end-user settings.
+fn encode_extended(record: &Policy, out: &mut Vec<u8>) {
+    put_text(out, &model_quotas::encode(&record.model_quotas).unwrap_or_default());
+    for owner in [&record.user, &record.team].into_iter().flatten() {
+        put_text(out, &model_quotas::encode(&owner.model_quotas).unwrap_or_default());
+        put_texts(out, &owner.member_models);
+        put_texts(out, &owner.regions);
     }
+    out.push(u8::from(record.end_users.is_some()));
+    if let Some(end_users) = &record.end_users {
+        put_text(out, &end_users.source);
+        put_limits(out, 0, &end_users.limits);
+    }
+}
 
-    fn decode_mcp(&mut self, fields: &mut FieldReader<'_>) -> Option<()> {
-        self.is_secret_shared = fields.byte()? > 0;
-        let owners = self.user.iter_mut().chain(&mut self.team).map(|owner| &mut owner.mcp_profile);
-        for profile in owners.chain([&mut self.mcp_profile]) {
-            *profile = Some(fields.text()?).filter(|name| !name.is_empty());
-        }
-        Some(())
+fn decode_extended(record: &mut Policy, fields: &mut FieldReader<'_>) -> Option<()> {
+    record.model_quotas = model_quotas::decode(&fields.text()?)?;
+    for owner in [&mut record.user, &mut record.team].into_iter().flatten() {
+        owner.model_quotas = model_quotas::decode(&fields.text()?)?;
+        owner.member_models = fields.texts()?;
+        owner.regions = fields.texts()?;
     }
+    if fields.byte()? > 0 {
+        record.end_users = Some(EndUserSettings { source: fields.text()?, limits: fields.limits()?.1 });
+    }
+    Some(())
+}
 
-    pub(super) fn team_allowed_ips(&self) -> &[AllowedIps] {
-        self.team.as_ref().map_or(&[], |team| &team.allowed_ips)
+/// Decodes a record. Returns `None` if the bytes belong to another key, have an unsupported version or are corrupt.
+pub(super) fn decode(hash: &KeyHash, bytes: &[u8]) -> Option<Policy> {
+    let mut fields = FieldReader(bytes);
+    let format_version = fields.byte()?;
+    if !(OLDEST_VERSION..=VERSION).contains(&format_version) || KeyHash(fields.array()?) != *hash {
+        return None;
     }
+    let id = fields.array()?;
+    let name = fields.text()?;
+    let prefix = fields.text()?;
+    let [tier, priority, ceiling, role, scopes] = fields.array()?;
+    let expires_at = Some(fields.varint()?).filter(|at| *at > 0);
+    let (version, limits) = fields.limits()?;
+    let user = fields.owner()?;
+    let team = fields.owner()?;
+    let models = fields.texts()?;
+    let hidden: Vec<String> = models.iter().filter_map(|model| model.strip_prefix(HIDDEN)).map(Into::into).collect();
+    let role = match role {
+        0 => None,
+        role => Some(*Role::ALL.get(usize::from(role) - 1)?),
+    };
+    let tier = *Tier::ALL.get(usize::from(tier))?;
+    let scopes = Scopes::from_bits(scopes);
+    let mut record = Policy {
+        id: KeyId(id),
+        name,
+        prefix,
+        tier,
+        priority,
+        ceiling,
+        version,
+        limits,
+        user,
+        team,
+        ancestors: Vec::new(),
+        role,
+        scopes,
+        models_bounded: !hidden.is_empty(),
+        models: if hidden.is_empty() { models } else { hidden },
+        expires_at,
+        model_quotas: Vec::new(),
+        end_users: None,
+        mcp_profile: None,
+        is_secret_shared: false,
+        allowed_ips: Vec::new(),
+    };
+    if format_version >= 5 {
+        decode_extended(&mut record, &mut fields)?;
+    }
+    if format_version >= 6 {
+        decode_mcp(&mut record, &mut fields)?;
+        record.allowed_ips = fields.allow_lists()?;
+        let team_lists = fields.allow_lists()?;
+        if let Some(team) = &mut record.team {
+            team.allowed_ips = team_lists;
+        }
+    }
+    if format_version >= 7 {
+        record.ancestors = (0..fields.varint()?).map(|_| fields.ancestor()).collect::<Option<_>>()?;
+    }
+    fields.0.is_empty().then_some(record)
+}
 
-    /// Encodes the record and its key hash in the binary format that Redis and the snapshot file use.
-    pub(super) fn encode(&self, hash: &KeyHash) -> Vec<u8> {
-        let mut out = Vec::with_capacity(128);
-        out.push(VERSION);
-        out.extend_from_slice(&hash.0);
-        out.extend_from_slice(&self.id.0);
-        put_text(&mut out, &self.name);
-        put_text(&mut out, &self.prefix);
-        let tier = Tier::ALL.iter().position(|tier| *tier == self.tier).unwrap_or_default() as u8;
-        let role = self.role.map_or(0, |role| 1 + role as u8);
-        out.extend_from_slice(&[tier, self.priority, self.ceiling, role, self.scopes.bits()]);
-        put_varint(&mut out, self.expires_at.unwrap_or(0));
-        put_limits(&mut out, self.version, &self.limits);
-        for owner in [&self.user, &self.team] {
-            out.push(u8::from(owner.is_some()));
-            if let Some(owner) = owner {
-                out.extend_from_slice(&owner.id);
-                put_limits(&mut out, owner.version, &owner.limits);
-            }
-        }
-        put_texts(&mut out, &self.models);
-        self.encode_extended(&mut out);
-        self.encode_mcp(&mut out);
-        put_allow_lists(&mut out, &self.allowed_ips);
-        put_allow_lists(&mut out, self.team_allowed_ips());
-        put_varint(&mut out, self.ancestors.len() as u64);
-        self.ancestors.iter().for_each(|ancestor| put_ancestor(&mut out, ancestor));
-        out
+/// Returns the key's model list for the record. 0.3.0 shares Redis during an upgrade, and lets a key's list replace its
+/// team's. If a member's list exceeds the team's, it therefore gets the names that both have, and the list is hidden.
+fn stored_models(record: &Policy) -> Vec<String> {
+    let team = ModelPatterns::new(record.team.iter().flat_map(|team| &team.member_models));
+    if !record.models_bounded || record.models.iter().all(|model| team.allows(model)) {
+        return record.models.clone();
     }
-
-    /// Encodes the per-model quotas, the teams' models and regions, and the end-user settings.
-    fn encode_extended(&self, out: &mut Vec<u8>) {
-        put_text(out, &model_quotas::encode(&self.model_quotas).unwrap_or_default());
-        for owner in [&self.user, &self.team].into_iter().flatten() {
-            put_text(out, &model_quotas::encode(&owner.model_quotas).unwrap_or_default());
-            put_texts(out, &owner.member_models);
-            put_texts(out, &owner.regions);
-        }
-        out.push(u8::from(self.end_users.is_some()));
-        if let Some(end_users) = &self.end_users {
-            put_text(out, &end_users.source);
-            put_limits(out, 0, &end_users.limits);
-        }
-    }
-
-    fn decode_extended(&mut self, fields: &mut FieldReader<'_>) -> Option<()> {
-        self.model_quotas = model_quotas::decode(&fields.text()?)?;
-        for owner in [&mut self.user, &mut self.team].into_iter().flatten() {
-            owner.model_quotas = model_quotas::decode(&fields.text()?)?;
-            owner.member_models = fields.texts()?;
-            owner.regions = fields.texts()?;
-        }
-        if fields.byte()? > 0 {
-            self.end_users = Some(EndUserSettings { source: fields.text()?, limits: fields.limits()?.1 });
-        }
-        Some(())
-    }
-
-    /// Decodes a record. Returns `None` if the bytes belong to another key, have an unsupported version or are corrupt.
-    pub(super) fn decode(hash: &KeyHash, bytes: &[u8]) -> Option<Self> {
-        let mut fields = FieldReader(bytes);
-        let format_version = fields.byte()?;
-        if !(OLDEST_VERSION..=VERSION).contains(&format_version) || KeyHash(fields.array()?) != *hash {
-            return None;
-        }
-        let id = fields.array()?;
-        let name = fields.text()?;
-        let prefix = fields.text()?;
-        let [tier, priority, ceiling, role, scopes] = fields.array()?;
-        let expires_at = Some(fields.varint()?).filter(|at| *at > 0);
-        let (version, limits) = fields.limits()?;
-        let user = fields.owner()?;
-        let team = fields.owner()?;
-        let models = fields.texts()?;
-        let role = match role {
-            0 => None,
-            role => Some(*Role::ALL.get(usize::from(role) - 1)?),
-        };
-        let tier = *Tier::ALL.get(usize::from(tier))?;
-        let scopes = Scopes::from_bits(scopes);
-        let mut record = Self {
-            id: KeyId(id),
-            name,
-            prefix,
-            tier,
-            priority,
-            ceiling,
-            version,
-            limits,
-            user,
-            team,
-            ancestors: Vec::new(),
-            role,
-            scopes,
-            models,
-            expires_at,
-            model_quotas: Vec::new(),
-            end_users: None,
-            mcp_profile: None,
-            is_secret_shared: false,
-            allowed_ips: Vec::new(),
-        };
-        if format_version >= 5 {
-            record.decode_extended(&mut fields)?;
-        }
-        if format_version >= 6 {
-            record.decode_mcp(&mut fields)?;
-            record.allowed_ips = fields.allow_lists()?;
-            let team_lists = fields.allow_lists()?;
-            if let Some(team) = &mut record.team {
-                team.allowed_ips = team_lists;
-            }
-        }
-        if format_version >= 7 {
-            record.ancestors = (0..fields.varint()?).map(|_| fields.ancestor()).collect::<Option<_>>()?;
-        }
-        fields.0.is_empty().then_some(record)
-    }
+    let own = ModelPatterns::new(&record.models);
+    let common = own.iter().filter(|model| team.allows(model)).chain(team.iter().filter(|model| own.allows(model)));
+    common.map(str::to_owned).chain(own.iter().map(|model| format!("{HIDDEN}{model}"))).collect()
 }
 
 fn put_varint(out: &mut Vec<u8>, mut value: u64) {
@@ -253,7 +201,7 @@ fn put_allow_lists(out: &mut Vec<u8>, lists: &[AllowedIps]) {
     lists.iter().for_each(|list| put_text(out, &list.encode().unwrap_or_default()));
 }
 
-fn put_ancestor(out: &mut Vec<u8>, team: &OwnerLimits) {
+fn put_ancestor(out: &mut Vec<u8>, team: &OwnerPolicy) {
     put_limits(out, team.version, &team.limits);
     out.extend_from_slice(&team.id);
     put_text(out, team.name.as_deref().unwrap_or_default());
@@ -317,9 +265,9 @@ impl FieldReader<'_> {
         (0..self.varint()?).map(|_| self.text()).collect()
     }
 
-    fn ancestor(&mut self) -> Option<OwnerLimits> {
+    fn ancestor(&mut self) -> Option<OwnerPolicy> {
         let (version, limits) = self.limits()?;
-        Some(OwnerLimits {
+        Some(OwnerPolicy {
             version,
             limits,
             id: self.array()?,
@@ -352,13 +300,13 @@ impl FieldReader<'_> {
     }
 
     #[expect(clippy::option_option, reason = "broken, absent and there are three things")]
-    fn owner(&mut self) -> Option<Option<OwnerLimits>> {
+    fn owner(&mut self) -> Option<Option<OwnerPolicy>> {
         if self.byte()? == 0 {
             return Some(None);
         }
         let id = self.array()?;
         let (version, limits) = self.limits()?;
-        Some(Some(OwnerLimits { id, version, limits, ..OwnerLimits::default() }))
+        Some(Some(OwnerPolicy { id, version, limits, ..OwnerPolicy::default() }))
     }
 }
 
@@ -371,12 +319,12 @@ mod tests {
     use ledger::model::{Scope, ScopeKind};
     use std::collections::BTreeSet;
 
-    fn record() -> Record {
+    fn record() -> Policy {
         let soft_quotas = SoftQuotas::parse(["tokens_per_day"]).unwrap();
         let limits = Limits { rps: 10, soft_quotas, ..Limits::default() }
             .with_quota(QuotaWindow::Day.tokens(), 1 << 40)
             .with_quota(QuotaWindow::Day.budget(), 7);
-        Record {
+        Policy {
             id: KeyId([1; 16]),
             name: "größe".into(),
             prefix: "tok_12345678".into(),
@@ -385,12 +333,13 @@ mod tests {
             ceiling: 1,
             version: 300,
             limits,
-            user: Some(OwnerLimits { id: [2; 16], version: 1, ..OwnerLimits::default() }),
-            team: Some(OwnerLimits { id: [3; 16], version: 2, limits, ..OwnerLimits::default() }),
+            user: Some(OwnerPolicy { id: [2; 16], version: 1, ..OwnerPolicy::default() }),
+            team: Some(OwnerPolicy { id: [3; 16], version: 2, limits, ..OwnerPolicy::default() }),
             ancestors: Vec::new(),
             role: Some(Role::GatewayAdmin),
             scopes: Scopes::parse(["chat", "admin"]).unwrap(),
             models: vec!["gpt-*".into(), String::new()],
+            models_bounded: false,
             expires_at: Some(u64::MAX),
             model_quotas: Vec::new(),
             end_users: None,
@@ -402,20 +351,20 @@ mod tests {
 
     #[test]
     fn the_fields_that_mcp_grants_depend_on_round_trip() {
-        let owner = OwnerLimits { mcp_profile: Some("dev".into()), ..OwnerLimits::default() };
+        let owner = OwnerPolicy { mcp_profile: Some("dev".into()), ..OwnerPolicy::default() };
         for record in [
-            Record { is_secret_shared: true, ..record() },
-            Record { mcp_profile: Some("dev".into()), ..record() },
-            Record { user: Some(owner.clone()), ..record() },
-            Record { user: None, team: Some(owner), ..record() },
+            Policy { is_secret_shared: true, ..record() },
+            Policy { mcp_profile: Some("dev".into()), ..record() },
+            Policy { user: Some(owner.clone()), ..record() },
+            Policy { user: None, team: Some(owner), ..record() },
         ] {
-            assert_eq!(Record::decode(&HASH, &record.encode(&HASH)), Some(record));
+            assert_eq!(decode(&HASH, &encode(&record, &HASH)), Some(record));
         }
     }
 
     #[test]
     fn ancestors_round_trip() {
-        let parent = OwnerLimits {
+        let parent = OwnerPolicy {
             name: Some("eng".into()),
             mcp_profile: Some("dev".into()),
             member_models: vec!["gpt-5".into()],
@@ -424,9 +373,9 @@ mod tests {
             allowed_ips: vec![AllowedIps::decode(r#"["10.0.0.0/8"]"#).unwrap()],
             ..record().team.unwrap()
         };
-        let record = Record { ancestors: vec![parent.clone(), OwnerLimits { id: [5; 16], ..parent }], ..record() };
-        let bytes = record.encode(&HASH);
-        assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (7, Some(record)));
+        let record = Policy { ancestors: vec![parent.clone(), OwnerPolicy { id: [5; 16], ..parent }], ..record() };
+        let bytes = encode(&record, &HASH);
+        assert_eq!((bytes[0], decode(&HASH, &bytes)), (7, Some(record)));
     }
 
     const HASH: KeyHash = KeyHash([9; 32]);
@@ -436,12 +385,12 @@ mod tests {
         let mut named = record();
         named.user.as_mut().unwrap().name = Some("ann".into());
         named.team.as_mut().unwrap().name = Some("research".into());
-        assert_eq!(named.encode(&HASH), record().encode(&HASH));
+        assert_eq!(encode(&named, &HASH), encode(&record(), &HASH));
 
         let names = OwnerNames::default();
         assert_eq!(names.fill_names(record()), record());
         names.remember(&named);
-        let caller = names.fill_names(record()).to_caller(None);
+        let caller = names.fill_names(record()).to_caller(None, 0);
         assert_eq!((caller.user_name(), caller.team_name()), (Some("ann"), Some("research")));
 
         let mut other = record();
@@ -459,9 +408,9 @@ mod tests {
                 let mut hash = KeyHash([0; 32]);
                 let bytes = hex::decode(value).unwrap();
                 hex::decode_to_slice(name.strip_prefix("tokligence:key:").unwrap(), &mut hash.0).unwrap();
-                let read = Record::decode(&hash, &bytes).unwrap();
+                let read = decode(&hash, &bytes).unwrap();
                 assert!(read.name != "app" || read.user.is_some() && read.team.is_some(), "{read:?}");
-                let written = read.encode(&hash);
+                let written = encode(&read, &hash);
                 let (same, added) = written.split_at(bytes.len());
                 assert_eq!(same[1..], bytes[1..], "all of it is there");
                 assert!(added.iter().all(|byte| *byte == 0), "{added:?}");
@@ -478,24 +427,24 @@ mod tests {
         put_limits(&mut bytes, 0, &limits);
         assert_eq!(bytes[1..6], [0x80, 0x80, 0x80, 0x80, 2], "the time zone keeps its released bit");
         let limits = Limits { session_tool_calls: 7, ..limits };
-        let team = Some(OwnerLimits { limits, ..OwnerLimits::default() });
-        for capped in [Record { limits, ..record() }, Record { team, ..record() }] {
-            let bytes = capped.encode(&HASH);
-            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (7, Some(capped)));
+        let team = Some(OwnerPolicy { limits, ..OwnerPolicy::default() });
+        for capped in [Policy { limits, ..record() }, Policy { team, ..record() }] {
+            let bytes = encode(&capped, &HASH);
+            assert_eq!((bytes[0], decode(&HASH, &bytes)), (7, Some(capped)));
         }
     }
 
     #[test]
     fn a_record_round_trips() {
         let record = record();
-        assert_eq!(Record::decode(&HASH, &record.encode(&HASH)), Some(record.clone()));
-        let bare = Record { user: None, team: None, role: None, models: Vec::new(), expires_at: None, ..record };
-        assert_eq!(Record::decode(&HASH, &bare.encode(&HASH)), Some(bare.clone()));
+        assert_eq!(decode(&HASH, &encode(&record, &HASH)), Some(record.clone()));
+        let bare = Policy { user: None, team: None, role: None, models: Vec::new(), expires_at: None, ..record };
+        assert_eq!(decode(&HASH, &encode(&bare, &HASH)), Some(bare.clone()));
         let time_zone = ZoneName::parse("Asia/Tokyo").unwrap();
         let limits = Limits { input_tpm: 8, time_zone, ..bare.limits }.with_quota(QuotaWindow::Total.requests(), 9);
-        let owner = OwnerLimits { id: [2; 16], version: 1, limits, ..OwnerLimits::default() };
-        for zoned in [Record { user: Some(owner), ..bare.clone() }, Record { limits, ..bare }] {
-            assert_eq!(Record::decode(&HASH, &zoned.encode(&HASH)), Some(zoned));
+        let owner = OwnerPolicy { id: [2; 16], version: 1, limits, ..OwnerPolicy::default() };
+        for zoned in [Policy { user: Some(owner), ..bare.clone() }, Policy { limits, ..bare }] {
+            assert_eq!(decode(&HASH, &encode(&zoned, &HASH)), Some(zoned));
         }
     }
 
@@ -506,50 +455,63 @@ mod tests {
         let mut groups = Vec::new();
         let owner = Scope { kind: ScopeKind::Key, id: [1; 16] };
         model_quotas::set(&mut groups, owner, &["gpt-*".to_owned()], &asked, 7).unwrap();
-        assert_eq!(record().encode(&HASH)[0], 7, "a rollback to 0.3.0 must be able to read the record");
+        assert_eq!(encode(&record(), &HASH)[0], 7, "a rollback to 0.3.0 must be able to read the record");
         for more in [
-            Record { model_quotas: groups.clone(), ..record() },
-            Record { user: Some(OwnerLimits { model_quotas: groups, ..OwnerLimits::default() }), ..record() },
-            Record {
-                team: Some(OwnerLimits { member_models: vec!["m".into()], ..OwnerLimits::default() }),
+            Policy { model_quotas: groups.clone(), ..record() },
+            Policy { user: Some(OwnerPolicy { model_quotas: groups, ..OwnerPolicy::default() }), ..record() },
+            Policy {
+                team: Some(OwnerPolicy { member_models: vec!["m".into()], ..OwnerPolicy::default() }),
                 ..record()
             },
-            Record { team: Some(OwnerLimits { regions: vec!["eu".into()], ..OwnerLimits::default() }), ..record() },
-            Record { end_users: Some(EndUserSettings { source: "user".into(), limits: record().limits }), ..record() },
+            Policy { team: Some(OwnerPolicy { regions: vec!["eu".into()], ..OwnerPolicy::default() }), ..record() },
+            Policy { end_users: Some(EndUserSettings { source: "user".into(), limits: record().limits }), ..record() },
         ] {
-            let bytes = more.encode(&HASH);
-            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (7, Some(more)));
+            let bytes = encode(&more, &HASH);
+            assert_eq!((bytes[0], decode(&HASH, &bytes)), (7, Some(more)));
         }
+    }
+
+    #[test]
+    fn a_members_list_is_whole_here_and_within_the_teams_list_for_the_previous_release() {
+        let team = Some(OwnerPolicy { member_models: vec!["gpt-4".into(), "cloud".into()], ..OwnerPolicy::default() });
+        let member = Policy { models: vec!["gpt-*".into(), "fast".into()], models_bounded: true, team, ..record() };
+        assert_eq!(decode(&HASH, &encode(&member, &HASH)).as_ref(), Some(&member));
+        let released = ModelPatterns::new(stored_models(&member));
+        assert_eq!(
+            ["gpt-4", "gpt-5", "fast", "cloud"].map(|model| released.allows(model)),
+            [true, false, false, false]
+        );
     }
 
     #[test]
     fn allow_lists_round_trip() {
         let allowed_ips = vec![AllowedIps::parse(&["10.0.0.0/8"]).unwrap()];
         for listed in [
-            Record { allowed_ips: allowed_ips.clone(), ..record() },
-            Record { team: Some(OwnerLimits { allowed_ips, ..OwnerLimits::default() }), ..record() },
+            Policy { allowed_ips: allowed_ips.clone(), ..record() },
+            Policy { team: Some(OwnerPolicy { allowed_ips, ..OwnerPolicy::default() }), ..record() },
         ] {
-            let bytes = listed.encode(&HASH);
-            assert!(!listed.to_caller(None).allows_address(Some([11, 0, 0, 1].into())));
-            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (7, Some(listed)));
+            let bytes = encode(&listed, &HASH);
+            assert!(!listed.to_caller(None, 0).allows_address(Some([11, 0, 0, 1].into())));
+            assert_eq!((bytes[0], decode(&HASH, &bytes)), (7, Some(listed)));
         }
     }
 
     #[test]
     fn a_corrupt_record_or_another_keys_record_decodes_to_none() {
-        let bytes = record().encode(&HASH);
-        assert_eq!(Record::decode(&KeyHash([8; 32]), &bytes), None);
+        let bytes = encode(&record(), &HASH);
+        assert_eq!(decode(&KeyHash([8; 32]), &bytes), None);
         for length in 0..bytes.len() {
-            assert_eq!(Record::decode(&HASH, &bytes[..length]), None, "{length}");
+            assert_eq!(decode(&HASH, &bytes[..length]), None, "{length}");
         }
-        assert_eq!(Record::decode(&HASH, &[&bytes[..], &[0]].concat()), None);
+        assert_eq!(decode(&HASH, &[&bytes[..], &[0]].concat()), None);
         let newer = [&[VERSION + 1], &bytes[1..]].concat();
-        assert_eq!(Record::decode(&HASH, &newer), None);
+        assert_eq!(decode(&HASH, &newer), None);
     }
 
     #[test]
     fn key_user_and_team_limits_all_apply_and_unlimited_tenants_are_omitted() {
-        let kinds: Vec<_> = record().tenant_limits().iter().map(|tenant| (tenant.scope.kind, tenant.version)).collect();
+        let kinds: Vec<_> =
+            record().to_caller(None, 0).tenants.iter().map(|tenant| (tenant.scope.kind, tenant.version)).collect();
         assert_eq!(kinds, [(ScopeKind::Key, 300), (ScopeKind::Team, 2)]);
     }
 }

@@ -5,7 +5,6 @@
 //! Shape: `tokligence:key:HASH` (SHA-256 in hexadecimal) holds a record with a jittered TTL. In a cluster, keys are
 //! spread across servers, so each command refers to only one key.
 
-use super::record::Record;
 use super::secret::KeyHash;
 use futures_util::future::try_join_all;
 use gateway_config::RedisServers;
@@ -17,6 +16,7 @@ use redis::{AsyncConnectionConfig, Client, Cmd, Pipeline, RedisError, RedisFutur
 use std::fmt;
 use std::mem::take;
 use std::time::Duration;
+use tenants::policy::Policy;
 use tokio::sync::Mutex;
 
 /// The connect and response timeout for a standalone Redis server. The circuit breaker detects an outage much sooner.
@@ -53,7 +53,7 @@ enum Connection {
 /// An API key's record to write to Redis, with the TTL of the Redis entry.
 pub(super) struct CachedRecord {
     pub(super) hash: KeyHash,
-    pub(super) record: Record,
+    pub(super) record: Policy,
     pub(super) ttl: Duration,
 }
 
@@ -115,18 +115,18 @@ impl Redis {
     }
 
     /// Returns the records of these keys, in the same order.
-    pub(super) async fn get(&self, hashes: &[KeyHash]) -> RedisResult<Vec<Option<Record>>> {
+    pub(super) async fn get(&self, hashes: &[KeyHash]) -> RedisResult<Vec<Option<Policy>>> {
         self.fetch(&self.connection().await?, hashes).await
     }
 
-    async fn fetch(&self, connection: &Connection, hashes: &[KeyHash]) -> RedisResult<Vec<Option<Record>>> {
+    async fn fetch(&self, connection: &Connection, hashes: &[KeyHash]) -> RedisResult<Vec<Option<Policy>>> {
         let parts = hashes.chunks(connection.keys_per_command()).map(async |hashes| {
             let guard = LookupGuard { redis: self, hash: Some(hashes[0]) };
             let mut get = cmd("MGET");
             hashes.iter().for_each(|hash| _ = get.arg(redis_key(hash)));
             let found: Vec<Option<Vec<u8>>> = get.query_async(&mut connection.clone()).await?;
             guard.mark_answered();
-            let records = hashes.iter().zip(found).map(|(hash, bytes)| Record::decode(hash, &bytes?));
+            let records = hashes.iter().zip(found).map(|(hash, bytes)| super::record::decode(hash, &bytes?));
             RedisResult::Ok(records.collect::<Vec<_>>())
         });
         Ok(try_join_all(parts).await?.concat())
@@ -138,7 +138,12 @@ impl Redis {
             let mut all = redis::pipe();
             for CachedRecord { hash, record, ttl: keep } in records_to_put {
                 let ttl_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX).max(1);
-                all.cmd("SET").arg(redis_key(hash)).arg(record.encode(hash)).arg("PX").arg(ttl_ms).ignore();
+                all.cmd("SET")
+                    .arg(redis_key(hash))
+                    .arg(super::record::encode(record, hash))
+                    .arg("PX")
+                    .arg(ttl_ms)
+                    .ignore();
             }
             all.query_async::<()>(&mut connection.clone()).await
         });

@@ -4,13 +4,13 @@
 //! Shape: `TKKEYS01 | taken u64 | count u32 | count x (length u32, record) | crc32 u32`, little endian, with the
 //! records sorted by hash. The file's bytes are held in memory unchanged, with an offset of 4 bytes for each key.
 
-use super::record::Record;
 use super::secret::KeyHash;
 use base::atomic_file::{AtomicFile, Durability};
 use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tenants::policy::Policy;
 
 const MAGIC: &[u8; 8] = b"TKKEYS01";
 const HEADER_LEN: usize = 20;
@@ -60,16 +60,16 @@ impl Snapshot {
     }
 
     /// Returns the record of the API key with this hash, or `None` if the snapshot does not contain it.
-    pub(super) fn find(&self, hash: &KeyHash) -> Option<Record> {
+    pub(super) fn find(&self, hash: &KeyHash) -> Option<Policy> {
         let index = self.offsets.binary_search_by(|&at| self.hash_at(at).cmp(&hash.0[..])).ok()?;
-        Record::decode(hash, self.record_at(self.offsets[index]))
+        super::record::decode(hash, self.record_at(self.offsets[index]))
     }
 
     /// Scans all records, and returns the key hash and the record of the first one that satisfies `predicate`, if any.
-    pub(super) fn search(&self, predicate: impl Fn(&Record) -> bool) -> Option<(KeyHash, Record)> {
+    pub(super) fn search(&self, predicate: impl Fn(&Policy) -> bool) -> Option<(KeyHash, Policy)> {
         let read = |&at: &u32| {
             let hash = KeyHash(*self.hash_at(at).first_chunk()?);
-            Some((hash, Record::decode(&hash, self.record_at(at))?))
+            Some((hash, super::record::decode(&hash, self.record_at(at))?))
         };
         self.offsets.iter().filter_map(read).find(|(_, record)| predicate(record))
     }
@@ -111,8 +111,8 @@ pub(super) struct Builder {
 
 impl Builder {
     /// Adds a key. Keys can be added in any order.
-    pub(super) fn add(&mut self, hash: &KeyHash, record: &Record) {
-        let record = record.encode(hash);
+    pub(super) fn add(&mut self, hash: &KeyHash, record: &Policy) {
+        let record = super::record::encode(record, hash);
         // Four gigabytes hold about thirty million keys. Any further keys are available only from the stores.
         let (Ok(at), Ok(length)) = (u32::try_from(self.bytes.len()), u32::try_from(record.len())) else { return };
         self.offsets.push(at);
@@ -149,14 +149,14 @@ impl Builder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::limits::Limits;
-    use crate::identity::scopes::Scopes;
-    use crate::identity::tier::Tier;
     use ledger::model::KeyId;
     use std::collections::BTreeSet;
+    use tenants::limits::Limits;
+    use tenants::scopes::Scopes;
+    use tenants::tier::Tier;
 
-    fn record(name: &str) -> Record {
-        Record {
+    fn record(name: &str) -> Policy {
+        Policy {
             ancestors: Vec::new(),
             model_quotas: Vec::new(),
             end_users: None,
@@ -176,6 +176,7 @@ mod tests {
             role: None,
             scopes: Scopes::default(),
             models: Vec::new(),
+            models_bounded: false,
             expires_at: None,
         }
     }
@@ -209,7 +210,7 @@ mod tests {
             stored.unpack(dir.path()).unwrap();
             let path = dir.path().join("keys.snapshot");
             let read = Snapshot::load(&path).unwrap().unwrap();
-            let all = |read: &Snapshot| -> Vec<Record> {
+            let all = |read: &Snapshot| -> Vec<Policy> {
                 let hash = |&at: &u32| KeyHash(*read.hash_at(at).first_chunk().unwrap());
                 read.offsets.iter().map(|at| read.find(&hash(at)).unwrap()).collect()
             };

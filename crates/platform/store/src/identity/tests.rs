@@ -16,9 +16,9 @@ async fn fresh() -> (tempfile::TempDir, Identity) {
 #[tokio::test]
 async fn a_new_key_is_found_with_all_its_settings() {
     let (_dir, identity) = fresh().await;
-    let mut new = NewKey::named("app");
-    new.tier = Tier::Partner;
-    new.ceiling = Some(Priority(1));
+    let mut new = KeySettings::named("app");
+    (new.tier, new.priority) = (Tier::Partner, Tier::Partner.priority());
+    new.ceiling = Priority(1);
     new.limits = Limits { rps: 10, concurrency: 2, ..Limits::default() }.with_quota(QuotaWindow::Day.tokens(), 1_000);
     new.models = vec!["gpt-*".into()];
     new.expires_at = Some(base::clock::wall_us() + 60_000_000);
@@ -28,8 +28,9 @@ async fn a_new_key_is_found_with_all_its_settings() {
     assert_eq!(caller.key_id(), key.caller.key_id());
     assert_eq!((&*caller.key_name, &*caller.key_prefix), ("app", secret.prefix()));
     assert_eq!((caller.tier, caller.priority, caller.ceiling), (Tier::Partner, Priority(3), Priority(1)));
-    assert_eq!(&*caller.tenants, &[new.limits.to_tenant_limits(caller.key_id().scope(), 1)]);
-    assert!(caller.models.allows("gpt-4") && !caller.models.allows("claude"));
+    assert_eq!(&*caller.tenants, &[new.limits.to_tenant_limits(caller.key_id().scope(), 1, 0)]);
+    let lists: Vec<_> = caller.model_lists().map(|list| [list.allows("gpt-4"), list.allows("claude")]).collect();
+    assert_eq!(lists, [[true, false]]);
     assert_eq!((caller.expires_at, caller.role, key.limits), (new.expires_at, None, new.limits));
     let cached = identity.lookup_cached(secret.expose()).unwrap().unwrap();
     assert!(Arc::ptr_eq(&cached, &caller));
@@ -38,7 +39,7 @@ async fn a_new_key_is_found_with_all_its_settings() {
 #[tokio::test]
 async fn keys_survive_a_restart_and_the_database_holds_no_secret() {
     let (dir, identity) = fresh().await;
-    let (_, secret) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
+    let (_, secret) = identity.create_key(&KeySettings::named("app"), None, &Actor::node()).await.unwrap();
     identity.database().close().await;
     let random = &secret.expose().as_bytes()[12..];
     for file in std::fs::read_dir(dir.path()).unwrap() {
@@ -66,7 +67,7 @@ async fn the_snapshot_of_an_unchanged_store_is_confirmed_and_not_retaken() {
     let identity = Identity::start(options).await.unwrap();
     let taken = || identity.lookup_counts().snapshot_refreshes.load(Ordering::Relaxed);
     for keys in 1..=2 {
-        identity.create_key(&NewKey::named(&format!("app {keys}")), None, &Actor::node()).await.unwrap();
+        identity.create_key(&KeySettings::named(&format!("app {keys}")), None, &Actor::node()).await.unwrap();
         let confirmed = async {
             let mut before = taken();
             let mut at = identity.snapshot_stats().1;
@@ -93,14 +94,14 @@ async fn an_invalid_key_is_unknown_and_looked_up_only_once_per_second() {
 #[tokio::test]
 async fn a_revoked_key_is_rejected_immediately_and_its_name_is_reusable() {
     let (_dir, identity) = fresh().await;
-    let (key, secret) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
+    let (key, secret) = identity.create_key(&KeySettings::named("app"), None, &Actor::node()).await.unwrap();
     identity.lookup(secret.expose()).await.unwrap();
     let revoked = identity.revoke_key(&KeyRef::Name("app".into()), &Actor::node()).await.unwrap();
     assert!(identity.lookup_cached(secret.expose()).is_none());
     assert_eq!(identity.lookup(secret.expose()).await.unwrap_err(), LookupError::Revoked);
     let again = identity.revoke_key(&KeyRef::Id(key.caller.key_id()), &Actor::node()).await.unwrap();
     assert_eq!(again.revoked_at, revoked.revoked_at);
-    let (other, _) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
+    let (other, _) = identity.create_key(&KeySettings::named("app"), None, &Actor::node()).await.unwrap();
     let named = identity.key(&KeyRef::Name("app".into())).await.unwrap();
     assert_eq!(named.caller.key_id(), other.caller.key_id());
 }
@@ -108,7 +109,7 @@ async fn a_revoked_key_is_rejected_immediately_and_its_name_is_reusable() {
 #[tokio::test]
 async fn revocation_wins_over_concurrent_lookups() {
     let (_dir, identity) = fresh().await;
-    let (key, secret) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
+    let (key, secret) = identity.create_key(&KeySettings::named("app"), None, &Actor::node()).await.unwrap();
     let id = key.caller.key_id();
     let lookups: Vec<_> = (0..64)
         .map(|n| {
@@ -133,7 +134,7 @@ async fn revocation_wins_over_concurrent_lookups() {
 #[tokio::test]
 async fn an_expired_key_is_rejected_even_when_cached() {
     let (_dir, identity) = fresh().await;
-    let mut new = NewKey::named("app");
+    let mut new = KeySettings::named("app");
     new.expires_at = Some(base::clock::wall_us() + 300_000);
     let (_, secret) = identity.create_key(&new, None, &Actor::node()).await.unwrap();
     identity.lookup(secret.expose()).await.unwrap();
@@ -151,7 +152,7 @@ async fn names_are_unique_and_keys_are_listed_in_pages() {
     for n in 0..3 {
         ids.push(
             identity
-                .create_key(&NewKey::named(&format!("key {n}")), None, &Actor::node())
+                .create_key(&KeySettings::named(&format!("key {n}")), None, &Actor::node())
                 .await
                 .unwrap()
                 .0
@@ -159,7 +160,7 @@ async fn names_are_unique_and_keys_are_listed_in_pages() {
                 .key_id(),
         );
     }
-    let taken = identity.create_key(&NewKey::named("key 1"), None, &Actor::node()).await.unwrap_err();
+    let taken = identity.create_key(&KeySettings::named("key 1"), None, &Actor::node()).await.unwrap_err();
     assert!(matches!(taken, StoreError::Conflict { field: "name", .. }), "{taken}");
     identity.revoke_key(&KeyRef::Id(ids[0]), &Actor::node()).await.unwrap();
     let listed = async |revoked, after| -> Vec<KeyId> {
@@ -181,8 +182,8 @@ async fn names_are_unique_and_keys_are_listed_in_pages() {
 #[tokio::test]
 async fn a_closed_store_leaves_known_keys_served_and_others_undecided() {
     let (_dir, identity) = fresh().await;
-    let (_, known) = identity.create_key(&NewKey::named("known"), None, &Actor::node()).await.unwrap();
-    let (_, cold) = identity.create_key(&NewKey::named("cold"), None, &Actor::node()).await.unwrap();
+    let (_, known) = identity.create_key(&KeySettings::named("known"), None, &Actor::node()).await.unwrap();
+    let (_, cold) = identity.create_key(&KeySettings::named("cold"), None, &Actor::node()).await.unwrap();
     identity.lookup(known.expose()).await.unwrap();
     identity.database().close().await;
     assert!(identity.lookup(known.expose()).await.is_ok());

@@ -1,7 +1,7 @@
 //! Runs the MCP queries on SQLite and PostgreSQL.
 
 use super::*;
-use crate::identity::{KeyRef, LimitsChange, NewKey, NewOwner};
+use crate::identity::{KeyRef, KeySettings, LimitsChange, OwnerSettings};
 use ledger::model::{ScopeKind, UserId};
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ async fn check_profile_grant(identity: &Identity, server: &McpDefinition) {
     let mut limits = LimitsChange::default();
     limits.set("rpm", Some(5));
     identity.set_profile("dev", &limits, None, &actor).await.unwrap();
-    let new = NewKey { profile: "dev".to_owned(), ..NewKey::named("app") };
+    let new = KeySettings { profile: "dev".to_owned(), ..KeySettings::named("app") };
     let (key, _) = identity.create_key(&new, None, &actor).await.unwrap();
     let subject = McpSubject::Profile("dev".to_owned());
     let after = BTreeSet::from(["echo".to_owned()]);
@@ -43,8 +43,8 @@ async fn check_profile_grant(identity: &Identity, server: &McpDefinition) {
     assert_eq!(stored(identity).await.grants, [(subject.clone(), "echo".to_owned())]);
     let key_ref = KeyRef::Id(key.caller.key_id());
     let granted = identity.key(&key_ref).await.unwrap();
-    assert!(!key.caller.mcp_subjects().any(|known| known == subject));
-    assert!(granted.caller.mcp_subjects().any(|known| known == subject));
+    assert!(!McpSubject::for_caller(&key.caller).any(|known| known == subject));
+    assert!(McpSubject::for_caller(&granted.caller).any(|known| known == subject));
     assert_eq!((granted.version, granted.limits.rpm), (key.version + 1, 5));
     identity.revoke_key(&key_ref, &actor).await.unwrap();
     identity.remove_profile("dev", &actor).await.unwrap();
@@ -54,7 +54,7 @@ async fn check_profile_grant(identity: &Identity, server: &McpDefinition) {
 
 async fn check_tokens(identity: &Identity, server: &McpDefinition) {
     let actor = Actor::root();
-    let new = NewOwner::named(ScopeKind::User, "ann");
+    let new = OwnerSettings::named(ScopeKind::User, "ann");
     let user = identity.create_owner(new, None, &actor).await.unwrap();
     assert!(!identity.set_mcp_token(server, UserId(user.scope.id), None, &actor).await.unwrap());
     assert!(identity.set_mcp_token(server, UserId(user.scope.id), Some("a"), &actor).await.unwrap());

@@ -6,9 +6,21 @@ use super::period::Period;
 use super::rollups;
 use crate::db::Database;
 use crate::db::sql::{Value, dynamic_sql, name_patterns};
+use crate::identity::store::KEY_TEAM;
 use crate::team_tree::with_subteams_sql;
 use ledger::model::{ScopeKind, TeamId, UserId};
 use std::collections::HashMap;
+use std::sync::LazyLock;
+
+/// The keys, with the columns by which a list filters and sorts them.
+static KEYS: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "(SELECT k.id, k.name, k.user_id, k.created_at, k.expires_at, k.revoked_at, k.suspended_at, m.rps, m.rpm, \
+         {KEY_TEAM} AS team_id, t.name AS team_name, coalesce(u.disabled_at, t.disabled_at) AS disabled_at \
+         FROM api_keys AS k JOIN token_metadata AS m ON m.token_hash = k.key_hash \
+         LEFT JOIN users AS u ON u.id = k.user_id LEFT JOIN teams AS t ON t.id = {KEY_TEAM})"
+    )
+});
 
 /// The number of parameters that [`Period::bind_quarters`] binds.
 const PERIOD_PARAMETERS: usize = 6;
@@ -153,7 +165,7 @@ impl SortedList {
 
     fn source(&self) -> &'static str {
         match self.kind {
-            ScopeKind::Key => "callers_with_access",
+            ScopeKind::Key => &KEYS,
             ScopeKind::User => {
                 "(SELECT u.*, rps, rpm, (SELECT name FROM teams WHERE id = u.team_id) AS team_name FROM users AS u \
                  LEFT JOIN tenant_limits ON scope_kind = 'user' AND scope_id = u.id)"
@@ -186,7 +198,7 @@ impl SortedList {
             SortField::Status if self.kind == ScopeKind::Key => {
                 return format!(
                     "CASE WHEN coalesce(o.revoked_at, o.disabled_at) IS NOT NULL THEN 3 WHEN o.expires_at <= {} \
-                     THEN 2 WHEN o.own_suspended_at IS NOT NULL THEN 1 ELSE 0 END",
+                     THEN 2 WHEN o.suspended_at IS NOT NULL THEN 1 ELSE 0 END",
                     bind(values, 0, self.now_us.into())
                 );
             }

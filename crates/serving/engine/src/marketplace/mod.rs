@@ -245,7 +245,7 @@ impl Marketplace {
         let requests_per_day = member.config.provider.marketplace.free_tier_limit;
         let limits = Limits { time_zone: ZoneName::parse("UTC").unwrap_or_default(), ..Limits::default() };
         let limits = limits.with_quota(QuotaWindow::Day.requests(), requests_per_day);
-        (requests_per_day > 0).then(|| limits.to_tenant_limits(FREE_TIER, member.started_s))
+        (requests_per_day > 0).then(|| limits.to_tenant_limits(FREE_TIER, member.started_s, base::clock::wall_us()))
     }
 
     /// Signs a request to the marketplace supplier `target`, and returns the headers to send and the deal that tracks

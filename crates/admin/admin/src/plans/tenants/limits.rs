@@ -37,12 +37,12 @@ pub(super) fn profile_limits(settings: &Settings, fields: &JsonObject) -> Limits
 pub(super) fn normalize_limits(fields: &mut JsonObject, profile: &Limits) -> Result<(), AdminError> {
     let limits = take_limits(fields)?;
     limits.check()?;
-    let mut rows = LIMITS.iter().filter(|row| Profile::determines(profile, row));
+    let mut rows = LIMITS.iter().filter(|row| tenants::profile::determines(profile, row));
     if let Some(row) = rows.find(|row| ![0, row.get(profile)].contains(&row.get(&limits))) {
         let problem = "is set by the profile. Change the limit in the profile, or remove `profile` from this entry";
         return Err(AdminError::invalid(row.name, problem));
     }
-    fields.extend(compact(&to_update(&Profile::subtract(profile, limits))));
+    fields.extend(compact(&to_update(&tenants::profile::subtract(profile, limits))));
     Ok(())
 }
 
@@ -58,7 +58,7 @@ pub(in crate::plans) fn drop_profile_limits(current: &Settings, wanted: &mut Set
             }
             let mut fields = entry.fields.clone();
             let Ok(limits) = take_limits(&mut fields) else { continue };
-            fields.extend(compact(&to_update(&Profile::subtract(&profile_limits(wanted, &fields), limits))));
+            fields.extend(compact(&to_update(&tenants::profile::subtract(&profile_limits(wanted, &fields), limits))));
             changed.push((section, name.clone(), fields));
         }
     }

@@ -7,8 +7,8 @@ use super::limits::to_update;
 use crate::capture_settings;
 use crate::error::AdminError;
 use crate::plans::entries::{Entry, Section, Settings, compact};
+use crate::routes::access::keys;
 use crate::state::Admin;
-use admin_api::access::keys::KeySettings;
 use admin_api::access::owners::OwnerSettings;
 use admin_api::access::profiles::SetProfileRequest;
 use admin_api::access::teams::TeamSettings;
@@ -24,9 +24,11 @@ use store::capture::CapturePolicy;
 use store::error::StoreError;
 use store::format::{self, rfc3339};
 use store::identity::{
-    Delegation, Key, Limits, ListPage, MemberKeys, ModelQuotas, Owner, PAGE_SIZE, Profile, QuotaIncrease, Tier,
+    Delegation, Key, Limits, ListPage, MemberKeys, ModelQuotas, Owner, PAGE_SIZE, Profile, QuotaIncrease,
 };
 use store::role::Role;
+use tenants::fields::non_empty;
+use tenants::profile::{self, ProfileSettings};
 
 /// The settings of keys, users and teams that are stored separately from them.
 struct Attachments {
@@ -55,7 +57,7 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
     for increase in identity.all_quota_increases().await? {
         attachments.increases.entry(increase.scope).or_default().push(increase);
     }
-    for Profile { name, limits, allowed_ips, version: _, use_counts: _ } in identity.profiles().await? {
+    for Profile { name, settings: ProfileSettings { limits, allowed_ips }, .. } in identity.profiles().await? {
         let entry = SetProfileRequest { allowed_ips: Patch::Set(allowed_ips.to_strings()), limits: to_update(&limits) };
         settings.set(Section::Profiles, &name, Some(compact(&entry)));
         attachments.profiles.insert(name, limits);
@@ -81,8 +83,8 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
         let keys = identity.list_keys(false, page(after)).await?;
         after = keys.last().map(|key| key.caller.key_id()).filter(|_| keys.len() == PAGE_SIZE as usize).map(|id| id.0);
         // The keys of a deleted user or team are disabled permanently.
-        for key in keys.iter().filter(|key| !key.disabled) {
-            settings.signed_in_users.extend(key.user_name.clone().filter(|_| key.is_sign_in()));
+        for key in keys.iter().filter(|key| !key.is_disabled()) {
+            settings.signed_in_users.extend(key.user_name().filter(|_| key.is_sign_in()));
             let fields = attachments.key_fields(key);
             let entry = Entry { fields, id: Some(key.caller.key_id().0), is_automatic: key.is_sign_in() };
             settings.entries_mut(Section::Keys).insert(key.caller.key_name.to_string(), entry);
@@ -95,15 +97,15 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
 
 impl Attachments {
     /// Returns `limits` without temporary increases and without the limits that `profile` determines.
-    fn own_limits(&self, scope: Scope, mut limits: Limits, profile: Option<&String>) -> LimitsUpdate {
+    fn own_limits(&self, scope: Scope, mut limits: Limits, profile: &str) -> LimitsUpdate {
         for increase in self.increases.get(&scope).into_iter().flatten() {
             // A limit that was set after the increase no longer includes it.
             if limits.quota(increase.quota) == increase.raised_to {
                 limits = limits.with_quota(increase.quota, increase.raised_to.saturating_sub(increase.amount));
             }
         }
-        let profile = profile.and_then(|name| self.profiles.get(name));
-        to_update(&profile.map_or(limits, |profile| Profile::subtract(profile, limits)))
+        let profile = self.profiles.get(profile);
+        to_update(&profile.map_or(limits, |profile| profile::subtract(profile, limits)))
     }
 
     fn cache(&self, scope: Scope) -> Option<SetCacheRequest> {
@@ -125,8 +127,9 @@ impl Attachments {
     }
 
     fn owner_entry(&self, owner: Owner) -> (String, Entry) {
-        let Owner {
-            scope,
+        let Owner { scope, settings, model_quotas, .. } = owner;
+        let tenants::owner::OwnerSettings {
+            kind: _,
             name,
             email,
             role,
@@ -138,27 +141,12 @@ impl Attachments {
             suspended_at,
             members: MemberKeys { profile: member_profile, models, priority, max_keys },
             regions,
-            model_quotas,
             allowed_ips,
-            // These are derived from other settings.
-            team_name: _,
-            parent_name: _,
-            profile_allowed_ips: _,
-            // These record the history of the object in this cluster.
-            version: _,
-            created_at: _,
-            updated_at: _,
-            removed_at: _,
-            source: _,
-            signed_in_until: _,
-            is_linked: _,
-            email_set_by: _,
-            admin_settings: _,
-        } = owner;
+        } = settings;
         let owner = OwnerSettings {
-            limits: self.own_limits(scope, limits, profile.as_ref()),
-            tag: Patch::set_if_some(tag),
-            profile: Patch::set_if_some(profile),
+            limits: self.own_limits(scope, limits, &profile),
+            tag: Patch::set_if_some(non_empty(&tag).map(str::to_owned)),
+            profile: Patch::set_if_some(non_empty(&profile).map(str::to_owned)),
             suspended: Some(suspended_at.is_some()),
         };
         let model_quotas = quota_entries(&model_quotas);
@@ -186,63 +174,18 @@ impl Attachments {
     }
 
     fn key_fields(&self, key: &Key) -> JsonObject {
-        let Key {
-            caller,
-            limits,
-            own_team,
-            tag,
-            profile,
-            suspended_at,
-            end_user_profile,
-            model_quotas,
-            allowed_ips,
-            delegation: Delegation { role_limit, team_fixed, models_bounded, fallback_priority, .. },
-            // These are derived from other settings.
-            user_name: _,
-            team_name: _,
-            disabled: _,
-            rejected_since: _,
-            team_members: _,
-            owner_is_member: _,
-            // These record the history of the key in this cluster.
-            version: _,
-            created_at: _,
-            updated_at: _,
-            previous_until: _,
-            revoked_at: _,
-            source: _,
-            admin_settings: _,
-        } = key;
-        let scope = caller.key_id().scope();
-        let settings = KeySettings {
-            tier: (caller.tier != Tier::Standard).then(|| variant(caller.tier.as_str())),
-            priority: Some(caller.priority.0),
-            priority_ceiling: (caller.ceiling != caller.priority).then_some(caller.ceiling.0),
-            user: Patch::set_if_some(caller.user().map(hex::encode)),
-            team: Patch::set_if_some(own_team.map(hex::encode)),
-            scopes: Patch::Set(caller.scopes.names().map(str::to_owned).collect()),
-            models: Patch::Set(caller.models.iter().map(str::to_owned).collect()),
-            tag: Patch::set_if_some(tag.clone()),
-            // `expires_at` replaces these two.
-            expires_in_s: Patch::Keep,
-            expires_on: None,
-            profile: Patch::set_if_some(profile.clone()),
-            suspended: Some(suspended_at.is_some()),
-            people_by: Patch::set_if_some(caller.end_user_source().map(str::to_owned)),
-            people_profile: Patch::set_if_some(end_user_profile.clone()),
-            allowed_ips: Patch::Set(allowed_ips.to_strings()),
-            limits: self.own_limits(scope, *limits, profile.as_ref()),
-        };
+        let Delegation { role_limit, team_fixed, models_bounded, fallback_priority, .. } = key.delegation;
+        let scope = key.id.scope();
         compact(&KeyEntry {
-            settings,
-            expires_at: caller.expires_at.map(rfc3339),
+            settings: keys::export(key, self.own_limits(scope, key.limits, &key.profile)),
+            expires_at: key.expires_at.map(rfc3339),
             bounds: Some(KeyBounds {
                 role: role_limit.map(|role| variant(role.as_str())),
-                team: *team_fixed,
-                models: *models_bounded,
+                team: team_fixed,
+                models: models_bounded,
                 priority: fallback_priority.map(|priority| priority.0),
             }),
-            model_quotas: quota_entries(model_quotas),
+            model_quotas: quota_entries(&key.model_quotas),
             cache: self.cache(scope),
             capture: self.capture(scope),
             reads_captures: self.capture_readers.contains(&scope),
@@ -257,7 +200,7 @@ fn quota_entries(groups: &[ModelQuotas]) -> Vec<ModelQuotaEntry> {
     groups.iter().map(entry).collect()
 }
 
-/// Returns the variant of an admin API enum that has the name of a stored role or tier.
+/// Returns the variant of an admin API enum that has the name of a stored role.
 fn variant<T: DeserializeOwned>(name: &str) -> T {
-    serde_json::from_value(name.into()).expect("the admin API has every stored role and tier")
+    serde_json::from_value(name.into()).expect("the admin API has every stored role")
 }

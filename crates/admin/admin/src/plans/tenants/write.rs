@@ -14,7 +14,7 @@ use base::clock::cluster_wall_us;
 use ledger::model::{KeyId, Priority};
 use serde_json::{Value, json};
 use store::format::parse_id;
-use store::identity::{Delegation, KeyChange, KeyRef, LIMITS, Profile};
+use store::identity::{Delegation, KeyPatch, KeyRef, LIMITS, Profile};
 use store::role::Role;
 
 /// The settings that the endpoints which create and update a team, user or key do not accept.
@@ -95,7 +95,7 @@ fn changed_settings(step: &Step, after: &JsonObject, wanted: &Settings) -> JsonO
     for field in step.changed_fields().filter(|field| !SEPARATE_FIELDS.contains(&field.as_str())) {
         let value = match (after.get(field), LIMITS.iter().find(|row| row.name == field)) {
             (Some(value), _) => value.clone(),
-            (None, Some(row)) if Profile::determines(&profile, row) => continue,
+            (None, Some(row)) if tenants::profile::determines(&profile, row) => continue,
             (None, _) => default_value(field),
         };
         body.insert(field.clone(), value);
@@ -137,10 +137,10 @@ async fn write_expiry_and_bounds(api: &LocalApi, step: &Step, id: [u8; 16]) -> R
     };
     let at = parse_instant(step.updated("expires_at").and_then(Value::as_str), "expires_at", api.admin.calendar())?;
     let at = at.map(|at| at.max(cluster_wall_us() + EXPIRED_KEY_LIFETIME_US));
-    let change = KeyChange {
+    let change = KeyPatch {
         expires_at: step.changes("expires_at").then_some(at),
         delegation: (delegation != key.delegation).then_some(delegation),
-        ..KeyChange::default()
+        ..KeyPatch::default()
     };
     if change.expires_at.is_some() || change.delegation.is_some() {
         identity.update_key(&KeyRef::Id(KeyId(id)), &change, &api.principal.actor).await?;

@@ -6,6 +6,7 @@ use crate::error::AdminError;
 use crate::limits::quota_history::{quota_amount, totals_between, window_start_us};
 use crate::limits::tenant_cache::TenantCache;
 use crate::reports::decision_reader::DecisionReader;
+use base::clock::wall_us;
 use gateway_config::calendar::Calendar;
 use ledger::model::{Dimension, KeyId, QuotaKind, Scope, Spend, TeamId, UserId};
 use std::cmp::Reverse;
@@ -129,7 +130,7 @@ async fn find_for_quota(
     at_us: u64,
 ) -> Result<Competitors, AdminError> {
     let tenant = TenantCache::new(identity).get(owner).await?;
-    let clock = tenant.as_ref().and_then(|tenant| tenant.limits.to_tenant_limits(owner, 0).clock);
+    let clock = tenant.as_ref().and_then(|tenant| tenant.limits.to_tenant_limits(owner, 0, wall_us()).clock);
     let groups = tenant.iter().flat_map(|tenant| &tenant.groups).map(|(group, _)| group);
     let models = groups.into_iter().find(|group| group.scope(owner) == scope).map(|group| group.patterns());
     let since_us = window_start_us(calendar, clock, kind, at_us);

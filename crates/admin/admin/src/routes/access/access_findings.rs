@@ -35,15 +35,14 @@ pub(crate) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> 
     let keys = admin.identity.legacy_keys_exceeding_team().await?;
     if !keys.is_empty() {
         let names = keys.iter().take(LISTED_MAX);
-        let names = names.map(|key| {
-            format!("\"{}\" (team \"{}\")", key.caller.key_name, key.team_name.as_deref().unwrap_or_default())
-        });
+        let names =
+            names.map(|key| format!("\"{}\" (team \"{}\")", key.caller.key_name, key.team_name().unwrap_or_default()));
         let more = keys.len().checked_sub(LISTED_MAX).filter(|more| *more > 0);
         let more = more.map(|more| format!(", and {more} more")).unwrap_or_default();
         found.push(warning(
             "keys_exceed_team",
             format!(
-                "These API keys from an earlier release have more models or a higher priority than their team allows: \
+                "These API keys from an earlier release have a higher priority than their team allows: \
                  {}{more}",
                 names.collect::<Vec<_>>().join(", ")
             ),

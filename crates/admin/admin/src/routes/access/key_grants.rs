@@ -5,12 +5,12 @@ use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
 use ledger::model::{Priority, TeamId};
-use store::identity::{Delegation, Key, KeyChange, KeyRef, RouteGroup};
+use store::identity::{Delegation, Key, KeyPatch, KeyRef, RouteGroup};
 use store::role::Role;
 
 /// Returns whether a change sets an API key's priority, tier or priority ceiling (the highest priority that its
 /// requests can ask for).
-pub(crate) fn sets_priority(change: &KeyChange) -> bool {
+pub(crate) fn sets_priority(change: &KeyPatch) -> bool {
     change.priority.is_some() || change.tier.is_some() || change.ceiling.is_some()
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn update_delegation(
     admin: &Admin,
     principal: &AdminPrincipal,
     key: &Key,
-    change: &mut KeyChange,
+    change: &mut KeyPatch,
 ) -> Result<(), AdminError> {
     let default_priority = Priority(admin.default_priority);
     let mut delegation = key.delegation;
@@ -42,7 +42,7 @@ pub(crate) fn update_delegation(
     }
     if sets_priority(change) {
         // A value that the team limited until now must not come back with the new grant.
-        let [priority, ceiling] = key.effective_priorities();
+        let [priority, ceiling] = key.team_priorities();
         let priority = change.priority.or(change.tier.map(store::identity::Tier::priority)).unwrap_or(priority);
         change.priority = Some(priority);
         change.ceiling = change.ceiling.or(Some(ceiling.min(priority)));
@@ -79,7 +79,7 @@ pub(crate) async fn mark_secret_private(admin: &Admin, principal: &AdminPrincipa
         return key;
     }
     let delegation = Some(Delegation { is_secret_shared: false, ..key.delegation });
-    let change = KeyChange { delegation, version: Some(key.version), ..KeyChange::default() };
+    let change = KeyPatch { delegation, version: Some(key.version), ..KeyPatch::default() };
     let updated = admin.identity.update_key(&KeyRef::Id(key.caller.key_id()), &change, &principal.actor).await;
     // The old secrets no longer work, so the response must deliver the new secret in any case.
     updated.unwrap_or_else(|error| {
@@ -101,11 +101,11 @@ pub(crate) async fn restrict_delegation(
     if delegation == key.delegation {
         return Ok(());
     }
-    let change = KeyChange {
+    let change = KeyPatch {
         delegation: Some(delegation),
         team: team.map(Some),
         version: Some(key.version),
-        ..KeyChange::default()
+        ..KeyPatch::default()
     };
     admin.identity.update_key(&KeyRef::Id(key.caller.key_id()), &change, &principal.actor).await?;
     Ok(())

@@ -2,10 +2,8 @@
 //! one response.
 
 mod settings;
-mod view;
 
-pub(crate) use settings::{new_key, parse_settings, stored_tier};
-pub(crate) use view::{view, with_secret};
+pub(crate) use settings::{export, new_key, parse_settings, stored_tier, view};
 
 use super::listing::{ListRequest, Listing};
 use super::{key_grants, member_keys};
@@ -26,13 +24,13 @@ use admin_api::access::keys::{
 };
 use admin_api::access::owners::ListOwnersQuery;
 use axum::extract::State;
-use base::clock::cluster_wall_us;
+use base::clock::{cluster_wall_us, wall_us};
 use http::{HeaderMap, StatusCode};
 use ledger::model::{Credential, KeyId, Priority, ScopeKind};
 use store::db::for_revocation;
 use store::error::StoreError;
 use store::format::{parse_id, rfc3339};
-use store::identity::{IdempotentRequest, Key, KeyChange, KeyHash, KeyRef};
+use store::identity::{IdempotentRequest, Key, KeyHash, KeyPatch, KeyRef};
 use store::role::Role;
 use store::usage::last_used;
 
@@ -70,6 +68,12 @@ pub(crate) async fn create(
     let (key, secret) = admin.identity.create_key(&new, idempotency.as_ref(), &principal.actor).await?;
     notes.extend(unpriced::note_for_key(&admin, &key.caller));
     Ok(Reply::with_status(StatusCode::CREATED, &with_secret(ApiKey { notes, ..view(&key) }, secret.expose())))
+}
+
+/// Builds the response to creating or rotating an API key, from the key's `details` and its plaintext `secret`. No
+/// other response contains the secret.
+pub(crate) fn with_secret(details: ApiKey, secret: &str) -> KeyWithSecret {
+    KeyWithSecret { key: Some(secret.to_owned()), details }
 }
 
 /// Returns the response for a retried request whose `Idempotency-Key` has already been processed, or `None` if the
@@ -113,14 +117,14 @@ async fn apply_update(
     permissions::check_key_change(&admin, &principal, &current).await?;
     let UpdateKeyRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &headers)?;
-    let mut change = KeyChange { name, version, ..parse_settings(&admin, &principal, Some(&current), settings).await? };
+    let mut change = KeyPatch { name, version, ..parse_settings(&admin, &principal, Some(&current), settings).await? };
     if current.is_sign_in() && (change.user.is_some() || change.expires_at.is_some()) {
         return Err(AdminError::invalid(
             "id",
             "This key belongs to an SSO session, so you cannot change its user or its expiration time.",
         ));
     }
-    if (current.disabled || current.revoked_at.is_none()) && (change.user.is_some() || change.team.is_some()) {
+    if (current.is_disabled() || current.revoked_at.is_none()) && (change.user.is_some() || change.team.is_some()) {
         dependents::reject_reassignment(&admin, current.caller.key_id()).await?;
     }
     if let Some(own_team) = principal.restricted_to(change.team.flatten().or(current.caller.team()))? {
@@ -229,7 +233,7 @@ pub(crate) async fn list(
     let Listing { items, next, total } = request.keys(revoked).await?;
     let fullest = |key: &Key| {
         let scope = key.caller.key_id().scope();
-        quotas::fullest_quota(&admin, &key.limits.to_tenant_limits(scope, key.version), &key.model_quotas)
+        quotas::fullest_quota(&admin, &key.limits.to_tenant_limits(scope, key.version, wall_us()), &key.model_quotas)
     };
     let with_usage = |(key, month_spend_nano_usd)| ApiKey {
         fullest_quota: used.then(|| fullest(&key)).flatten(),
@@ -273,7 +277,7 @@ pub(crate) async fn revoke(
     let reference = KeyRef::parse(&name)?;
     let (id, expires_at, hashes) = match (admin.identity.key_to_revoke(&reference).await, &reference) {
         (Ok((caller, hashes)), _) => {
-            principal.authorize(Action::ChangeKey(&caller))?;
+            principal.authorize(Action::ChangeKey(&caller, caller.role))?;
             // A lead can revoke the team's keys during a database outage, when these details are unknown.
             if principal.role == Role::TeamLead
                 && let Ok((key, _)) = admin.identity.key_with_hashes(&KeyRef::Id(caller.key_id())).await

@@ -14,6 +14,7 @@ use crate::routes::limits::quotas;
 use crate::state::Admin;
 use axum::extract::State;
 use axum::response::Response;
+use base::clock::wall_us;
 use http::StatusCode;
 use ledger::model::KeyId;
 use schemars::JsonSchema;
@@ -99,7 +100,7 @@ pub(crate) async fn key_info(
         key.ok_or_else(|| AdminError::invalid("key", "Specify the API key to look up in the `key` parameter."))?;
     let scope = key.caller.key_id().scope();
     let known = admin.quotas.usage(scope);
-    let ledger = admin.quotas.effective_limits(&key.limits.to_tenant_limits(scope, key.version));
+    let ledger = admin.quotas.effective_limits(&key.limits.to_tenant_limits(scope, key.version, wall_us()));
     let limits = key.limits.with_scheduled(&ledger);
     // Report the budget that resets soonest, because that is the budget that users watch.
     let budget = quota_rows().filter(|row| row.is_money() && row.get(&limits) > 0).find_map(|row| {
@@ -127,7 +128,7 @@ pub(crate) async fn key_info(
         "key_name": &*key.caller.key_prefix, "key_alias": &*key.caller.key_name, "spend": spent as f64 / NANO_PER_USD,
         "max_budget": budget.as_ref().map(|(row, _)| row.get(&limits) as f64 / NANO_PER_USD), "budget_duration": duration,
         "budget_reset_at": budget.as_ref().map(|(_, used)| &used.resets_at),
-        "expires": key.caller.expires_at.map(rfc3339), "models": key.caller.models.iter().collect::<Vec<_>>(),
+        "expires": key.expires_at.map(rfc3339), "models": key.models,
         "user_id": key.user_name, "team_id": key.team_name, "rpm_limit": limit(limits.rpm), "tpm_limit": limit(limits.tpm),
         "max_parallel_requests": limit(limits.concurrency), "blocked": key.rejected_since.is_some() || key.revoked_at.is_some(),
         "created_at": rfc3339(key.created_at), "updated_at": rfc3339(key.updated_at), "metadata": {},

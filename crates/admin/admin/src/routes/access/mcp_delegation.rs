@@ -4,20 +4,21 @@ use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
 use ledger::model::ScopeKind;
-use store::identity::{Key, KeyChange, Owner, OwnerRef};
+use store::identity::{Key, KeyPatch, Owner, OwnerRef};
 use store::mcp_subject::McpSubject;
 use store::role::Role;
+use tenants::fields::non_empty;
 
 /// Checks the profiles and the owner in a change to the key `current`, which is `None` for a new key.
 pub(crate) async fn check_key_change(
     admin: &Admin,
     principal: &AdminPrincipal,
     current: Option<&Key>,
-    change: &KeyChange,
+    change: &KeyPatch,
 ) -> Result<(), AdminError> {
-    let profile = current.and_then(|key| key.profile.as_deref());
+    let profile = current.and_then(|key| non_empty(&key.profile));
     check_profile(admin, principal, profile, change.profile.as_deref()).await?;
-    let end_user_profile = current.and_then(|key| key.end_user_profile.as_deref());
+    let end_user_profile = current.and_then(|key| non_empty(&key.end_user_profile));
     check_profile(admin, principal, end_user_profile, change.end_user_profile.as_deref()).await?;
     match current.filter(|_| change.user.is_some() || change.team.is_some()) {
         Some(key) => check_reissue(admin, principal, key).await,
@@ -49,7 +50,7 @@ pub(crate) async fn check_reissue(admin: &Admin, principal: &AdminPrincipal, key
         return Ok(());
     }
     let mut is_granted = has_grant(admin, &McpSubject::Tenant(key.caller.key_id().scope()));
-    for profile in key.profile.iter().chain(&key.end_user_profile) {
+    for profile in [&key.profile, &key.end_user_profile] {
         is_granted |= exceeds_team(admin, principal, profile).await?;
     }
     if is_granted { principal.authorize(Action::ReissueMcpKey) } else { Ok(()) }
@@ -58,9 +59,7 @@ pub(crate) async fn check_reissue(admin: &Admin, principal: &AdminPrincipal, key
 /// Checks that `principal` can choose who signs in as `user`.
 pub(crate) async fn check_new_email(admin: &Admin, principal: &AdminPrincipal, user: &Owner) -> Result<(), AdminError> {
     let mut is_granted = has_grant(admin, &McpSubject::Tenant(user.scope));
-    if let Some(profile) = &user.profile {
-        is_granted |= exceeds_team(admin, principal, profile).await?;
-    }
+    is_granted |= exceeds_team(admin, principal, &user.profile).await?;
     if is_granted { principal.authorize(Action::ReaddressMcpUser) } else { Ok(()) }
 }
 

@@ -11,6 +11,7 @@ use admin_api::Patch;
 use admin_api::access::me::{CallerKey, CallerLimit, CallerModel, CallerUsage, LimitHolder, Me};
 use admin_api::limits::quotas::QuotaStatus;
 use axum::extract::State;
+use base::clock::wall_us;
 use engine::routing::price_lookup::first_target_price;
 use ledger::model::{Scope, ScopeKind};
 use store::format::{kind, rfc3339};
@@ -128,7 +129,7 @@ fn caller_limits(
     (limits, groups): (&Limits, &[ModelQuotas]),
     version: u64,
 ) -> Vec<CallerLimit> {
-    let ledger = limits.to_tenant_limits(scope, version);
+    let ledger = limits.to_tenant_limits(scope, version, wall_us());
     let holder = || LimitHolder { of: kind(scope.kind).to_owned(), name: name.to_owned() };
     let quotas = quota_usage(admin, &ledger).into_iter().map(|used| quota_status(&used));
     let limits = &limits.with_scheduled(&admin.quotas.effective_limits(&ledger));

@@ -3,12 +3,12 @@
 use crate::error::AdminError;
 use crate::state::Admin;
 use ledger::model::Priority;
-use store::identity::{KeyChange, LimitsChange, MemberKeys, Owner, Tier};
+use store::identity::{KeyPatch, LimitsChange, MemberKeys, Owner, Tier};
 use store::model_patterns::ModelPatterns;
 
 /// Applies the team's default priority and limit profile to a new API key if the request does not set them. The team's
 /// list of allowed models is not copied, because a key without its own list always follows the team's current list.
-pub(crate) fn apply_defaults(change: &mut KeyChange, members: &MemberKeys) {
+pub(crate) fn apply_defaults(change: &mut KeyPatch, members: &MemberKeys) {
     let MemberKeys { profile, priority, .. } = members;
     if change.tier.is_none() {
         change.priority = change.priority.or(*priority);
@@ -19,7 +19,7 @@ pub(crate) fn apply_defaults(change: &mut KeyChange, members: &MemberKeys) {
 }
 
 /// Rejects a change that would give a key more than its team allows: a higher priority or additional models.
-pub(crate) fn check_team_bounds(admin: &Admin, team: &Owner, change: &KeyChange) -> Result<(), AdminError> {
+pub(crate) fn check_team_bounds(admin: &Admin, team: &Owner, change: &KeyPatch) -> Result<(), AdminError> {
     let ceiling = team.members.priority.unwrap_or(Priority(admin.default_priority));
     let requested = [change.tier.map(Tier::priority), change.priority, change.ceiling];
     if requested.into_iter().flatten().any(|priority| priority < ceiling) {

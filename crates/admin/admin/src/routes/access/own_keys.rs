@@ -4,19 +4,20 @@ mod usage_carryover;
 
 use super::keys::{self, Rotation};
 use super::{key_grants, member_keys};
-use crate::auth::principal::{Action, AdminPrincipal, covers_models, is_sign_in_or_same};
+use crate::auth::principal::{Action, AdminPrincipal, is_sign_in_or_same};
 use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::state::Admin;
 use crate::tenants::effective_team;
-use admin_api::access::keys::{ApiKey, KeyRevocation, KeySettings, KeyWithSecret, RotateKeyRequest};
+use admin_api::access::keys::{self as api, ApiKey, KeyRevocation, KeyWithSecret, RotateKeyRequest};
 use admin_api::access::me::{ChooseTeamRequest, CreatePersonalKeyRequest, PersonalKeyList, TeamChoice};
 use axum::extract::State;
 use http::StatusCode;
 use ledger::model::{Priority, ScopeKind, UserId};
 use store::error::StoreError;
-use store::identity::{Delegation, Key, KeyChange, KeyRef, ListPage, NewKey, Owner, OwnerChange, OwnerRef};
+use store::identity::{Delegation, Key, KeyPatch, KeyRef, KeySettings, ListPage, Owner, OwnerPatch, OwnerRef};
+use store::model_patterns::ModelPatterns;
 use store::role::Role;
 
 pub(crate) fn user_id(principal: &AdminPrincipal) -> Result<UserId, AdminError> {
@@ -34,7 +35,7 @@ async fn personal_keys(admin: &Admin, principal: &AdminPrincipal) -> Result<Vec<
 /// credential. Returns `None` if the user is not a member of that team.
 async fn current_team(admin: &Admin, principal: &AdminPrincipal) -> Result<Option<Owner>, AdminError> {
     let credential = principal.own_key()?;
-    effective_team(admin, credential.caller.team().filter(|_| credential.owner_is_member), None).await
+    effective_team(admin, credential.caller.team().filter(|_| credential.owner_is_member()), None).await
 }
 
 pub(crate) async fn list(State(admin): State<Admin>, principal: AdminPrincipal, _: Input) -> Outcome<PersonalKeyList> {
@@ -53,7 +54,7 @@ pub(crate) async fn create(
 ) -> Outcome<KeyWithSecret> {
     let CreatePersonalKeyRequest { name, models, tag, expires_in_s } =
         input.body().await.map_err(reword_unknown_field)?;
-    let settings = KeySettings { models, tag, expires_in_s, ..KeySettings::default() };
+    let settings = api::KeySettings { models, tag, expires_in_s, ..Default::default() };
     let mut change = keys::parse_settings(&admin, &principal, None, settings).await?;
     let team = current_team(&admin, &principal).await?;
     let team = team.ok_or_else(|| {
@@ -108,20 +109,19 @@ fn reword_unknown_field(error: AdminError) -> AdminError {
 
 /// Copies the user, team, allowed models and IP allow-list from `credential` to the key that it is creating. Fails if
 /// the new key requests models that `credential` cannot use.
-fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminError> {
-    let allowed = &credential.caller.models;
+fn inherit_restrictions(new: &mut KeySettings, credential: &Key) -> Result<(), AdminError> {
     if new.models.is_empty() {
-        new.models = allowed.iter().map(str::to_owned).collect();
+        new.models.clone_from(&credential.models);
     }
-    if !covers_models(allowed, &new.models) {
-        let models = allowed.iter().collect::<Vec<_>>().join(", ");
+    if !ModelPatterns::new(&credential.models).covers(&new.models) {
+        let models = credential.models.join(", ");
         return Err(AdminError::Forbidden(format!(
             "The API key that you are using can only access {models}, so the new key must be limited to these models \
              too."
         )));
     }
     new.user = credential.caller.user();
-    new.team = credential.own_team;
+    new.team = credential.team;
     new.allowed_ips = credential.allowed_ips.clone();
     Ok(())
 }
@@ -172,7 +172,7 @@ pub(crate) async fn rotate(
         let team_fixed = restricted.team_fixed || credential.has_fixed_team();
         let is_secret_shared = key.delegation.is_secret_shared || credential.delegation.is_secret_shared;
         let delegation = Delegation { creator: key.delegation.creator, team_fixed, is_secret_shared, ..restricted };
-        key_grants::restrict_delegation(&admin, &principal, &key, delegation, credential.own_team).await?;
+        key_grants::restrict_delegation(&admin, &principal, &key, delegation, credential.team).await?;
     }
     keys::rotate_secret(&admin, &principal, &key, rotation).await
 }
@@ -185,7 +185,7 @@ pub(crate) async fn revoke(
 ) -> Outcome<KeyRevocation> {
     let (key, hashes) = admin.identity.key_with_hashes(&KeyRef::parse(&reference)?).await.map_err(lookup_error)?;
     principal.authorize(Action::RevokeOwnKey(&key))?;
-    keys::revoke_everywhere(&admin, principal, key.caller.key_id(), key.caller.expires_at, &hashes).await
+    keys::revoke_everywhere(&admin, principal, key.caller.key_id(), key.expires_at, &hashes).await
 }
 
 /// Chooses which of a user's teams pays for the user's requests.
@@ -213,23 +213,20 @@ pub(crate) async fn choose_team(
             return Err(AdminError::Forbidden(problem.to_owned()));
         }
         let team = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(id.0)).await?;
-        // The new team limits bounded keys automatically. A grant from an admin or an earlier release must not move to it.
+        // The new team limits all other keys automatically. A priority from an earlier release must not move to it.
         for key in personal_keys(&admin, &principal).await?.iter().filter(|key| !key.has_fixed_team()) {
-            let models = Some(key.caller.models.iter().map(str::to_owned).collect());
             let has_old_priority = key.delegation.creator.is_none() && key.delegation.fallback_priority.is_none();
-            let ceiling = has_old_priority.then_some(key.caller.ceiling);
-            member_keys::check_team_bounds(&admin, &team, &KeyChange { models, ceiling, ..KeyChange::default() })
-                .map_err(|error| {
-                    AdminError::Forbidden(format!(
-                        "Revoke your key \"{}\" before you switch teams. {error}",
-                        key.caller.key_name
-                    ))
-                })?;
+            let ceiling = has_old_priority.then_some(key.ceiling);
+            member_keys::check_team_bounds(&admin, &team, &KeyPatch { ceiling, ..KeyPatch::default() }).map_err(
+                |error| {
+                    AdminError::Forbidden(format!("Revoke your key \"{}\" before you switch teams. {error}", key.name))
+                },
+            )?;
         }
     }
     // A concurrent change of the user's role or teams must not be overwritten.
     let version = credential.owners.find(ScopeKind::User).map(|user| user.version);
-    let change = OwnerChange { keeps_teams: true, team: Some(Some(*id)), version, ..OwnerChange::default() };
+    let change = OwnerPatch { keeps_teams: true, team: Some(Some(*id)), version, ..OwnerPatch::default() };
     let changed =
         admin.identity.update_owner(ScopeKind::User, &OwnerRef::Id(user.0), &change, &principal.actor).await?;
     Ok(Reply::ok(&TeamChoice { user: changed.name, team: name.clone() }))

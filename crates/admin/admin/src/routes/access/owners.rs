@@ -26,7 +26,7 @@ use admin_api::access::owners::ListOwnersQuery;
 use admin_api::limits::quotas::QuotaStatus;
 use base::clock::wall_us;
 use ledger::model::{Credential, ScopeKind};
-use store::identity::{IdempotentRequest, Limits, MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef};
+use store::identity::{IdempotentRequest, Owner, OwnerPatch, OwnerRef, OwnerSettings};
 use store::role::Role;
 
 /// Looks up a user or team by the name or ID from the request path.
@@ -64,47 +64,18 @@ async fn find_created(
 fn new_owner(
     principal: &AdminPrincipal,
     kind: ScopeKind,
-    name: String,
-    change: OwnerChange,
-) -> Result<NewOwner, AdminError> {
-    let OwnerChange {
-        email,
-        role,
-        mut team,
-        parent,
-        limits,
-        tag,
-        profile,
-        suspended,
-        members,
-        regions,
-        allowed_ips,
-        name: _,
-        keeps_teams: _,
-        version: _,
-    } = change;
+    name: &str,
+    change: &OwnerPatch,
+) -> Result<OwnerSettings, AdminError> {
+    let mut new = change.apply_to(OwnerSettings::named(kind, name), wall_us());
     if let Some(own_team) = principal.restricted_team()? {
-        principal.require_view(*team.get_or_insert(Some(own_team)))?;
+        new.team = change.team.unwrap_or(Some(own_team));
+        principal.require_view(new.team)?;
     }
-    let role = role.unwrap_or(Role::GatewayUser);
-    if role != Role::GatewayUser {
-        principal.authorize(Action::GrantRole(role))?;
+    if new.role != Role::GatewayUser {
+        principal.authorize(Action::GrantRole(new.role))?;
     }
-    Ok(NewOwner {
-        kind,
-        name,
-        email: email.flatten(),
-        role,
-        team: team.flatten(),
-        parent: parent.flatten(),
-        limits: limits.apply_to(Limits::default()),
-        tag: tag.unwrap_or_default(),
-        profile: profile.unwrap_or_default(),
-        suspended_at: suspended.unwrap_or(false).then(wall_us),
-        members: members.apply_to(MemberKeys::default()),
-        regions: regions.unwrap_or_default(),
-        allowed_ips: allowed_ips.unwrap_or_default(),
-    })
+    Ok(new)
 }
 
 /// Returns one page of users or teams. If the request has the `used` query parameter, each comes with the status of its
@@ -118,7 +89,7 @@ async fn list_page(
     let used = query.used;
     let Listing { items, next, total } = ListRequest::new(admin, principal, kind, query, None).await?.owners().await?;
     let with_quota = |(owner, spend): (Owner, Option<i64>)| {
-        let limits = used.then(|| owner.limits.to_tenant_limits(owner.scope, owner.version));
+        let limits = used.then(|| owner.limits.to_tenant_limits(owner.scope, owner.version, wall_us()));
         let quota = limits.and_then(|limits| quotas::fullest_quota(admin, &limits, &owner.model_quotas));
         ((owner, quota), spend)
     };
@@ -131,7 +102,7 @@ async fn apply_change(
     admin: &Admin,
     principal: &AdminPrincipal,
     current: &Owner,
-    change: &OwnerChange,
+    change: &OwnerPatch,
     keep: bool,
 ) -> Result<(Owner, Vec<String>), AdminError> {
     time_rules::check_keep(principal, keep)?;

@@ -9,6 +9,7 @@ use crate::state::Admin;
 use admin_api::access::profiles::{LimitProfile, ProfileAssignments, ProfileDeletion, ProfileList, SetProfileRequest};
 use axum::extract::State;
 use store::identity::Profile;
+use tenants::profile::ProfileSettings;
 
 pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ProfileList> {
     Ok(Reply::ok(&ProfileList { profiles: admin.identity.profiles().await?.into_iter().map(view).collect() }))
@@ -25,7 +26,7 @@ pub(crate) async fn set(
     let allowed_ips = parse_allowed_ips(allowed_ips)?;
     if let Some(list) = &allowed_ips {
         let current = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name);
-        if current.is_some_and(|profile| profile.allowed_ips != *list) {
+        if current.is_some_and(|profile| profile.settings.allowed_ips != *list) {
             crate::auth::permissions::check_profile_access(&admin, &principal, &name).await?;
         }
     }
@@ -45,7 +46,8 @@ pub(crate) async fn remove(
 }
 
 fn view(profile: Profile) -> LimitProfile {
-    let Profile { name, limits, allowed_ips, version, use_counts: [keys, users, teams] } = profile;
+    let Profile { name, settings: ProfileSettings { limits, allowed_ips }, version, use_counts: [keys, users, teams] } =
+        profile;
     LimitProfile {
         name,
         allowed_ips: allowed_ips.to_strings(),

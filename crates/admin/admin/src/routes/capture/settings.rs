@@ -94,7 +94,7 @@ pub(crate) async fn grant(State(admin): State<Admin>, PathName(scope): PathName,
             let problem = "This key represents SSO sessions or tokens. Grant the permission to `user:NAME` instead.";
             return Err(AdminError::invalid("scope", problem));
         }
-        key.caller.role.filter(|_| key.caller.scopes.allows(RouteGroup::Admin))
+        key.user_role().filter(|_| key.caller.scopes.allows(RouteGroup::Admin))
     } else {
         notes.push("The permission applies to the user's SSO sessions. For an API key, use `key:NAME`.".to_owned());
         Some(admin.identity.owner(ScopeKind::User, &OwnerRef::Id(scope.id)).await?.role)

@@ -118,7 +118,7 @@ async fn approving_team(admin: &Admin, caller: &Caller, tenant: &Tenant) -> Resu
 }
 
 fn budgets(admin: &Admin, tenant: &Tenant) -> Vec<QuotaUse> {
-    let mut quotas = quota_usage(admin, &tenant.limits.to_tenant_limits(tenant.scope, tenant.version));
+    let mut quotas = quota_usage(admin, &tenant.limits.to_tenant_limits(tenant.scope, tenant.version, wall_us()));
     quotas.retain(|quota| quota.kind.is_budget());
     quotas
 }

@@ -23,7 +23,7 @@ use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind, TenantLimits};
 use store::audit::ExternalChange;
 use store::format::{self, parse_id, rfc3339};
 use store::identity::{
-    IdempotentRequest, KeyChange, KeyRef, LIMIT_MAX, ModelQuotas, OwnerChange, OwnerRef, parse_quota, quota_name,
+    IdempotentRequest, KeyPatch, KeyRef, LIMIT_MAX, ModelQuotas, OwnerPatch, OwnerRef, parse_quota, quota_name,
 };
 
 /// The number of keys, users and teams on each page of the quota list.
@@ -141,11 +141,11 @@ pub(crate) async fn set(
     let id = tenant.scope.id;
     match tenant.scope.kind {
         ScopeKind::Key => {
-            let change = KeyChange { limits, version, ..KeyChange::default() };
+            let change = KeyPatch { limits, version, ..KeyPatch::default() };
             admin.identity.update_key(&KeyRef::Id(KeyId(id)), &change, &principal.actor).await?;
         }
         kind @ (ScopeKind::User | ScopeKind::Team) => {
-            let change = OwnerChange { limits, version, ..OwnerChange::default() };
+            let change = OwnerPatch { limits, version, ..OwnerPatch::default() };
             admin.identity.update_owner(kind, &OwnerRef::Id(id), &change, &principal.actor).await?;
         }
         ScopeKind::Session => {}
@@ -172,7 +172,7 @@ pub(crate) async fn adjust(
             format!("\"{scope}\" has no `{quota}` quota to adjust. Set one with `gateway budget set` first."),
         ));
     }
-    let limits = tenant.limits.to_tenant_limits(tenant.scope, tenant.version);
+    let limits = tenant.limits.to_tenant_limits(tenant.scope, tenant.version, wall_us());
     let is_done = match principal.idempotency_token(&input.head.headers, &format!("adjust {scope}"), &bytes)? {
         None => admin.quotas.adjust(limits, kind, delta, &principal.actor.to_string()).await.map(|()| true)?,
         Some(idempotency) => adjust_once(&admin, &principal, &idempotency, limits, kind, delta).await?,
@@ -224,7 +224,7 @@ pub(crate) async fn adjust_once(
 pub(crate) async fn scope_quotas(admin: &Admin, tenant: &Tenant) -> ScopeQuotas {
     // Without the database, it is unknown which part of a limit is a temporary increase.
     let extras = admin.identity.quota_increases(tenant.scope).await.unwrap_or_default();
-    let ledger = tenant.limits.to_tenant_limits(tenant.scope, tenant.version);
+    let ledger = tenant.limits.to_tenant_limits(tenant.scope, tenant.version, wall_us());
     let with_extra = |used: &QuotaUse| {
         let extra = extras.iter().find(|extra| extra.quota == used.kind && extra.raised_to == used.limit);
         let extra = extra.map(|extra| QuotaExtra { amount: extra.amount, until: rfc3339(extra.ends_at) });

@@ -12,6 +12,7 @@ use crate::tenants;
 use admin_api::models::circuits::{CircuitBreaker, CircuitList, SetCircuitRequest};
 use admin_api::models::routes::{ExplainRouteQuery, RouteExplanation};
 use axum::extract::State;
+use base::clock::wall_us;
 use gateway_config::RoutingRule;
 use ledger::model::ScopeKind;
 use store::identity::{KeyRef, OwnerRef};
@@ -71,9 +72,9 @@ async fn sample_request(admin: &Admin, query: ExplainRouteQuery) -> Result<Sampl
     let mut team = None;
     if let Some(id) = team_id {
         let mut owner = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(id.0)).await?;
-        tenants.push(owner.limits.to_tenant_limits(id.scope(), owner.version));
+        tenants.push(owner.limits.to_tenant_limits(id.scope(), owner.version, wall_us()));
         for ancestor in admin.identity.ancestors(id).await? {
-            tenants.push(ancestor.limits.to_tenant_limits(ancestor.scope, ancestor.version));
+            tenants.push(ancestor.limits.to_tenant_limits(ancestor.scope, ancestor.version, wall_us()));
             owner.regions = gateway_config::common_regions(&owner.regions, &ancestor.regions);
         }
         team = Some(owner);

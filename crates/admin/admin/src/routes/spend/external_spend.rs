@@ -18,6 +18,7 @@ use admin_api::spend::external_usage::{
     SetImportBaselineRequest, UsageImport,
 };
 use axum::extract::State;
+use base::clock::wall_us;
 use ledger::model::KeyId;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -60,7 +61,7 @@ pub(crate) async fn record_spend(
             &format!("{spend_key} {period} {before}"),
             spent.to_string().as_bytes(),
         );
-        let limits = tenant.limits.to_tenant_limits(tenant.scope, tenant.version);
+        let limits = tenant.limits.to_tenant_limits(tenant.scope, tenant.version, wall_us());
         adjust_once(&admin, &principal, &idempotency, limits, kind, delta).await?;
         admin.identity.record_external_spend(&spend_key, &period, spent).await?;
         counted += 1;

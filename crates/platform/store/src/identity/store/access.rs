@@ -1,14 +1,14 @@
 //! Queries for authorization decisions and security findings.
 
-use super::keys::keys_where;
-use super::{Store, rows};
+use super::Store;
+use super::key_query::keys_where;
 use crate::db::sql::{dynamic_sql, sql};
 use crate::error::StoreError;
 use crate::identity::access::UserMemberships;
-use crate::identity::key::Key;
 use crate::identity::source::hashed_origin;
 use ledger::model::{KeyId, Priority, ScopeKind, TeamId, UserId};
 use std::collections::HashSet;
+use tenants::resolve::Key;
 
 /// The maximum number of a user's revoked API keys that are read when their usage is carried over to a new key. The
 /// value is twice the maximum number of keys per team member.
@@ -76,17 +76,12 @@ impl Store {
         let mut found = Vec::new();
         let mut after = [0_u8; 16];
         loop {
-            let query = keys_where(
-                "id > $1 AND creator_role IS NULL AND revoked_at IS NULL AND disabled_at IS NULL \
-                 AND (member_models IS NOT NULL AND models <> '[]' OR priority_ceiling < member_priority) ORDER BY id LIMIT $2",
-            );
-            let page = self.fetch_all(query.bind(after).bind(SCAN_PAGE)).await?;
-            let Some(last) = page.last() else { return Ok(found) };
-            after = last.bytes("id")?;
-            for row in &page {
-                // In a team without a member priority, only an admin can have set an urgent one.
-                found.extend(Some(rows::key(row)?).filter(|key| key.exceeds_team(Priority(0))));
-            }
+            let query = keys_where("id > $1 AND creator_role IS NULL AND revoked_at IS NULL ORDER BY id LIMIT $2");
+            let page = self.keys(query.bind(after).bind(SCAN_PAGE)).await?;
+            let Some(last) = page.iter().map(|key| key.id.0).max() else { return Ok(found) };
+            after = last;
+            // In a team without a member priority, only an admin can have set an urgent one.
+            found.extend(page.into_iter().filter(|key| !key.is_disabled() && key.exceeds_team(Priority(0))));
         }
     }
 

@@ -6,9 +6,9 @@ use crate::audit::Actor;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
-use crate::identity::admin_settings::{AdminSettings, Restrictions, SUSPENDED};
 use crate::role::Role;
 use ledger::model::UserId;
+use tenants::admin_settings::{AdminSettings, Restrictions, SUSPENDED};
 
 /// Returns the `AdminSettings` for a new key or user. If `actor` is an admin, the restrictions in `new` are recorded as
 /// admin-imposed.
@@ -70,7 +70,7 @@ pub(super) async fn check_key_leaves_user(
         let problem = "This key is permanently disabled because its user was deleted. Create a new key.";
         return Err(StoreError::Conflict { field: "user", problem: problem.to_owned() });
     }
-    if actor.is_team_lead() && !rows::admin_settings(&row, "suspended_at")?.is_empty() {
+    if actor.is_team_lead() && !rows::admin_settings(&row)?.is_empty() {
         let message = "An admin set limits or a suspension on this key's user. Ask an admin to reassign the key.";
         return Err(StoreError::Forbidden(message.to_owned()));
     }

@@ -7,12 +7,12 @@ use crate::db::DbTransaction;
 use crate::db::sql::{dynamic_sql, sql};
 use crate::error::StoreError;
 use crate::format;
-use crate::identity::owners::Owner;
 use crate::identity::source::hashed_origin;
 use crate::usage::request_log::TagReplacement;
 use ledger::model::{KeyId, Scope, ScopeKind, UserId};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use tenants::owner::Owner;
 
 impl Store {
     /// Erases the personal data of deleted users in one transaction. Returns the other keys, users and teams whose name

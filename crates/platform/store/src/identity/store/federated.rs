@@ -1,26 +1,26 @@
 //! SQL storage for the users and services that a token issuer authenticates: their user record, their teams, and the
 //! internal API key that represents their tokens.
 
-use super::keys::{insert_key, replace_hash, update_key};
+use super::keys::{insert_key, lock_row, replace_hash, update_key};
 use super::linking::{KnownUser, bind_subject, find_or_link, linked_user, retire_key};
 use super::owners::{conflicting_field, insert, update};
-use super::{Store, commit, new_id, outbox, rows, team_names};
+use super::{KEY_TEAM, Store, commit, new_id, outbox, rows, team_names};
 use crate::audit::Actor;
 use crate::db::DbTransaction;
-use crate::db::sql::{Query, Row, sql};
+use crate::db::sql::{Query, Row, dynamic_sql, sql};
 use crate::error::{SignInRejection, StoreError};
-use crate::identity::delegation::Delegation;
 use crate::identity::federated::FederatedIdentity;
-use crate::identity::fields::{NAME_CHARS_MAX, sanitize_name};
-use crate::identity::key::{KeyChange, KeyRef, NewKey};
-use crate::identity::owners::{MemberKeys, NewOwner, OwnerChange, OwnerRef};
-use crate::identity::scopes::{RouteGroup, Scopes};
 use crate::identity::secret::KeyHash;
-use crate::identity::tier::Tier;
 use crate::role::Role;
 use ledger::model::{KeyId, Priority, ScopeKind, TeamId, UserId};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
+use tenants::delegation::Delegation;
+use tenants::fields::{NAME_CHARS_MAX, sanitize_name};
+use tenants::key::{KeyPatch, KeyRef, KeySettings};
+use tenants::owner::{MemberKeys, OwnerPatch, OwnerRef, OwnerSettings};
+use tenants::scopes::{RouteGroup, Scopes};
+use tenants::tier::Tier;
 
 /// The result of updating a user from the claims of an identity provider's token.
 pub(super) enum ClaimsOutcome {
@@ -112,7 +112,11 @@ struct TokenHolder {
 }
 
 fn token_key_query(hash: &KeyHash) -> Query {
-    sql("SELECT * FROM callers_with_parents WHERE key_hash = $1").bind(hash.0)
+    let removed = "SELECT disabled_at FROM users WHERE id = k.user_id";
+    let team_removed = format!("SELECT disabled_at FROM teams WHERE id = {KEY_TEAM}");
+    let columns =
+        format!("id, user_id, origin_said, claims_after, coalesce(({removed}), ({team_removed})) AS disabled_at");
+    dynamic_sql(format!("SELECT {columns} FROM api_keys AS k WHERE key_hash = $1")).bind(hash.0)
 }
 
 fn is_enabled(key: &Row) -> Result<bool, StoreError> {
@@ -153,24 +157,24 @@ async fn store_token_key(
             row.id("id")?
         }
         Some(row) => {
-            let delegation = priority.map(|_| rows::key(row)).transpose()?;
-            let requested = KeyChange {
+            let current = lock_row(tx, &KeyRef::Id(row.id("id")?)).await?.stored.delegation;
+            let requested = KeyPatch {
                 user: Some(user),
                 team: Some(team),
                 scopes: Some(scopes),
                 priority,
                 ceiling: priority,
-                delegation: delegation.map(|key| sign_in_delegation(key.delegation, claims.priority())),
-                ..KeyChange::default()
+                delegation: priority.map(|_| sign_in_delegation(current, claims.priority())),
+                ..KeyPatch::default()
             };
             update_key(tx, &KeyRef::Id(row.id("id")?), &requested, actor).await?.0
         }
         None => {
             let id = KeyId(new_id()?);
             let name = unused_name(tx, &format!("{}: {}", claims.issuer, claims.name), id).await?;
+            let defaults = KeyPatch { priority, ..KeyPatch::default() }.create(&name, 0);
             let delegation = sign_in_delegation(Delegation::default(), claims.priority());
-            let new =
-                NewKey { user, team, priority, scopes, profile: members.profile, delegation, ..NewKey::named(&name) };
+            let new = KeySettings { user, team, scopes, profile: members.profile, delegation, ..defaults };
             insert_key(tx, id, &claims.hash(), &format!("jwt_{}", &hex::encode(claims.hash().0)[..8]), &new, actor)
                 .await?;
             id
@@ -193,7 +197,7 @@ pub(super) fn sign_in_delegation(current: Delegation, claimed_priority: Option<P
 }
 
 pub(super) fn scopes_where(has: impl Fn(RouteGroup) -> bool) -> Result<Scopes, StoreError> {
-    Scopes::parse(RouteGroup::ALL.into_iter().filter(|group| has(*group)).map(RouteGroup::as_str))
+    Ok(Scopes::parse(RouteGroup::ALL.into_iter().filter(|group| has(*group)).map(RouteGroup::as_str))?)
 }
 
 /// Returns the IDs of the teams named in an identity provider's `claims`, in order and without duplicates. A team that
@@ -216,7 +220,10 @@ pub(super) async fn resolve_teams(
             Some(row) if row.optional_unsigned("disabled_at")?.is_none() => row.id("id")?,
             None if claims.new_teams => {
                 let id = new_id()?;
-                let new = NewOwner { profile: claims.team_profile.clone(), ..NewOwner::named(ScopeKind::Team, &name) };
+                let new = OwnerSettings {
+                    profile: claims.team_profile.clone(),
+                    ..OwnerSettings::named(ScopeKind::Team, &name)
+                };
                 insert(tx, id, &new.validate()?, actor).await?;
                 TeamId(id)
             }
@@ -250,7 +257,7 @@ pub(super) async fn resolve_user(
         let is_complete = claims.is_interactive || !claims.teams.is_empty();
         let user = known.filter(|user| is_complete && !user.is_newly_linked).ok_or(SignInRejection::NoTeam)?;
         if had_role != Role::GatewayUser {
-            let demotion = OwnerChange { role: Some(Role::GatewayUser), ..OwnerChange::default() };
+            let demotion = OwnerPatch { role: Some(Role::GatewayUser), ..OwnerPatch::default() };
             update(tx, ScopeKind::User, &OwnerRef::Id(user.id.0), &demotion, actor).await?;
         }
         set_teams(tx, user.id, teams).await?;
@@ -287,7 +294,7 @@ async fn update_user(
     let role = role.map(|role| if is_unordered { role.intersect(user.role) } else { role });
     let role = role.filter(|role| *role != user.role);
     if role.is_some() || moves {
-        let requested = OwnerChange { role, team: moves.then(|| teams.first().copied()), ..OwnerChange::default() };
+        let requested = OwnerPatch { role, team: moves.then(|| teams.first().copied()), ..OwnerPatch::default() };
         update(tx, ScopeKind::User, &OwnerRef::Id(user.id.0), &requested, actor).await?;
     }
     Ok(())
@@ -299,12 +306,12 @@ async fn create_user(
     teams: &[TeamId],
     actor: &Actor,
 ) -> Result<UserId, StoreError> {
-    let new = NewOwner {
+    let new = OwnerSettings {
         email: claims.email.clone(),
         role: claims.role().unwrap_or(Role::GatewayUser),
         team: teams.first().copied(),
         profile: claims.user_profile.clone(),
-        ..NewOwner::named(ScopeKind::User, &claims.name)
+        ..OwnerSettings::named(ScopeKind::User, &claims.name)
     };
     let id = insert_user(tx, new, actor).await?;
     bind_subject(tx, id, &claims.hash()).await?;
@@ -314,7 +321,7 @@ async fn create_user(
 /// Creates a user whose name comes from an identity provider, and may therefore be invalid or in use.
 pub(super) async fn insert_user(
     tx: &mut DbTransaction,
-    mut new: NewOwner,
+    mut new: OwnerSettings,
     actor: &Actor,
 ) -> Result<UserId, StoreError> {
     let id = new_id()?;

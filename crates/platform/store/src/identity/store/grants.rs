@@ -4,19 +4,19 @@
 //! where the family is the same for all tokens of a grant, so that a token that was already used is recognized.
 
 use super::invitations::{SESSION_US, renewal};
-use super::keys::keys_where;
+use super::key_query::{self, KeyRow, keys_where};
 use super::sign_ins::{SecretRecipient, inherit_restrictions, new_secret};
-use super::{Store, commit, new_id, rows};
+use super::{Store, commit, new_id};
 use crate::audit::Actor;
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, dynamic_sql, sql};
 use crate::error::{SignInRejection, StoreError};
 use crate::identity::Identity;
-use crate::identity::key::Key;
 use crate::identity::secret::{KeyHash, Secret};
 use base::clock::{MINUTE_US, cluster_wall_us};
 use ledger::model::{KeyId, UserId};
 use serde::{Deserialize, Serialize};
+use tenants::resolve::Key;
 
 /// The maximum lifetime of an access token that can be refreshed.
 const ACCESS_US: u64 = 12 * 60 * MINUTE_US;
@@ -219,7 +219,7 @@ impl Store {
         let (Some(session), Some(_)) = (session, program) else { return Ok(Refresh::Rejected) };
         let user = grant.id("user_id")?;
         let server = grant.optional_text("mcp_server")?;
-        let session_end = session.caller.expires_at.unwrap_or(0);
+        let session_end = session.expires_at.unwrap_or(0);
         let (recipient, ends_at) = if client.is_some() {
             let end = session_end.max(provisioned_until(&mut tx, user).await?);
             (SecretRecipient::McpClient(&session, server.as_deref()), end.min(now + MCP_ACCESS_US))
@@ -237,7 +237,7 @@ impl Store {
                           expires_at = $4 WHERE id = $1");
         tx.run(rotate.bind(id).bind(refresh.hash().0).bind(now).bind(now + SESSION_US)).await?;
         tx.run(sql("DELETE FROM oauth_access_tokens WHERE grant_id = $1 AND ends_at <= $2").bind(id).bind(now)).await?;
-        let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name.unwrap_or_default() };
+        let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name().unwrap_or_default() };
         record_access_token(&mut tx, &tokens).await?;
         commit(tx).await.map(|()| Refresh::Issued(tokens))
     }
@@ -276,7 +276,7 @@ pub(super) async fn create_grant(
     if tx.run(insert.bind(client.map(|client| client.name.as_str())).bind(server)).await? == 0 {
         return Ok(None);
     }
-    let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name.clone().unwrap_or_default() };
+    let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name().unwrap_or_default() };
     record_access_token(tx, &tokens).await?;
     Ok(Some(tokens))
 }
@@ -294,8 +294,8 @@ async fn provisioned_until(tx: &mut DbTransaction, user: UserId) -> Result<u64, 
 
 /// Returns the key that `query` selects, unless the key, its user or its team is revoked or suspended.
 pub(super) async fn usable_key(tx: &mut DbTransaction, query: Query) -> Result<Option<Key>, StoreError> {
-    let key = tx.fetch_optional(query).await?.as_ref().map(rows::key).transpose()?;
-    Ok(key.filter(|key| key.revoked_at.is_none() && !key.disabled && key.rejected_since.is_none()))
+    let key = key_query::fetch(tx, query).await?.pop().map(KeyRow::into_key);
+    Ok(key.filter(|key| key.revoked_at.is_none() && !key.is_disabled() && !key.is_suspended()))
 }
 
 /// Records the access token under its grant, so that it can be revoked.

@@ -8,12 +8,12 @@ use crate::audit::Actor;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
-use crate::identity::key::{KeyChange, KeyRef, NewKey};
-use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
 use crate::identity::secret::KeyHash;
-use crate::identity::source::Source;
 use base::clock::{cluster_wall_us, wall_us};
 use ledger::model::{KeyId, Scope, ScopeKind};
+use tenants::key::{KeyPatch, KeyRef};
+use tenants::owner::{OwnerPatch, OwnerRef, OwnerSettings};
+use tenants::source::Source;
 
 /// One entry of an import.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub struct ImportedOwner {
     /// Whether the owner must be created.
     pub is_new: bool,
     /// The settings to apply to the imported user or team.
-    pub change: OwnerChange,
+    pub change: OwnerPatch,
     /// The external system that the user or team comes from, and the values that were imported.
     pub source: Option<Source>,
 }
@@ -50,7 +50,7 @@ pub struct ImportedKey {
     /// exists.
     pub secret: Option<(KeyHash, String)>,
     /// The settings to apply to the imported API key. For a new key, they also provide the expiration time.
-    pub change: KeyChange,
+    pub change: KeyPatch,
     /// The hashes of the key's secrets from before a rotation, each with its expiration time in microseconds since the
     /// Unix epoch.
     pub earlier_secrets: Vec<(KeyHash, u64)>,
@@ -116,7 +116,7 @@ async fn import_owner(tx: &mut DbTransaction, owner: &ImportedOwner, actor: &Act
     let kind = owner.kind;
     let id = owner.id;
     // Check for conflicts before writing, because PostgreSQL aborts the transaction when it rejects a row.
-    let new = owner.change.apply_to(NewOwner::named(kind, ""), wall_us());
+    let new = owner.change.apply_to(OwnerSettings::named(kind, ""), wall_us());
     if owner.is_new {
         let new = new.validate()?;
         check_no_conflict(conflicting_field(tx, None, &new).await?, kind, &new.name)?;
@@ -151,23 +151,7 @@ async fn import_key(tx: &mut DbTransaction, key: &ImportedKey, actor: &Actor) ->
         check_no_conflict(other.filter(|other| KeyId(*other) != key.id).map(|_| "name"), ScopeKind::Key, name)?;
     }
     if let Some((hash, shown)) = &key.secret {
-        let requested = &key.change;
-        let new = NewKey {
-            tier: requested.tier.unwrap_or(crate::identity::Tier::Standard),
-            priority: requested.priority,
-            ceiling: requested.ceiling,
-            limits: requested.limits.apply_to(crate::identity::Limits::default()),
-            user: requested.user.flatten(),
-            team: requested.team.flatten(),
-            scopes: requested.scopes.unwrap_or_default(),
-            models: requested.models.clone().unwrap_or_default(),
-            tag: requested.tag.clone().unwrap_or_default(),
-            expires_at: requested.expires_at.flatten(),
-            profile: requested.profile.clone().unwrap_or_default(),
-            suspended_at: requested.suspended.unwrap_or(false).then(cluster_wall_us),
-            allowed_ips: requested.allowed_ips.clone().unwrap_or_default(),
-            ..NewKey::named(requested.name.as_deref().unwrap_or_default())
-        };
+        let new = key.change.create("", cluster_wall_us());
         new.check_ignoring_expiry()?;
         insert_key(tx, key.id, hash, shown, &new, actor).await?;
     } else {

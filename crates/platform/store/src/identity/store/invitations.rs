@@ -11,15 +11,15 @@ use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, dynamic_sql, sql};
 use crate::error::StoreError;
 use crate::identity::Identity;
-use crate::identity::delegation::Delegation;
-use crate::identity::fields::{NAME_CHARS_MAX, sanitize_name};
-use crate::identity::owners::{NewOwner, Owner};
 use crate::identity::secret::{KeyHash, Secret};
-use crate::identity::tier::Tier;
 use crate::role::Role;
 use base::clock::{HOUR_US, cluster_wall_us};
 use ledger::model::{KeyId, UserId};
 use serde_json::json;
+use tenants::delegation::Delegation;
+use tenants::fields::{NAME_CHARS_MAX, sanitize_name};
+use tenants::owner::{Owner, OwnerSettings};
+use tenants::tier::Tier;
 
 /// The time within which an invitation must be accepted.
 const LINK_US: u64 = 7 * 24 * HOUR_US;
@@ -42,7 +42,7 @@ const VALID_INVITATIONS: &str = "SELECT i.*, u.name, u.email, t.name AS team_nam
 #[derive(Clone, Debug)]
 pub enum Invitee {
     /// A person who gets a new user account.
-    New(Box<NewOwner>),
+    New(Box<OwnerSettings>),
     /// A user who gets a new link.
     Existing(Box<Owner>),
 }
@@ -157,10 +157,10 @@ async fn invite(
     actor: &Actor,
 ) -> Result<(Invitation, String), StoreError> {
     let (id, user) = match invitee {
-        Invitee::Existing(user) => (user.scope.id, user.to_new_owner()),
+        Invitee::Existing(user) => (user.scope.id, user.settings.clone()),
         Invitee::New(new) => {
             let id = new_id()?;
-            let new = NewOwner { name: sanitize_name(&new.name, NAME_CHARS_MAX), ..*new }.validate()?;
+            let new = OwnerSettings { name: sanitize_name(&new.name, NAME_CHARS_MAX), ..*new }.validate()?;
             owners::insert(tx, id, &new, actor).await?;
             (id, new)
         }

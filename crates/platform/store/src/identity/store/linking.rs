@@ -1,7 +1,8 @@
 //! Links an identity provider's account to a gateway user. The link is created once, by matching the email address, and
 //! only a root admin can remove it.
 
-use super::keys::{keys_where, replace_hash};
+use super::key_query::{self, keys_where};
+use super::keys::replace_hash;
 use super::owners::{load, update};
 use super::{Store, commit, outbox, rows};
 use crate::audit::{self, Actor, Target};
@@ -9,12 +10,12 @@ use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
 use crate::error::{SignInRejection, StoreError};
 use crate::identity::federated::FederatedIdentity;
-use crate::identity::owners::{Owner, OwnerChange, OwnerRef};
 use crate::identity::secret::{KeyHash, Secret};
 use crate::role::Role;
 use base::clock::cluster_wall_us;
 use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use serde_json::json;
+use tenants::owner::{Owner, OwnerPatch, OwnerRef};
 
 /// The stored state of the user that a sign-in belongs to.
 pub(super) struct KnownUser {
@@ -114,7 +115,7 @@ pub(super) async fn find_or_link(
             if !claims.may_be_new {
                 return Err(unknown.into());
             }
-            let release = OwnerChange { email: Some(None), ..OwnerChange::default() };
+            let release = OwnerPatch { email: Some(None), ..OwnerPatch::default() };
             update(tx, ScopeKind::User, &OwnerRef::Id(user.id.0), &release, actor).await?;
             return Ok(None);
         }
@@ -155,8 +156,8 @@ pub(super) async fn pin_existing_keys(
     gains_rights: bool,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    for row in tx.fetch_all(keys_where("user_id = $1 AND revoked_at IS NULL").bind(user)).await? {
-        let key = rows::key(&row)?;
+    for row in key_query::fetch(tx, keys_where("user_id = $1 AND revoked_at IS NULL").bind(user)).await? {
+        let key = row.into_key();
         if !gains_rights && key.delegation.creator.is_some_and(Role::is_admin) {
             continue;
         }
@@ -164,7 +165,7 @@ pub(super) async fn pin_existing_keys(
         let freeze = sql("UPDATE api_keys SET team_id = $2, team_fixed = 1, role_limit = $3 WHERE id = $1");
         tx.run(freeze.bind(key.caller.key_id()).bind(key.caller.team()).bind(role_limit.map(Role::as_str))).await?;
         let target = Target { kind: "key", id: &hex::encode(key.caller.key_id()), name: &key.caller.key_name };
-        let detail = json!({ "team": key.team_name, "role": role_limit.map(Role::as_str) });
+        let detail = json!({ "team": key.team_name(), "role": role_limit.map(Role::as_str) });
         audit::record_event(tx, actor, "key.restrict", target, &detail).await?;
     }
     outbox::increment_version(tx, user.scope()).await

@@ -2,7 +2,7 @@
 
 use super::commit;
 use super::grants::{GrantRef, McpClient, Refresh, create_grant, usable_key};
-use super::keys::keys_where;
+use super::key_query::keys_where;
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{Row, dynamic_sql, sql};

@@ -6,12 +6,12 @@ use crate::db::DbTransaction;
 use crate::db::sql::dynamic_sql;
 use crate::error::StoreError;
 use crate::format;
-use crate::identity::limits::{Limits, LimitsChange};
-use crate::identity::model_quotas;
 use crate::role::Role;
 use base::clock::wall_us;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::json;
+use tenants::limits::{Limits, LimitsChange};
+use tenants::model_quotas;
 
 /// The key, user or team that a per-model quota belongs to, with the models that the quota covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Store {
         let lock = dynamic_sql(format!("UPDATE {table} SET name = name WHERE id = $1 RETURNING name, model_quotas"));
         let row =
             tx.fetch_optional(lock.bind(owner.id)).await?.ok_or(StoreError::NotFound(format::kind(owner.kind)))?;
-        let mut all = rows::model_quotas(&row, "")?;
+        let mut all = rows::model_quotas(&row)?;
         let [old, new] = model_quotas::set(&mut all, owner, models, requested, wall_us())?;
         if owner.kind != ScopeKind::Team {
             record_admin_quotas(&mut tx, owner, models, [&old, &new], requested, actor).await?;
@@ -76,9 +76,7 @@ impl Store {
         ));
         for row in self.fetch_all(query.bind(first).bind(last)).await? {
             let scope = Scope { kind: quota_scope.kind, id: row.bytes("id")? };
-            if let Some(group) =
-                rows::model_quotas(&row, "")?.into_iter().find(|group| group.scope(scope) == quota_scope)
-            {
+            if let Some(group) = rows::model_quotas(&row)?.into_iter().find(|group| group.scope(scope) == quota_scope) {
                 return Ok(Some(ModelQuotaOwner { scope, name: row.text("name")?, models: group.models }));
             }
         }
@@ -100,7 +98,7 @@ async fn record_admin_quotas(
     let role = if owner.kind == ScopeKind::User { "role" } else { "CAST(NULL AS TEXT) AS role" };
     let query = dynamic_sql(format!("SELECT admin_settings, suspended_at, {role} FROM {table} WHERE id = $1"));
     let row = tx.fetch_optional(query.bind(owner.id)).await?.ok_or(StoreError::NotFound(format::kind(owner.kind)))?;
-    let mut settings = rows::admin_settings(&row, "suspended_at")?;
+    let mut settings = rows::admin_settings(&row)?;
     let prefix = format!("{}\n", model_quotas::normalize(models).join("\n"));
     if actor.is_team_lead() {
         let is_lead = rows::optional_role(&row, "role")? == Some(Role::TeamLead);

@@ -1,8 +1,7 @@
 //! SQL storage for users and teams.
 
 use super::admin_settings::{self, Update};
-use super::keys::non_empty;
-use super::rows::{self, LIMIT_COLUMNS};
+use super::rows::{self, LIMIT_COLUMNS, PARENT_COLUMNS, TEAM_NAME_COLUMN};
 use super::{
     IdempotentRequest, ListPage, PAGE_SIZE, Store, check_version, commit, idempotency, name_filter, new_id, outbox,
     page_cursor, parents, profiles, team_filter,
@@ -12,26 +11,24 @@ use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, dynamic_sql, insert_sql, sql, sql_with_list};
 use crate::error::StoreError;
 use crate::format;
-use crate::identity::limits::{Limits, LimitsChange};
-use crate::identity::owners::{MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef};
 use crate::role::Role;
 use base::clock::{cluster_wall_us, wall_us};
 use ledger::model::{Scope, ScopeKind, TeamId, UserId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
+use tenants::change::Change;
+use tenants::fields::non_empty;
+use tenants::limits::{Limits, LimitsChange};
+use tenants::owner::{MemberKeys, Owner, OwnerPatch, OwnerRef, OwnerSettings};
 
 static USERS: LazyLock<String> = LazyLock::new(|| {
-    let team = "(SELECT name FROM teams WHERE id = u.team_id) AS team_name";
     let from = "FROM users AS u LEFT JOIN tenant_limits ON scope_kind = 'user' AND scope_id = u.id";
-    format!("SELECT u.*, {}, {team} {from}", *LIMIT_COLUMNS)
+    format!("SELECT u.*, {}, {}, {TEAM_NAME_COLUMN} {from}", *LIMIT_COLUMNS, rows::profile_columns("u.profile"))
 });
 static TEAMS: LazyLock<String> = LazyLock::new(|| {
     let from = "FROM teams AS t LEFT JOIN tenant_limits ON scope_kind = 'team' AND scope_id = t.id";
-    let profile = "(SELECT allowed_ips FROM limit_profiles WHERE name = t.profile) AS profile_allowed_ips";
-    let link = "SELECT ancestor_id FROM team_ancestors WHERE team_id = t.id AND level = 1 AND ended_at IS NULL";
-    let parent = format!("({link}) AS parent_id, (SELECT name FROM teams AS p WHERE p.id = ({link})) AS parent_name");
-    format!("SELECT t.*, {}, {profile}, {parent} {from}", *LIMIT_COLUMNS)
+    format!("SELECT t.*, {}, {}, {PARENT_COLUMNS} {from}", *LIMIT_COLUMNS, rows::profile_columns("t.profile"))
 });
 
 impl Store {
@@ -60,7 +57,7 @@ impl Store {
 
     pub(in crate::identity) async fn create_owner(
         &self,
-        new: NewOwner,
+        new: OwnerSettings,
         idempotency: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<Owner, StoreError> {
@@ -78,7 +75,7 @@ impl Store {
     /// user.
     pub(in crate::identity) async fn create_users(
         &self,
-        new: Vec<(usize, NewOwner)>,
+        new: Vec<(usize, OwnerSettings)>,
         should_commit: bool,
         actor: &Actor,
     ) -> Result<Vec<(usize, StoreError)>, StoreError> {
@@ -92,7 +89,7 @@ impl Store {
                     None => insert(&mut tx, new_id()?, &new, actor).await,
                     Some(field) => Err(StoreError::duplicate(field, new.kind, &new.name)),
                 },
-                Err(error) => Err(error),
+                Err(error) => Err(error.into()),
             };
             match result {
                 Ok(()) => {}
@@ -156,7 +153,7 @@ impl Store {
         &self,
         kind: ScopeKind,
         which: &OwnerRef,
-        requested: &OwnerChange,
+        requested: &OwnerPatch,
         actor: &Actor,
     ) -> Result<Owner, StoreError> {
         let mut tx = self.begin().await?;
@@ -203,7 +200,7 @@ impl Store {
 pub(super) async fn insert(
     tx: &mut DbTransaction,
     id: [u8; 16],
-    new: &NewOwner,
+    new: &OwnerSettings,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let scope = Scope { kind: new.kind, id };
@@ -237,7 +234,7 @@ pub(super) async fn insert(
         super::team_names::record(tx, id, None, &new.name).await?;
     }
     set_limits(tx, scope, &limits, 1).await?;
-    record_audit(tx, actor, "create", scope, &new.name, &audit_detail(new)).await
+    record_audit(tx, actor, "create", scope, &new.name, &json!(new)).await
 }
 
 /// Updates a user or a team and returns its ID.
@@ -245,16 +242,15 @@ pub(super) async fn update(
     tx: &mut DbTransaction,
     kind: ScopeKind,
     which: &OwnerRef,
-    requested: &OwnerChange,
+    requested: &OwnerPatch,
     actor: &Actor,
 ) -> Result<[u8; 16], StoreError> {
     let old = rows::read_owner(kind, &single_row(tx.fetch_all(owner_query(kind, which)).await?, kind)?)?;
     check_version(requested.version, old.version)?;
-    let previous = audit_detail(&old.to_new_owner());
-    let mut new = requested.apply_to(old.to_new_owner(), wall_us());
+    let mut new = requested.apply_to(old.settings.clone(), wall_us());
     let profile = non_empty(&new.profile).map(str::to_owned);
     new.limits =
-        profiles::apply_profile(tx, [old.profile.as_deref(), profile.as_deref()], &requested.limits, old.limits)
+        profiles::apply_profile(tx, [non_empty(&old.profile), profile.as_deref()], &requested.limits, old.limits)
             .await?;
     let new = new.validate()?;
     // A temporary quota increase must expire even if the user's team has been deleted.
@@ -291,7 +287,8 @@ pub(super) async fn update(
     }
     set_limits(tx, old.scope, &new.limits, old.version + 1).await?;
     if !requested.limits.beyond_profile {
-        record_audit(tx, actor, "update", old.scope, &new.name, &audit_change(previous, audit_detail(&new))).await?;
+        let change = Change { old: old.settings, new };
+        record_audit(tx, actor, "update", old.scope, &change.new.name, &change.audit_detail()).await?;
     }
     Ok(old.scope.id)
 }
@@ -301,13 +298,13 @@ pub(super) async fn update(
 async fn record_admin_settings(
     tx: &mut DbTransaction,
     old: &Owner,
-    new: &NewOwner,
-    requested: &OwnerChange,
+    new: &OwnerSettings,
+    requested: &OwnerPatch,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let restrictions = Update {
         settings: &old.admin_settings,
-        old: old.to_new_owner().restrictions(),
+        old: old.restrictions(),
         new: new.restrictions(),
         user_role: Some(old.role),
     };
@@ -334,7 +331,7 @@ pub(super) async fn load(tx: &mut DbTransaction, kind: ScopeKind, id: [u8; 16]) 
 
 /// Binds the user-only or team-only columns of `new`, depending on its kind, as the next parameters of `query`. The
 /// caller must already have bound the columns that users and teams share.
-fn bind_owner_fields(query: Query, new: &NewOwner) -> Query {
+fn bind_owner_fields(query: Query, new: &OwnerSettings) -> Query {
     match new.kind {
         ScopeKind::Team => {
             let MemberKeys { profile, models, priority, max_keys: most } = &new.members;
@@ -358,7 +355,7 @@ fn bind_owner_fields(query: Query, new: &NewOwner) -> Query {
 pub(super) async fn conflicting_field(
     tx: &mut DbTransaction,
     id: Option<[u8; 16]>,
-    new: &NewOwner,
+    new: &OwnerSettings,
 ) -> Result<Option<&'static str>, StoreError> {
     let is_other = |row: Row| row.bytes::<16>("id").map(|other| Some(other) != id);
     let name_query = sql(match new.kind {
@@ -453,44 +450,4 @@ async fn record_audit(
     let kind = format::kind(scope.kind);
     let target = Target { kind, id: &hex::encode(scope.id), name };
     audit::record_event(tx, actor, &format!("{kind}.{action}"), target, detail).await
-}
-
-/// Returns the audit details of an update. A setting that `previous` omits was empty.
-fn audit_change(mut previous: Value, mut current: Value) -> Value {
-    if previous.get("parent").is_some() && current.get("parent").is_none() {
-        current["parent"] = Value::Null;
-    }
-    for (name, value) in current.as_object().into_iter().flatten() {
-        if previous.get(name).is_none() {
-            previous[name] = if value.is_array() { json!([]) } else { Value::Null };
-        }
-    }
-    audit::with_before(current, &previous)
-}
-
-fn audit_detail(new: &NewOwner) -> Value {
-    let mut detail = json!({
-        "limits": new.limits, "profile": non_empty(&new.profile), "suspended_at": new.suspended_at, "tag": non_empty(&new.tag),
-    });
-    if new.kind == ScopeKind::User {
-        detail["email"] = new.email.as_deref().into();
-        detail["role"] = new.role.as_str().into();
-        detail["team"] = new.team.map(hex::encode).into();
-    } else if new.members != MemberKeys::default() {
-        let MemberKeys { profile, models, priority, max_keys: most } = &new.members;
-        detail["member_profile"] = non_empty(profile).into();
-        detail["member_models"] = models.clone().into();
-        detail["member_priority"] = priority.map(|priority| priority.0).into();
-        detail["member_keys"] = (*most).into();
-    }
-    if let Some(parent) = new.parent {
-        detail["parent"] = hex::encode(parent).into();
-    }
-    if !new.regions.is_empty() {
-        detail["regions"] = new.regions.clone().into();
-    }
-    if new.kind == ScopeKind::Team {
-        detail["allowed_ips"] = new.allowed_ips.to_strings().into();
-    }
-    detail
 }

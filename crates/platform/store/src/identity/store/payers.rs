@@ -5,9 +5,9 @@ use super::{Store, commit, rows};
 use crate::audit::Actor;
 use crate::db::sql::sql;
 use crate::error::StoreError;
-use crate::identity::fields::{NAME_CHARS_MAX, sanitize_name};
-use crate::identity::owners::{NewOwner, Owner};
 use ledger::model::{KeyId, Scope, ScopeKind, UserId};
+use tenants::fields::{NAME_CHARS_MAX, sanitize_name};
+use tenants::owner::{Owner, OwnerSettings};
 
 /// The maximum number of characters of an API key's name that are included in an end user's stored name. That name has
 /// the form `END_USER_NAME (KEY_NAME)`.
@@ -39,10 +39,10 @@ impl Store {
         let key_name = row.text("name")?;
         // Include the key in the name, so that a request cannot take the name of a regular user.
         let with = |end: &str| format!("{} ({end})", sanitize_name(name, NAME_CHARS_MAX - 3 - end.chars().count()));
-        let mut new = NewOwner {
+        let mut new = OwnerSettings {
             team: row.optional_id("team_id")?,
             profile: row.optional_text("people_profile")?.unwrap_or_default(),
-            ..NewOwner::named(ScopeKind::User, &with(&sanitize_name(&key_name, KEY_CHARS_MAX)))
+            ..OwnerSettings::named(ScopeKind::User, &with(&sanitize_name(&key_name, KEY_CHARS_MAX)))
         };
         if conflicting_field(&mut tx, None, &new).await?.is_some() {
             new.name = with(&hex::encode(&end_user.id[..6]));
@@ -76,7 +76,8 @@ impl Store {
         let mut team = self.find_owner(id.scope()).await?;
         if let Some(team) = &mut team {
             // A priority from the user's other team does not carry over to a team that has none.
-            team.members.priority = team.members.priority.or(rows::optional_priority(&row, "fallback_priority")?);
+            team.settings.members.priority =
+                team.members.priority.or(rows::optional_priority(&row, "fallback_priority")?);
         }
         Ok(team)
     }

@@ -4,26 +4,15 @@ use super::Store;
 use crate::db::sql::sql;
 use crate::error::StoreError;
 use crate::format::parse_id;
-use crate::identity::owners::{Owner, OwnerRef};
 use crate::identity::secret::KeyHash;
 use ledger::model::{KeyId, Scope, ScopeKind};
 use serde_json::Value;
+use tenants::owner::{Owner, OwnerRef, origin_key};
 
 /// Derives the hash and the scope that identify the end user `name` of the API key `key`.
 pub(in crate::identity) fn end_user_identity(key: KeyId, name: &str) -> (KeyHash, Scope) {
     let hash = KeyHash::from_secret(&format!("person {} {name}", hex::encode(key)));
     (hash, Scope::end_user(std::array::from_fn(|at| hash.0[at])))
-}
-
-impl Owner {
-    /// Returns the ID of the API key through which this end user sends requests, or `None` if this is not an end user.
-    pub fn end_user_key(&self) -> Option<KeyId> {
-        self.source.as_ref().filter(|_| self.scope.is_end_user()).and_then(|source| origin_key(&source.origin))
-    }
-}
-
-fn origin_key(origin: &str) -> Option<KeyId> {
-    parse_id(origin.strip_prefix("key:")?).map(KeyId)
 }
 
 impl Store {

@@ -9,32 +9,14 @@ use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, Value, dynamic_sql, sql};
 use crate::error::StoreError;
-use crate::identity::fields::check_name;
-use crate::identity::limits::limit_table::{LIMITS, LimitRow};
-use crate::identity::limits::soft_quotas::SoftQuotas;
-use crate::identity::limits::{Limits, LimitsChange};
 use base::clock::cluster_wall_us;
 use gateway_config::AllowedIps;
-
-/// Groups of limits that depend on each other, such as a rate and its burst. If a profile sets one limit in a group, it
-/// also determines the other limits in that group.
-const LIMIT_GROUPS: [&[&str]; 2] = [&["rps", "rpm", "burst_requests"], &["tpm", "burst_tokens"]];
-
-/// A named, reusable set of limits that can be assigned to keys, users and teams.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Profile {
-    /// The profile's name.
-    pub name: String,
-    /// The limits that the profile sets. A value of 0 means that the profile does not set the limit, so each key, user
-    /// or team keeps its own value.
-    pub limits: Limits,
-    /// The networks from which the profile's keys, users and teams can send requests.
-    pub allowed_ips: AllowedIps,
-    /// The profile's version, which increases with every update.
-    pub version: u64,
-    /// The number of keys, users and teams that use the profile, as `[keys, users, teams]`.
-    pub use_counts: [u64; 3],
-}
+use tenants::change::Change;
+use tenants::fields::check_name;
+use tenants::limits::limit_table::{LIMITS, LimitRow};
+use tenants::limits::soft_quotas::SoftQuotas;
+use tenants::limits::{Limits, LimitsChange};
+use tenants::profile::{Profile, ProfileSettings, determines, subtract};
 
 /// The maximum number of names of each kind that are listed when a profile cannot be deleted.
 const LISTED_MAX: usize = 10;
@@ -65,18 +47,6 @@ const USES: [(&str, &str, &str); 5] = [
     ),
 ];
 
-impl Profile {
-    /// Returns whether a profile with the limits `profile` determines the limit `row` of everything that uses it.
-    pub fn determines(profile: &Limits, row: &LimitRow) -> bool {
-        profile_sets_limit(profile, row)
-    }
-
-    /// Returns `limits` without the limits that a profile with the limits `profile` determines.
-    pub fn subtract(profile: &Limits, limits: Limits) -> Limits {
-        overlay_limits(&Limits::default(), profile, limits)
-    }
-}
-
 /// The queries that count the keys, users and teams with a profile, in the order of [`Profile::use_counts`].
 const USE_COUNT_SQL: [&str; 3] = [
     "SELECT count(*) AS n FROM api_keys WHERE profile = $1 AND revoked_at IS NULL",
@@ -91,19 +61,13 @@ impl Store {
         for row in
             self.fetch_all(sql("SELECT name, version, limits, allowed_ips FROM limit_profiles ORDER BY name")).await?
         {
-            let (name, limits, version) = read(&row)?;
+            let name = row.text("name")?;
             let mut use_counts = [0; 3];
             for (count, text) in use_counts.iter_mut().zip(USE_COUNT_SQL) {
                 let row = self.database.fetch_optional(sql(text).bind(name.as_str())).await?;
                 *count = row.map_or(Ok(0), |row| row.unsigned("n"))?;
             }
-            profiles.push(Profile {
-                name,
-                limits,
-                allowed_ips: rows::allowed_ips(&row, "allowed_ips")?,
-                version,
-                use_counts,
-            });
+            profiles.push(Profile { name, settings: read(&row)?, version: row.unsigned("version")?, use_counts });
         }
         Ok(profiles)
     }
@@ -118,37 +82,24 @@ impl Store {
         actor: &Actor,
     ) -> Result<(), StoreError> {
         check_name(name)?;
-        if requested.time_zone.is_some() {
-            return Err(StoreError::invalid(
-                "time_zone",
-                "A profile cannot have a time zone. Set the time zone on the key, user or team instead.",
-            ));
-        }
         let mut tx = self.begin().await?;
-        let old = find(&mut tx, name).await?;
-        let new = requested.apply_to(old.unwrap_or_default());
+        let row = tx.fetch_optional(sql("SELECT * FROM limit_profiles WHERE name = $1").bind(name)).await?;
+        let old = row.as_ref().map(read).transpose()?;
+        let mut new = old.clone().unwrap_or_default();
+        new.limits = requested.apply_to(new.limits);
+        new.allowed_ips = allowed_ips.cloned().unwrap_or(new.allowed_ips);
         new.check()?;
-        let row = tx.fetch_optional(sql("SELECT allowed_ips FROM limit_profiles WHERE name = $1").bind(name)).await?;
-        let old_ips = row.map(|row| rows::allowed_ips(&row, "allowed_ips")).transpose()?.unwrap_or_default();
-        let new_ips = allowed_ips.unwrap_or(&old_ips);
-        if !LIMITS.iter().any(|row| profile_sets_limit(&new, row)) && new_ips.is_empty() {
-            return Err(StoreError::invalid(
-                "limits",
-                "A profile must set at least one limit. To delete the profile, run `gateway profile delete`.",
-            ));
-        }
-        let text = serde_json::to_string(&new).map_err(|error| StoreError::Corrupt(error.to_string()))?;
+        let text = serde_json::json!(new.limits).to_string();
         let insert = sql("INSERT INTO limit_profiles (name, version, limits, allowed_ips) VALUES ($1, 1, $2, $3) \
                           ON CONFLICT (name) DO UPDATE SET version = limit_profiles.version + 1, limits = excluded.limits, \
                           allowed_ips = excluded.allowed_ips");
-        tx.run(insert.bind(name).bind(text.as_str()).bind(new_ips.encode().as_deref())).await?;
-        if let Some(old) = old {
-            propagate_limits(&mut tx, name, &old, &new).await?;
-        }
-        let detail = |limits: &Limits, ips: &AllowedIps| serde_json::json!({ "limits": limits, "allowed_ips": ips });
-        let detail = match &old {
-            Some(old) => audit::with_before(detail(&new, new_ips), &detail(old, &old_ips)),
-            None => detail(&new, new_ips),
+        tx.run(insert.bind(name).bind(text.as_str()).bind(new.allowed_ips.encode().as_deref())).await?;
+        let detail = match old {
+            Some(old) => {
+                propagate_limits(&mut tx, name, &old.limits, &new.limits).await?;
+                Change { old, new }.audit_detail()
+            }
+            None => serde_json::json!(new),
         };
         record_audit(&mut tx, actor, "profile.set", name, &detail).await?;
         commit(tx).await
@@ -202,7 +153,7 @@ pub(super) async fn apply_profile(
     if let Some(before) = before.filter(|before| Some(*before) != after)
         && let Some(profile) = find(tx, before).await?
     {
-        own = overlay_limits(&Limits::default(), &profile, own);
+        own = subtract(&profile, own);
     }
     let Some(name) = after else { return Ok(requested.apply_to(own)) };
     let unknown = || {
@@ -212,50 +163,18 @@ pub(super) async fn apply_profile(
         )
     };
     let profile = find(tx, name).await?.ok_or_else(unknown)?;
-    let clash = |(row, value): &(&LimitRow, u64)| profile_sets_limit(&profile, row) && row.get(&profile) != *value;
-    if let Some((row, _)) = requested.entries().find(clash) {
-        let problem = format!(
-            "The limit `{}` is set by profile \"{name}\". Change the limit in the profile, or stop using the profile \
-             by setting `profile` to null (CLI: --profile none).",
-            row.name
-        );
-        return Err(StoreError::invalid(row.name, problem));
-    }
     // If the profile is unchanged, keep the current values, which may include a temporary increase.
-    Ok(overlay_limits(if before == after { &current } else { &profile }, &profile, requested.apply_to(own)))
-}
-
-/// Returns whether `profile` determines the limit that `row` defines, either by setting it directly or by setting
-/// another limit in the same `LIMIT_GROUPS` entry.
-fn profile_sets_limit(profile: &Limits, row: &LimitRow) -> bool {
-    match LIMIT_GROUPS.iter().find(|names| names.contains(&row.name)) {
-        None => row.get(profile) > 0,
-        Some(names) => LIMITS.iter().any(|row| names.contains(&row.name) && row.get(profile) > 0),
-    }
-}
-
-/// Copies values from `from` into `limits`, and returns the result. Only the limits that the profile `by` sets are
-/// copied.
-fn overlay_limits(from: &Limits, by: &Limits, mut limits: Limits) -> Limits {
-    let rows = || LIMITS.iter().filter(|row| profile_sets_limit(by, row));
-    rows().for_each(|row| row.set(&mut limits, row.get(from)));
-    let kinds: Vec<_> = rows().filter_map(LimitRow::quota).collect();
-    let own = limits.soft_quotas.iter().filter(|kind| !kinds.contains(kind));
-    let soft = kinds.iter().copied().filter(|&kind| from.soft_quotas.has(kind));
-    limits.soft_quotas = SoftQuotas::from_kinds(own.chain(soft));
-    limits
+    Ok(tenants::profile::apply(name, &profile, if before == after { &current } else { &profile }, requested, own)?)
 }
 
 pub(super) async fn find(tx: &mut DbTransaction, name: &str) -> Result<Option<Limits>, StoreError> {
-    let query = sql("SELECT name, version, limits FROM limit_profiles WHERE name = $1").bind(name);
-    tx.fetch_optional(query).await?.map(|row| read(&row).map(|(_, limits, _)| limits)).transpose()
+    let query = sql("SELECT * FROM limit_profiles WHERE name = $1").bind(name);
+    tx.fetch_optional(query).await?.map(|row| Ok(read(&row)?.limits)).transpose()
 }
 
-fn read(row: &Row) -> Result<(String, Limits, u64), StoreError> {
-    let name = row.text("name")?;
-    let text = row.text("limits")?;
-    let limits = parse_limits(&text).ok_or_else(|| StoreError::Corrupt(format!("profile {name}")))?;
-    Ok((name, limits, row.unsigned("version")?))
+fn read(row: &Row) -> Result<ProfileSettings, StoreError> {
+    let limits = parse_limits(&row.text("limits")?).ok_or_else(|| StoreError::Corrupt("profile".to_owned()))?;
+    Ok(ProfileSettings { limits, allowed_ips: rows::allowed_ips(row, "allowed_ips")? })
 }
 
 /// Checks that the profile `name` exists, and otherwise returns a validation error for `field`. An empty name means no
@@ -288,8 +207,7 @@ pub(crate) async fn reload_holders(tx: &mut DbTransaction, name: &str, actor: &A
 /// Copies a profile's updated limits to all keys, users and teams that use the profile `name`. Every limit that the
 /// `old` or the `new` version of the profile sets is overwritten with its value in `new`.
 async fn propagate_limits(tx: &mut DbTransaction, name: &str, old: &Limits, new: &Limits) -> Result<(), StoreError> {
-    let rows: Vec<&LimitRow> =
-        LIMITS.iter().filter(|row| profile_sets_limit(old, row) || profile_sets_limit(new, row)).collect();
+    let rows: Vec<&LimitRow> = LIMITS.iter().filter(|row| determines(old, row) || determines(new, row)).collect();
     let kinds: Vec<_> = rows.iter().filter_map(|row| row.quota()).collect();
     let others = i64::MAX as u64 & !SoftQuotas::from_kinds(kinds.iter().copied()).bits();
     let soft = SoftQuotas::from_kinds(kinds.into_iter().filter(|&kind| new.soft_quotas.has(kind))).bits();

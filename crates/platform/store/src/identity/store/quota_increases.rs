@@ -9,13 +9,13 @@ use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
 use crate::error::StoreError;
 use crate::format;
-use crate::identity::key::{KeyChange, KeyRef};
-use crate::identity::limits::{Limits, LimitsChange};
-use crate::identity::owners::{OwnerChange, OwnerRef};
 use crate::identity::{parse_quota, quota_name};
 use crate::role::Role;
 use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind};
 use serde_json::json;
+use tenants::key::{KeyPatch, KeyRef};
+use tenants::limits::{Limits, LimitsChange};
+use tenants::owner::{OwnerPatch, OwnerRef};
 
 /// A temporary increase of a quota.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -191,11 +191,11 @@ async fn set_quota(
     limits.beyond_profile = true;
     match tenant.kind {
         ScopeKind::Key => {
-            let requested = KeyChange { limits, ..KeyChange::default() };
+            let requested = KeyPatch { limits, ..KeyPatch::default() };
             update_key(tx, &KeyRef::Id(KeyId(tenant.id)), &requested, actor).await?;
         }
         kind => {
-            let requested = OwnerChange { limits, ..OwnerChange::default() };
+            let requested = OwnerPatch { limits, ..OwnerPatch::default() };
             update(tx, kind, &OwnerRef::Id(tenant.id), &requested, actor).await?;
         }
     }
@@ -246,7 +246,7 @@ pub(super) async fn record_audit(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::{Identity, NewKey, NewOwner};
+    use crate::identity::{Identity, KeySettings, OwnerSettings};
     use ledger::model::QuotaWindow;
     use ledger::model::TeamId;
 
@@ -258,13 +258,17 @@ mod tests {
         let actor = Actor::node();
         let quota = QuotaWindow::Day.tokens();
         let limits = Limits::default().with_quota(quota, 100);
-        let team = NewOwner { limits, ..NewOwner::named(ScopeKind::Team, "deleted") };
+        let team = OwnerSettings { limits, ..OwnerSettings::named(ScopeKind::Team, "deleted") };
         let team = identity.create_owner(team, None, &actor).await.unwrap();
-        let user = NewOwner { limits, team: Some(TeamId(team.scope.id)), ..NewOwner::named(ScopeKind::User, "member") };
+        let user = OwnerSettings {
+            limits,
+            team: Some(TeamId(team.scope.id)),
+            ..OwnerSettings::named(ScopeKind::User, "member")
+        };
         let user = identity.create_owner(user, None, &actor).await.unwrap().scope;
         let mut keys = Vec::new();
         for (name, team) in [("unreadable", None), ("orphan", Some(team.scope.id))] {
-            let new = NewKey { limits, team: team.map(TeamId), ..NewKey::named(name) };
+            let new = KeySettings { limits, team: team.map(TeamId), ..KeySettings::named(name) };
             let (key, _) = identity.create_key(&new, None, &actor).await.unwrap();
             keys.push(key.caller.key_id().scope());
         }

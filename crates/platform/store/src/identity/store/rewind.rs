@@ -214,7 +214,7 @@ fn read_event(row: &Row) -> Result<AuditRef, StoreError> {
 }
 
 fn read_state(row: &Row) -> Result<TenantState, StoreError> {
-    let sources = rows::admin_settings(row, "suspended_at")?.suspension_sources();
+    let sources = rows::admin_settings(row)?.suspension_sources();
     Ok(TenantState {
         version: row.unsigned("version")?,
         suspension: row.optional_unsigned("suspended_at")?.map(|_| sources),
@@ -251,7 +251,7 @@ async fn suspend(tx: &mut DbTransaction, scope: Scope, sources: u32) -> Result<(
     let update = format!("UPDATE {table} SET suspended_at = coalesce(suspended_at, $2) WHERE id = $1 RETURNING *");
     let row = tx.fetch_optional(dynamic_sql(update).bind(scope.id).bind(cluster_wall_us())).await?;
     let Some(row) = row.filter(|_| scope.kind != ScopeKind::Team) else { return Ok(()) };
-    let mut settings = rows::admin_settings(&row, "suspended_at")?;
+    let mut settings = rows::admin_settings(&row)?;
     if settings.set_suspension_sources(sources) {
         scim::mark_inactive(tx, scope.id).await?;
     }

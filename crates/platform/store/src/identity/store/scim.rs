@@ -238,7 +238,7 @@ async fn record_audit(
     resource: &ScimResource,
 ) -> Result<(), StoreError> {
     let (kind, id, name) = match resource.user {
-        Some(user) => ("user", user.0, user_row::lock(tx, user).await?.name),
+        Some(user) => ("user", user.0, user_row::lock(tx, user).await?.settings.name),
         None => ("group", resource.id, resource.text("displayName").unwrap_or_default().to_owned()),
     };
     let target = Target { kind, id: &hex::encode(id), name: &name };

@@ -8,6 +8,7 @@
 use super::federated::{
     ClaimsOutcome, member_settings, resolve_teams, resolve_user, scopes_where, sign_in_delegation, unused_name,
 };
+use super::key_query::KeyRow;
 use super::keys::{insert_key, lock_row, metadata_insert_query, update_key};
 use super::{Store, commit, new_id, outbox, rows};
 use crate::audit::{self, Actor, Target};
@@ -15,16 +16,17 @@ use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::{SignInRejection, StoreError};
 use crate::identity::access::SignInSecret;
-use crate::identity::delegation::Delegation;
 use crate::identity::federated::FederatedIdentity;
-use crate::identity::key::{Key, KeyChange, KeyRef, NewKey};
-use crate::identity::owners::{Owner, OwnerRef};
-use crate::identity::scopes::{RouteGroup, Scopes};
 use crate::identity::secret::{KeyHash, Secret};
 use crate::role::Role;
 use base::clock::cluster_wall_us;
 use ledger::model::{KeyId, Priority, ScopeKind, TeamId, UserId};
 use serde_json::json;
+use tenants::delegation::Delegation;
+use tenants::key::{KeyPatch, KeyRef, KeySettings};
+use tenants::owner::{Owner, OwnerRef};
+use tenants::resolve::Key;
+use tenants::scopes::{RouteGroup, Scopes};
 
 /// The maximum number of unexpired secrets on the internal API key that holds a user's sign-ins, not counting the two
 /// newest. Each sign-in adds one secret, which counts until it expires, even after sign-out.
@@ -116,18 +118,18 @@ pub(super) async fn inherit_restrictions(
     session: &Key,
     program: KeyId,
 ) -> Result<(), StoreError> {
-    if session.caller.models.is_empty() && session.allowed_ips.is_empty() {
+    if session.models.is_empty() && session.allowed_ips.is_empty() {
         return Ok(());
     }
-    let program = rows::key(&lock_row(tx, &KeyRef::Id(program)).await?)?;
-    let models: Vec<String> = session.caller.models.iter().map(str::to_owned).collect();
-    let requested = KeyChange {
+    let program = lock_row(tx, &KeyRef::Id(program)).await?.stored;
+    let models = session.models.clone();
+    let requested = KeyPatch {
         delegation: (!models.is_empty()).then_some(Delegation { models_bounded: true, ..program.delegation }),
         models: Some(models).filter(|models| !models.is_empty()),
         allowed_ips: Some(session.allowed_ips.clone()).filter(|list| !list.is_empty()),
-        ..KeyChange::default()
+        ..KeyPatch::default()
     };
-    update_key(tx, &KeyRef::Id(program.caller.key_id()), &requested, &Actor::node()).await.map(drop)
+    update_key(tx, &KeyRef::Id(program.id), &requested, &Actor::node()).await.map(drop)
 }
 
 /// Issues a secret that expires at `ends_at`. Also returns the ID of the internal API key that it authenticates as.
@@ -148,7 +150,7 @@ pub(super) async fn new_secret(
     let (delegation, team) = match holder {
         SecretRecipient::Invitee(delegation, team) => (delegation, team),
         SecretRecipient::Program(session) | SecretRecipient::McpClient(session, _) if session.is_invitation() => {
-            (session.delegation, session.own_team)
+            (session.delegation, session.team)
         }
         _ => (Delegation::default(), None),
     };
@@ -163,7 +165,7 @@ pub(super) async fn new_secret(
     let known = sql("SELECT id FROM api_keys WHERE user_id = $1 AND origin = $2 AND revoked_at IS NULL");
     if let Some(known) = tx.fetch_optional(known.bind(user).bind(origin)).await? {
         let id = known.id("id")?;
-        let requested = KeyChange { priority, ceiling: priority, scopes: Some(scopes), ..KeyChange::default() };
+        let requested = KeyPatch { priority, ceiling: priority, scopes: Some(scopes), ..KeyPatch::default() };
         add_secret(tx, id, &secret, ends_at, &requested, actor).await?;
         if priority.is_some() {
             let bound = sql("UPDATE api_keys SET fallback_priority = $2 WHERE id = $1").bind(id);
@@ -173,15 +175,14 @@ pub(super) async fn new_secret(
     }
     let id = KeyId(new_id()?);
     let name = unused_name(tx, &format!("{} ({label})", row.text("name")?), id).await?;
-    let new = NewKey {
+    let new = KeySettings {
         user: Some(user),
         team,
         scopes,
-        priority,
         expires_at: Some(ends_at),
         profile: members.profile,
         delegation,
-        ..NewKey::named(&name)
+        ..KeyPatch { priority, ..KeyPatch::default() }.create(&name, 0)
     };
     insert_key(tx, id, &secret.hash(), secret.prefix(), &new, actor).await?;
     tx.run(sql("UPDATE api_keys SET origin = $2 WHERE id = $1").bind(id).bind(origin)).await?;
@@ -219,7 +220,7 @@ async fn add_secret(
     id: KeyId,
     secret: &Secret,
     ends_at: u64,
-    requested: &KeyChange,
+    requested: &KeyPatch,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let now = cluster_wall_us();
@@ -230,9 +231,8 @@ async fn add_secret(
     {
         return Err(SignInRejection::TooMany.into());
     }
-    let old = rows::key(&row)?;
-    let (hash, before) = rows::hashes(&row)?;
-    let old_end = old.caller.expires_at.unwrap_or(now);
+    let KeyRow { stored: old, hash, previous_hash: before, .. } = row;
+    let old_end = old.expires_at.unwrap_or(now);
     let keep = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3)");
     if ends_at < old_end {
         // The key expires with its longest-lived secret, so store this shorter-lived secret as an earlier secret.
@@ -241,7 +241,7 @@ async fn add_secret(
         if let Some(before) = before {
             tx.run(keep.bind(before.0).bind(id).bind(old.previous_until.unwrap_or(0))).await?;
         }
-        let new = requested.apply_to(&old, now);
+        let new = requested.apply_to(old.settings.clone(), now);
         tx.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hash.0)).await?;
         let update = sql(
             "UPDATE api_keys SET key_hash = $2, key_prefix = $3, previous_hash = $4, previous_until = $5, expires_at = $6, \
@@ -253,6 +253,6 @@ async fn add_secret(
         tx.run(metadata_insert_query(&secret.hash(), &new, old.version + 1, old.created_at, now)).await?;
     }
     tx.run(sql("DELETE FROM earlier_secrets WHERE key_id = $1 AND ends_at <= $2").bind(id).bind(now)).await?;
-    let target = Target { kind: "key", id: &hex::encode(id), name: &old.caller.key_name };
+    let target = Target { kind: "key", id: &hex::encode(id), name: &old.name };
     audit::record_event(tx, actor, "key.sign_in", target, &json!({ "expires_at": ends_at })).await
 }

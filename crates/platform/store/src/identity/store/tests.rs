@@ -1,21 +1,22 @@
 //! Runs one test suite against both databases: a real SQLite file and a real PostgreSQL server.
 
 mod many;
+mod released_view;
 mod sign_ins;
 
 use super::*;
 use crate::audit::Actor;
 use crate::db::sql::sql;
 use crate::db::{Database, query_plans};
-use crate::identity::key::{KeyChange, KeyRef, NewKey};
-use crate::identity::limits::{Limits, LimitsChange};
-use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
-use crate::identity::scopes::Scopes;
 use crate::role::Role;
 use gateway_config::prices::{Price, Rate};
 use ledger::model::{KeyId, QuotaWindow, ScopeKind};
 use std::collections::BTreeMap;
 use support::PostgresServer;
+use tenants::key::{KeyPatch, KeyRef, KeySettings};
+use tenants::limits::{Limits, LimitsChange};
+use tenants::owner::{OwnerPatch, OwnerRef, OwnerSettings};
+use tenants::scopes::Scopes;
 
 impl Store {
     async fn find(&self, hash: &KeyHash) -> Result<Option<KeyMatch>, StoreError> {
@@ -114,28 +115,28 @@ fn actor() -> Actor {
 }
 
 async fn made(store: &Store, name: &str) -> (Key, Secret) {
-    store.create_key(&NewKey::named(name), None, &actor()).await.unwrap()
+    store.create_key(&KeySettings::named(name), None, &actor()).await.unwrap()
 }
 
-use crate::identity::key::Key;
 use crate::identity::secret::{KeyHash, Secret};
+use tenants::resolve::Key;
 
 async fn a_key_lives(store: &Store) {
     let limits = Limits { rps: 5, ..Limits::default() }
         .with_quota(QuotaWindow::Day.tokens(), 100)
         .with_quota(QuotaWindow::Month.budget(), 7);
-    let new = NewKey {
+    let new = KeySettings {
         limits,
         models: vec!["a*".into()],
         scopes: Scopes::parse(["chat"]).unwrap(),
-        ..NewKey::named("lives")
+        ..KeySettings::named("lives")
     };
     let (key, secret) = store.create_key(&new, None, &actor()).await.unwrap();
     assert_eq!((key.limits, key.version, key.caller.scopes), (limits, 1, new.scopes));
     let found = store.find(&secret.hash()).await.unwrap().unwrap();
     assert!(!found.revoked && found.record.models == ["a*"]);
     let id = KeyRef::Id(key.caller.key_id());
-    let mut change = KeyChange::default();
+    let mut change = KeyPatch::default();
     change.limits.set("rpm", Some(60));
     let (changed, hashes) = store.update_key_settings(&id, &change, &actor()).await.unwrap();
     assert_eq!(
@@ -146,7 +147,9 @@ async fn a_key_lives(store: &Store) {
     let revoked = store.revoke_key(key.caller.key_id(), &actor()).await.unwrap();
     assert_eq!(store.revoke_key(key.caller.key_id(), &actor()).await.unwrap().revoked_at, revoked.revoked_at);
     assert!(store.find(&secret.hash()).await.unwrap().unwrap().revoked);
-    assert!(store.active_keys(None, 100).await.unwrap().iter().all(|(hash, ..)| *hash != secret.hash()));
+    assert!(
+        store.active_secrets(KeyId([0; 16]), 100, 0).await.unwrap().0.iter().all(|(hash, ..)| *hash != secret.hash())
+    );
     let (events, _) = store.audit_events(&Default::default(), None, 10).await.unwrap();
     let filter = crate::audit_log::AuditFilter {
         actor: Some("ANN (".to_owned()),
@@ -197,15 +200,15 @@ async fn a_rotated_key_has_two_secrets(store: &Store) {
     assert_eq!(ended.count(), 1);
 }
 
-fn owner(kind: ScopeKind, name: &str, email: &str) -> NewOwner {
-    NewOwner { email: Some(email.into()), ..NewOwner::named(kind, name) }
+fn owner(kind: ScopeKind, name: &str, email: &str) -> OwnerSettings {
+    OwnerSettings { email: Some(email.into()), ..OwnerSettings::named(kind, name) }
 }
 
 async fn limits_of_user_and_team_come_with_the_key(store: &Store) {
     let limits = |rps| Limits { rps, ..Limits::default() };
-    let new = NewOwner { limits: limits(100), email: None, ..owner(ScopeKind::Team, "core", "") };
+    let new = OwnerSettings { limits: limits(100), email: None, ..owner(ScopeKind::Team, "core", "") };
     let team = store.create_owner(new, None, &actor()).await.unwrap();
-    let new = NewOwner {
+    let new = OwnerSettings {
         role: Role::GatewayAdmin,
         team: Some(TeamId(team.scope.id)),
         limits: limits(10),
@@ -213,14 +216,14 @@ async fn limits_of_user_and_team_come_with_the_key(store: &Store) {
     };
     let user = store.create_owner(new, None, &actor()).await.unwrap();
     assert_eq!(user.email.as_deref(), Some("bob@x.org"));
-    let new = NewKey { user: Some(UserId(user.scope.id)), ..NewKey::named("of bob") };
+    let new = KeySettings { user: Some(UserId(user.scope.id)), ..KeySettings::named("of bob") };
     let (key, secret) = store.create_key(&new, None, &actor()).await.unwrap();
-    assert_eq!((key.user_name.as_deref(), key.team_name.as_deref()), (Some("bob"), Some("core")));
+    assert_eq!((key.user_name().as_deref(), key.team_name().as_deref()), (Some("bob"), Some("core")));
     let rates: Vec<_> = key.caller.tenants.iter().map(|tenant| tenant.requests.unwrap().burst).collect();
     assert_eq!((rates, key.caller.role), (vec![10, 100], Some(Role::GatewayAdmin)));
     let mut faster = LimitsChange::default();
     faster.set("rps", Some(20));
-    let change = OwnerChange { limits: faster, team: Some(None), ..Default::default() };
+    let change = OwnerPatch { limits: faster, team: Some(None), ..Default::default() };
     store.update_owner(ScopeKind::User, &OwnerRef::Email("bob@x.org".into()), &change, &actor()).await.unwrap();
     let record = store.find(&secret.hash()).await.unwrap().unwrap().record;
     assert_eq!((record.user.unwrap().limits.rps, record.team), (20, None));
@@ -232,7 +235,7 @@ async fn limits_of_user_and_team_come_with_the_key(store: &Store) {
 
 async fn what_clashes_is_named(store: &Store) {
     made(store, "taken").await;
-    let clash = store.create_key(&NewKey::named("taken"), None, &actor()).await.unwrap_err();
+    let clash = store.create_key(&KeySettings::named("taken"), None, &actor()).await.unwrap_err();
     assert!(matches!(clash, StoreError::Conflict { field: "name", .. }), "{clash}");
     assert_eq!(clash.to_string(), "An API key named \"taken\" already exists.");
     let user = |name, email| owner(ScopeKind::User, name, email);
@@ -243,7 +246,7 @@ async fn what_clashes_is_named(store: &Store) {
     let clash = store.create_owner(user("u1", "x@b.c"), None, &actor()).await.unwrap_err();
     assert!(matches!(clash, StoreError::Conflict { field: "name", .. }), "{clash}");
     assert_eq!(clash.to_string(), "A user named \"u1\" already exists.");
-    let missing = NewKey { user: Some(UserId([9; 16])), ..NewKey::named("orphan") };
+    let missing = KeySettings { user: Some(UserId([9; 16])), ..KeySettings::named("orphan") };
     let missing = store.create_key(&missing, None, &actor()).await.unwrap_err();
     assert!(matches!(missing, StoreError::Invalid { field: "user", .. }), "{missing}");
     assert!(matches!(
@@ -255,7 +258,7 @@ async fn what_clashes_is_named(store: &Store) {
 async fn a_stale_change_is_refused(store: &Store) {
     let (key, _) = made(store, "stale").await;
     let id = KeyRef::Id(key.caller.key_id());
-    let change = KeyChange { version: Some(1), ..Default::default() };
+    let change = KeyPatch { version: Some(1), ..Default::default() };
     store.update_key_settings(&id, &change, &actor()).await.unwrap();
     assert!(matches!(store.update_key_settings(&id, &change, &actor()).await, Err(StoreError::Stale { now: 2 })));
 }
@@ -280,12 +283,12 @@ async fn text_is_only_ever_a_value(store: &Store) {
 async fn a_request_is_done_once(store: &Store) {
     let once = IdempotentRequest::new("root", "k-1", b"{}");
     assert_eq!(store.find_idempotent_result(&once).await.unwrap(), None);
-    let (key, _) = store.create_key(&NewKey::named("once"), Some(&once), &actor()).await.unwrap();
+    let (key, _) = store.create_key(&KeySettings::named("once"), Some(&once), &actor()).await.unwrap();
     assert_eq!(store.find_idempotent_result(&once).await.unwrap(), Some(hex::encode(key.caller.key_id())));
     assert_eq!(store.find_idempotent_result(&IdempotentRequest::new("other", "k-1", b"{}")).await.unwrap(), None);
     let other = store.find_idempotent_result(&IdempotentRequest::new("root", "k-1", b"{1}")).await.unwrap_err();
     assert!(matches!(other, StoreError::Conflict { field: "Idempotency-Key", .. }));
-    let again = store.create_key(&NewKey::named("twice"), Some(&once), &actor()).await.unwrap_err();
+    let again = store.create_key(&KeySettings::named("twice"), Some(&once), &actor()).await.unwrap_err();
     assert!(matches!(again, StoreError::Conflict { field: "Idempotency-Key", .. }));
     assert!(matches!(store.get_key(&KeyRef::Name("twice".into())).await, Err(StoreError::NotFound(_))));
 }
@@ -306,11 +309,16 @@ async fn lists_come_in_the_order_of_making(store: &Store) {
             found.iter().map(|key| &key.caller.key_name).collect::<Vec<_>>()
         );
     }
-    let mut hashes = Vec::new();
-    while let Some((hash, ..)) = store.active_keys(hashes.last(), 2).await.unwrap().last() {
-        hashes.push(*hash);
+    let mut after = Some(KeyId([0; 16]));
+    let mut ids = Vec::new();
+    while let Some(cursor) = after {
+        let (secrets, last) = store.active_secrets(cursor, 2, u64::MAX).await.unwrap();
+        ids.extend(secrets.iter().map(|(_, policy)| policy.id));
+        after = last;
     }
-    assert!(hashes.is_sorted_by_key(|hash| hash.0) && hashes.len() == 2);
+    let active = store.list_keys(false, &ListPage::default()).await.unwrap();
+    assert_eq!(ids.len(), active.len());
+    assert!(ids.len() > 2 && active.iter().all(|key| ids.contains(&key.id)));
 }
 
 async fn secrets_are_found_together(store: &Store) {
@@ -372,7 +380,7 @@ async fn prices_keep_all_their_parts(store: &Store) {
 async fn what_keys_have_used_is_written_where_it_changed(store: &Store) {
     let mut ids = Vec::new();
     for name in ["used a", "used b"] {
-        ids.push(store.create_key(&NewKey::named(name), None, &Actor::node()).await.unwrap().0.caller.key_id());
+        ids.push(store.create_key(&KeySettings::named(name), None, &Actor::node()).await.unwrap().0.caller.key_id());
     }
     let note = async |used: [u64; 2], resets_at| {
         let uses = ids.iter().zip(used).map(|(&key, used)| DailyUsage { key, used, resets_at });
@@ -383,7 +391,7 @@ async fn what_keys_have_used_is_written_where_it_changed(store: &Store) {
     assert_eq!(note([5, 0], 10).await, 1);
     assert_eq!(note([5, 0], 10).await, 0);
     // Updating the key recreates its row.
-    store.update_key_settings(&KeyRef::Id(ids[0]), &KeyChange::default(), &Actor::node()).await.unwrap();
+    store.update_key_settings(&KeyRef::Id(ids[0]), &KeyPatch::default(), &Actor::node()).await.unwrap();
     assert_eq!(note([5, 7], 10).await, 2);
     // Advance to the next day.
     assert_eq!(note([0, 7], 20).await, 2);

@@ -25,7 +25,7 @@ impl FromIterator<(McpSubject, String)> for Grants {
 
 impl Grants {
     pub(super) fn access(&self, caller: &Caller) -> McpAccess<'_> {
-        McpAccess(caller.mcp_subjects().filter_map(|subject| self.0.get(&subject)).collect())
+        McpAccess(McpSubject::for_caller(caller).filter_map(|subject| self.0.get(&subject)).collect())
     }
 
     /// Returns the tools that are granted directly to `subject`.

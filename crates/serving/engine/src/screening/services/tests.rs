@@ -10,7 +10,7 @@ use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use store::audit::Actor;
-use store::identity::{Identity, NewKey};
+use store::identity::{Identity, KeySettings};
 
 const GUARDRAIL: &str = "/beta/litellm_basic_guardrail_api";
 
@@ -90,7 +90,7 @@ impl Gateway {
         let variables: Vec<_> = variables.iter().map(|(name, value)| (name.into(), value.into())).collect();
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("id.db").display())).await.unwrap();
-        let (_, key) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
+        let (_, key) = identity.create_key(&KeySettings::named("app"), None, &Actor::node()).await.unwrap();
         let services = Services::new(
             Client::new(
                 &gateway_config::Upstream::default(),

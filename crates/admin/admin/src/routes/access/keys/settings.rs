@@ -1,4 +1,6 @@
-//! Validates the settings in a request to create or update an API key, and converts them to their stored form.
+//! Converts the settings of an API key between their stored form and the admin API: requests, responses and exports.
+//!
+//! The API's types are destructured and built without `..`, so a new setting does not compile until all three have it.
 
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
@@ -7,22 +9,24 @@ use crate::routes::access::mcp_delegation;
 use crate::routes::shared::limit_fields;
 use crate::state::Admin;
 use crate::tenants::{effective_team, resolve_key_user, team_id};
-use admin_api::Patch;
-use admin_api::access::keys::{self as api, KeySettings};
+use admin_api::access::keys::{self as api, ApiKey};
+use admin_api::{LimitsUpdate, Patch};
 use base::clock::cluster_wall_us;
 use gateway_config::calendar::Calendar;
 use ledger::model::{Priority, ScopeKind, TeamId, UserId};
-use store::identity::{Delegation, Key, KeyChange, NewKey, OwnerRef, RouteGroup, Scopes, Tier};
+use store::format::rfc3339;
+use store::identity::{Delegation, Key, KeyPatch, KeySettings, OwnerRef, RouteGroup, Scopes, Tier};
+use tenants::fields::non_empty;
 
-/// Validates and authorizes the requested API key settings, and converts them to a `KeyChange`. `current` is the key
+/// Validates and authorizes the requested API key settings, and converts them to a `KeyPatch`. `current` is the key
 /// being updated, or `None` when a key is being created.
 pub(crate) async fn parse_settings(
     admin: &Admin,
     principal: &AdminPrincipal,
     current: Option<&Key>,
-    settings: KeySettings,
-) -> Result<KeyChange, AdminError> {
-    let KeySettings {
+    settings: api::KeySettings,
+) -> Result<KeyPatch, AdminError> {
+    let api::KeySettings {
         tier,
         priority,
         priority_ceiling,
@@ -40,7 +44,7 @@ pub(crate) async fn parse_settings(
         allowed_ips,
         limits,
     } = settings;
-    let mut change = KeyChange {
+    let mut change = KeyPatch {
         limits: limit_fields::parse(&limits)?,
         tier: tier.map(stored_tier),
         priority: priority.map(Priority),
@@ -77,13 +81,12 @@ pub(crate) async fn parse_settings(
     Ok(change)
 }
 
-/// Checks that the caller is allowed to give an API key the team and scopes in `change`, and that every node runs a
-/// release that supports the requested settings.
+/// Checks that the caller is allowed to give an API key the team and scopes in `change`.
 async fn authorize(
     admin: &Admin,
     principal: &AdminPrincipal,
     current: Option<&Key>,
-    change: &KeyChange,
+    change: &KeyPatch,
 ) -> Result<(), AdminError> {
     if let Some(team @ Some(_)) = change.team {
         principal.require_view(team)?;
@@ -104,49 +107,76 @@ async fn authorize(
 }
 
 /// Builds a new API key from the settings in `change`, using defaults for the settings that `change` omits.
-pub(crate) fn new_key(admin: &Admin, name: &str, change: KeyChange, delegation: Delegation) -> NewKey {
-    let KeyChange {
-        tier,
-        priority,
-        ceiling,
+pub(crate) fn new_key(admin: &Admin, name: &str, change: KeyPatch, delegation: Delegation) -> KeySettings {
+    // An explicit priority overrides the tier's priority. An explicitly chosen tier overrides the configured default.
+    let priority = change.priority.or(change.tier.is_none().then_some(Priority(admin.default_priority)));
+    KeyPatch { priority, delegation: Some(delegation), ..change }.create(name, cluster_wall_us())
+}
+
+/// Returns the request that gives a key its `settings`. `limits` are those that no profile or increase determines.
+pub(crate) fn export(settings: &KeySettings, limits: LimitsUpdate) -> api::KeySettings {
+    let text = |text: &str| Patch::set_if_some(non_empty(text).map(str::to_owned));
+    api::KeySettings {
+        tier: TIERS.into_iter().find(|tier| stored_tier(*tier) == settings.tier && *tier != api::Tier::Standard),
+        priority: Some(settings.priority.0),
+        priority_ceiling: (settings.ceiling != settings.priority).then_some(settings.ceiling.0),
+        user: Patch::set_if_some(settings.user.map(hex::encode)),
+        team: Patch::set_if_some(settings.team.map(hex::encode)),
+        scopes: Patch::Set(settings.scopes.names().map(str::to_owned).collect()),
+        models: Patch::Set(settings.models.clone()),
+        tag: text(&settings.tag),
+        // An export has the time of expiration instead.
+        expires_in_s: Patch::Keep,
+        expires_on: None,
+        profile: text(&settings.profile),
+        suspended: Some(settings.suspended_at.is_some()),
+        people_by: text(&settings.end_user_source),
+        people_profile: text(&settings.end_user_profile),
+        allowed_ips: Patch::Set(settings.allowed_ips.to_strings()),
         limits,
-        user,
-        team,
-        scopes,
-        models,
-        tag,
-        expires_at,
-        profile,
-        suspended,
-        end_user_source: people_by,
-        end_user_profile: people_profile,
-        allowed_ips,
-        name: _,
-        delegation: _,
-        version: _,
-    } = change;
-    let defaults = NewKey::named(name);
-    NewKey {
-        name: defaults.name,
-        tier: tier.unwrap_or(defaults.tier),
-        // An explicit priority overrides the tier's priority. An explicitly chosen tier overrides the configured default.
-        priority: priority.or(tier.is_none().then_some(Priority(admin.default_priority))),
-        ceiling,
-        limits: limits.apply_to(defaults.limits),
-        user: user.flatten(),
-        team: team.flatten(),
-        scopes: scopes.unwrap_or_default(),
-        models: models.unwrap_or_default(),
-        tag: tag.unwrap_or_default(),
-        expires_at: expires_at.flatten(),
-        profile: profile.unwrap_or_default(),
-        suspended_at: suspended.unwrap_or(false).then(cluster_wall_us),
-        end_user_source: people_by.unwrap_or_default(),
-        end_user_profile: people_profile.unwrap_or_default(),
-        allowed_ips: allowed_ips.unwrap_or_default(),
-        delegation,
     }
 }
+
+/// Converts a stored API key to its admin API representation. The fields that only some endpoints have are left empty.
+pub(crate) fn view(key: &Key) -> ApiKey {
+    let text = |text: &str| non_empty(text).map(str::to_owned);
+    let [priority, ceiling] = key.team_priorities();
+    ApiKey {
+        id: hex::encode(key.id),
+        prefix: key.prefix.clone(),
+        name: key.name.clone(),
+        tier: key.tier.as_str().to_owned(),
+        priority: priority.0,
+        priority_ceiling: ceiling.0,
+        limits: limit_fields::view(&key.limits),
+        user_id: key.user.map(hex::encode),
+        user: key.user_name(),
+        team_id: key.caller.team().map(hex::encode),
+        team: key.team_name(),
+        scopes: key.scopes.names().map(str::to_owned).collect(),
+        models: key.models.clone(),
+        tag: text(&key.tag),
+        version: key.version,
+        previous_until: key.previous_until.filter(|until| *until > cluster_wall_us()).map(rfc3339),
+        created_at: rfc3339(key.created_at),
+        expires_at: key.expires_at.map(rfc3339),
+        revoked_at: key.revoked_at.map(rfc3339),
+        suspended_at: key.suspended_at.map(rfc3339),
+        last_used_on: None,
+        profile: text(&key.profile),
+        origin: key.source.as_ref().map(|source| source.origin.clone()),
+        people_by: text(&key.end_user_source),
+        people_profile: text(&key.end_user_profile),
+        allowed_ips: key.allowed_ips.to_strings(),
+        created_by_role: key.delegation.creator.map(|role| role.as_str().to_owned()),
+        fullest_quota: None,
+        month_spend_nano_usd: None,
+        effective: None,
+        notes: Vec::new(),
+    }
+}
+
+const TIERS: [api::Tier; 4] = [api::Tier::Internal, api::Tier::Partner, api::Tier::Standard, api::Tier::External];
 
 /// Converts an API key's priority tier from the admin API type to the storage type.
 pub(crate) fn stored_tier(tier: api::Tier) -> Tier {

@@ -4,6 +4,7 @@ use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::limits::quotas::QuotaUse;
 use crate::state::Admin;
+use base::clock::wall_us;
 use ledger::model::{KeyId, QuotaKind};
 use serde_json::json;
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub(super) async fn carry_over(admin: &Admin, principal: &AdminPrincipal, key: &
     }
     let usage = settled_usage(admin, &revoked).await?;
     let scope = key.caller.key_id().scope();
-    let limits = key.limits.to_tenant_limits(scope, key.version);
+    let limits = key.limits.to_tenant_limits(scope, key.version, wall_us());
     let highest = |kind| usage.iter().filter(|quota| quota.kind == kind).map(|quota| quota.used).max().unwrap_or(0);
     let adjustments = kinds.into_iter().map(|kind| (limits, kind, i64::try_from(highest(kind)).unwrap_or(i64::MAX)));
     let adjustments: Vec<_> = adjustments.filter(|(_, _, used)| *used > 0).collect();

@@ -12,7 +12,7 @@ use admin_api::access::users::{CreateUserRequest, ImportUsersRequest, UserImport
 use axum::extract::State;
 use ledger::model::ScopeKind;
 use std::collections::BTreeMap;
-use store::identity::NewOwner;
+use store::identity::OwnerSettings;
 
 pub(crate) async fn import_users(
     State(admin): State<Admin>,
@@ -45,7 +45,7 @@ async fn parse_user(
     admin: &Admin,
     principal: &AdminPrincipal,
     row: Row<CreateUserRequest>,
-) -> Result<NewOwner, AdminError> {
+) -> Result<OwnerSettings, AdminError> {
     let CreateUserRequest { name, settings } = parse_row(row)?;
     new_owner(principal, ScopeKind::User, name, parse_user_settings(admin, settings).await?)
 }

@@ -21,7 +21,7 @@ use ledger::model::{ScopeKind, UserId};
 use std::collections::BTreeSet;
 use store::error::StoreError;
 use store::format::{rfc3339, shell_quote};
-use store::identity::{Invitation, Invitee, NewOwner, Owner, OwnerChange, OwnerRef, SESSION_US};
+use store::identity::{Invitation, Invitee, Owner, OwnerPatch, OwnerRef, OwnerSettings, SESSION_US};
 use store::role::Role;
 
 /// The maximum number of people in one request, which is one database transaction.
@@ -44,7 +44,9 @@ pub(crate) async fn create(
                 check_existing(&admin, &principal, &user, &change).await.map_err(|error| name_in(error, &person))?;
                 Invitee::Existing(user.into())
             }
-            None => Invitee::New(NewOwner { name: person.clone(), email: Some(person), ..template.clone() }.into()),
+            None => {
+                Invitee::New(OwnerSettings { name: person.clone(), email: Some(person), ..template.clone() }.into())
+            }
         });
     }
     let notes = notes(&admin, &invitees, &template).await?;
@@ -96,7 +98,7 @@ async fn check_existing(
     admin: &Admin,
     principal: &AdminPrincipal,
     user: &Owner,
-    change: &OwnerChange,
+    change: &OwnerPatch,
 ) -> Result<(), AdminError> {
     let is_unused = admin.identity.awaits_leads_invitation(UserId(user.scope.id)).await?;
     principal.authorize(Action::InviteAgain(user, is_unused))?;
@@ -124,7 +126,7 @@ fn name_in(error: AdminError, person: &str) -> AdminError {
     }
 }
 
-async fn notes(admin: &Admin, invitees: &[Invitee], template: &NewOwner) -> Result<Vec<String>, AdminError> {
+async fn notes(admin: &Admin, invitees: &[Invitee], template: &OwnerSettings) -> Result<Vec<String>, AdminError> {
     let existing = invitees.iter().filter(|invitee| matches!(invitee, Invitee::Existing(_))).count();
     let mut notes = Vec::new();
     if existing > 0 {

@@ -10,27 +10,27 @@ use admin_api::access::owners::OwnerSettings;
 use admin_api::access::teams::TeamSettings;
 use admin_api::access::users::{self as api, UserSettings};
 use ledger::model::{Priority, TeamId};
-use store::identity::{MemberKeysChange, OwnerChange};
+use store::identity::{MemberKeysPatch, OwnerPatch};
 use store::role::Role;
 
-pub(super) fn parse_owner_settings(settings: OwnerSettings) -> Result<OwnerChange, AdminError> {
+pub(super) fn parse_owner_settings(settings: OwnerSettings) -> Result<OwnerPatch, AdminError> {
     let OwnerSettings { tag, profile, suspended, limits } = settings;
-    Ok(OwnerChange {
+    Ok(OwnerPatch {
         tag: tag.into_value_or_empty(),
         profile: profile.into_value_or_empty(),
         suspended,
         limits: limit_fields::parse(&limits)?,
-        ..OwnerChange::default()
+        ..OwnerPatch::default()
     })
 }
 
-pub(super) async fn parse_user_settings(admin: &Admin, settings: UserSettings) -> Result<OwnerChange, AdminError> {
+pub(super) async fn parse_user_settings(admin: &Admin, settings: UserSettings) -> Result<OwnerPatch, AdminError> {
     let UserSettings { email, role, team, owner } = settings;
     let team = match team.into_text_change() {
         Some(Some(team)) => Some(Some(team_id(admin, &team).await?)),
         other => other.map(|_| None),
     };
-    Ok(OwnerChange {
+    Ok(OwnerPatch {
         email: email.into_text_change(),
         role: role.map(stored_role),
         team,
@@ -38,7 +38,7 @@ pub(super) async fn parse_user_settings(admin: &Admin, settings: UserSettings) -
     })
 }
 
-pub(super) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -> Result<OwnerChange, AdminError> {
+pub(super) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -> Result<OwnerPatch, AdminError> {
     let TeamSettings {
         parent,
         member_profile,
@@ -50,7 +50,7 @@ pub(super) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -
         owner,
     } = settings;
     let change = parse_owner_settings(owner)?;
-    let members = MemberKeysChange {
+    let members = MemberKeysPatch {
         profile: member_profile.into_value_or_empty(),
         models: member_models.into_value_or_empty(),
         priority: member_priority.into_change().map(|priority| priority.map(Priority)),
@@ -58,7 +58,7 @@ pub(super) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -
     };
     let regions = regions.into_value_or_empty();
     let parent = parse_parent(admin, parent).await?;
-    Ok(OwnerChange { parent, members, regions, allowed_ips: parse_allowed_ips(allowed_ips)?, ..change })
+    Ok(OwnerPatch { parent, members, regions, allowed_ips: parse_allowed_ips(allowed_ips)?, ..change })
 }
 
 pub(super) async fn parse_parent(admin: &Admin, parent: Patch<String>) -> Result<Option<Option<TeamId>>, AdminError> {

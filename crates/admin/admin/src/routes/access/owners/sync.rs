@@ -32,7 +32,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use store::error::StoreError;
 use store::identity::{
-    ImportEntry, ImportedKey, ImportedOwner, Key, KeyChange, KeyHash, ListPage, Owner, OwnerChange, PAGE_SIZE, Source,
+    ImportEntry, ImportedKey, ImportedOwner, Key, KeyHash, KeyPatch, ListPage, Owner, OwnerPatch, PAGE_SIZE, Source,
     hashed_origin,
 };
 use store::role::Role;
@@ -272,7 +272,7 @@ impl SyncPlanner<'_> {
         let missing = missing.filter(|owner| !owner.scope.is_end_user());
         let missing: Vec<&Owner> = missing.collect();
         for owner in missing {
-            let change = OwnerChange { suspended: Some(true), ..OwnerChange::default() };
+            let change = OwnerPatch { suspended: Some(true), ..OwnerPatch::default() };
             let imported_owner = ImportedOwner {
                 kind: ScopeKind::User,
                 id: owner.scope.id,
@@ -351,7 +351,7 @@ impl SyncPlanner<'_> {
         kind: ScopeKind,
         Merge { fields: mut left, mut changes, .. }: Merge,
         found: Option<&Owner>,
-    ) -> Result<(OwnerChange, FieldChanges), AdminError> {
+    ) -> Result<(OwnerPatch, FieldChanges), AdminError> {
         increases::keep_increases(self.admin, found, &mut left, &mut changes).await?;
         if self.refers_to_removed(&left, "team", ScopeKind::Team) {
             // Without its team, a new user's keys would have no budget.
@@ -389,14 +389,14 @@ impl SyncPlanner<'_> {
     }
 
     /// Parses the changed fields of a user or team.
-    async fn parse_owner(&self, kind: ScopeKind, fields: JsonObject) -> Result<OwnerChange, AdminError> {
+    async fn parse_owner(&self, kind: ScopeKind, fields: JsonObject) -> Result<OwnerPatch, AdminError> {
         if kind == ScopeKind::Team {
             let SyncTeam { id: _, name, parent, settings } = parse(fields)?;
             let parent = parse_parent(self.admin, parent).await?;
-            return Ok(OwnerChange { name, parent, ..parse_owner_settings(settings)? });
+            return Ok(OwnerPatch { name, parent, ..parse_owner_settings(settings)? });
         }
         let SyncUser { id: _, name, settings } = parse(fields)?;
-        Ok(OwnerChange { name, ..parse_user_settings(self.admin, settings).await? })
+        Ok(OwnerPatch { name, ..parse_user_settings(self.admin, settings).await? })
     }
 
     /// Returns whether `field` of an imported row refers to a team or user that has been deleted from this gateway.
@@ -500,7 +500,7 @@ impl SyncPlanner<'_> {
         Ok(step)
     }
 
-    async fn diff_key(&self, merge: Merge, found: Option<&Key>) -> Result<(KeyChange, FieldChanges), AdminError> {
+    async fn diff_key(&self, merge: Merge, found: Option<&Key>) -> Result<(KeyPatch, FieldChanges), AdminError> {
         let Merge { fields: mut left, mut changes, .. } = merge;
         let team = self.take_id(&mut left, "team", ScopeKind::Team).map(TeamId);
         let user = self.take_id(&mut left, "user", ScopeKind::User).map(UserId);

@@ -16,7 +16,7 @@ use axum::extract::State;
 use http::{HeaderMap, StatusCode};
 use ledger::model::{ScopeKind, TeamId};
 use store::db::for_revocation;
-use store::identity::{ListPage, Owner, OwnerChange};
+use store::identity::{ListPage, Owner, OwnerPatch};
 
 /// The maximum number of users that are listed when their team is deleted.
 const LISTED_MAX: usize = 10;
@@ -31,7 +31,7 @@ pub(crate) async fn create(
     if let Some(team) = find_created(&admin, &principal, ScopeKind::Team, idempotency.as_ref()).await? {
         return Ok(Reply::ok(&team_view(&team)));
     }
-    let new = new_owner(&principal, ScopeKind::Team, name, parse_team_settings(&admin, settings).await?)?;
+    let new = new_owner(&principal, ScopeKind::Team, &name, &parse_team_settings(&admin, settings).await?)?;
     let team = admin.identity.create_owner(new, idempotency.as_ref(), &principal.actor).await?;
     Ok(Reply::with_status(StatusCode::CREATED, &team_view(&team)))
 }
@@ -82,7 +82,7 @@ async fn apply_update(
     permissions::check_owner_change(&admin, &principal, &current).await?;
     let UpdateTeamRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &headers)?;
-    let change = OwnerChange { name, version, ..parse_team_settings(&admin, settings).await? };
+    let change = OwnerPatch { name, version, ..parse_team_settings(&admin, settings).await? };
     let (team, notes) = apply_change(&admin, &principal, &current, &change, keep).await?;
     Ok(Reply::ok(&Team { notes, ..team_view(&team) }))
 }

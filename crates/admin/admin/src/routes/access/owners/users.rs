@@ -16,7 +16,7 @@ use axum::extract::State;
 use http::{HeaderMap, StatusCode};
 use ledger::model::ScopeKind;
 use store::db::for_revocation;
-use store::identity::OwnerChange;
+use store::identity::OwnerPatch;
 
 pub(crate) async fn create(
     State(admin): State<Admin>,
@@ -28,7 +28,7 @@ pub(crate) async fn create(
     if let Some(user) = find_created(&admin, &principal, ScopeKind::User, idempotency.as_ref()).await? {
         return Ok(Reply::ok(&user_view(&user)));
     }
-    let new = new_owner(&principal, ScopeKind::User, name, parse_user_settings(&admin, settings).await?)?;
+    let new = new_owner(&principal, ScopeKind::User, &name, &parse_user_settings(&admin, settings).await?)?;
     mcp_delegation::check_profile(&admin, &principal, None, Some(&new.profile)).await?;
     let user = admin.identity.create_owner(new, idempotency.as_ref(), &principal.actor).await?;
     Ok(Reply::with_status(StatusCode::CREATED, &user_view(&user)))
@@ -80,7 +80,7 @@ async fn apply_update(
     let ties = permissions::check_owner_change(&admin, &principal, &current).await?;
     let UpdateUserRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &headers)?;
-    let change = OwnerChange { name, version, ..parse_user_settings(&admin, settings).await? };
+    let change = OwnerPatch { name, version, ..parse_user_settings(&admin, settings).await? };
     if let Some(team) = change.team {
         principal.require_view(team)?;
         principal.authorize(Action::MoveUser(&current, team))?;
@@ -92,7 +92,7 @@ async fn apply_update(
     if let Some(role) = change.role.filter(|role| *role != current.role) {
         principal.authorize(Action::GrantRole(role))?;
     }
-    mcp_delegation::check_profile(&admin, &principal, current.profile.as_deref(), change.profile.as_deref()).await?;
+    mcp_delegation::check_profile(&admin, &principal, Some(&current.profile), change.profile.as_deref()).await?;
     let (user, notes) = apply_change(&admin, &principal, &current, &change, keep).await?;
     Ok(Reply::ok(&User { notes, ..user_view(&user) }))
 }

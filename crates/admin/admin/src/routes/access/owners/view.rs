@@ -5,6 +5,7 @@ use admin_api::access::teams::Team;
 use admin_api::access::users::User;
 use store::format::rfc3339;
 use store::identity::{MemberKeys, Owner};
+use tenants::fields::non_empty;
 
 /// Converts a stored user to its admin API representation. `fullest_quota` and `notes` are left empty, because only
 /// some endpoints fill them in.
@@ -18,8 +19,8 @@ pub(super) fn user_view(user: &Owner) -> User {
         team: user.team_name.clone(),
         linked: user.is_linked,
         signed_in_until: user.signed_in_until.map(rfc3339),
-        tag: user.tag.clone(),
-        profile: user.profile.clone(),
+        tag: non_empty(&user.tag).map(str::to_owned),
+        profile: non_empty(&user.profile).map(str::to_owned),
         origin: user.source.as_ref().map(|source| source.origin.clone()),
         version: user.version,
         created_at: rfc3339(user.created_at),
@@ -29,6 +30,7 @@ pub(super) fn user_view(user: &Owner) -> User {
         limits: limit_fields::view(&user.limits),
         fullest_quota: None,
         month_spend_nano_usd: None,
+        effective: None,
         notes: Vec::new(),
     }
 }
@@ -48,8 +50,8 @@ pub(super) fn team_view(team: &Owner) -> Team {
         member_keys: *member_keys,
         regions: team.regions.clone(),
         allowed_ips: team.allowed_ips.to_strings(),
-        tag: team.tag.clone(),
-        profile: team.profile.clone(),
+        tag: non_empty(&team.tag).map(str::to_owned),
+        profile: non_empty(&team.profile).map(str::to_owned),
         origin: team.source.as_ref().map(|source| source.origin.clone()),
         version: team.version,
         created_at: rfc3339(team.created_at),
@@ -59,6 +61,7 @@ pub(super) fn team_view(team: &Owner) -> Team {
         limits: limit_fields::view(&team.limits),
         fullest_quota: None,
         month_spend_nano_usd: None,
+        effective: None,
         notes: Vec::new(),
     }
 }

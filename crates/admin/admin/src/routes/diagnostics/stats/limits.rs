@@ -13,7 +13,7 @@ use crate::state::Admin;
 use crate::tenants::find_tenant;
 use admin_api::diagnostics::stats::{LimitPoint, LimitStats, LimitStatsQuery, LimitUsage};
 use axum::extract::State;
-use base::clock::{HOUR_US, MINUTE_US, SECOND_US};
+use base::clock::{HOUR_US, MINUTE_US, SECOND_US, wall_us};
 use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, TenantLimits};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -130,7 +130,7 @@ async fn tenant(admin: &Admin, principal: &AdminPrincipal, name: &str) -> Result
     let tenant = find_tenant(admin, name, None).await?;
     principal.require_view(tenant.team)?;
     let scope = tenant.scope;
-    let stored = tenant.limits.to_tenant_limits(scope, tenant.version);
+    let stored = tenant.limits.to_tenant_limits(scope, tenant.version, wall_us());
     // The ledger's limits include the effect of schedules.
     let active = admin.capacity.leader().with_state(|state| state.tenant_limits(scope));
     let limits = active.filter(|active| active.version >= stored.version).unwrap_or(stored);

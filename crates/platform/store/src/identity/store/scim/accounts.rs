@@ -5,7 +5,6 @@ use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
 use crate::identity::federated::subject_hash;
-use crate::identity::owners::{NewOwner, Owner};
 use crate::identity::scim::{ScimDirectory, ScimResource};
 use crate::identity::secret::KeyHash;
 use crate::identity::store::federated::insert_user;
@@ -14,6 +13,7 @@ use crate::role::Role;
 use base::clock::wall_us;
 use ledger::model::{ScopeKind, UserId};
 use serde_json::Value;
+use tenants::owner::{Owner, OwnerSettings};
 
 /// Updates the gateway user for the change of a SCIM user from `old` to `new`, and returns its ID.
 pub(super) async fn provision(
@@ -81,7 +81,7 @@ async fn find_or_create(
         _ => find_by_email(tx, directory, email.as_deref()).await?,
     };
     if let Some(id) = known {
-        let name = user_row::lock(tx, id).await?.name;
+        let name = user_row::lock(tx, id).await?.settings.name;
         let provisioned = tx.fetch_optional(sql("SELECT id FROM scim_resources WHERE user_id = $1").bind(id)).await?;
         return provisioned.map_or(Ok(id), |_| Err(conflict(&name, "already belongs to another SCIM user.")));
     }
@@ -89,7 +89,8 @@ async fn find_or_create(
         return Err(conflict(&holder.name, "was deleted. Ask an admin to create a user with the same email address."));
     }
     let name = resource.text("displayName").or(resource.text("userName")).unwrap_or_default();
-    let new = NewOwner { email, profile: directory.user_profile.clone(), ..NewOwner::named(ScopeKind::User, name) };
+    let new =
+        OwnerSettings { email, profile: directory.user_profile.clone(), ..OwnerSettings::named(ScopeKind::User, name) };
     insert_user(tx, new, &directory.actor()).await
 }
 
@@ -110,7 +111,8 @@ async fn find_by_email(
     }
     if user.email_set_by == Some(Role::TeamLead) {
         // A lead can enter any address and hold the account's keys, so the directory's user gets a separate account.
-        user_row::save(tx, directory, &user, &Owner { email: None, ..user.clone() }).await?;
+        let settings = OwnerSettings { email: None, ..user.settings.clone() };
+        user_row::save(tx, directory, &user, &Owner { settings, ..user.clone() }).await?;
         return Ok(None);
     }
     Ok(Some(id))
@@ -161,7 +163,8 @@ async fn set_email(
         return Ok(());
     }
     let email_set_by = user.email_set_by.or(Some(Role::GatewayUser));
-    user_row::save(tx, directory, &user, &Owner { email: Some(email), email_set_by, ..user.clone() }).await
+    let settings = OwnerSettings { email: Some(email), ..user.settings.clone() };
+    user_row::save(tx, directory, &user, &Owner { settings, email_set_by, ..user.clone() }).await
 }
 
 /// Adds or lifts the directory's suspension of a user. A suspension by an admin or a team lead remains.

@@ -5,13 +5,13 @@ use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
 use crate::format::parse_id;
-use crate::identity::owners::Owner;
 use crate::identity::scim::{ScimDirectory, ScimResource};
 use crate::identity::store::federated::set_teams;
 use crate::identity::store::team_names;
 use crate::role::Role;
 use ledger::model::{TeamId, UserId};
 use serde_json::Value;
+use tenants::owner::Owner;
 
 /// A group that a user belongs to.
 struct Group {
@@ -93,7 +93,8 @@ pub(super) async fn apply_groups(
         None if user.role == Role::TeamLead && team != user.team => Role::GatewayUser,
         None => user.role,
     };
-    user_row::save(tx, directory, &user, &Owner { role, team, ..user.clone() }).await?;
+    let settings = tenants::owner::OwnerSettings { role, team, ..user.settings.clone() };
+    user_row::save(tx, directory, &user, &Owner { settings, ..user.clone() }).await?;
     if directory.teams.is_some() { set_teams(tx, id, &teams).await } else { Ok(()) }
 }
 

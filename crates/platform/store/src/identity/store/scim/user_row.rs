@@ -6,13 +6,13 @@ use crate::audit::{self, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
-use crate::identity::owners::Owner;
 use crate::identity::scim::ScimDirectory;
 use crate::identity::store::{outbox, owners};
 use crate::role::Role;
 use base::clock::{cluster_wall_us, wall_us};
 use ledger::model::{ScopeKind, UserId};
 use serde_json::json;
+use tenants::owner::Owner;
 
 /// Locks and returns a user who has not been deleted.
 pub(super) async fn lock(tx: &mut DbTransaction, user: UserId) -> Result<Owner, StoreError> {

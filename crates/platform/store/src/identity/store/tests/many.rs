@@ -10,16 +10,16 @@ async fn ends_at(store: &Store, hash: &KeyHash) -> Option<u64> {
 }
 
 pub(super) async fn who_is_suspended_is_refused_until_it_is_resumed(store: &Store) {
-    let user = store.create_owner(NewOwner::named(ScopeKind::User, "away"), None, &actor()).await.unwrap();
-    let new = NewKey { user: Some(UserId(user.scope.id)), ..NewKey::named("of away") };
+    let user = store.create_owner(OwnerSettings::named(ScopeKind::User, "away"), None, &actor()).await.unwrap();
+    let new = KeySettings { user: Some(UserId(user.scope.id)), ..KeySettings::named("of away") };
     let (key, secret) = store.create_key(&new, None, &actor()).await.unwrap();
     let hash = secret.hash();
     let id = KeyRef::Id(key.caller.key_id());
-    let key_is = |on| KeyChange { suspended: Some(on), ..KeyChange::default() };
-    let owner_is = |on| OwnerChange { suspended: Some(on), ..OwnerChange::default() };
+    let key_is = |on| KeyPatch { suspended: Some(on), ..KeyPatch::default() };
+    let owner_is = |on| OwnerPatch { suspended: Some(on), ..OwnerPatch::default() };
     assert_eq!(ends_at(store, &hash).await, None);
     let (key, _) = store.update_key_settings(&id, &key_is(true), &actor()).await.unwrap();
-    assert!(key.suspended_at.is_some() && key.caller.expires_at.is_none());
+    assert!(key.suspended_at.is_some() && key.expires_at.is_none());
     assert!(ends_at(store, &hash).await.unwrap() <= wall_us());
     store.update_key_settings(&id, &key_is(false), &actor()).await.unwrap();
     assert_eq!(ends_at(store, &hash).await, None);
@@ -27,7 +27,7 @@ pub(super) async fn who_is_suspended_is_refused_until_it_is_resumed(store: &Stor
     store.update_owner(ScopeKind::User, &by, &owner_is(true), &actor()).await.unwrap();
     assert!(ends_at(store, &hash).await.unwrap() <= wall_us());
     let key = store.get_key(&id).await.unwrap();
-    assert!(key.suspended_at.is_none() && key.rejected_since.is_some(), "it is its user's");
+    assert!(key.suspended_at.is_none() && key.is_suspended(), "it is its user's");
     store.update_owner(ScopeKind::User, &by, &owner_is(false), &actor()).await.unwrap();
     assert_eq!(ends_at(store, &hash).await, None);
 }
@@ -40,27 +40,27 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
     };
     store.set_profile("basic", &limits(&[("rpm", 60), ("tokens_per_day", 1_000)]), None, &actor()).await.unwrap();
     let with = Some("basic".to_owned());
-    let new = NewKey {
+    let new = KeySettings {
         profile: "basic".into(),
         limits: Limits { concurrency: 4, ..Limits::default() },
-        ..NewKey::named("p")
+        ..KeySettings::named("p")
     };
     let (key, _) = store.create_key(&new, None, &actor()).await.unwrap();
     let id = KeyRef::Id(key.caller.key_id());
     assert_eq!((key.limits.rpm, key.limits.concurrency), (60, 4));
-    let user = store.create_owner(NewOwner::named(ScopeKind::User, "q"), None, &actor()).await.unwrap();
-    let change = OwnerChange { profile: with.clone(), ..OwnerChange::default() };
+    let user = store.create_owner(OwnerSettings::named(ScopeKind::User, "q"), None, &actor()).await.unwrap();
+    let change = OwnerPatch { profile: with.clone(), ..OwnerPatch::default() };
     store.update_owner(ScopeKind::User, &OwnerRef::Id(user.scope.id), &change, &actor()).await.unwrap();
     // A quota with any window can be soft.
     let soft = SoftQuotas::parse(["budget_total_nano_usd", "tokens_per_day"]).unwrap();
     let mut total = limits(&[("budget_total_nano_usd", 5)]);
     total.soft_quotas = Some(soft);
     let (key, _) =
-        store.update_key_settings(&id, &KeyChange { limits: total, ..KeyChange::default() }, &actor()).await.unwrap();
+        store.update_key_settings(&id, &KeyPatch { limits: total, ..KeyPatch::default() }, &actor()).await.unwrap();
     assert!(key.limits.soft_quotas.has(QuotaWindow::Total.budget()));
     assert!(!key.limits.soft_quotas.has(QuotaWindow::Day.tokens()), "that is the profile's to say");
     // A limit that the profile sets can be changed only in the profile.
-    let other = KeyChange { limits: limits(&[("rps", 5)]), ..KeyChange::default() };
+    let other = KeyPatch { limits: limits(&[("rps", 5)]), ..KeyPatch::default() };
     let clash = store.update_key_settings(&id, &other, &actor()).await.unwrap_err().to_string();
     assert!(clash.contains("set by profile \"basic\""), "{clash}");
     store
@@ -81,10 +81,10 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
     }
     assert_eq!(store.profiles().await.unwrap()[0].use_counts, [1, 1, 0]);
     assert!(matches!(store.remove_profile("basic", &actor()).await, Err(StoreError::Conflict { .. })));
-    let without = KeyChange { profile: Some(String::new()), ..KeyChange::default() };
+    let without = KeyPatch { profile: Some(String::new()), ..KeyPatch::default() };
     let (key, _) = store.update_key_settings(&id, &without, &actor()).await.unwrap();
     assert_eq!((key.limits.rps, key.limits.concurrency), (0, 4), "its own stay");
-    let missing = NewKey { profile: "none such".into(), ..NewKey::named("r") };
+    let missing = KeySettings { profile: "none such".into(), ..KeySettings::named("r") };
     assert!(matches!(
         store.create_key(&missing, None, &actor()).await,
         Err(StoreError::Invalid { field: "profile", .. })
@@ -93,7 +93,7 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
 
 pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(store: &Store) {
     let source = |id: &str| Some(Source { origin: format!("litellm:{id}"), imported_json: "{}".into() });
-    let named = |name: &str| OwnerChange { name: Some(name.into()), ..OwnerChange::default() };
+    let named = |name: &str| OwnerPatch { name: Some(name.into()), ..OwnerPatch::default() };
     let team = ImportedOwner {
         kind: ScopeKind::Team,
         id: [41; 16],
@@ -102,7 +102,7 @@ pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(s
         source: source("t"),
     };
     let hash = KeyHash::from_secret("sk-custom-harbour-2026-lantern");
-    let change = KeyChange { name: Some("old app".into()), team: Some(Some(TeamId([41; 16]))), ..KeyChange::default() };
+    let change = KeyPatch { name: Some("old app".into()), team: Some(Some(TeamId([41; 16]))), ..KeyPatch::default() };
     let earlier = vec![(KeyHash::from_secret("sk-before"), wall_us() + 1_000_000_000)];
     let secret = Some((hash, "sk-...tern".to_owned()));
     let key = ImportedKey { id: KeyId([42; 16]), secret, change, earlier_secrets: earlier, source: source("k") };
@@ -124,10 +124,10 @@ pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(s
     }
     let found = store.keys_by_hash(&[hash, KeyHash::from_secret("sk-other")]).await.unwrap();
     assert_eq!((found.len(), found[0].1.source.as_ref().unwrap().origin.as_str()), (1, "litellm:k"));
-    let change = KeyChange { tag: Some("x".into()), ..KeyChange::default() };
+    let change = KeyPatch { tag: Some("x".into()), ..KeyPatch::default() };
     let again = ImportedKey { secret: None, change, earlier_secrets: Vec::new(), ..key };
     let again =
         [ImportEntry::Owner(Box::new(ImportedOwner { is_new: false, ..team })), ImportEntry::Key(Box::new(again))];
     assert!(store.import(&again, true, &actor()).await.unwrap().is_empty());
-    assert_eq!(store.get_key(&KeyRef::Id(KeyId([42; 16]))).await.unwrap().tag.as_deref(), Some("x"));
+    assert_eq!(store.get_key(&KeyRef::Id(KeyId([42; 16]))).await.unwrap().tag, "x");
 }

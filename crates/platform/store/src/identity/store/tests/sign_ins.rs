@@ -7,7 +7,8 @@ use base::clock::cluster_wall_us;
 use ledger::model::KeyId;
 
 pub(super) async fn unexpired_sign_ins_have_a_limit(store: &Store) {
-    let user = store.create_owner(NewOwner::named(ScopeKind::User, "busy"), None, &actor()).await.unwrap().scope.id;
+    let user =
+        store.create_owner(OwnerSettings::named(ScopeKind::User, "busy"), None, &actor()).await.unwrap().scope.id;
     let ends_at = cluster_wall_us() + 3_600_000_000;
     let sign_in = async || {
         let mut tx = store.begin().await.unwrap();

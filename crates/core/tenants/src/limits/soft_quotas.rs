@@ -1,7 +1,7 @@
 //! Quota names, and the set of soft quotas of a key, user or team.
 
 use super::limit_table::quota_row;
-use crate::error::StoreError;
+use crate::error::SettingsError;
 use ledger::model::QuotaKind;
 use serde::{Serialize, Serializer};
 
@@ -11,10 +11,10 @@ pub fn quota_name(kind: QuotaKind) -> &'static str {
 }
 
 /// Parses a quota name.
-pub fn parse_quota(field: &'static str, name: &str) -> Result<QuotaKind, StoreError> {
+pub fn parse_quota(field: &'static str, name: &str) -> Result<QuotaKind, SettingsError> {
     let known = QuotaKind::ALL.map(quota_name).join(", ");
     let kind = QuotaKind::ALL.into_iter().find(|&kind| quota_name(kind) == name);
-    kind.ok_or_else(|| StoreError::invalid(field, format!("Unknown quota \"{name}\". Valid quotas are: {known}.")))
+    kind.ok_or_else(|| SettingsError::invalid(field, format!("Unknown quota \"{name}\". Valid quotas are: {known}.")))
 }
 
 /// A set of soft quotas, which only cause a warning. Requests that exceed them are still admitted.
@@ -31,7 +31,7 @@ impl SoftQuotas {
     }
 
     /// Parses a list of quota names.
-    pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, StoreError> {
+    pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, SettingsError> {
         let kinds = names.into_iter().map(|name| parse_quota("soft_quotas", name.as_ref()));
         Ok(Self::from_kinds(kinds.collect::<Result<Vec<_>, _>>()?))
     }
@@ -51,11 +51,13 @@ impl SoftQuotas {
         self.iter().map(quota_name)
     }
 
-    pub(in crate::identity) fn bits(self) -> u64 {
+    /// Returns the set in its stored form.
+    pub fn bits(self) -> u64 {
         self.0.into()
     }
 
-    pub(in crate::identity) fn from_bits(bits: u64) -> Self {
+    /// Reads the stored form of a set.
+    pub fn from_bits(bits: u64) -> Self {
         Self::from_kinds(QuotaKind::ALL.into_iter().filter(|&kind| bits & 1 << kind.number() != 0))
     }
 }
@@ -75,6 +77,6 @@ mod tests {
         let soft = SoftQuotas::parse(["budget_nano_usd", "tokens_per_day"]).unwrap();
         assert_eq!((soft.bits(), SoftQuotas::from_bits(soft.bits())), (9, soft));
         assert_eq!(serde_json::to_string(&soft).unwrap(), r#"["tokens_per_day","budget_nano_usd"]"#);
-        assert!(matches!(SoftQuotas::parse(["rps"]), Err(StoreError::Invalid { field: "soft_quotas", .. })));
+        assert!(matches!(SoftQuotas::parse(["rps"]), Err(SettingsError::Invalid { field: "soft_quotas", .. })));
     }
 }

@@ -3,10 +3,10 @@
 //! The ledger counts the usage of each group separately, as if the group were another key, user or team. A request
 //! counts against the group's quotas in addition to the caller's general limits.
 
-use super::fields::check_models;
-use super::limits::soft_quotas::{SoftQuotas, parse_quota, quota_name};
-use super::limits::{Limits, LimitsChange};
-use crate::error::StoreError;
+use crate::error::SettingsError;
+use crate::fields::check_models;
+use crate::limits::soft_quotas::{SoftQuotas, parse_quota, quota_name};
+use crate::limits::{Limits, LimitsChange};
 use crate::model_patterns::ModelPatterns;
 use ledger::model::{QuotaKind, Scope, TenantLimits};
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ impl ModelQuotas {
     /// Converts this model group's quotas to the `TenantLimits` that the ledger enforces, using the time zone and
     /// version of `owner`.
     pub fn to_tenant_limits(&self, owner: &TenantLimits) -> TenantLimits {
-        TenantLimits { clock: owner.clock, ..self.limits().to_tenant_limits(self.scope(owner.scope), owner.version) }
+        TenantLimits { clock: owner.clock, ..self.limits().to_tenant_limits(self.scope(owner.scope), owner.version, 0) }
     }
 
     /// Returns the patterns of the models that count against this group.
@@ -68,17 +68,17 @@ impl ModelQuotas {
 
 /// Applies `update` to the quotas that `owner` has for the group `models`, and removes the group from `all` if no quota
 /// remains. Returns the group's quotas as `[before, after]`.
-pub(super) fn set(
+pub fn set(
     all: &mut Vec<ModelQuotas>,
     owner: Scope,
     models: &[String],
     update: &LimitsChange,
     now_wall_us: u64,
-) -> Result<[Limits; 2], StoreError> {
+) -> Result<[Limits; 2], SettingsError> {
     let models = normalize(models);
     check_models(&models)?;
     if update.time_zone.is_some() {
-        return Err(StoreError::invalid(
+        return Err(SettingsError::invalid(
             "time_zone",
             "A time zone cannot be set for specific models. Set it on the key, user or team instead.",
         ));
@@ -96,7 +96,7 @@ pub(super) fn set(
     let new = ModelQuotas { models, quotas: quotas.collect() };
     if !new.quotas.is_empty() {
         if all.len() >= GROUPS_MAX {
-            return Err(StoreError::invalid(
+            return Err(SettingsError::invalid(
                 "models",
                 format!(
                     "Per-model quotas are limited to {GROUPS_MAX} model groups. Combine several models into one group."
@@ -104,7 +104,7 @@ pub(super) fn set(
             ));
         }
         if all.iter().any(|other| other.scope(owner) == new.scope(owner)) {
-            return Err(StoreError::invalid(
+            return Err(SettingsError::invalid(
                 "models",
                 "The quota cannot be saved, because its model list has the same hash as the model list of another \
                  quota. Add or remove a model in one of the two lists.",
@@ -117,7 +117,7 @@ pub(super) fn set(
 }
 
 /// Trims, sorts and deduplicates model names, so that equivalent lists identify the same model group.
-pub(super) fn normalize(models: &[String]) -> Vec<String> {
+pub fn normalize(models: &[String]) -> Vec<String> {
     let mut models: Vec<String> = models.iter().map(|model| model.trim().to_owned()).collect();
     models.sort_unstable();
     models.dedup();
@@ -125,12 +125,12 @@ pub(super) fn normalize(models: &[String]) -> Vec<String> {
 }
 
 /// Encodes per-model quotas as JSON for a database column or a cached key record. Returns `None` if the list is empty.
-pub(super) fn encode(all: &[ModelQuotas]) -> Option<String> {
+pub fn encode(all: &[ModelQuotas]) -> Option<String> {
     (!all.is_empty()).then(|| serde_json::to_string(all).expect("they are plain data"))
 }
 
 /// Decodes per-model quotas from the JSON in a database column or a cached key record. Returns an empty list for an
 /// empty string, and `None` for invalid JSON.
-pub(super) fn decode(text: &str) -> Option<Vec<ModelQuotas>> {
+pub fn decode(text: &str) -> Option<Vec<ModelQuotas>> {
     if text.is_empty() { Some(Vec::new()) } else { serde_json::from_str(text).ok() }
 }

@@ -36,16 +36,17 @@ impl OwnerList {
         self.0.iter().copied().find(|owner| owner.scope.kind == kind)
     }
 
-    pub(super) fn key(&self) -> KeyId {
+    pub(crate) fn key(&self) -> KeyId {
         KeyId(self.0[0].scope.id)
     }
 
     /// Adds an owner that is wider than all others.
-    pub(super) fn push(&mut self, scope: Scope, version: u64) {
+    pub(crate) fn push(&mut self, scope: Scope, version: u64) {
         self.0.push(OwnerVersion { scope, version });
     }
 
-    pub(super) fn set_version(&mut self, scope: Scope, version: u64) {
+    /// Records that the limits of the owner `scope` now have `version`.
+    pub fn set_version(&mut self, scope: Scope, version: u64) {
         self.0.iter_mut().filter(|owner| owner.scope == scope).for_each(|owner| owner.version = version);
     }
 }

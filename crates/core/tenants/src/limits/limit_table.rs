@@ -14,7 +14,7 @@ pub struct LimitRow {
     /// The limit's name in JSON.
     pub name: &'static str,
     /// The limit's SQL column.
-    pub(in crate::identity) column: &'static str,
+    pub column: &'static str,
     field: Field,
     /// The CLI option that sets the limit.
     pub option: &'static str,
@@ -176,11 +176,11 @@ pub const LIMITS: [LimitRow; 29] = [
 
 /// The length of the array in which the limits of a key, user or team are stored. It has one value per limit, plus one
 /// bit set that marks which quotas only warn (soft quotas).
-pub(in crate::identity) const VALUE_COUNT: usize = LIMITS.len() + 1;
+pub const VALUE_COUNT: usize = LIMITS.len() + 1;
 
 /// The position of the bit set of soft (warn-only) quotas in a stored array of limit values. It is in the middle of the
 /// array, because newer limits were appended after it.
-pub(in crate::identity) const SOFT_INDEX: usize = 10;
+pub const SOFT_INDEX: usize = 10;
 
 const fn limit_row_for(name: &'static str, column: &'static str, field: fn(&mut Limits) -> &mut u64) -> LimitRow {
     LimitRow { name, column, field: Field::Dedicated(field), option: "", help: "", unit: "" }
@@ -196,7 +196,7 @@ pub fn quota_rows() -> impl Iterator<Item = &'static LimitRow> {
 }
 
 /// Returns the definition in `LIMITS` of the quota `kind`.
-pub(in crate::identity) fn quota_row(kind: QuotaKind) -> &'static LimitRow {
+pub(crate) fn quota_row(kind: QuotaKind) -> &'static LimitRow {
     LIMITS.iter().find(|row| row.quota() == Some(kind)).expect("each quota is a limit")
 }
 
@@ -243,13 +243,13 @@ impl LimitRow {
     }
 
     /// Sets this limit's value in `limits`.
-    pub(in crate::identity) fn set(&self, limits: &mut Limits, value: u64) {
+    pub fn set(&self, limits: &mut Limits, value: u64) {
         *self.value_mut(limits) = value;
     }
 }
 
 /// Returns the SQL columns of the limits, in the order of [`Limits::values`].
-pub(in crate::identity) fn columns() -> [&'static str; VALUE_COUNT] {
+pub fn columns() -> [&'static str; VALUE_COUNT] {
     let mut columns = [""; VALUE_COUNT];
     for (index, column) in columns.iter_mut().enumerate() {
         *column = row_at(index).map_or("soft_quotas", |row| row.column);
@@ -259,7 +259,7 @@ pub(in crate::identity) fn columns() -> [&'static str; VALUE_COUNT] {
 
 /// Returns the definition of the limit that is stored at `index` in the array of limit values. Returns `None` for
 /// `SOFT_INDEX`, which holds the bit set of soft quotas instead of a limit.
-pub(in crate::identity) fn row_at(index: usize) -> Option<&'static LimitRow> {
+pub(crate) fn row_at(index: usize) -> Option<&'static LimitRow> {
     match index {
         SOFT_INDEX => None,
         index if index < SOFT_INDEX => LIMITS.get(index),

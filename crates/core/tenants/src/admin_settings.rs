@@ -1,16 +1,22 @@
 //! Records the restrictions that an admin set on a key or a user, so that a team lead cannot loosen them.
 
-use super::limits::Limits;
-use super::limits::limit_table::{LIMITS, LimitRow};
-use crate::error::StoreError;
-use gateway_config::AllowedIps;
+use crate::allowed_ips::AllowedIps;
+use crate::delegation::Delegation;
+use crate::error::SettingsError;
+use crate::limits::Limits;
+use crate::limits::limit_table::{LIMITS, LimitRow};
+use crate::model_patterns::ModelPatterns;
+use crate::scopes::Scopes;
 use std::collections::BTreeMap;
 
-pub(super) const SUSPENDED: &str = "suspended";
-pub(super) const PROFILE: &str = "profile";
-pub(super) const ALLOWED_IPS: &str = "allowed_ips";
-pub(super) const EXPIRY: &str = "expires_at";
-pub(super) const END_USERS: &str = "people_by";
+/// The name under which a suspension is recorded.
+pub const SUSPENDED: &str = "suspended";
+pub(crate) const PROFILE: &str = "profile";
+pub(crate) const ALLOWED_IPS: &str = "allowed_ips";
+pub(crate) const MODELS: &str = "models";
+pub(crate) const SCOPES: &str = "scopes";
+pub(crate) const EXPIRY: &str = "expires_at";
+pub(crate) const END_USERS: &str = "people_by";
 
 /// The entry for a user whom the SCIM directory has deactivated. Its value is one of the next two constants.
 const DIRECTORY: &str = "directory";
@@ -28,30 +34,32 @@ pub struct AdminSettings(BTreeMap<String, u64>);
 
 /// The settings of a key or a user that restrict what it can do, such as its limits and its suspension.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Restrictions {
-    pub(super) limits: Limits,
-    pub(super) suspended: bool,
-    pub(super) profile: String,
-    pub(super) allowed_ips: AllowedIps,
-    pub(super) expires_at: Option<u64>,
+pub struct Restrictions {
+    pub(crate) limits: Limits,
+    /// Whether the key or user is suspended.
+    pub suspended: bool,
+    /// The name of the profile, or an empty string.
+    pub profile: String,
+    pub(crate) allowed_ips: AllowedIps,
+    pub(crate) models: Vec<String>,
+    pub(crate) scopes: Scopes,
+    pub(crate) expires_at: Option<u64>,
     /// The key's `end_user_source` and `end_user_profile`.
-    pub(super) end_users: [String; 2],
+    pub(crate) end_users: [String; 2],
 }
 
 impl AdminSettings {
     /// Parses the JSON in the `admin_settings` column. `text` is `None` for rows from earlier releases, which did not
     /// record who set a restriction. For such a row, a suspension (`is_suspended`) is assumed to come from an admin.
-    pub(super) fn decode(text: Option<&str>, is_suspended: bool) -> Result<Self, StoreError> {
+    pub fn decode(text: Option<&str>, is_suspended: bool) -> Option<Self> {
         match text {
-            Some(text) => {
-                serde_json::from_str(text).map(Self).map_err(|_| StoreError::Corrupt("admin_settings".into()))
-            }
-            None => Ok(Self(is_suspended.then(|| (SUSPENDED.to_owned(), 1)).into_iter().collect())),
+            Some(text) => serde_json::from_str(text).map(Self).ok(),
+            None => Some(Self(is_suspended.then(|| (SUSPENDED.to_owned(), 1)).into_iter().collect())),
         }
     }
 
     /// Serializes the restrictions as JSON for the `admin_settings` column.
-    pub(super) fn encode(&self) -> String {
+    pub fn encode(&self) -> String {
         serde_json::to_string(&self.0).expect("a map of numbers is valid JSON")
     }
 
@@ -67,13 +75,13 @@ impl AdminSettings {
 
     /// Encodes who set the current suspension, for the ledger. The lowest bit stands for an admin, and the higher bits
     /// hold the directory's entry. A team lead's suspension is 0. This is a stored format.
-    pub(super) fn suspension_sources(&self) -> u32 {
+    pub fn suspension_sources(&self) -> u32 {
         let directory = self.0.get(DIRECTORY).map_or(0, |sources| u32::try_from(*sources).unwrap_or(0));
         directory << 1 | u32::from(self.0.contains_key(SUSPENDED))
     }
 
     /// Restores the result of [`Self::suspension_sources`], and returns whether the directory is one of the sources.
-    pub(super) fn set_suspension_sources(&mut self, sources: u32) -> bool {
+    pub fn set_suspension_sources(&mut self, sources: u32) -> bool {
         self.store(SUSPENDED.to_owned(), u64::from(sources & 1), true);
         self.store(DIRECTORY.to_owned(), u64::from(sources >> 1), true);
         self.0.contains_key(DIRECTORY)
@@ -85,17 +93,17 @@ impl AdminSettings {
     }
 
     /// Records that the directory has deactivated a user, who may have been suspended already.
-    pub(super) fn add_directory_suspension(&mut self, is_suspended: bool) {
+    pub fn add_directory_suspension(&mut self, is_suspended: bool) {
         self.0.entry(DIRECTORY.to_owned()).or_insert(if is_suspended { DIRECTORY_AND_LOCAL } else { DIRECTORY_ONLY });
     }
 
     /// Records that the directory has reactivated a user, and returns whether that ends the suspension.
-    pub(super) fn remove_directory_suspension(&mut self) -> bool {
+    pub fn remove_directory_suspension(&mut self) -> bool {
         self.0.remove(DIRECTORY) == Some(DIRECTORY_ONLY)
     }
 
     /// Converts the directory's suspension, if there is one, to an admin's.
-    pub(super) fn release_directory_suspension(&mut self) {
+    pub fn release_directory_suspension(&mut self) {
         if self.0.remove(DIRECTORY).is_some() {
             self.0.insert(SUSPENDED.to_owned(), 1);
         }
@@ -103,11 +111,11 @@ impl AdminSettings {
 
     /// Records that an admin or a team lead suspends or resumes a user. Fails if that would lift the directory's
     /// suspension, which a configuration file or a spreadsheet could otherwise do by accident.
-    pub(super) fn set_local_suspension(&mut self, is_suspended: bool) -> Result<(), StoreError> {
+    pub fn set_local_suspension(&mut self, is_suspended: bool) -> Result<(), SettingsError> {
         let Some(sources) = self.0.get_mut(DIRECTORY) else { return Ok(()) };
         if !is_suspended {
             let message = "The SCIM directory deactivated this user. Reactivate the user in the directory.";
-            return Err(StoreError::Forbidden(message.to_owned()));
+            return Err(SettingsError::Forbidden(message.to_owned()));
         }
         *sources = DIRECTORY_AND_LOCAL;
         Ok(())
@@ -115,12 +123,14 @@ impl AdminSettings {
 
     /// Records the restrictions in `new` that an admin has just set, so that a team lead cannot loosen them. `is_set`
     /// returns whether the admin's change included the named field.
-    pub(super) fn record(&mut self, new: &Restrictions, is_set: impl Fn(&str) -> bool) {
+    pub fn record(&mut self, new: &Restrictions, is_set: impl Fn(&str) -> bool) {
         self.record_limits("", &new.limits, &is_set);
         for (name, value) in [
             (SUSPENDED, u64::from(new.suspended)),
             (PROFILE, u64::from(!new.profile.is_empty())),
             (ALLOWED_IPS, u64::from(!new.allowed_ips.is_empty())),
+            (MODELS, u64::from(!new.models.is_empty())),
+            (SCOPES, u64::from(new.scopes.restricts_inference())),
             (EXPIRY, new.expires_at.unwrap_or(0)),
             (END_USERS, u64::from(new.end_users.iter().all(|field| !field.is_empty()))),
         ] {
@@ -131,7 +141,7 @@ impl AdminSettings {
     /// Records the values in `new` as the maximums that a team lead can set, for each limit that an admin's change
     /// included according to `is_set`. `prefix` identifies the model group for per-model quotas, and is empty for
     /// general limits.
-    pub(super) fn record_limits(&mut self, prefix: &str, new: &Limits, is_set: impl Fn(&str) -> bool) {
+    pub fn record_limits(&mut self, prefix: &str, new: &Limits, is_set: impl Fn(&str) -> bool) {
         for row in &LIMITS {
             self.store(format!("{prefix}{}", row.name), row.get(new), is_set(row.name));
         }
@@ -146,7 +156,7 @@ impl AdminSettings {
     }
 
     /// Returns an error if a team lead's change from `old` to `new` loosens a restriction that an admin has set.
-    pub(super) fn check(&self, old: &Restrictions, new: &Restrictions) -> Result<(), StoreError> {
+    pub fn check(&self, old: &Restrictions, new: &Restrictions) -> Result<(), SettingsError> {
         self.check_limits("", &old.limits, &new.limits)?;
         let has = |name: &str| self.0.contains_key(name);
         let expiry = |fields: &Restrictions| fields.expires_at.unwrap_or(0);
@@ -154,6 +164,8 @@ impl AdminSettings {
             (SUSPENDED, has(SUSPENDED) && !new.suspended),
             (PROFILE, has(PROFILE) && new.profile != old.profile),
             (ALLOWED_IPS, has(ALLOWED_IPS) && new.allowed_ips != old.allowed_ips),
+            (MODELS, has(MODELS) && !ModelPatterns::new(&old.models).covers(&new.models)),
+            (SCOPES, has(SCOPES) && !old.scopes.covers(new.scopes)),
             (EXPIRY, self.is_exceeded(EXPIRY, expiry(old), expiry(new))),
             (END_USERS, has(END_USERS) && new.end_users != old.end_users),
         ] {
@@ -166,7 +178,7 @@ impl AdminSettings {
 
     /// Returns an error if a team lead's change from `old` to `new` loosens a limit that an admin has set. For
     /// per-model quotas, `prefix` identifies the group of models. Otherwise, it is empty.
-    pub(super) fn check_limits(&self, prefix: &str, old: &Limits, new: &Limits) -> Result<(), StoreError> {
+    pub fn check_limits(&self, prefix: &str, old: &Limits, new: &Limits) -> Result<(), SettingsError> {
         let has = |name: &str| self.0.contains_key(&format!("{prefix}{name}"));
         let becomes_soft =
             |row: &LimitRow| row.quota().is_some_and(|kind| new.soft_quotas.has(kind) && !old.soft_quotas.has(kind));
@@ -191,10 +203,17 @@ impl AdminSettings {
 
     /// If an admin assigned a limits profile to the key or user, records the limits in `profile` as set by an admin
     /// too, so that a team lead cannot raise them.
-    pub(super) fn include_profile(&mut self, profile: &Limits) {
+    pub fn include_profile(&mut self, profile: &Limits) {
         if self.0.contains_key(PROFILE) {
             let limits = LIMITS.iter().filter(|row| row.get(profile) > 0);
             self.0.extend(limits.map(|row| (row.name.to_owned(), row.get(profile))));
+        }
+    }
+
+    /// Records a key's list of `models` as an admin's if its `delegation` shows that. 0.3.0 records it nowhere else.
+    pub fn include_model_list(&mut self, models: &[String], delegation: Delegation) {
+        if !models.is_empty() && !delegation.models_bounded && delegation.creator.is_some() {
+            self.0.insert(MODELS.to_owned(), 1);
         }
     }
 
@@ -206,9 +225,12 @@ impl AdminSettings {
     }
 }
 
-fn set_by_admin_error(field: &str) -> StoreError {
-    StoreError::Forbidden(match field {
+fn set_by_admin_error(field: &str) -> SettingsError {
+    SettingsError::Forbidden(match field {
         SUSPENDED => "An admin set this suspension. Ask an admin to lift it.".to_owned(),
+        MODELS | SCOPES => {
+            format!("An admin set this key's `{field}`, so a team lead can only narrow them. Ask an admin.")
+        }
         _ => format!("An admin set `{field}`, so a team lead cannot raise or remove it. Ask an admin to change it."),
     })
 }
@@ -216,7 +238,8 @@ fn set_by_admin_error(field: &str) -> StoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::{LimitsChange, SoftQuotas};
+    use crate::limits::LimitsChange;
+    use crate::limits::soft_quotas::SoftQuotas;
 
     fn with(limits: &[(&str, u64)]) -> Restrictions {
         let mut change = LimitsChange::default();

@@ -18,6 +18,11 @@ impl ModelPatterns {
         self.0.is_empty() || self.0.iter().any(|pattern| ModelPattern::new(pattern).matches(model))
     }
 
+    /// Returns whether this list allows every model that the list `other` allows.
+    pub fn covers(&self, other: &[impl AsRef<str>]) -> bool {
+        self.is_empty() || !other.is_empty() && other.iter().all(|pattern| self.allows(pattern.as_ref()))
+    }
+
     /// Returns whether the list is empty, which allows all models.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

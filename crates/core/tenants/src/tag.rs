@@ -1,7 +1,7 @@
 //! Validates the reporting tags that users and clients set on keys and requests.
 
-use super::fields::is_name_char;
-use crate::error::StoreError;
+use crate::error::SettingsError;
+use crate::fields::is_name_char;
 use std::sync::Arc;
 
 /// The maximum length of a tag, in characters.
@@ -21,7 +21,7 @@ pub fn read_tag(text: &str) -> Result<Option<Arc<str>>, InvalidTag> {
     }
 }
 
-pub(super) fn check_tag(tag: &str) -> Result<(), StoreError> {
+pub(crate) fn check_tag(tag: &str) -> Result<(), SettingsError> {
     let problem = || format!("The tag must contain at most {TAG_CHARS_MAX} printable characters.");
-    read_tag(tag).map(|_| ()).map_err(|_| StoreError::invalid("tag", problem()))
+    read_tag(tag).map(|_| ()).map_err(|_| SettingsError::invalid("tag", problem()))
 }

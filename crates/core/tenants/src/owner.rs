@@ -1,17 +1,21 @@
-//! Types for creating, updating and displaying users and teams. A team owns keys just as a user does, but has no email
-//! address or role.
+//! The settings of users and teams, their validation, and partial updates. A team owns keys just as a user does, but
+//! has no email address or role.
 
-use super::admin_settings::{AdminSettings, PROFILE, Restrictions, SUSPENDED};
-use super::fields::{PRIORITY_MAX, check_models, check_name, suspension_time};
-use super::limits::{Limits, LimitsChange};
-use super::model_quotas::ModelQuotas;
-use super::source::Source;
-use super::tag::check_tag;
-use crate::error::StoreError;
-use crate::format::parse_id;
+use crate::admin_settings::{AdminSettings, PROFILE, Restrictions, SUSPENDED};
+use crate::allowed_ips::AllowedIps;
+use crate::error::SettingsError;
+use crate::fields::non_empty;
+use crate::fields::parse_id;
+use crate::fields::{PRIORITY_MAX, check_models, check_name, suspension_time};
+use crate::limits::{Limits, LimitsChange};
+use crate::model_quotas::ModelQuotas;
+use crate::profile::ProfileRules;
 use crate::role::Role;
-use gateway_config::{AllowedIps, is_host_label};
-use ledger::model::{Priority, Scope, ScopeKind, TeamId};
+use crate::source::Source;
+use crate::tag::check_tag;
+use ledger::model::{KeyId, Priority, Scope, ScopeKind, TeamId};
+use serde::{Serialize, Serializer};
+use serde_json::json;
 
 /// The maximum length of an email address (RFC 5321, 4.5.3.1.3).
 const EMAIL_CHARS_MAX: usize = 254;
@@ -35,7 +39,7 @@ pub struct MemberKeys {
 
 /// A partial update of [`MemberKeys`]. Fields that are `None` are unchanged.
 #[derive(Clone, Debug, Default)]
-pub struct MemberKeysChange {
+pub struct MemberKeysPatch {
     /// The new profile. An empty string removes the profile.
     pub profile: Option<String>,
     /// The new list of models.
@@ -46,7 +50,7 @@ pub struct MemberKeysChange {
     pub max_keys: Option<u64>,
 }
 
-impl MemberKeysChange {
+impl MemberKeysPatch {
     /// Returns the settings that result from applying this update to `current`.
     #[must_use]
     pub fn apply_to(&self, current: MemberKeys) -> MemberKeys {
@@ -65,22 +69,12 @@ pub struct Owner {
     /// The kind (user or team) and ID of this owner. The ledger, which holds the cluster's limit counters, tracks the
     /// owner's usage under this scope.
     pub scope: Scope,
-    /// The name, which is unique among users or among teams.
-    pub name: String,
-    /// A user's email address, in lowercase.
-    pub email: Option<String>,
-    /// A user's role on the admin routes.
-    pub role: Role,
-    /// The ID of the user's primary team. `None` for a team, or for a user without a team.
-    pub team: Option<TeamId>,
+    /// The settings, which the owner dereferences to.
+    pub settings: OwnerSettings,
     /// The name of the team that the user belongs to.
     pub team_name: Option<String>,
-    /// A team's parent.
-    pub parent: Option<TeamId>,
     /// The name of a team's parent.
     pub parent_name: Option<String>,
-    /// The rate limits, quotas and budgets that all API keys of this user or team share.
-    pub limits: Limits,
     /// The version, which increases with every update.
     pub version: u64,
     /// The time at which the owner was created, in wall-clock microseconds.
@@ -90,29 +84,15 @@ pub struct Owner {
     /// The time at which the user or team was removed, in microseconds since the Unix epoch, or `None` if it was not
     /// removed.
     pub removed_at: Option<u64>,
-    /// The default tag under which this user's or team's requests are grouped in usage reports. It is used if neither
-    /// the request nor its API key has a tag.
-    pub tag: Option<String>,
-    /// The name of the profile (a reusable set of limits) that this user or team takes its limits from.
-    pub profile: Option<String>,
-    /// The time at which the user or team was suspended, in microseconds since the Unix epoch, or `None` if it is not
-    /// suspended. Its keys are rejected until it is resumed.
-    pub suspended_at: Option<u64>,
     /// The external system that this user or team was imported from, or `None` if it was not imported.
     pub source: Option<Source>,
-    /// A team's default settings for its members' keys.
-    pub members: MemberKeys,
-    /// The regions in which a team's requests must stay. An empty list allows all regions.
-    pub regions: Vec<String>,
     /// The time at which the user's API keys stop working unless the user signs in through SSO again, in microseconds
     /// since the Unix epoch. `None` if no such deadline applies.
     pub signed_in_until: Option<u64>,
     /// The owner's per-model quotas.
     pub model_quotas: Vec<ModelQuotas>,
-    /// A team's IP allow-list.
-    pub allowed_ips: AllowedIps,
-    /// The IP allow-list that a team inherits from its profile.
-    pub profile_allowed_ips: AllowedIps,
+    /// The rules of the owner's profile.
+    pub profile_rules: ProfileRules,
     /// Whether the user is linked to an account at an SSO identity provider.
     pub is_linked: bool,
     /// The role of the actor who set this user's email address, or `None` if that role was not recorded.
@@ -121,9 +101,9 @@ pub struct Owner {
     pub admin_settings: AdminSettings,
 }
 
-/// The settings of a user or team to be created.
-#[derive(Clone, Debug)]
-pub struct NewOwner {
+/// The settings of a user or team.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnerSettings {
     /// The kind of owner: a user or a team.
     pub kind: ScopeKind,
     /// The owner's name.
@@ -156,7 +136,7 @@ pub struct NewOwner {
 
 /// A partial update of a user or a team. Fields that are `None` are unchanged.
 #[derive(Clone, Debug, Default)]
-pub struct OwnerChange {
+pub struct OwnerPatch {
     /// The new name.
     pub name: Option<String>,
     /// A user's new email address. `Some(None)` removes the address.
@@ -181,7 +161,7 @@ pub struct OwnerChange {
     /// suspended.
     pub suspended: Option<bool>,
     /// The changes to a team's default settings for its members' keys.
-    pub members: MemberKeysChange,
+    pub members: MemberKeysPatch,
     /// The regions in which a team's requests must stay. An empty list allows all regions.
     pub regions: Option<Vec<String>>,
     /// A team's IP allow-list.
@@ -190,7 +170,7 @@ pub struct OwnerChange {
     pub version: Option<u64>,
 }
 
-impl NewOwner {
+impl OwnerSettings {
     /// Returns a user or team with this name and default settings.
     pub fn named(kind: ScopeKind, name: &str) -> Self {
         Self {
@@ -210,7 +190,8 @@ impl NewOwner {
         }
     }
 
-    pub(super) fn restrictions(&self) -> Restrictions {
+    /// Returns the settings that an admin can lock against team leads.
+    pub fn restrictions(&self) -> Restrictions {
         Restrictions {
             limits: self.limits,
             suspended: self.suspended_at.is_some(),
@@ -220,7 +201,7 @@ impl NewOwner {
     }
 
     /// Validates the settings and normalizes the email address and regions for storage.
-    pub fn validate(mut self) -> Result<Self, StoreError> {
+    pub fn validate(mut self) -> Result<Self, SettingsError> {
         check_name(&self.name)?;
         self.email = self.email.map(|email| normalize_email(&email)).transpose()?;
         self.limits.check()?;
@@ -228,7 +209,7 @@ impl NewOwner {
         check_models(&self.members.models)?;
         self.regions = normalize_regions(&self.regions)?;
         if self.members.priority.is_some_and(|priority| priority.0 > PRIORITY_MAX) {
-            return Err(StoreError::invalid(
+            return Err(SettingsError::invalid(
                 "member_priority",
                 format!(
                     "The priority for the API keys of team members must be between 0 and {PRIORITY_MAX}. A lower \
@@ -240,30 +221,58 @@ impl NewOwner {
     }
 }
 
-impl Owner {
-    /// Returns the current settings of this user or team as a `NewOwner`.
-    pub(super) fn to_new_owner(&self) -> NewOwner {
-        NewOwner {
-            kind: self.scope.kind,
-            name: self.name.clone(),
-            email: self.email.clone(),
-            role: self.role,
-            team: self.team,
-            parent: self.parent,
-            limits: self.limits,
-            tag: self.tag.clone().unwrap_or_default(),
-            profile: self.profile.clone().unwrap_or_default(),
-            suspended_at: self.suspended_at,
-            members: self.members.clone(),
-            regions: self.regions.clone(),
-            allowed_ips: self.allowed_ips.clone(),
-        }
+/// Serializes the settings as the audit log shows them.
+impl Serialize for OwnerSettings {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut detail = match self.kind {
+            ScopeKind::User => {
+                json!({ "email": self.email, "role": self.role.as_str(), "team": self.team.map(hex::encode) })
+            }
+            _ => json!({
+                "member_profile": non_empty(&self.members.profile), "member_models": self.members.models,
+                "member_priority": self.members.priority.map(|priority| priority.0), "member_keys": self.members.max_keys,
+                "parent": self.parent.map(hex::encode), "regions": self.regions, "allowed_ips": self.allowed_ips,
+            }),
+        };
+        detail["limits"] = json!(self.limits);
+        detail["profile"] = non_empty(&self.profile).into();
+        detail["suspended_at"] = self.suspended_at.into();
+        detail["tag"] = non_empty(&self.tag).into();
+        detail.serialize(serializer)
     }
 }
 
-impl OwnerChange {
-    pub(super) fn apply_to(&self, current: NewOwner, wall_us: u64) -> NewOwner {
-        NewOwner {
+impl Owner {
+    /// Returns the ID of the API key through which this end user sends requests, or `None` if this is not an end user.
+    pub fn end_user_key(&self) -> Option<KeyId> {
+        origin_key(&self.source.as_ref().filter(|_| self.scope.is_end_user())?.origin)
+    }
+}
+
+/// Returns the key that the `origin` of an end user names.
+pub fn origin_key(origin: &str) -> Option<KeyId> {
+    parse_id(origin.strip_prefix("key:")?).map(KeyId)
+}
+
+impl std::ops::DerefMut for Owner {
+    fn deref_mut(&mut self) -> &mut OwnerSettings {
+        &mut self.settings
+    }
+}
+
+impl std::ops::Deref for Owner {
+    type Target = OwnerSettings;
+
+    fn deref(&self) -> &OwnerSettings {
+        &self.settings
+    }
+}
+
+impl OwnerPatch {
+    /// Returns the settings that result from applying this patch to `current`. `wall_us` is the current time, which is
+    /// recorded if the patch suspends the owner.
+    pub fn apply_to(&self, current: OwnerSettings, wall_us: u64) -> OwnerSettings {
+        OwnerSettings {
             kind: current.kind,
             name: self.name.clone().unwrap_or(current.name),
             email: self.email.clone().unwrap_or(current.email),
@@ -282,7 +291,7 @@ impl OwnerChange {
 
     /// Returns whether this update sets the restriction called `name`. `name` is `SUSPENDED`, `PROFILE` or the name of
     /// a limit.
-    pub(super) fn sets(&self, name: &str) -> bool {
+    pub fn sets(&self, name: &str) -> bool {
         match name {
             SUSPENDED => self.suspended.is_some(),
             PROFILE => self.profile.is_some(),
@@ -314,27 +323,30 @@ impl OwnerRef {
     }
 }
 
-fn normalize_regions(regions: &[String]) -> Result<Vec<String>, StoreError> {
+fn normalize_regions(regions: &[String]) -> Result<Vec<String>, SettingsError> {
     if regions.len() > REGIONS_MAX {
-        return Err(StoreError::invalid("regions", format!("A team can have at most {REGIONS_MAX} regions.")));
+        return Err(SettingsError::invalid("regions", format!("A team can have at most {REGIONS_MAX} regions.")));
     }
     let regions: Vec<String> = regions.iter().map(|region| region.trim().to_ascii_lowercase()).collect();
-    let is_valid_region = |region: &String| is_host_label(region) && region.len() <= REGIONS_MAX && region != "global";
+    let is_valid_region = |region: &String| {
+        let is_label = region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        is_label && (1..=REGIONS_MAX).contains(&region.len()) && region != "global"
+    };
     match regions.iter().all(is_valid_region) {
         true => Ok(regions),
-        false => Err(StoreError::invalid(
+        false => Err(SettingsError::invalid(
             "regions",
             "Each region must be a name such as `eu` or `us-east-1`. Leave the list empty to allow all regions.",
         )),
     }
 }
 
-fn normalize_email(email: &str) -> Result<String, StoreError> {
+fn normalize_email(email: &str) -> Result<String, SettingsError> {
     let is_valid = email.chars().count() <= EMAIL_CHARS_MAX
         && !email.chars().any(|c| c.is_whitespace() || c.is_control() || ",;:<>()[]\\\"'".contains(c));
     match email.split_once('@') {
         Some((local, domain)) if is_valid && !local.is_empty() && is_domain(domain) => Ok(email.to_lowercase()),
-        _ => Err(StoreError::invalid("email", "The email address is invalid. Use the format name@example.com.")),
+        _ => Err(SettingsError::invalid("email", "The email address is invalid. Use the format name@example.com.")),
     }
 }
 
@@ -351,7 +363,7 @@ mod tests {
     fn an_email_address_is_lowercased_and_an_invalid_one_is_rejected() {
         assert_eq!(normalize_email("Ann.Lee+x@Example.COM").unwrap(), "ann.lee+x@example.com");
         for wrong in ["", "a", "@b.c", "a@", "a b@c.d", "a@b..c", "a@b@c", "a@b.c,d@e.f", "a\n@b.c", "'a'@b.c"] {
-            assert!(matches!(normalize_email(wrong), Err(StoreError::Invalid { field: "email", .. })), "{wrong:?}");
+            assert!(matches!(normalize_email(wrong), Err(SettingsError::Invalid { field: "email", .. })), "{wrong:?}");
         }
         assert!(normalize_email(&format!("{}@b.c", "x".repeat(251))).is_err());
     }

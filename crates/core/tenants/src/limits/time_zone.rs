@@ -1,6 +1,6 @@
 //! The optional time zone in which the quota days of a key, user or team start.
 
-use crate::error::StoreError;
+use crate::error::SettingsError;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ledger::model::LocalClock;
@@ -24,14 +24,14 @@ pub struct ZoneName(Option<&'static str>);
 
 impl ZoneName {
     /// Parses a time zone name, ignoring case. An empty string means no time zone.
-    pub fn parse(name: &str) -> Result<Self, StoreError> {
+    pub fn parse(name: &str) -> Result<Self, SettingsError> {
         let name = name.trim();
         if name.is_empty() {
             return Ok(Self::default());
         }
         let known = NAMES.get(&name.to_lowercase()).copied();
         let unknown_zone = || {
-            StoreError::invalid(
+            SettingsError::invalid(
                 "time_zone",
                 format!("Unknown time zone \"{name}\". Use an IANA name, e.g. Europe/Berlin."),
             )
@@ -52,7 +52,7 @@ impl ZoneName {
     /// Returns the time zone's UTC offset at the time `wall_us`, and the time at which that offset took effect. The
     /// offset is in quarter hours, and the time is in quarter hours since the Unix epoch. Returns `None` if no time
     /// zone is set.
-    pub(in crate::identity) fn local_clock(self, wall_us: u64) -> Option<LocalClock> {
+    pub(crate) fn local_clock(self, wall_us: u64) -> Option<LocalClock> {
         let zone = TimeZone::get(self.0?).ok()?;
         let now = i64::try_from(wall_us).ok().and_then(|us| Timestamp::from_microsecond(us).ok())?;
         let ahead = i64::from(zone.to_offset(now).seconds()).div_euclid(QUARTER_S);

@@ -1,11 +1,11 @@
 //! The configured limits of a key, user or team, and their conversion to the token buckets and quotas that the ledger
 //! enforces.
 
-pub(crate) mod limit_table;
-pub(crate) mod soft_quotas;
-pub(crate) mod time_zone;
+pub mod limit_table;
+pub mod soft_quotas;
+pub mod time_zone;
 
-use crate::error::StoreError;
+use crate::error::SettingsError;
 use ledger::model::{BucketLimit, QuotaKind, QuotaLimit, Quotas, Rate, Scope, TenantLimits, TimedKind};
 use limit_table::{LIMITS, LimitRow, SOFT_INDEX, VALUE_COUNT, row_at};
 use serde::ser::SerializeMap;
@@ -73,18 +73,18 @@ pub struct LimitsChange {
     pub time_zone: Option<ZoneName>,
     /// Whether the update may change limits that a limits profile otherwise controls. It is `true` only for temporary
     /// quota increases, which are tracked separately from the regular limits.
-    pub(super) beyond_profile: bool,
+    pub beyond_profile: bool,
 }
 
 impl Limits {
     /// Returns all limit values as an array, in the order in which they are stored. The index of a limit never changes
     /// between releases.
-    pub(super) fn values(&self) -> [u64; VALUE_COUNT] {
+    pub fn values(&self) -> [u64; VALUE_COUNT] {
         std::array::from_fn(|index| row_at(index).map_or(self.soft_quotas.bits(), |row| row.get(self)))
     }
 
     /// Builds limits from values in storage order.
-    pub(super) fn from_values(values: [u64; VALUE_COUNT]) -> Self {
+    pub fn from_values(values: [u64; VALUE_COUNT]) -> Self {
         let mut limits = Self { soft_quotas: SoftQuotas::from_bits(values[SOFT_INDEX]), ..Self::default() };
         for (index, value) in values.into_iter().enumerate() {
             row_at(index).into_iter().for_each(|row| row.set(&mut limits, value));
@@ -112,8 +112,9 @@ impl Limits {
     }
 
     /// Converts the configured limits to the token buckets and quotas that the ledger enforces for the tenant `scope`.
-    /// `version` is the version of the record that the limits come from.
-    pub fn to_tenant_limits(&self, scope: Scope, version: u64) -> TenantLimits {
+    /// `version` is the version of the record that the limits come from, and `wall_us` selects the UTC offset of the
+    /// time zone.
+    pub fn to_tenant_limits(&self, scope: Scope, version: u64, wall_us: u64) -> TenantLimits {
         let requests = match (self.rps, self.rpm) {
             (0, 0) => None,
             (0, rpm) => Some(Rate::per_min(rpm)),
@@ -128,7 +129,7 @@ impl Limits {
             quotas: self.ledger_quotas(),
             input_tokens: nonzero(self.input_tpm).map(|tpm| bucket(Rate::per_min(tpm), 0, tpm)),
             output_tokens: nonzero(self.output_tpm).map(|tpm| bucket(Rate::per_min(tpm), 0, tpm)),
-            clock: self.time_zone.local_clock(base::clock::wall_us()),
+            clock: self.time_zone.local_clock(wall_us),
             threshold_percent: None,
         }
     }
@@ -137,7 +138,7 @@ impl Limits {
     /// includes its burst.
     #[must_use]
     pub fn with_scheduled(mut self, effective: &TenantLimits) -> Self {
-        let stored = self.to_tenant_limits(effective.scope, effective.version);
+        let stored = self.to_tenant_limits(effective.scope, effective.version, 0);
         let units = |limit: Option<BucketLimit>| limit.map_or(0, |limit| limit.rate.units);
         let burst = |limit: Option<BucketLimit>| limit.map_or(0, |limit| limit.burst);
         if effective.requests != stored.requests {
@@ -158,30 +159,33 @@ impl Limits {
     }
 
     /// Validates the limits.
-    pub fn check(&self) -> Result<(), StoreError> {
+    pub fn check(&self) -> Result<(), SettingsError> {
         if let Some(row) = LIMITS.iter().find(|row| row.get(self) > LIMIT_MAX) {
-            return Err(StoreError::invalid(
+            return Err(SettingsError::invalid(
                 row.name,
                 format!("The limit `{}` must be at most {LIMIT_MAX}.", row.name),
             ));
         }
         if self.rps > 0 && self.rpm > 0 {
-            return Err(StoreError::invalid("rpm", "The limits `rpm` and `rps` cannot both be set. Use one of them."));
+            return Err(SettingsError::invalid(
+                "rpm",
+                "The limits `rpm` and `rps` cannot both be set. Use one of them.",
+            ));
         }
         if self.burst_requests > 0 && self.rps == 0 && self.rpm == 0 {
-            return Err(StoreError::invalid(
+            return Err(SettingsError::invalid(
                 "burst_requests",
                 "The limit `burst_requests` requires a request rate limit. Set `rps` or `rpm` as well.",
             ));
         }
         if self.burst_tokens > 0 && self.tpm == 0 {
-            return Err(StoreError::invalid(
+            return Err(SettingsError::invalid(
                 "burst_tokens",
                 "The limit `burst_tokens` requires a token rate limit. Set `tpm` as well.",
             ));
         }
         if let Some(kind) = self.soft_quotas.iter().find(|&kind| self.quota(kind) == 0) {
-            return Err(StoreError::invalid(
+            return Err(SettingsError::invalid(
                 "soft_quotas",
                 format!(
                     "The quota `{}` cannot be made soft (warn only) because it is not set. Set the quota first.",
@@ -214,13 +218,13 @@ impl LimitsChange {
     }
 
     /// Returns the limits that the update specifies, with their values.
-    pub(super) fn entries(&self) -> impl Iterator<Item = (&'static LimitRow, u64)> + '_ {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&'static LimitRow, u64)> + '_ {
         LIMITS.iter().zip(self.values).filter_map(|(row, value)| Some((row, value?)))
     }
 
     /// Returns whether this update explicitly sets the limit called `name`. Always returns `false` if the update is a
     /// temporary quota increase, which does not count as setting a limit.
-    pub(super) fn sets(&self, name: &str) -> bool {
+    pub fn sets(&self, name: &str) -> bool {
         !self.beyond_profile && self.get(name).is_some()
     }
 
@@ -297,17 +301,18 @@ mod tests {
     #[test]
     fn limits_become_buckets_and_zero_is_unlimited() {
         let none = Limits::default();
-        assert!(none.to_tenant_limits(SCOPE, 1).is_unlimited());
-        let ten = Limits { rps: 10, ..none }.with_quota(QuotaWindow::Day.tokens(), 1_000).to_tenant_limits(SCOPE, 7);
+        assert!(none.to_tenant_limits(SCOPE, 1, 0).is_unlimited());
+        let ten = Limits { rps: 10, ..none }.with_quota(QuotaWindow::Day.tokens(), 1_000).to_tenant_limits(SCOPE, 7, 0);
         assert_eq!(ten.requests, Some(BucketLimit { rate: Rate::per_sec(10), burst: 10 }));
         assert_eq!(
             (ten.scope, ten.version, ten.quotas.get(QuotaWindow::Day.tokens()), ten.concurrent),
             (SCOPE, 7, Some(QuotaLimit::hard(1_000)), None)
         );
-        let slow = Limits { rpm: 30, tpm: 600, concurrency: 2, ..none }.to_tenant_limits(SCOPE, 1);
+        let slow = Limits { rpm: 30, tpm: 600, concurrency: 2, ..none }.to_tenant_limits(SCOPE, 1, 0);
         assert_eq!(slow.requests, Some(BucketLimit { rate: Rate::per_min(30), burst: 5 }));
         assert_eq!(slow.tokens, Some(BucketLimit { rate: Rate::per_min(600), burst: 600 }));
-        let own = Limits { rpm: 30, burst_requests: 2, tpm: 600, burst_tokens: 50, ..none }.to_tenant_limits(SCOPE, 1);
+        let own =
+            Limits { rpm: 30, burst_requests: 2, tpm: 600, burst_tokens: 50, ..none }.to_tenant_limits(SCOPE, 1, 0);
         assert_eq!((own.requests.unwrap().burst, own.tokens.unwrap().burst), (2, 50));
     }
 
@@ -315,7 +320,7 @@ mod tests {
     fn scheduled_values_replace_only_the_limits_that_they_override() {
         let stored = Limits { rps: 10, tpm: 600, input_tpm: 7, concurrency: 4, session_tokens: 9, ..Limits::default() }
             .with_quota(QuotaWindow::Day.tokens(), 1_000);
-        let effective = stored.to_tenant_limits(SCOPE, 1);
+        let effective = stored.to_tenant_limits(SCOPE, 1, 0);
         assert_eq!(stored.with_scheduled(&effective), stored);
         let requests = Some(BucketLimit { rate: Rate::per_min(30), burst: 5 });
         let quotas = effective.quotas.with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(50)));
@@ -336,12 +341,12 @@ mod tests {
         let warned = LimitsChange { soft_quotas: Some(soft), ..change(&[("tokens_per_day", 5)]) };
         let warned = warned.apply_to(Limits::default());
         assert_eq!(
-            warned.to_tenant_limits(SCOPE, 1).quotas.get(QuotaWindow::Day.tokens()),
+            warned.to_tenant_limits(SCOPE, 1, 0).quotas.get(QuotaWindow::Day.tokens()),
             Some(QuotaLimit { most: 5, soft: true })
         );
         let gone = change(&[("tokens_per_day", 0)]).apply_to(warned);
         assert_eq!(gone, Limits::default());
         let nothing = Limits { soft_quotas: soft, ..Limits::default() };
-        assert!(matches!(nothing.check(), Err(StoreError::Invalid { field: "soft_quotas", .. })));
+        assert!(matches!(nothing.check(), Err(SettingsError::Invalid { field: "soft_quotas", .. })));
     }
 }

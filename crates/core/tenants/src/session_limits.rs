@@ -1,7 +1,7 @@
 //! The limits for each session of a key. A session is one run of an agent, including its sub-agents.
 
-use super::limits::Limits;
-use super::owner_list::OwnerList;
+use crate::limits::Limits;
+use crate::owner_list::OwnerList;
 use ledger::model::{QuotaLimit, QuotaWindow, Quotas, Scope, TenantLimits};
 
 /// The default number of sessions that a key can start per day.
@@ -34,7 +34,7 @@ impl SessionTerms {
     /// Combines the limits of a key, its user and its team, each given with its version, by taking the lowest value of
     /// each session limit. Returns `None` if no session budget, token quota, concurrency limit or limit on tool
     /// calls is set.
-    pub(super) fn from_limits<'a>(limits: impl Iterator<Item = (&'a Limits, u64)> + Clone) -> Option<Self> {
+    pub(crate) fn from_limits<'a>(limits: impl Iterator<Item = (&'a Limits, u64)> + Clone) -> Option<Self> {
         let least =
             |value: fn(&Limits) -> u64| limits.clone().map(|(limits, _)| value(limits)).filter(|&n| n > 0).min();
         let terms = Self {

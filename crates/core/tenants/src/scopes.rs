@@ -1,6 +1,6 @@
 //! The route groups that a key can use.
 
-use crate::error::StoreError;
+use crate::error::SettingsError;
 use model_types::Route;
 use model_types::endpoints::Scope;
 
@@ -64,13 +64,13 @@ pub struct Scopes(u8);
 
 impl Scopes {
     /// Parses a list of group names.
-    pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, StoreError> {
+    pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, SettingsError> {
         let mut bits = 0;
         for name in names {
             let group = RouteGroup::ALL.into_iter().find(|group| group.as_str() == name.as_ref());
             let known = RouteGroup::ALL.map(RouteGroup::as_str).join(", ");
             bits |= group
-                .ok_or_else(|| StoreError::invalid("scopes", format!("Each scope must be one of: {known}.")))?
+                .ok_or_else(|| SettingsError::invalid("scopes", format!("Each scope must be one of: {known}.")))?
                 .bit();
         }
         Ok(Self(bits))
@@ -85,16 +85,28 @@ impl Scopes {
         }
     }
 
+    /// Returns whether this set allows every group that `other` allows.
+    pub fn covers(self, other: Self) -> bool {
+        RouteGroup::ALL.into_iter().all(|group| self.allows(group) || !other.allows(group))
+    }
+
+    /// Returns whether the set excludes a group that a key has by default.
+    pub(crate) fn restricts_inference(self) -> bool {
+        !self.covers(Self::default())
+    }
+
     /// Returns the names of the groups in the set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         RouteGroup::ALL.into_iter().filter(move |group| self.0 & group.bit() != 0).map(RouteGroup::as_str)
     }
 
-    pub(super) fn bits(self) -> u8 {
+    /// Returns the set in its stored form.
+    pub fn bits(self) -> u8 {
         self.0
     }
 
-    pub(super) fn from_bits(bits: u8) -> Self {
+    /// Reads the stored form of a set.
+    pub fn from_bits(bits: u8) -> Self {
         Self(bits)
     }
 }
@@ -110,7 +122,7 @@ mod tests {
         assert_eq!(allowed(Scopes::default()), [true, true, true, false, false, true, true]);
         assert_eq!(allowed(Scopes::parse(["chat", "admin"]).unwrap()), [true, false, false, true, false, false, false]);
         assert_eq!(Scopes::parse(["admin", "chat"]).unwrap().names().collect::<Vec<_>>(), ["chat", "admin"]);
-        assert!(matches!(Scopes::parse(["root"]), Err(StoreError::Invalid { field: "scopes", .. })));
+        assert!(matches!(Scopes::parse(["root"]), Err(SettingsError::Invalid { field: "scopes", .. })));
     }
 
     #[test]
@@ -119,6 +131,5 @@ mod tests {
         let numbers = Role::ALL.map(|role| role as usize);
         assert_eq!(numbers, [0, 1, 2, 3, 4, 5], "records of keys hold them");
         assert_eq!(Role::parse("root"), None);
-        assert_eq!(Role::ALL.map(Role::as_str), gateway_config::ROLES);
     }
 }

@@ -43,6 +43,11 @@ impl AllowedIps {
         self.is_empty() || client.is_some_and(is_listed)
     }
 
+    /// Returns whether each network of `other` is part of a network of this list.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        other.0.iter().all(|inner| self.0.iter().any(|outer| outer.contains(inner)))
+    }
+
     /// Returns whether the list allows every address.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -1,15 +1,13 @@
 //! Describes an authenticated API key to the request pipeline. These types contain neither secrets nor hashes.
 
-use super::delegation::common_models;
-use super::owner_list::OwnerList;
-use super::record::{OwnerLimits, Record};
-use super::scopes::Scopes;
-use super::session_limits::SessionTerms;
-use super::tier::Tier;
-use crate::mcp_subject::McpSubject;
+use crate::allowed_ips::AllowedIps;
 use crate::model_patterns::ModelPatterns;
+use crate::owner_list::OwnerList;
+use crate::policy::Policy;
 use crate::role::Role;
-use gateway_config::{AllowedIps, common_regions};
+use crate::scopes::Scopes;
+use crate::session_limits::SessionTerms;
+use crate::tier::Tier;
 use ledger::model::{ANCESTORS_MAX, KeyId, Priority, Scope, ScopeKind, TeamId, TenantLimits, Tenants, UserId};
 use market_protocol::pass::Pass;
 use std::net::IpAddr;
@@ -34,8 +32,6 @@ pub struct Caller {
     pub tenants: Tenants,
     /// The limits for each of the caller's sessions (runs of an AI agent), if any are set.
     pub session: Option<SessionTerms>,
-    /// The models that the caller can use.
-    pub models: ModelPatterns,
     /// The groups of API routes, such as chat or embeddings, that the caller can use.
     pub scopes: Scopes,
     /// The role of the key's user in the admin API, or `None` if the key has no user.
@@ -60,23 +56,24 @@ pub struct Caller {
 /// allow-lists. Also contains the user and team names for error messages.
 #[derive(Clone, Debug, Default)]
 pub struct CallerDetails {
-    pub(super) user_name: Option<Arc<str>>,
-    pub(super) team_name: Option<Arc<str>>,
+    pub(crate) user_name: Option<Arc<str>>,
+    pub(crate) team_name: Option<Arc<str>>,
     /// The teams above the key's team with their names, starting with its parent.
-    pub(super) ancestors: Vec<(Scope, Arc<str>)>,
+    pub(crate) ancestors: Vec<(Scope, Arc<str>)>,
     /// The per-model quotas of the key, its user and its team.
-    pub(super) model_quotas: Vec<(ModelPatterns, TenantLimits)>,
+    pub(crate) model_quotas: Vec<(ModelPatterns, TenantLimits)>,
     /// The regions in which requests must be processed, or `None` if the key's team has no region restriction.
-    pub(super) regions: Option<Arc<[String]>>,
+    pub(crate) regions: Option<Arc<[String]>>,
     /// The IP allow-lists of the key, its team and their profiles. A request's address must be allowed by every list.
-    pub(super) allowed_ips: Vec<AllowedIps>,
-    /// The stored key record from which this caller was built. It is `Some` only for keys whose requests can select an
-    /// end user or a team to bill, because a new `Caller` must then be built for that user or team.
-    pub(super) record: Option<Arc<Record>>,
+    pub(crate) allowed_ips: Vec<AllowedIps>,
+    /// The model lists of the key, its team and that team's ancestors. Empty lists are omitted.
+    pub(crate) model_lists: Vec<ModelPatterns>,
+    /// The policy from which this caller was built. See [`Caller::policy`].
+    pub(crate) policy: Option<Arc<Policy>>,
     /// The profiles through which the caller can have MCP grants.
-    pub(super) mcp_profiles: Vec<String>,
+    pub(crate) mcp_profiles: Vec<String>,
     /// Whether a team lead can know the key's secret.
-    pub(super) is_secret_shared: bool,
+    pub(crate) is_secret_shared: bool,
 }
 
 impl Caller {
@@ -129,7 +126,7 @@ impl Caller {
 
     /// Returns the model lists that restrict the caller. A model must be allowed by every list.
     pub fn model_lists(&self) -> impl Iterator<Item = &ModelPatterns> {
-        std::iter::once(&self.models).filter(|list| !list.is_empty())
+        self.details.model_lists.iter()
     }
 
     /// Returns the caller's per-model quotas.
@@ -148,10 +145,15 @@ impl Caller {
         self.user().is_some() && self.details.is_secret_shared
     }
 
-    /// Returns everything whose MCP grants apply to the caller: its key, user and team, and their profiles.
-    pub fn mcp_subjects(&self) -> impl Iterator<Item = McpSubject> {
-        let owners = self.owners.scopes().filter(|scope| scope.kind != ScopeKind::User || self.mcp_user().is_some());
-        owners.map(McpSubject::Tenant).chain(self.details.mcp_profiles.iter().cloned().map(McpSubject::Profile))
+    /// Returns the profiles whose MCP grants apply to the caller.
+    pub fn mcp_profiles(&self) -> &[String] {
+        &self.details.mcp_profiles
+    }
+
+    /// Returns the policy from which this caller was built. It is kept only for keys whose requests can select an end
+    /// user or a team to bill, because a new `Caller` must then be built for that user or team.
+    pub fn policy(&self) -> Option<&Policy> {
+        self.details.policy.as_deref()
     }
 
     /// Returns whether a budget applies to any of the caller's requests.
@@ -165,6 +167,11 @@ impl Caller {
         self.details.regions.as_ref()
     }
 
+    /// Returns the IP allow-lists that restrict the caller. An address must be allowed by every list.
+    pub fn address_lists(&self) -> &[AllowedIps] {
+        &self.details.allowed_ips
+    }
+
     /// Returns whether the IP address `client` is allowed by all of the caller's IP allow-lists. An unknown address
     /// (`None`) is allowed only if there are no restrictions.
     pub fn allows_address(&self, client: Option<IpAddr>) -> bool {
@@ -174,98 +181,6 @@ impl Caller {
     /// Returns where the gateway reads the end user's identity in this key's requests: the name of a header, or `user`
     /// for the `user` field of the body. Returns `None` if the key does not identify end users.
     pub fn end_user_source(&self) -> Option<&str> {
-        Some(&self.details.record.as_ref()?.end_users.as_ref()?.source)
-    }
-}
-
-impl Record {
-    /// Builds the authenticated `Caller` for this key record. `degraded` names the fallback mode that supplied the
-    /// record during a store outage, and is `None` in normal operation.
-    pub(super) fn to_caller(&self, degraded: Option<&'static str>) -> Caller {
-        let mut owners = OwnerList::for_key(self.id, self.version);
-        self.owners().for_each(|(scope, owner)| owners.push(scope, owner.version));
-        let most_urgent = self.ancestors.iter().map(|team| team.member_priority).max().unwrap_or(0);
-        let teams = || self.team.iter().chain(&self.ancestors);
-        let regions = teams().fold(Vec::new(), |regions, team| common_regions(&regions, &team.regions));
-        let named = |team: &OwnerLimits| (TeamId(team.id).scope(), team.name.clone().unwrap_or_default());
-        Caller {
-            owners,
-            key_name: self.name.as_str().into(),
-            key_prefix: self.prefix.as_str().into(),
-            tier: self.tier,
-            priority: Priority(self.priority.max(most_urgent)),
-            ceiling: Priority(self.ceiling.max(most_urgent)),
-            tenants: self.tenant_limits(),
-            session: self.session_terms(),
-            models: self.allowed_models(),
-            details: CallerDetails {
-                user_name: self.user.as_ref().and_then(|user| user.name.clone()),
-                team_name: self.team.as_ref().and_then(|team| team.name.clone()),
-                ancestors: self.ancestors.iter().map(named).collect(),
-                model_quotas: self.model_quota_limits(),
-                mcp_profiles: self.mcp_profiles(),
-                is_secret_shared: self.is_secret_shared,
-                regions: (!regions.is_empty()).then(|| regions.into()),
-                allowed_ips: self.allowed_ips.iter().chain(teams().flat_map(|it| &it.allowed_ips)).cloned().collect(),
-                record: (self.user.is_some() || self.end_users.is_some()).then(|| Arc::new(self.clone())),
-            },
-            scopes: self.scopes,
-            role: self.role,
-            expires_at: self.expires_at,
-            request_tokens_max: None,
-            degraded,
-            pass: None,
-        }
-    }
-
-    /// Returns the key's user, its team and that team's ancestors, if it has them.
-    fn owners(&self) -> impl Iterator<Item = (Scope, &OwnerLimits)> + Clone {
-        let teams = self.team.iter().chain(&self.ancestors).map(|team| (TeamId(team.id).scope(), team));
-        self.user.iter().map(|user| (UserId(user.id).scope(), user)).chain(teams)
-    }
-
-    /// A key's own list replaces its team's list, but never exceeds the list of an ancestor.
-    fn allowed_models(&self) -> ModelPatterns {
-        let own = match &self.team {
-            Some(team) if self.models.is_empty() => &team.member_models,
-            _ => &self.models,
-        };
-        let narrow = |models: Vec<String>, team: &OwnerLimits| match models.is_empty() {
-            true => team.member_models.clone(),
-            // An empty list would allow every model. The empty pattern matches none.
-            false => common_models(&models, &team.member_models).unwrap_or_else(|| vec![String::new()]),
-        };
-        ModelPatterns::new(self.ancestors.iter().fold(own.clone(), narrow))
-    }
-
-    fn mcp_profiles(&self) -> Vec<String> {
-        let user = self.user.as_ref().filter(|_| !self.is_secret_shared);
-        let owners = user.into_iter().chain(&self.team).chain(&self.ancestors).map(|owner| &owner.mcp_profile);
-        owners.chain([&self.mcp_profile]).flatten().cloned().collect()
-    }
-
-    /// Returns the limits of the key and its owners. Scopes without any limits are omitted.
-    pub(super) fn tenant_limits(&self) -> Tenants {
-        let owners = self.owners().map(|(scope, owner)| owner.limits.to_tenant_limits(scope, owner.version));
-        let limited = [self.limits.to_tenant_limits(self.id.scope(), self.version)].into_iter().chain(owners);
-        let limited: Vec<_> = limited.filter(|tenant| !tenant.is_unlimited()).collect();
-        if limited.is_empty() { Arc::default() } else { limited.into() }
-    }
-
-    fn model_quota_limits(&self) -> Vec<(ModelPatterns, TenantLimits)> {
-        let key = (self.id.scope(), self.version, &self.limits, &self.model_quotas);
-        let owners = self.owners().map(|(scope, owner)| (scope, owner.version, &owner.limits, &owner.model_quotas));
-        let groups = owners.chain([key]).flat_map(|(scope, version, limits, groups)| {
-            groups
-                .iter()
-                .map(move |group| (group.patterns(), group.to_tenant_limits(&limits.to_tenant_limits(scope, version))))
-        });
-        groups.collect()
-    }
-
-    /// Returns the limits for the key's sessions, if any are set.
-    fn session_terms(&self) -> Option<SessionTerms> {
-        let owners = self.owners().map(|(_, owner)| (&owner.limits, owner.version));
-        SessionTerms::from_limits([(&self.limits, self.version)].into_iter().chain(owners))
+        Some(&self.policy()?.end_users.as_ref()?.source)
     }
 }
