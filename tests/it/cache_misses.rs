@@ -1,7 +1,7 @@
 //! Tests the report of prompt cache misses against the bills of a provider that has a prefix cache.
 
-mod conversation;
-mod provider;
+pub(crate) mod conversation;
+pub(crate) mod provider;
 
 use crate::command::{cli_json, gateway, output_text};
 use crate::console::ConsoleClient;

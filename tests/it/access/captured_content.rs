@@ -47,8 +47,8 @@ async fn no_role_reads_content_by_default_and_a_lead_reads_only_the_own_team() {
     assert_eq!([lead.status(&red).await, lead.status(&blue).await, auditor.status(&blue).await], [200, 404, 200]);
     for list in ["requests", "export"] {
         assert_eq!(teams(lead, list).await, ["red"]);
-        for filter in ["team=blue", "key=blue"] {
-            assert_eq!(lead.status(&format!("GET ~/capture/{list}?{filter}")).await, 403);
+        for (filter, status) in [("team=blue", 403), ("key=blue", 404)] {
+            assert_eq!(lead.status(&format!("GET ~/capture/{list}?{filter}")).await, status);
         }
     }
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use support::GatewayClient;
 
 /// Returns the sections `provider.local` and `prices`.
-pub(super) fn models(provider: &Provider) -> [toml::Table; 2] {
+pub(crate) fn models(provider: &Provider) -> [toml::Table; 2] {
     let target = |path: &str, model: &str| {
         format!("dialect = 'anthropic', base_url = '{}/{path}/v1', upstream_model = 'claude-{model}-4-6'", provider.url)
     };
@@ -33,10 +33,10 @@ pub(super) fn models(provider: &Provider) -> [toml::Table; 2] {
     [models, prices.join("\n").parse().unwrap()]
 }
 
-pub(super) struct Conversation {
+pub(crate) struct Conversation {
     pub(super) model: &'static str,
     pub(super) tool: String,
-    pub(super) system: String,
+    pub(crate) system: String,
     pub(super) messages: Vec<String>,
     pub(super) has_marks: bool,
     /// Whether the client uses Chat Completions, so that the gateway translates its requests and adds the marks.
@@ -46,7 +46,7 @@ pub(super) struct Conversation {
 
 impl Conversation {
     /// Starts a conversation that shares no prefix with one of another `name`, which is also its `User-Agent`.
-    pub(super) fn new(name: &str, model: &'static str) -> Self {
+    pub(crate) fn new(name: &str, model: &'static str) -> Self {
         let text = |words| format!("{name:_<30}{}", " confidential".repeat(words));
         let messages = vec![format!("I am jo.marsh@outlook.com. {}", text(900))];
         let name = name.to_owned();
@@ -54,7 +54,7 @@ impl Conversation {
     }
 
     /// Sends the next turn, and returns the provider's bill for it.
-    pub(super) async fn send(&mut self, client: &GatewayClient, provider: &Provider) -> u64 {
+    pub(crate) async fn send(&mut self, client: &GatewayClient, provider: &Provider) -> u64 {
         let path = if self.is_translated { "/v1/chat/completions" } else { "/v1/messages" };
         let request = client.request(Method::POST, path).header("user-agent", &self.name);
         let response = request.header("x-claude-code-session-id", "run").json(&self.body()).send().await.unwrap();

@@ -31,13 +31,13 @@ pub(super) struct Account {
 }
 
 #[derive(Clone)]
-pub(super) struct Provider {
+pub(crate) struct Provider {
     pub(super) url: String,
     pub(super) account: Arc<Mutex<Account>>,
 }
 
 impl Provider {
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let provider = Self { url: format!("http://{}", listener.local_addr().unwrap()), account: Arc::default() };
         let routes = Router::new().fallback(respond).with_state(provider.clone());

@@ -7,6 +7,7 @@ use ledger::model::{Dimension, Priority, Scope, ScopeKind, Spend};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
+use store::team_tree::TeamLinks;
 use store::usage::request_log::{AttemptEnd, CallerIds, Entry, Head, RequestSize, SLOT_US, Slot, WaitCause};
 
 /// The minimum number of served requests from one caller to one model that is needed to estimate that caller's usage
@@ -24,6 +25,9 @@ pub struct Stream {
     /// The name of the model's capacity pool, which is the set of rate and concurrency limits that requests for the
     /// model count against.
     pub pool: Arc<str>,
+    /// The time at which the caller's team was last moved before these requests, in microseconds since the Unix epoch,
+    /// or 0. A move starts a new stream, because it changes which limits apply and who can see the requests.
+    pub since_us: u64,
 }
 
 /// One recorded request attempt, with the arrival time, size and usage that are needed to replay it against different
@@ -94,6 +98,7 @@ pub struct RecordedOutcomes {
 pub struct ArrivalReader {
     /// The period to analyze, in microseconds since the Unix epoch.
     period: Range<u64>,
+    tree: Arc<TeamLinks>,
     recorded: RecordedOutcomes,
     stream_indexes: HashMap<Stream, usize>,
     /// The usage statistics of each combination of caller and model. Each entry is paired with the index in
@@ -109,9 +114,10 @@ pub struct ArrivalReader {
 
 impl ArrivalReader {
     /// Creates a reader for the requests in the given wall-clock period.
-    pub fn new(period: Range<u64>) -> Self {
+    pub fn new(period: Range<u64>, tree: Arc<TeamLinks>) -> Self {
         Self {
             period,
+            tree,
             recorded: RecordedOutcomes::default(),
             stream_indexes: HashMap::new(),
             stream_stats: Vec::new(),
@@ -145,10 +151,14 @@ impl ArrivalReader {
     }
 
     fn read_slot(&mut self, slot: &Slot, arrivals: &mut Vec<Arrival>) {
-        let streams: Vec<Option<usize>> = slot.heads.iter().map(|head| self.stream_index(head)).collect();
+        let streams: Vec<_> = slot.heads.iter().map(|head| self.head_streams(slot, head)).collect();
+        let stream_of = |entry: &Entry| {
+            let started = streams[entry.head].iter().rfind(|(since_us, _)| *since_us <= entry.arrival_us());
+            started.map(|(_, stream)| *stream)
+        };
         for entry in &slot.entries {
             if let (Some(stream), Some(size), AttemptEnd::Sent(called)) =
-                (streams[entry.head], &entry.details.size, &entry.details.end)
+                (stream_of(entry), &entry.details.size, &entry.details.end)
             {
                 let (stream_stats, pool) = &mut self.stream_stats[stream];
                 let (pool_stats, by_prompt) = &mut self.pool_stats[*pool];
@@ -168,7 +178,7 @@ impl ArrivalReader {
                 // count as a client request.
                 let is_batch_line = head.params.priority == Priority::BATCH.0;
                 is_first &= !is_batch_line;
-                match (streams[entry.head], entry.details.size) {
+                match (stream_of(entry), entry.details.size) {
                     _ if is_batch_line && !matches!(entry.details.end, AttemptEnd::Sent(_)) => {}
                     (Some(stream), Some(size)) if entry.details.end != AttemptEnd::ConnectFailed => {
                         self.push_arrivals((head, entry), (stream, size), is_first, arrivals);
@@ -183,10 +193,16 @@ impl ArrivalReader {
         }
     }
 
+    /// Returns the [`Stream::since_us`] and the index of each stream that the requests with `head` in `slot` can have.
+    fn head_streams(&mut self, slot: &Slot, head: &Head) -> Vec<(u64, usize)> {
+        let starts = self.tree.placements(head.caller.team, slot.start_us()..slot.start_us() + SLOT_US);
+        starts.into_iter().filter_map(|since_us| Some((since_us, self.stream_index(head, since_us)?))).collect()
+    }
+
     /// Returns the index in `streams` of the (caller, model) pair in `head`, a recorded request's metadata, and adds
     /// the pair if it is new. Returns `None` if the request cannot be replayed, e.g. because it had no API key or was
     /// rejected for a reason other than a model, key, user or team limit.
-    fn stream_index(&mut self, head: &Head) -> Option<usize> {
+    fn stream_index(&mut self, head: &Head, since_us: u64) -> Option<usize> {
         let limit = head.limit.as_deref();
         let is_owned = |scope: Scope| head.caller.limit_owner(scope).is_some() || is_ancestor(head, scope);
         let is_replayed = limit.is_some_and(|limit| limit.scope().is_none_or(is_owned));
@@ -196,7 +212,12 @@ impl ArrivalReader {
         if head.caller.key.is_none() || head.rejection.is_some() && !is_replayed {
             return None;
         }
-        let stream = Stream { caller: head.caller, model: head.params.model.clone()?, pool: head.params.pool.clone()? };
+        let stream = Stream {
+            caller: head.caller,
+            model: head.params.model.clone()?,
+            pool: head.params.pool.clone()?,
+            since_us,
+        };
         if let Some(index) = self.stream_indexes.get(&stream) {
             return Some(*index);
         }

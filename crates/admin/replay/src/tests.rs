@@ -229,7 +229,7 @@ fn only_requests_rejected_by_a_limit_are_resubmitted() {
         entry(3, FINAL_ATTEMPT, 2, 200, AttemptEnd::Rejected(RejectionDetails::default())),
         entry(4, FINAL_ATTEMPT, 3, 300, AttemptEnd::Rejected(RejectionDetails::default())),
     ];
-    let mut arrivals = ArrivalReader::new(MIDNIGHT_US..u64::MAX);
+    let mut arrivals = ArrivalReader::new(MIDNIGHT_US..u64::MAX, Default::default());
     let batch = arrivals.next_batch(&[Slot { number: MIDNIGHT_US / SLOT_US, heads, entries }]);
     let seen: Vec<_> = batch.arrivals.iter().map(|one| (one.at_us - MIDNIGHT_US, one.used, one.duration_us)).collect();
     assert_eq!(seen, [1, 100, 105, 110].map(|at| (at, Spend::from(charged), 77)));
@@ -283,7 +283,8 @@ fn a_long_rejected_key_is_estimated_from_other_keys_in_the_same_period() {
         let heads = vec![head(1), head(2), refused.clone()];
         Slot { number: MIDNIGHT_US / SLOT_US + nth, heads, entries: (0..200).map(entry).collect() }
     };
-    let batch = ArrivalReader::new(MIDNIGHT_US..u64::MAX).next_batch(&(0..40).map(slot).collect::<Vec<_>>());
+    let batch = ArrivalReader::new(MIDNIGHT_US..u64::MAX, Default::default())
+        .next_batch(&(0..40).map(slot).collect::<Vec<_>>());
     let guessed: Vec<_> = batch.arrivals.iter().filter(|one| one.error_margin.is_some()).collect();
     let [first, last] = [guessed[0], guessed[1_999]].map(|one| one.used.output_tokens);
     assert!(first.abs_diff(300) <= 9 && last.abs_diff(450) <= 14, "{first} {last}");

@@ -23,7 +23,7 @@ struct Link {
 
 /// Current and past links between teams and their ancestors. Each team's links are sorted with the top level first.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TeamLinks(HashMap<TeamId, Vec<Link>>);
+pub struct TeamLinks(HashMap<TeamId, Vec<Link>>);
 
 impl TeamLinks {
     /// Returns the query for the links that lead to `ancestor`.
@@ -31,7 +31,8 @@ impl TeamLinks {
         sql("SELECT * FROM team_ancestors WHERE ancestor_id = $1").bind(ancestor)
     }
 
-    pub(crate) async fn load_all(database: &Database) -> Result<Self, sqlx::Error> {
+    /// Loads the links of all teams.
+    pub async fn load_all(database: &Database) -> Result<Self, sqlx::Error> {
         Self::read(&database.fetch_all(sql("SELECT * FROM team_ancestors ORDER BY level DESC")).await?)
     }
 
@@ -42,6 +43,23 @@ impl TeamLinks {
             links.0.entry(row.id("team_id")?).or_default().push(Link { ancestor: row.id("ancestor_id")?, time });
         }
         Ok(links)
+    }
+
+    /// Returns the current links, as if they had always existed.
+    pub fn into_current(mut self) -> Self {
+        for links in self.0.values_mut() {
+            links.retain(|link| link.time.end == u64::MAX);
+            links.iter_mut().for_each(|link| link.time.start = 0);
+        }
+        self
+    }
+
+    /// Divides time at each move of `team`, and returns the ascending starts of the parts that overlap `time`.
+    pub fn placements(&self, team: Option<TeamId>, time: Range<u64>) -> Vec<u64> {
+        let links = team.and_then(|team| self.0.get(&team)).into_iter().flatten();
+        let moves = links.flat_map(|link| [link.time.start, link.time.end]);
+        let first = moves.clone().filter(|at| *at <= time.start).max().unwrap_or(0);
+        BTreeSet::from_iter(moves.filter(|at| time.contains(at)).chain([first])).into_iter().collect()
     }
 
     /// Returns the times at which a link started or ended.
@@ -62,23 +80,19 @@ impl TeamLinks {
         self.0.is_empty()
     }
 
-    /// Returns whether `team` is or was below another.
-    pub(crate) fn has_team(&self, team: TeamId) -> bool {
-        self.0.contains_key(&team)
-    }
-
     /// Returns every team that is or was below another.
     pub(crate) fn teams(&self) -> impl Iterator<Item = TeamId> + '_ {
         self.0.keys().copied()
     }
 
     /// Returns the teams that were above `team` at `at_us`, with the top level first.
-    pub(crate) fn ancestors(&self, team: TeamId, at_us: u64) -> impl Iterator<Item = TeamId> + '_ {
+    pub fn ancestors(&self, team: TeamId, at_us: u64) -> impl DoubleEndedIterator<Item = TeamId> + '_ {
         self.0.get(&team).into_iter().flatten().filter(move |link| link.time.contains(&at_us)).map(|link| link.ancestor)
     }
 
-    /// Returns the teams that were below `team` at `at_us`.
-    pub(crate) fn subteams(&self, team: TeamId, at_us: u64) -> Vec<TeamId> {
-        self.teams().filter(|other| self.ancestors(*other, at_us).any(|ancestor| ancestor == team)).collect()
+    /// Returns each team that is or was below `ancestor`, with the time of the link.
+    pub(crate) fn times_below(&self, ancestor: TeamId) -> impl Iterator<Item = (TeamId, Range<u64>)> + '_ {
+        let links = self.0.iter().flat_map(|(team, links)| links.iter().map(move |link| (*team, link)));
+        links.filter(move |(_, link)| link.ancestor == ancestor).map(|(team, link)| (team, link.time.clone()))
     }
 }

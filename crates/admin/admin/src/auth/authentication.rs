@@ -18,6 +18,7 @@ use std::sync::Arc;
 use store::audit::Actor;
 use store::identity::{ConsoleSession, KeyRef, LedgerView, LookupError, RouteGroup, SESSION_US};
 use store::role::Role;
+use store::team_history::TeamHistory;
 
 /// Middleware that authenticates the caller and runs the handler only if the route's access rule allows that caller.
 pub(crate) async fn guard(
@@ -136,7 +137,11 @@ async fn authenticate(
         Some(team) => admin.identity.subteams(team).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    Ok(AdminPrincipal { role, actor, caller: Some(caller), key, subteams })
+    let history = match caller.team().filter(|_| role == Role::TeamLead) {
+        Some(team) => admin.identity.team_history(team).await.unwrap_or_else(|_| TeamHistory::without_subteams(team)),
+        None => TeamHistory::default(),
+    };
+    Ok(AdminPrincipal { role, actor, caller: Some(caller), key, subteams, history: history.into_permission() })
 }
 
 fn address_not_allowed(subject: &str, client: Option<IpAddr>, setting: &str) -> AdminError {

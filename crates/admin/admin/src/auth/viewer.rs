@@ -1,19 +1,26 @@
-//! Decides which requests a caller can see in explanations, logs and statistics.
+//! Decides which past requests a caller can see, on every route that reads them.
+//!
+//! A team lead sees a request if its team was the lead's team, or was below the lead's team, when the request arrived.
 
 use super::principal::AdminPrincipal;
 use crate::error::AdminError;
 use crate::state::Admin;
 use ledger::model::TeamId;
+use std::sync::Arc;
+use store::error::StoreError;
 use store::identity::RouteGroup;
+use store::team_history::{CallerFilter, TeamHistory};
+use store::team_tree::TeamLinks;
 use store::usage::request_log;
 
-/// The user who requests an explanation of a request. The viewer's role determines which requests and names are
-/// visible.
+/// A time after every move of a team, whatever the clock of the node that made the move.
+pub(crate) const NOW: u64 = u64::MAX - 1;
+
+/// The user who reads past requests. The viewer's role determines which requests and names are visible.
 #[derive(Clone, Copy)]
 pub(crate) enum Viewer<'a> {
     Admin,
-    /// A team lead, with their team and its subteams.
-    Lead(TeamId, &'a [TeamId]),
+    Lead(&'a AdminPrincipal),
     /// An ordinary caller without an admin or team lead role, who can see only their own requests.
     Caller(request_log::CallerIds),
 }
@@ -21,7 +28,7 @@ pub(crate) enum Viewer<'a> {
 impl<'a> Viewer<'a> {
     /// Returns the viewer of an admin route.
     pub(crate) fn with_role(principal: &'a AdminPrincipal) -> Result<Self, AdminError> {
-        Ok(principal.restricted_team()?.map_or(Self::Admin, |team| Self::Lead(team, &principal.subteams)))
+        Ok(principal.restricted_team()?.map_or(Self::Admin, |_| Self::Lead(principal)))
     }
 
     /// Returns the viewer of a self-service route, who is the end user in `headers` if the key has end users. A key
@@ -42,32 +49,53 @@ impl<'a> Viewer<'a> {
         Ok(Self::Caller(request_log::CallerIds { user: ids.user.filter(|user| Some(*user) != hidden_user), ..ids }))
     }
 
-    /// Returns the IDs of which a request must have at least one to be visible, apart from [`Self::subteams`].
-    /// Returns `None` if all requests are visible.
-    pub(crate) fn visible_ids(self) -> Option<request_log::CallerIds> {
-        match self {
-            Self::Admin => None,
-            Self::Lead(team, _) => Some(request_log::CallerIds { team: Some(team), key: None, user: None }),
-            // End users share a key, and see only their own requests.
-            Self::Caller(viewer) if viewer.user.is_some_and(|id| id.scope().is_end_user()) => {
-                Some(request_log::CallerIds { key: None, team: None, ..viewer })
+    /// Returns the IDs of which a request must have at least one to be the caller's own. Returns `None` for a viewer
+    /// with a role.
+    pub(crate) fn own_ids(self) -> Option<request_log::CallerIds> {
+        let Self::Caller(viewer) = self else { return None };
+        // End users share a key, and see only their own requests.
+        let is_end_user = viewer.user.is_some_and(|id| id.scope().is_end_user());
+        Some(request_log::CallerIds { key: viewer.key.filter(|_| !is_end_user), user: viewer.user, team: None })
+    }
+
+    /// Returns the requests to which a team lead is restricted, or `None` for other viewers.
+    pub(crate) fn history(self) -> Option<&'a TeamHistory> {
+        if let Self::Lead(lead) = self { Some(&lead.history) } else { None }
+    }
+
+    /// Returns the filter for the requests that have all IDs of `callers`, restricted to [`Self::history`]. A team
+    /// includes its subteams.
+    pub(crate) async fn filter(
+        self,
+        admin: &Admin,
+        callers: request_log::CallerIds,
+    ) -> Result<CallerFilter, AdminError> {
+        let teams = match callers.team {
+            Some(team) => {
+                let wanted = admin.identity.team_history(team).await?;
+                Some(self.history().map(|visible| visible.intersect(&wanted)).unwrap_or(wanted))
             }
-            Self::Caller(viewer) => Some(request_log::CallerIds { team: None, ..viewer }),
-        }
+            None => self.history().cloned(),
+        };
+        Ok(CallerFilter { key: callers.key, user: callers.user, teams })
     }
 
-    pub(crate) fn subteams(self) -> &'a [TeamId] {
-        if let Self::Lead(_, subteams) = self { subteams } else { &[] }
+    /// Returns the team tree for a replay. Admins test limits on the current tree. For a team lead, each request keeps
+    /// the parents that it had, or hidden requests would show in their effect on the lead's limits.
+    pub(crate) async fn replay_tree(self, admin: &Admin) -> Result<Arc<TeamLinks>, AdminError> {
+        let links = admin.identity.run_while_up(TeamLinks::load_all(admin.identity.database())).await;
+        let links = links.map_err(StoreError::from)?;
+        Ok(Arc::new(if matches!(self, Self::Admin) { links.into_current() } else { links }))
     }
 
+    /// Returns whether the viewer can see a request from `caller` that arrived at `at_us`.
+    pub(crate) fn can_view(self, caller: request_log::CallerIds, at_us: u64) -> bool {
+        self.history().is_none_or(|history| history.contains(caller.team, at_us))
+            && self.own_ids().is_none_or(|ids| ids.scopes().any(|own| caller.scopes().any(|scope| scope == own)))
+    }
+
+    /// Returns whether the viewer can see the requests that `team` sends now.
     pub(crate) fn can_view_team(self, team: TeamId) -> bool {
-        self.can_view(request_log::CallerIds { team: Some(team), key: None, user: None })
-    }
-
-    pub(crate) fn can_view(self, request_caller: request_log::CallerIds) -> bool {
-        request_caller.team.is_some_and(|team| self.subteams().contains(&team))
-            || self
-                .visible_ids()
-                .is_none_or(|ids| ids.scopes().any(|own| request_caller.scopes().any(|scope| scope == own)))
+        self.can_view(request_log::CallerIds { team: Some(team), key: None, user: None }, NOW)
     }
 }

@@ -3,14 +3,12 @@
 
 use crate::error::AdminError;
 use base::clock::wall_us;
-use ledger::model::{KeyId, Scope, ScopeKind, TeamId, TenantLimits};
+use ledger::model::{KeyId, Scope, ScopeKind, TenantLimits};
 use replay::KeyPriority;
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use store::error::StoreError;
 use store::identity::{Identity, KeyRef, Limits, ModelQuotas, OwnerRef};
-use store::usage::request_log::CallerIds;
 
 /// A key, user or team, with its limits as read from the database.
 #[derive(Clone, Debug)]
@@ -30,22 +28,11 @@ pub(crate) struct Tenant {
 pub(crate) struct TenantCache {
     identity: Identity,
     cache: HashMap<Scope, Option<Arc<Tenant>>>,
-    ancestors: HashMap<TeamId, Vec<Scope>>,
 }
 
 impl TenantCache {
     pub(crate) fn new(identity: &Identity) -> Self {
-        Self { identity: identity.clone(), cache: HashMap::new(), ancestors: HashMap::new() }
-    }
-
-    /// Returns a caller's key, user and team, and the teams that are above that team now.
-    pub(crate) async fn owners(&mut self, caller: CallerIds) -> Result<Vec<Scope>, AdminError> {
-        let Some(team) = caller.team else { return Ok(caller.scopes().collect()) };
-        let ancestors = match self.ancestors.entry(team) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(self.identity.ancestors(team).await?.iter().map(|it| it.scope).collect()),
-        };
-        Ok(caller.scopes().chain(ancestors.iter().copied()).collect())
+        Self { identity: identity.clone(), cache: HashMap::new() }
     }
 
     /// Returns a tenant, or `None` if it no longer exists.
@@ -61,20 +48,27 @@ impl TenantCache {
                 (
                     key.limits,
                     key.version,
-                    key.model_quotas,
-                    key.profile,
+                    key.model_quotas.clone(),
+                    key.profile.clone(),
                     Some(KeyPriority { default: key_priority, ceiling, tier }),
                 )
             }),
             kind => {
                 let owner = self.identity.owner(kind, &OwnerRef::Id(scope.id)).await;
-                owner.map(|owner| (owner.limits, owner.version, owner.model_quotas, owner.profile, None))
+                owner.map(|owner| (owner.limits, owner.version, owner.model_quotas, owner.settings.profile, None))
             }
         };
         let tenant = match found {
             Ok((limits, version, groups, profile, priority)) => {
                 let groups = groups.into_iter().map(|group| (group.clone(), group.limits())).collect();
-                Some(Arc::new(Tenant { scope, limits, version, groups, profile, priority }))
+                Some(Arc::new(Tenant {
+                    scope,
+                    limits,
+                    version,
+                    groups,
+                    profile: Some(profile).filter(|name| !name.is_empty()),
+                    priority,
+                }))
             }
             Err(StoreError::NotFound(_)) => None,
             Err(error) => return Err(error.into()),

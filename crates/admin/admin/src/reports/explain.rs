@@ -108,11 +108,11 @@ impl RequestHistory {
 
     /// Finds the caller's request around the time `at_us` that most needs an explanation: the nearest rejected request,
     /// or else the request that waited longest, or else the nearest request. Returns it with statistics about the
-    /// caller's nearby requests, or `None` if there are none.
+    /// caller's nearby requests, or `None` if there are none. `is_caller` receives each request's caller and arrival time.
     pub(crate) async fn find_near(
         identity: &Identity,
         at_us: u64,
-        is_caller: impl Fn(CallerIds) -> bool,
+        is_caller: impl Fn(CallerIds, u64) -> bool,
     ) -> Result<Option<(Self, NearbyStats)>, AdminError> {
         for within_us in SEARCH_WINDOWS_US {
             let time = at_us.saturating_sub(within_us)..at_us.saturating_add(within_us);
@@ -123,7 +123,8 @@ impl RequestHistory {
             while let Some(slots) = records.next_batch().await? {
                 for slot in &slots {
                     let caller_requests = slot.requests().filter(|attempts| {
-                        is_caller(slot.heads[attempts[0].head].caller) && time.contains(&attempts[0].arrival_us())
+                        let arrival_us = attempts[0].arrival_us();
+                        is_caller(slot.heads[attempts[0].head].caller, arrival_us) && time.contains(&arrival_us)
                     });
                     let ranked = caller_requests
                         .filter_map(|attempts| Some((nearby.record_and_rank(attempts, at_us)?, attempts)))

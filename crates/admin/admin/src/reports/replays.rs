@@ -12,13 +12,14 @@ use crate::limits::quotas::QuotaLedger;
 use crate::limits::tenant_cache::TenantCache;
 use crate::reports::decision_reader::DecisionReader;
 use engine::App;
-use ledger::model::Scope;
+use ledger::model::{Scope, TeamId};
 use prior_usage::PriorUsageCache;
 use replay::{ArrivalReader, Batch, RecordedOutcomes, ReplayResult, Run, STEPS_MAX, Stream, StreamLimits};
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use store::team_tree::TeamLinks;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 /// The length of the warm-up period that is replayed before the requested time range, in microseconds. Its requests
@@ -78,10 +79,10 @@ impl Replays {
     }
 
     /// Replays the requests recorded during `time` once for each scenario. If there are more than `entries_max`
-    /// recorded entries, only the latest are replayed.
+    /// recorded entries, only the latest are replayed. `tree` determines the parents whose limits apply.
     pub(crate) async fn run(
         &self,
-        current: &CurrentLimits,
+        (current, tree): (&CurrentLimits, &Arc<TeamLinks>),
         scenarios: &[Scenario],
         (time, entries_max): (Range<u64>, u64),
     ) -> Result<Outcome, AdminError> {
@@ -99,8 +100,8 @@ impl Replays {
         let workers = scenarios.iter().map(|scenario| ReplayWorker::start(current, scenario, start_us, step_us));
         let mut workers = workers.collect::<Result<Vec<_>, _>>()?;
         let mut tenants = TenantCache::new(&self.app.identity);
-        let mut used = PriorUsageCache::new(&self.app.identity, &self.quotas, time.start);
-        let mut arrivals = ArrivalReader::new(time.clone());
+        let mut used = PriorUsageCache::new(&self.app.identity, &self.quotas, tree, time.start);
+        let mut arrivals = ArrivalReader::new(time.clone(), tree.clone());
         let mut known = 0;
         loop {
             let slots = records.next_batch().await?;
@@ -112,7 +113,7 @@ impl Replays {
             for worker in &mut workers {
                 let mut new_limits = Vec::new();
                 for stream in new {
-                    new_limits.push(worker.stream_limits(current, stream, &mut tenants, &mut used).await?);
+                    new_limits.push(worker.stream_limits((current, tree), stream, &mut tenants, &mut used).await?);
                 }
                 worker.batch_sender.send((new_limits, batch.clone())).await.map_err(replay_error)?;
             }
@@ -157,7 +158,7 @@ impl<'a> ReplayWorker<'a> {
     /// scenario.
     async fn stream_limits(
         &mut self,
-        current: &CurrentLimits,
+        (current, tree): (&CurrentLimits, &TeamLinks),
         stream: &Stream,
         tenants: &mut TenantCache,
         used: &mut PriorUsageCache<'_>,
@@ -170,7 +171,7 @@ impl<'a> ReplayWorker<'a> {
             priority: None,
             prior_usage: Vec::new(),
         };
-        for scope in tenants.owners(stream.caller).await?.into_iter().filter(|_| current.has_limits) {
+        for scope in stream_owners(stream, tree).into_iter().filter(|_| current.has_limits) {
             let Some(tenant) = tenants.get(scope).await? else { continue };
             let tenant = self.scenario.apply_to_tenant(&tenant);
             result.priority = result.priority.or(tenant.priority.filter(|_| current.has_priorities));
@@ -183,6 +184,12 @@ impl<'a> ReplayWorker<'a> {
         }
         Ok(result)
     }
+}
+
+/// Returns the key, the user and the team of `stream`, and the teams that were above that team.
+pub(crate) fn stream_owners(stream: &Stream, tree: &TeamLinks) -> Vec<Scope> {
+    let ancestors = stream.caller.team.into_iter().flat_map(|team| tree.ancestors(team, stream.since_us).rev());
+    stream.caller.scopes().chain(ancestors.map(TeamId::scope)).collect()
 }
 
 fn replay_error(cause: impl std::fmt::Display) -> AdminError {

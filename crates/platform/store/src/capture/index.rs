@@ -5,8 +5,8 @@
 
 use crate::db::sql::{Query, Row, Value, dynamic_sql, sql, sql_with_list};
 use crate::identity::Identity;
+use crate::team_history::TeamHistory;
 use crate::usage::RequestId;
-use crate::usage::request_log::CallerIds;
 use ledger::model::{KeyId, TeamId, UserId};
 use std::ops::Range;
 
@@ -44,8 +44,8 @@ pub struct CaptureFilter {
     pub key: Option<KeyId>,
     /// The user, or `None` for all users.
     pub user: Option<UserId>,
-    /// The team, or `None` for all teams.
-    pub team: Option<TeamId>,
+    /// The teams, or `None` for all requests.
+    pub teams: Option<TeamHistory>,
 }
 
 /// Returns the lowest ID that a request which arrives at the wall-clock time `wall_us` can have.
@@ -118,12 +118,17 @@ impl CaptureIndex {
     pub async fn list(&self, filter: &CaptureFilter, limit: u64) -> Result<Vec<CaptureRecord>, sqlx::Error> {
         let mut condition = "request_id >= $1 AND request_id < $2 AND is_stored = 1 AND erased_at IS NULL".to_owned();
         let mut values = vec![filter.requests.start.0.into(), filter.requests.end.0.into(), limit.into()];
-        let ids = CallerIds { key: filter.key, user: filter.user, team: filter.team }.to_bytes();
-        for (column, id) in ["key_id", "user_id", "team_id"].into_iter().zip(ids) {
-            if id.is_some() {
-                values.push(id.into());
-                condition = format!("{column} = ${} AND {condition}", values.len());
+        let mut bind = |value: Value| {
+            values.push(value);
+            format!("${}", values.len())
+        };
+        for (column, id) in [("key_id", filter.key.map(Value::from)), ("user_id", filter.user.map(Value::from))] {
+            if let Some(id) = id {
+                condition = format!("{column} = {} AND {condition}", bind(id));
             }
+        }
+        if let Some(teams) = &filter.teams {
+            condition = format!("{} AND {condition}", teams.request_id_sql("request_id", bind));
         }
         self.fetch(select(&format!("{condition} ORDER BY request_id DESC LIMIT $3")).bind_all(values)).await
     }

@@ -2,11 +2,12 @@
 //!
 //! The database does the sorting, so that only one page of IDs is transferred however long the list is.
 
-use super::period::Period;
+use super::period::{Period, QUARTER_US, period_condition};
 use super::rollups;
 use crate::db::Database;
 use crate::db::sql::{Value, dynamic_sql, name_patterns};
 use crate::identity::store::KEY_TEAM;
+use crate::team_history::{TeamHistory, in_teams_sql};
 use crate::team_tree::with_subteams_sql;
 use ledger::model::{ScopeKind, TeamId, UserId};
 use std::collections::HashMap;
@@ -76,25 +77,40 @@ impl SortField {
 }
 
 /// The usage that counts as spend.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct SpendFilter {
     /// The period, which must be aligned to quarter hours.
     pub period: Period,
-    /// If set, only the usage that was billed to this team or to its current subteams counts.
-    pub team: Option<TeamId>,
+    /// If set, only the usage in this history counts.
+    pub teams: Option<TeamHistory>,
 }
 
 impl SpendFilter {
     /// Returns a query for the `spend` of each `owner`. It uses the period's parameters, and appends its other values
     /// to `values`. `condition` further restricts the usage groups.
-    fn sql(self, kind: ScopeKind, condition: &str, values: &mut Vec<Value>) -> String {
+    fn sql(&self, kind: ScopeKind, condition: &str, values: &mut Vec<Value>) -> String {
         let column = owner_column(kind);
-        let team = self.team.map(|team| with_subteams_sql(&bind(values, PERIOD_PARAMETERS, team.into())));
+        let mut bind_value = |value| bind(values, PERIOD_PARAMETERS, value);
+        let mut parts = rollups::period_sql(self.period);
+        let teams = match self.teams.as_ref().map(|teams| teams.for_totals(QUARTER_US, |_| true)) {
+            None => "1 = 1".to_owned(),
+            Some(history) if self.period.split_at(history.moves()).len() == 1 => {
+                let teams = history.teams().filter(|team| history.contains(Some(*team), self.period.from.wall_us));
+                in_teams_sql(&teams.map(|team| bind_value(team.into())).collect::<Vec<_>>())
+            }
+            // Only the quarter-hour totals can be divided at a move.
+            Some(history) => {
+                parts = format!(
+                    "SELECT group_id, quarter, cost_nano_usd FROM usage_quarters \
+                     WHERE quarter >= $1 - $2 AND quarter < $4 + $5 AND {}",
+                    period_condition("quarter")
+                );
+                history.sql(("quarter", |at_us| Value::from(at_us / QUARTER_US)), bind_value)
+            }
+        };
         format!(
-            "SELECT {column} AS owner, CAST(sum(cost_nano_usd) AS BIGINT) AS spend FROM ({}) AS parts \
-             JOIN usage_groups ON id = group_id WHERE 1 = 1{condition}{} GROUP BY {column}",
-            rollups::period_sql(self.period),
-            team.map(|teams| format!(" AND team_id IN ({teams})")).unwrap_or_default()
+            "SELECT {column} AS owner, CAST(sum(cost_nano_usd) AS BIGINT) AS spend FROM ({parts}) AS parts \
+             JOIN usage_groups ON id = group_id WHERE {teams}{condition} GROUP BY {column}"
         )
     }
 }
@@ -224,7 +240,7 @@ pub async fn spend_by_id(
     database: &Database,
     kind: ScopeKind,
     ids: &[[u8; 16]],
-    filter: SpendFilter,
+    filter: &SpendFilter,
 ) -> Result<HashMap<[u8; 16], i64>, sqlx::Error> {
     let mut values = Vec::new();
     // Padding the list limits the number of distinct prepared statements.

@@ -15,6 +15,7 @@ use crate::db::Database;
 use crate::db::sql::{Query, Row, Value, dynamic_sql};
 use crate::format::format_day;
 use crate::format::parse_id;
+use crate::team_history::{CallerFilter, TeamHistory, in_teams_sql};
 use crate::team_tree::TeamLinks;
 use gateway_config::calendar::Calendar;
 use ledger::model::{KeyId, TeamId, UserId};
@@ -32,10 +33,8 @@ pub struct ReportFilter {
     pub key: Option<KeyId>,
     /// The ID of the user to filter by.
     pub user: Option<UserId>,
-    /// The ID of the team to filter by.
-    pub team: Option<TeamId>,
-    /// Whether `team` includes the teams that were below it when each request started.
-    pub with_subteams: bool,
+    /// The teams to filter by, with their subteams at the time of each request.
+    pub teams: Option<TeamHistory>,
     /// The requested model to filter by.
     pub model: Option<String>,
     /// The target to filter by.
@@ -46,10 +45,16 @@ pub struct ReportFilter {
     pub top: Option<usize>,
 }
 
+impl From<CallerFilter> for ReportFilter {
+    fn from(CallerFilter { key, user, teams }: CallerFilter) -> Self {
+        Self { key, user, teams, ..Self::default() }
+    }
+}
+
 impl ReportFilter {
     /// Returns this filter as SQL conditions (`AND column = $n`), and the values to bind to them. Parameter numbers
-    /// start at `first`. `subteams` count as the filter's team.
-    pub(super) fn sql_conditions(&self, subteams: &[TeamId], first: usize) -> (String, Vec<Value>) {
+    /// start at `first`. `teams` are the filter's teams during the queried time.
+    pub(super) fn sql_conditions(&self, teams: &[TeamId], first: usize) -> (String, Vec<Value>) {
         let ids = [("key_id", self.key.map(Value::from)), ("user_id", self.user.map(Value::from))];
         let texts = [("model", &self.model), ("provider", &self.provider), ("tag", &self.tag)];
         let texts = texts.map(|(column, text)| (column, text.as_deref().map(Value::from)));
@@ -57,26 +62,28 @@ impl ReportFilter {
             ids.into_iter().chain(texts).filter_map(|(column, value)| Some((column, value?))).unzip();
         let mut conditions: Vec<String> =
             columns.iter().enumerate().map(|(index, column)| format!(" AND {column} = ${}", first + index)).collect();
-        if let Some(team) = self.team {
-            let places: Vec<String> =
-                (0..=subteams.len()).map(|at| format!("${}", first + values.len() + at)).collect();
-            conditions.push(format!(" AND team_id IN ({})", places.join(", ")));
-            values.extend([team].iter().chain(subteams).map(|team| Value::from(*team)));
+        if self.teams.is_some() {
+            let places: Vec<String> = (0..teams.len()).map(|at| format!("${}", first + values.len() + at)).collect();
+            conditions.push(format!(" AND {}", in_teams_sql(&places)));
+            values.extend(teams.iter().map(|team| Value::from(*team)));
         }
         (conditions.concat(), values)
     }
 
-    /// Returns the links between teams that this filter depends on.
-    pub(super) async fn load_links(&self, database: &Database) -> Result<TeamLinks, sqlx::Error> {
-        match self.team.filter(|_| self.with_subteams) {
-            Some(team) => TeamLinks::read(&database.fetch_all(TeamLinks::query(team)).await?),
-            None => Ok(TeamLinks::default()),
-        }
+    /// Returns the times at which a team entered or left the filter's teams.
+    pub(super) fn moves(&self) -> BTreeSet<u64> {
+        self.teams.iter().flat_map(TeamHistory::moves).collect()
     }
 
-    /// Returns the teams that count as the filter's team during `part`, a period in which `links` do not change.
-    pub(super) fn subteams(&self, links: &TeamLinks, part: Period) -> Vec<TeamId> {
-        self.team.filter(|_| self.with_subteams).map(|team| links.subteams(team, part.from.wall_us)).unwrap_or_default()
+    /// Returns the filter's teams at the start of `part`.
+    pub(super) fn teams_at(&self, part: Period) -> Vec<TeamId> {
+        let Some(history) = &self.teams else { return Vec::new() };
+        history.teams().filter(|team| history.contains(Some(*team), part.from.wall_us)).collect()
+    }
+
+    /// Returns the filter for a report in which `is_total` tells whether only quarter-hour totals are read for a time.
+    pub(super) fn for_totals(&self, is_total: impl Fn(u64) -> bool) -> Self {
+        Self { teams: self.teams.as_ref().map(|teams| teams.for_totals(QUARTER_US, is_total)), ..self.clone() }
     }
 }
 
@@ -120,9 +127,11 @@ pub async fn usage_charges(
     report(database, Layout { by, has_quantities: true, has_paths: true }, filter, period, calendar).await
 }
 
-/// Returns each team's spend in nano-USD, including its subteams' spend. The map is empty if no team ever had a parent.
+/// Returns each team's spend in nano-USD, including its subteams' spend. Only the requests in `teams` count. The map is
+/// empty if no team ever had a parent.
 pub async fn spend_with_subteams(
     database: &Database,
+    teams: Option<TeamHistory>,
     period: Period,
     calendar: &Calendar,
 ) -> Result<HashMap<TeamId, i64>, SummaryError> {
@@ -131,7 +140,7 @@ pub async fn spend_with_subteams(
         return Ok(spend);
     }
     let layout = Layout { by: &[GroupBy::Team], has_quantities: false, has_paths: true };
-    for row in report(database, layout, &ReportFilter::default(), period, calendar).await? {
+    for row in report(database, layout, &ReportFilter { teams, ..ReportFilter::default() }, period, calendar).await? {
         let alone = parse_id(&row.group[0]).map(TeamId).filter(|_| row.team_path.is_empty());
         for team in row.team_path.into_iter().chain(alone) {
             let total = spend.entry(team).or_default();
@@ -162,16 +171,15 @@ async fn report(
 ) -> Result<Vec<ReportRow>, SummaryError> {
     let by = layout.by;
     let days = LocalDays::load(database, period, calendar).await?;
-    let links = load_links(database, layout, filter, period).await?;
-    let parts = period.split_at(links.changes());
+    let (links, filter) = align_moves(database, layout, filter, period).await?;
+    let parts = period.split_at(&links.changes() | &filter.moves());
     // The database can only apply the row limit if a single query produces the whole report.
     let is_one_query = parts.len() == 1 && period.partial_quarters().is_empty();
     let top = filter.top.filter(|_| is_one_query && !by.iter().any(|by| matches!(by, GroupBy::Day | GroupBy::Month)));
     let mut rows: BTreeMap<(Vec<String>, Vec<TeamId>), ReportRow> = BTreeMap::new();
     let mut partial = BTreeSet::new();
     for part in parts {
-        let selection =
-            Selection { filter: ReportFilter { top, ..filter.clone() }, subteams: filter.subteams(&links, part) };
+        let selection = Selection { filter: ReportFilter { top, ..filter.clone() }, teams: filter.teams_at(part) };
         let path = path_finder(layout, &links, part.from.wall_us);
         for (query, only_unsent) in part_queries(layout, &selection, part, (&days, calendar), &mut partial) {
             let found = database.fetch_all(query).await?;
@@ -208,26 +216,26 @@ async fn report(
     Ok(rows)
 }
 
-/// Returns the links between teams that a report depends on. A move counts from the start of its quarter hour once the
-/// records that could split that quarter hour are deleted.
-async fn load_links(
+/// Returns the links for [`ReportRow::team_path`], and the filter to apply. Each move is aligned to a quarter hour once
+/// the records that could split that quarter hour are deleted.
+async fn align_moves(
     database: &Database,
     layout: Layout<'_>,
     filter: &ReportFilter,
     period: Period,
-) -> Result<TeamLinks, sqlx::Error> {
-    let mut links =
-        if layout.has_paths { TeamLinks::load_all(database).await? } else { filter.load_links(database).await? };
+) -> Result<(TeamLinks, ReportFilter), sqlx::Error> {
+    let mut links = if layout.has_paths { TeamLinks::load_all(database).await? } else { TeamLinks::default() };
     let mut deleted = BTreeSet::new();
-    let quarters: BTreeSet<u64> =
-        period.split_at(links.changes())[1..].iter().map(|it| it.from.wall_us / QUARTER_US).collect();
+    let parts = period.split_at(&links.changes() | &filter.moves());
+    let quarters: BTreeSet<u64> = parts[1..].iter().map(|it| it.from.wall_us / QUARTER_US).collect();
     for quarter in quarters {
         if !has_all_records(database, quarter).await? {
             deleted.insert(quarter);
         }
     }
-    links.move_changes(|at| if deleted.contains(&(at / QUARTER_US)) { at - at % QUARTER_US } else { at });
-    Ok(links)
+    let is_total = |at: u64| deleted.contains(&(at / QUARTER_US));
+    links.move_changes(|at| if is_total(at) { at - at % QUARTER_US } else { at });
+    Ok((links, filter.for_totals(is_total)))
 }
 
 /// Returns a function that gives the [`ReportRow::team_path`] of a row's group at `at_us`.
@@ -245,10 +253,10 @@ fn path_finder<'a>(
     }
 }
 
-/// A filter, and the teams that count as its team during one part of a report's period.
+/// A filter, and its teams during one part of a report's period.
 struct Selection {
     filter: ReportFilter,
-    subteams: Vec<TeamId>,
+    teams: Vec<TeamId>,
 }
 
 /// Returns the queries for one part of a report's period, each with whether only its unsent requests count. `partial`
@@ -265,7 +273,9 @@ fn part_queries(
     let mut queries: Vec<(Query, bool)> = whole.into_iter().chain(records).map(|query| (query, false)).collect();
     // Unsent requests are stored by quarter hour, so only the first part that touches one counts them.
     for quarter in part.partial_periods().into_iter().filter(|it| !partial.contains(&(it.from.wall_us / QUARTER_US))) {
-        queries.extend(totals_queries(layout, selection, quarter, days, calendar).into_iter().map(|it| (it, true)));
+        let filter = selection.filter.for_totals(|_| true);
+        let selection = Selection { teams: filter.teams_at(quarter), filter };
+        queries.extend(totals_queries(layout, &selection, quarter, days, calendar).into_iter().map(|it| (it, true)));
     }
     partial.extend(part.partial_quarters());
     queries
@@ -296,7 +306,7 @@ fn column_positions(by: &[GroupBy]) -> String {
 
 fn totals_queries(
     layout: Layout<'_>,
-    Selection { filter, subteams }: &Selection,
+    Selection { filter, teams }: &Selection,
     period: Period,
     days: &LocalDays,
     calendar: &Calendar,
@@ -310,7 +320,7 @@ fn totals_queries(
     let columns = group_columns_sql(days, by);
     let added_up = sum_columns_sql(&sums);
     let numbers = column_positions(by);
-    let (condition, values) = filter.sql_conditions(subteams, 7);
+    let (condition, values) = filter.sql_conditions(teams, 7);
     let query = |period: Period, rows: String| {
         let text = format!("SELECT {columns}, {added_up} FROM {rows} GROUP BY {numbers} {HAS_ANY}");
         let text = match filter.top {
@@ -352,7 +362,7 @@ fn totals_queries(
 /// Builds the query that aggregates the individual usage records of the quarter hour `quarter` that are within
 /// `period`. It is used when the period covers only part of that quarter hour.
 fn records_query(layout: Layout<'_>, selection: &Selection, period: Period, quarter: u64, days: &LocalDays) -> Query {
-    let (condition, values) = selection.filter.sql_conditions(&selection.subteams, 9);
+    let (condition, values) = selection.filter.sql_conditions(&selection.teams, 9);
     let by = layout.by;
     let more =
         if layout.has_quantities { format!(", {}", sum_columns_sql(&quantities::COLUMNS)) } else { String::new() };

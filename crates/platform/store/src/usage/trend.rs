@@ -6,7 +6,7 @@
 use super::daily_totals::{Aggregates, daily_sql};
 use super::local_days::LocalDays;
 use super::month::Month;
-use super::period::{Period, QUARTER_US};
+use super::period::Period;
 use super::report::ReportFilter;
 use super::rollups;
 use super::summary::GroupBy;
@@ -14,8 +14,8 @@ use crate::db::Database;
 use crate::db::sql::{Row, Value, dynamic_sql};
 use crate::format::format_day;
 use gateway_config::calendar::Calendar;
-use ledger::model::TeamId;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// The number of the first SQL parameter after the period's six parameters.
 const FIRST_PARAMETER: usize = 7;
@@ -86,22 +86,17 @@ impl TrendQuery {
 
     /// Returns the series of the groups with the highest totals, highest first. It omits groups whose total is zero.
     pub async fn run(&self, database: &Database, calendar: &Calendar) -> Result<Vec<TrendSeries>, sqlx::Error> {
-        let mut links = self.filter.load_links(database).await?;
-        // A trend reads only totals, so a move counts from the start of its quarter hour.
-        links.move_changes(|at| at - at % QUARTER_US);
-        let parts = self.period.split_at(links.changes());
-        let subteams: BTreeSet<TeamId> = parts.iter().flat_map(|part| self.filter.subteams(&links, *part)).collect();
-        let ranked = self.rank(database, &Vec::from_iter(subteams)).await?;
-        let (mut series, groups): (Vec<TrendSeries>, Vec<Value>) = ranked.into_iter().unzip();
-        for period in parts.into_iter().filter(|_| !groups.is_empty()) {
-            let subteams = self.filter.subteams(&links, period);
-            Self { period, ..self.clone() }.add_values(database, calendar, &subteams, (&mut series, &groups)).await?;
+        let filter = self.filter.for_totals(|_| true);
+        let periods = self.period.split_at(filter.moves()).into_iter();
+        let parts: Vec<Self> = periods.map(|period| Self { period, filter: filter.clone(), ..self.clone() }).collect();
+        let (mut series, groups): (Vec<TrendSeries>, Vec<Value>) =
+            self.rank(database, &parts).await?.into_iter().unzip();
+        for part in parts.iter().filter(|_| !groups.is_empty()) {
+            part.add_values(database, calendar, (&mut series, &groups)).await?;
         }
         for series in &mut series {
             series.values.retain(|_, value| *value != 0);
         }
-        // The ranking can include a subteam's usage from before it was moved here.
-        series.retain(|series| !series.values.is_empty());
         Ok(series)
     }
 
@@ -110,10 +105,9 @@ impl TrendQuery {
         &self,
         database: &Database,
         calendar: &Calendar,
-        subteams: &[TeamId],
         (series, groups): (&mut [TrendSeries], &[Value]),
     ) -> Result<(), sqlx::Error> {
-        let (filter, mut values) = self.filter.sql_conditions(subteams, FIRST_PARAMETER);
+        let (filter, mut values) = self.filter.sql_conditions(&self.filter.teams_at(self.period), FIRST_PARAMETER);
         let first = FIRST_PARAMETER + values.len();
         let places: Vec<String> = (first..first + groups.len()).map(|number| format!("${number}")).collect();
         values.extend_from_slice(groups);
@@ -160,20 +154,40 @@ impl TrendQuery {
     }
 
     /// Returns an empty series for each of the highest groups, with the value that selects the group in SQL.
-    async fn rank(&self, database: &Database, subteams: &[TeamId]) -> Result<Vec<(TrendSeries, Value)>, sqlx::Error> {
-        let (filter, values) = self.filter.sql_conditions(subteams, FIRST_PARAMETER);
+    /// `parts` divide the period at each move of a team.
+    async fn rank(&self, database: &Database, parts: &[Self]) -> Result<Vec<(TrendSeries, Value)>, sqlx::Error> {
+        let top = self.filter.top.unwrap_or(1);
+        let mut groups: Vec<(i64, (TrendSeries, Value))> = Vec::new();
+        let mut indexes = BTreeMap::new();
+        for part in parts {
+            for row in part.totals(database, Some(top).filter(|_| parts.len() == 1)).await? {
+                let group = self.read_group(&row)?;
+                let index = *indexes.entry(group.0.of.clone()).or_insert(groups.len());
+                if index == groups.len() {
+                    groups.push((0, group));
+                }
+                groups[index].0 = groups[index].0.saturating_add(row.signed("total")?);
+            }
+        }
+        groups.retain(|(total, _)| *total != 0);
+        groups.sort_by_key(|(total, _)| Reverse(*total));
+        Ok(groups.into_iter().take(top).map(|(_, group)| group).collect())
+    }
+
+    /// Returns the `total` of each group, or of the `top` highest groups.
+    async fn totals(&self, database: &Database, top: Option<usize>) -> Result<Vec<Row>, sqlx::Error> {
+        let (filter, values) = self.filter.sql_conditions(&self.filter.teams_at(self.period), FIRST_PARAMETER);
         let text = format!(
-            "SELECT what, {name} AS name FROM (SELECT {what} AS what, sum({metric}) AS total FROM ({parts}) AS parts \
+            "SELECT what, CAST(total AS BIGINT) AS total, {name} AS name FROM (SELECT {what} AS what, sum({metric}) AS total FROM ({parts}) AS parts \
              CROSS JOIN usage_groups WHERE id = group_id{filter} GROUP BY 1 HAVING sum({metric}) <> 0 \
-             ORDER BY 2 DESC, 1 NULLS LAST LIMIT {top}) AS s ORDER BY total DESC, what NULLS LAST",
+             ORDER BY 2 DESC, 1 NULLS LAST{limit}) AS s ORDER BY total DESC, what NULLS LAST",
             name = self.by.name_sql("what"),
             what = self.by.column_sql(""),
             metric = self.metric_column(),
             parts = rollups::period_sql(self.period),
-            top = self.filter.top.unwrap_or(1),
+            limit = top.map(|top| format!(" LIMIT {top}")).unwrap_or_default(),
         );
-        let rows = database.fetch_all(self.period.bind_quarters(dynamic_sql(text)).bind_all(values)).await?;
-        rows.iter().map(|row| self.read_group(row)).collect()
+        database.fetch_all(self.period.bind_quarters(dynamic_sql(text)).bind_all(values)).await
     }
 
     fn read_group(&self, row: &Row) -> Result<(TrendSeries, Value), sqlx::Error> {

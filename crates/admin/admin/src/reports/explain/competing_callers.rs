@@ -13,6 +13,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use store::format::parse_id;
 use store::identity::{Identity, ReportSize};
+use store::team_history::TeamHistory;
 use store::tool_limits::is_mcp_name;
 use store::usage::request_log::{
     AttemptEnd, CallerIds, Entry, Head, ReachedLimit, ReachedLimitOwner, dimension_number,
@@ -44,36 +45,41 @@ pub(crate) struct Competitors {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Share {
     pub(crate) caller: CallerIds,
+    /// Whether a viewer with a role can see these requests. A caller whose team was moved can have both kinds of share.
+    pub(crate) is_visible: bool,
     pub(crate) requests: u64,
     /// The amount used, in the unit of the limit.
     pub(crate) amount: u64,
 }
 
-type Shares = BTreeMap<CallerIds, (u64, u64)>;
+/// The number of requests and the amount, by caller and [`Share::is_visible`].
+type Shares = BTreeMap<(CallerIds, bool), (u64, u64)>;
 
 impl Competitors {
     /// Finds the callers that competed with the given attempt for the limit that it hit. The result is empty if the
-    /// attempt hit no limit.
+    /// attempt hit no limit. `visible` has the requests that a team lead can see.
     pub(crate) async fn find(
         identity: &Identity,
         calendar: &Calendar,
         (head, entry): &(Head, Entry),
+        visible: Option<&TeamHistory>,
     ) -> Result<Self, AdminError> {
         let Some(limit) = &head.limit else { return Ok(Self::default()) };
         let mut owner = limit.scope().and_then(|scope| head.caller.limit_owner(scope));
-        let mut subteams = Vec::new();
-        if let Some(team) = limit.scope().and_then(Scope::team) {
-            subteams = identity.subteams(team).await?;
-            owner = owner.or(limit.scope().filter(|_| !subteams.is_empty()));
+        let mut teams = None;
+        if let Some(team) = owner.or(limit.scope()).and_then(Scope::team) {
+            let history = identity.team_history(team).await?;
+            owner = owner.or(limit.scope().filter(|_| history.teams().len() > 1));
+            teams = Some(history);
         }
         match (limit.dimension(), limit.scope().map(|scope| (scope, owner))) {
             // The limit belongs to a session, or is one of the gateway's own allowances.
             // A quota without a scope belongs to an MCP server or tool.
             (_, Some((_, None))) | (Dimension::Quota(_), None) => Ok(Self::default()),
             (Dimension::Quota(kind), Some((scope, Some(owner)))) => {
-                find_for_quota(identity, calendar, (scope, owner, kind), entry.decided_us()).await
+                find_for_quota(identity, calendar, (scope, owner, kind), entry.decided_us(), (teams, visible)).await
             }
-            _ => find_in_records(identity, head, (limit, &subteams), entry).await,
+            _ => find_in_records(identity, head, (limit, teams.as_ref()), entry, visible).await,
         }
     }
 }
@@ -81,8 +87,9 @@ impl Competitors {
 async fn find_in_records(
     identity: &Identity,
     request_head: &Head,
-    (limit, subteams): (&ReachedLimit, &[TeamId]),
+    (limit, teams): (&ReachedLimit, Option<&TeamHistory>),
     entry: &Entry,
+    visible: Option<&TeamHistory>,
 ) -> Result<Competitors, AdminError> {
     let at_us = entry.at_us;
     let decided_us = entry.decided_us();
@@ -91,12 +98,12 @@ async fn find_in_records(
     let mut records =
         DecisionReader::open(identity, at_us.saturating_sub(LOOKBACK_US)..decided_us.saturating_add(1)).await?;
     let is_partial = records.retain_nearest(at_us, READ_MAX);
-    let is_under = |head: &Head| match (&limit.owner, limit.scope()) {
+    let is_under = |head: &Head, arrival_us: u64| match (&limit.owner, limit.scope()) {
         (ReachedLimitOwner::Pool(name), _) if is_mcp_name(name) && request_head.params.model.as_ref() == Some(name) => {
             head.params.model.as_ref() == Some(name)
         }
         (ReachedLimitOwner::Pool(_), _) => head.params.pool == request_head.params.pool,
-        _ if head.caller.team.is_some_and(|team| subteams.contains(&team)) => true,
+        _ if teams.is_some_and(|teams| teams.contains(head.caller.team, arrival_us)) => true,
         (_, scope) => scope.is_some_and(|scope| head.caller.limit_owner(scope).is_some()),
     };
     let mut holders = Shares::new();
@@ -104,7 +111,7 @@ async fn find_in_records(
     while let Some(slots) = records.next_batch().await? {
         for (head, other) in slots.iter().flat_map(|slot| slot.decisions()) {
             let (AttemptEnd::Sent(call), started_us) = (other.details.end, other.decided_us()) else { continue };
-            if started_us > decided_us || other.request == entry.request || !is_under(head) {
+            if started_us > decided_us || other.request == entry.request || !is_under(head, other.arrival_us()) {
                 continue;
             }
             let is_holder =
@@ -115,7 +122,8 @@ async fn find_in_records(
                 false => continue,
             };
             let rates = Spend::from(call.charged).rates(1);
-            let (requests, amount) = shares.entry(head.caller).or_default();
+            let is_visible = visible.is_none_or(|visible| visible.contains(head.caller.team, other.arrival_us()));
+            let (requests, amount) = shares.entry((head.caller, is_visible)).or_default();
             *requests += 1;
             *amount = amount.saturating_add(rates.get(usize::from(dimension_number(dimension))).copied().unwrap_or(1));
         }
@@ -128,44 +136,47 @@ async fn find_for_quota(
     calendar: &Calendar,
     (scope, owner, kind): (Scope, Scope, QuotaKind),
     at_us: u64,
+    (teams, visible): (Option<TeamHistory>, Option<&TeamHistory>),
 ) -> Result<Competitors, AdminError> {
     let tenant = TenantCache::new(identity).get(owner).await?;
     let clock = tenant.as_ref().and_then(|tenant| tenant.limits.to_tenant_limits(owner, 0, wall_us()).clock);
     let groups = tenant.iter().flat_map(|tenant| &tenant.groups).map(|(group, _)| group);
     let models = groups.into_iter().find(|group| group.scope(owner) == scope).map(|group| group.patterns());
     let since_us = window_start_us(calendar, clock, kind, at_us);
-    let calendar = calendar.clone();
-    let only = ReportFilter {
-        key: owner.key(),
-        user: owner.user(),
-        team: owner.team(),
-        with_subteams: true,
-        ..ReportFilter::default()
+    let read = async |teams: Option<TeamHistory>| {
+        let calendar = calendar.clone();
+        let only = ReportFilter { key: owner.key(), user: owner.user(), teams, ..ReportFilter::default() };
+        let rows = identity.run_report(ReportSize::Page, async move |database| {
+            let by = [GroupBy::Key, GroupBy::User, GroupBy::Team, GroupBy::Model];
+            totals_between(&database, &by, &only, since_us..at_us, &calendar).await
+        });
+        let rows = rows.await?;
+        let mut shares = Shares::new();
+        for row in rows.iter().filter(|row| models.as_ref().is_none_or(|models| models.allows(&row.group[3]))) {
+            let [key, user, team] = [0, 1, 2].map(|at| parse_id(&row.group[at]));
+            let caller = CallerIds { key: key.map(KeyId), user: user.map(UserId), team: team.map(TeamId) };
+            let (requests, amount) = shares.entry((caller, true)).or_default();
+            (*requests, *amount) = (*requests + row.sum.calls, amount.saturating_add(quota_amount(kind, &row.sum)));
+        }
+        Ok::<_, AdminError>(shares)
     };
-    let rows = identity.run_report(ReportSize::Page, async move |database| {
-        totals_between(
-            &database,
-            &[GroupBy::Key, GroupBy::User, GroupBy::Team, GroupBy::Model],
-            &only,
-            since_us..at_us,
-            &calendar,
-        )
-        .await
-    });
-    let mut shares = Shares::new();
-    for row in rows.await?.iter().filter(|row| models.as_ref().is_none_or(|models| models.allows(&row.group[3]))) {
-        let [key, user, team] = [0, 1, 2].map(|at| parse_id(&row.group[at]));
-        let (requests, amount) = shares
-            .entry(CallerIds { key: key.map(KeyId), user: user.map(UserId), team: team.map(TeamId) })
-            .or_default();
-        (*requests, *amount) = (*requests + row.sum.calls, amount.saturating_add(quota_amount(kind, &row.sum)));
+    let mut shares = read(teams.clone()).await?;
+    if let Some(visible) = visible {
+        let shown = read(Some(teams.map_or_else(|| visible.clone(), |teams| teams.intersect(visible)))).await?;
+        for ((caller, _), (requests, amount)) in std::mem::replace(&mut shares, shown) {
+            let (shown_requests, shown_amount) = shares.get(&(caller, true)).copied().unwrap_or_default();
+            let hidden = (requests.saturating_sub(shown_requests), amount.saturating_sub(shown_amount));
+            shares.extend((hidden != (0, 0)).then_some(((caller, false), hidden)));
+        }
     }
     Ok(Competitors { holders: largest_first(shares), since_us: Some(since_us), ..Competitors::default() })
 }
 
 fn largest_first(shares: Shares) -> Vec<Share> {
-    let mut all: Vec<_> =
-        shares.into_iter().map(|(caller, (requests, amount))| Share { caller, requests, amount }).collect();
+    let mut all: Vec<_> = shares
+        .into_iter()
+        .map(|((caller, is_visible), (requests, amount))| Share { caller, is_visible, requests, amount })
+        .collect();
     all.sort_by_key(|share| Reverse((share.amount, share.requests)));
     all
 }

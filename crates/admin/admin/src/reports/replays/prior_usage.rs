@@ -4,27 +4,33 @@
 use crate::error::AdminError;
 use crate::limits::quota_history::{quota_amount, totals_between, window_at, window_start_us};
 use crate::limits::quotas::QuotaLedger;
-use ledger::model::{QuotaKind, Scope, ScopeKind, TenantLimits};
+use ledger::model::{QuotaKind, Scope, ScopeKind, TeamId, TenantLimits};
 use replay::PriorUsage;
 use std::collections::HashMap;
 use store::identity::{Identity, ModelQuotas, ReportSize};
+use store::team_history::TeamHistory;
+use store::team_tree::TeamLinks;
 use store::usage::{GroupBy, ReportFilter, UsageSum};
 
 /// Maps a key, user or team ID to its usage in one time range, as pairs of model name and usage totals.
 type TotalsByTenant = HashMap<String, Vec<(String, UsageSum)>>;
+
+/// The kind of tenant, a team whose history restricts the usage, and the start and end of the time range.
+type TotalsQuery = (ScopeKind, Option<TeamId>, u64, u64);
 
 /// Computes how much of each quota was already used when a replay starts, and caches the usage totals that it reads
 /// from the database.
 pub(super) struct PriorUsageCache<'a> {
     identity: &'a Identity,
     quotas: &'a QuotaLedger,
+    tree: &'a TeamLinks,
     start_us: u64,
-    cached: HashMap<(ScopeKind, u64, u64), TotalsByTenant>,
+    cached: HashMap<TotalsQuery, TotalsByTenant>,
 }
 
 impl<'a> PriorUsageCache<'a> {
-    pub(super) fn new(identity: &'a Identity, quotas: &'a QuotaLedger, start_us: u64) -> Self {
-        Self { identity, quotas, start_us, cached: HashMap::new() }
+    pub(super) fn new(identity: &'a Identity, quotas: &'a QuotaLedger, tree: &'a TeamLinks, start_us: u64) -> Self {
+        Self { identity, quotas, tree, start_us, cached: HashMap::new() }
     }
 
     /// Returns how much of each hard quota in `limits` was already used when the replay starts. `owner` is a key, user
@@ -67,28 +73,30 @@ impl<'a> PriorUsageCache<'a> {
         from_us: u64,
         to_us: u64,
     ) -> Result<u64, AdminError> {
-        let cache_key = (owner.kind, from_us, to_us);
+        let history = owner.team().map(|team| TeamHistory::new(team, self.tree));
+        // All teams whose subteams never changed can share one query.
+        let has_moves = history.as_ref().is_some_and(|history| !history.moves().is_empty());
+        let cache_key = (owner.kind, owner.team().filter(|_| has_moves), from_us, to_us);
         if !self.cached.contains_key(&cache_key) {
             self.cached.insert(cache_key, self.read_totals(cache_key).await?);
         }
-        let mut ids = vec![owner.id];
-        if let Some(team) = owner.team() {
-            ids.extend(self.identity.subteams(team).await?.iter().map(|subteam| subteam.0));
-        }
+        let ids = history.map_or(vec![owner.id], |history| history.teams().map(|team| team.0).collect());
         let sums = ids.iter().filter_map(|id| self.cached[&cache_key].get(&hex::encode(id))).flatten();
         let counted = sums.filter(|(model, _)| group.is_none_or(|group| group.patterns().allows(model)));
         Ok(counted.map(|(_, sum)| quota_amount(kind, sum)).fold(0, u64::saturating_add))
     }
 
-    async fn read_totals(&self, (kind, from_us, to_us): (ScopeKind, u64, u64)) -> Result<TotalsByTenant, AdminError> {
+    async fn read_totals(&self, (kind, team, from_us, to_us): TotalsQuery) -> Result<TotalsByTenant, AdminError> {
         let by = match kind {
             ScopeKind::Team => GroupBy::Team,
             ScopeKind::User => GroupBy::User,
             ScopeKind::Key | ScopeKind::Session => GroupBy::Key,
         };
         let calendar = self.quotas.calendar.clone();
+        let only =
+            ReportFilter { teams: team.map(|team| TeamHistory::new(team, self.tree)), ..ReportFilter::default() };
         let rows = self.identity.run_report(ReportSize::Aggregation, async move |database| {
-            totals_between(&database, &[by, GroupBy::Model], &ReportFilter::default(), from_us..to_us, &calendar).await
+            totals_between(&database, &[by, GroupBy::Model], &only, from_us..to_us, &calendar).await
         });
         let mut sums = TotalsByTenant::new();
         for mut row in rows.await? {

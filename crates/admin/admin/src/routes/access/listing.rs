@@ -48,8 +48,11 @@ impl<'a> ListRequest<'a> {
         let ListOwnersQuery { after, find, sort, limit, spend: has_spend, team, used: _ } = query;
         let (field, is_descending) = parse_sort(kind, sort.as_deref().unwrap_or("created"))?;
         let names = [None, user.as_deref(), team.as_deref()];
-        let CallerIds { user, team, .. } = find_callers(admin, Viewer::with_role(principal)?, names).await?;
-        let own_team = principal.restricted_team()?;
+        let viewer = Viewer::with_role(principal)?;
+        let CallerIds { user, team, .. } = find_callers(admin, viewer, names).await?;
+        let team = team.or(principal.restricted_team()?);
+        // A former subteam is in the lead's history, but its keys and users are no longer the lead's.
+        principal.require_view(team)?;
         let month = Month::from_wall_us(wall_us(), &admin.quotas.calendar).ok_or(AdminError::Internal)?;
         let list = SortedList {
             kind,
@@ -57,10 +60,10 @@ impl<'a> ListRequest<'a> {
             is_descending,
             with_revoked: false,
             name_contains: find.unwrap_or_default(),
-            team: team.or(own_team),
+            team,
             user,
             // A team lead does not see what a key or user spent for other teams.
-            spend: SpendFilter { period: month.period, team: own_team },
+            spend: SpendFilter { period: month.period, teams: viewer.history().cloned() },
             now_us: cluster_wall_us(),
         };
         Ok(Self { admin, list, is_sorted: sort.is_some(), after, limit: limit.unwrap_or(PAGE_SIZE.into()), has_spend })
@@ -121,12 +124,14 @@ impl<'a> ListRequest<'a> {
             Some(total) => Some(self.offset()? + self.limit).filter(|end| *end < total).map(|end| end.to_string()),
             None => ids.last().filter(|_| ids.len() as u64 == self.limit).map(hex::encode),
         };
-        let SortedList { kind, spend: filter, .. } = self.list;
+        let SortedList { kind, spend: filter, .. } = self.list.clone();
         let calendar = self.admin.quotas.calendar.clone();
         let read_spend = move |database| async move {
-            let mut spend = spend_by_id(&database, kind, &ids, filter).await?;
+            let mut spend = spend_by_id(&database, kind, &ids, &filter).await?;
             if kind == ScopeKind::Team {
-                let totals = spend_with_subteams(&database, filter.period, &calendar).await.map_err(to_store_error)?;
+                let totals = spend_with_subteams(&database, filter.teams, filter.period, &calendar)
+                    .await
+                    .map_err(to_store_error)?;
                 spend.extend(totals.into_iter().map(|(team, total)| (team.0, total)));
             }
             Ok(spend)

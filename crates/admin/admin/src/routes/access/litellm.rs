@@ -6,6 +6,7 @@
 
 use crate::auth::access_rule::AccessRule;
 use crate::auth::principal::{Action, AdminPrincipal};
+use crate::auth::viewer::Viewer;
 use crate::error::{AdminError, json};
 use crate::input::handler::Input;
 use crate::input::period;
@@ -111,7 +112,7 @@ pub(crate) async fn key_info(
     let spent = match &budget {
         Some((_, used)) => i64::try_from(used.used).unwrap_or(0),
         None => {
-            let only = ReportFilter { key: Some(KeyId(scope.id)), ..ReportFilter::default() };
+            let only = visible_spend(&principal, Some(KeyId(scope.id)))?;
             let rows = query_report(&admin, ReportSize::Page, &[GroupBy::Key], only, Period::default()).await?;
             rows.iter().map(|row| row.sum.cost_nano_usd).sum()
         }
@@ -129,13 +130,21 @@ pub(crate) async fn key_info(
         "max_budget": budget.as_ref().map(|(row, _)| row.get(&limits) as f64 / NANO_PER_USD), "budget_duration": duration,
         "budget_reset_at": budget.as_ref().map(|(_, used)| &used.resets_at),
         "expires": key.expires_at.map(rfc3339), "models": key.models,
-        "user_id": key.user_name, "team_id": key.team_name, "rpm_limit": limit(limits.rpm), "tpm_limit": limit(limits.tpm),
-        "max_parallel_requests": limit(limits.concurrency), "blocked": key.rejected_since.is_some() || key.revoked_at.is_some(),
+        "user_id": key.user_name(), "team_id": key.team_name(), "rpm_limit": limit(limits.rpm), "tpm_limit": limit(limits.tpm),
+        "max_parallel_requests": limit(limits.concurrency), "blocked": key.is_suspended() || key.revoked_at.is_some(),
         "created_at": rfc3339(key.created_at), "updated_at": rfc3339(key.updated_at), "metadata": {},
     });
     // Do not echo the `key` parameter if it may be the secret itself.
     let reference = reference.filter(|named| !named.starts_with("sk-") && !named.starts_with("tok_"));
     Ok(json(StatusCode::OK, &value!({ "key": reference.unwrap_or_else(|| hex::encode(scope.id)), "info": info })))
+}
+
+/// Returns the filter for the spend of `key`, or of all keys. A key can have spent for other teams, which a lead does
+/// not see.
+fn visible_spend(principal: &AdminPrincipal, key: Option<KeyId>) -> Result<ReportFilter, AdminError> {
+    let is_own = key.is_some() && key == principal.caller.as_ref().map(|caller| caller.key_id());
+    let teams = if is_own { None } else { Viewer::with_role(principal)?.history().cloned() };
+    Ok(ReportFilter { key, teams, ..ReportFilter::default() })
 }
 
 async fn query_report(
@@ -183,9 +192,6 @@ pub(crate) async fn spend_logs(
     }
     let key = requested_key(&admin, &principal, &SPEND_READERS, api_key.as_deref()).await?;
     let scope = key.as_ref().map(|key| key.caller.key_id());
-    // A key can have spent for other teams, which a lead does not see.
-    let is_own = scope.is_some() && scope == principal.caller.as_ref().map(|caller| caller.key_id());
-    let team = if is_own { None } else { principal.restricted_team()? };
     let today = day_from_date(admin.calendar().date(base::clock::wall_us())).unwrap_or_default();
     let last = last.min(today.max(first + DAYS_MAX));
     let start = |day: u64| {
@@ -194,7 +200,7 @@ pub(crate) async fn spend_logs(
         Ok::<_, AdminError>(Bound { wall_us, day: Some(day) })
     };
     let period = Period { from: start(first)?, to: start(first.max(last + 1))? };
-    let only = ReportFilter { key: scope, team, ..ReportFilter::default() };
+    let only = visible_spend(&principal, scope)?;
     let rows = query_report(&admin, ReportSize::Aggregation, &[GroupBy::Day, GroupBy::Model], only, period).await?;
     let mut by_day: BTreeMap<&str, (i64, Map<String, Value>)> = BTreeMap::new();
     for row in rows.iter().filter(|row| row.sum.has_usage()) {
@@ -203,7 +209,7 @@ pub(crate) async fn spend_logs(
         *total = total.saturating_add(row.sum.cost_nano_usd);
         models.insert(model.clone(), (row.sum.cost_nano_usd as f64 / NANO_PER_USD).into());
     }
-    let user = key.and_then(|key| key.user_name);
+    let user = key.and_then(|key| key.user_name());
     let days = (first..=last).filter_map(date_from_day).map(|date| {
         let date = date.to_string();
         let (total, models) = by_day.get(date.as_str()).cloned().unwrap_or_default();

@@ -1,20 +1,21 @@
 //! Lists, reads and exports captured requests. Content is returned only after its audit entry has been committed.
 
 use crate::auth::principal::{Action, AdminPrincipal};
+use crate::auth::viewer::Viewer;
 use crate::capture_settings;
 use crate::cluster::capture_sync;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{Input, Outcome, Reply};
 use crate::input::relative_time;
+use crate::routes::shared::callers::find_history;
 use crate::state::Admin;
-use crate::tenants::find_tenant;
 use admin_api::capture::{CaptureContent, CaptureExport, CaptureList, CaptureQuery, CaptureSummary};
 use axum::extract::State;
 use dialects::json_limits::parse_tree;
 use engine::storage::capture::Document;
 use futures_util::{StreamExt, stream};
-use ledger::model::{KeyId, Scope, TeamId, UserId};
+use ledger::model::{Scope, TeamId, UserId};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -24,6 +25,7 @@ use store::error::StoreError;
 use store::format::{self, parse_id, rfc3339};
 use store::identity::{Key, KeyRef};
 use store::role::Role;
+use store::team_history::CallerFilter;
 use store::usage::RequestId;
 use tokio::time::Instant;
 
@@ -60,7 +62,8 @@ pub(crate) async fn show(
     let next_request = RequestId(u128::from_be_bytes(request.0).saturating_add(1).to_be_bytes());
     let requests = request.max(admin.app.capture.first_retained())..next_request;
     // A request of another team is reported as not found, so that a team lead cannot probe for it.
-    let filter = CaptureFilter { requests, key: None, user: None, team: principal.restricted_team()? };
+    let teams = Viewer::with_role(&principal)?.history().cloned();
+    let filter = CaptureFilter { requests, key: None, user: None, teams };
     let Some(record) = find_records(&admin, &filter, 1).await?.pop() else {
         return Err(AdminError::NotFoundWithMessage(format!(
             "No captured content was found for request {request}. Content is available about a second after a \
@@ -161,30 +164,14 @@ async fn find_page(
     if let Some(after) = after {
         end = end.min(parse_request_id("after", &after)?);
     }
-    let filter = CaptureFilter {
-        requests: start.max(admin.app.capture.first_retained())..end,
-        key: find_id(admin, principal, "key", key).await?.map(KeyId),
-        user: find_id(admin, principal, "user", user).await?.map(UserId),
-        team: find_id(admin, principal, "team", team).await?.map(TeamId).or(principal.restricted_team()?),
-    };
+    let names = [&key, &user, &team].map(Option::as_deref);
+    let CallerFilter { key, user, teams } = find_history(admin, Viewer::with_role(principal)?, names).await?;
+    let filter = CaptureFilter { requests: start.max(admin.app.capture.first_retained())..end, key, user, teams };
     let limit = limit.unwrap_or(DEFAULT_PAGE_SIZE);
     let mut records = find_records(admin, &filter, limit + 1).await?;
     let has_more = records.len() as u64 > limit;
     records.truncate(records.len() - usize::from(has_more));
     Ok((records, has_more))
-}
-
-/// Returns the ID of the key, user or team in a filter, and checks that the caller can view it.
-async fn find_id(
-    admin: &Admin,
-    principal: &AdminPrincipal,
-    kind: &str,
-    name: Option<String>,
-) -> Result<Option<[u8; 16]>, AdminError> {
-    let Some(name) = name else { return Ok(None) };
-    let tenant = find_tenant(admin, &format!("{kind}:{name}"), None).await?;
-    principal.require_view(tenant.team)?;
-    Ok(Some(tenant.scope.id))
 }
 
 async fn find_records(admin: &Admin, filter: &CaptureFilter, limit: u64) -> Result<Vec<CaptureRecord>, AdminError> {

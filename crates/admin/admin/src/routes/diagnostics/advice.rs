@@ -23,7 +23,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::format::{rfc3339, shell_quote};
 use store::identity::Tier;
-use store::usage::request_log::{CallerIds, ReachedLimitOwner};
+use store::team_history::CallerFilter;
+use store::usage::request_log::ReachedLimitOwner;
 
 /// The maximum number of rows in each list of the advice report.
 const LINES_MAX: usize = 25;
@@ -38,10 +39,11 @@ pub(crate) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
     let AdviceQuery { requests_max, time } = input.query()?;
     let requests_max = requests_max.unwrap_or(u64::MAX);
     let time = relative_time::read_range(&admin, &time, Some(DEFAULT_DAYS))?;
-    let cache_misses = super::cache_misses::load(&admin, time.clone(), CallerIds::default(), None).await?;
+    let cache_misses = super::cache_misses::load(&admin, time.clone(), CallerFilter::default(), None).await?;
     let current = admin.replays.current_limits();
+    let tree = Viewer::Admin.replay_tree(&admin).await?;
     let baseline = [Scenario { records_limit_effects: true, ..Scenario::default() }];
-    let mut outcome = admin.replays.run(&current, &baseline, (time.clone(), requests_max)).await?;
+    let mut outcome = admin.replays.run((&current, &tree), &baseline, (time.clone(), requests_max)).await?;
     let bindings = outcome.replayed[0].limit_effects.take().unwrap_or_default();
     let keys = group_by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], Viewer::Admin);
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
@@ -53,7 +55,7 @@ pub(crate) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
     let mut would_save = Vec::new();
     if !candidates.is_empty() {
         let scenarios: Vec<Scenario> = candidates.iter().map(|candidate| candidate.scenario.clone()).collect();
-        let again = admin.replays.run(&current, &scenarios, (time, requests_max)).await?;
+        let again = admin.replays.run((&current, &tree), &scenarios, (time, requests_max)).await?;
         would_save.extend(candidates.iter().zip(&again.replayed).map(|(candidate, run)| {
             candidate.recommendation([(&outcome, &outcome.replayed[0].tallies), (&again, &run.tallies)])
         }));

@@ -6,7 +6,7 @@ use crate::error::AdminError;
 use crate::format::{money, number, several};
 use crate::input::handler::{Input, Outcome, Reply};
 use crate::input::relative_time;
-use crate::routes::shared::callers::find_callers;
+use crate::routes::shared::callers::find_history;
 use crate::state::Admin;
 use admin_api::diagnostics::cache_misses::{
     CacheLifetimeAdvice, CacheMissCause, CacheMissGroup, CacheMissQuery, CacheMissReport,
@@ -19,7 +19,8 @@ use std::cmp::Reverse;
 use std::ops::Range;
 use store::format::{rfc3339, shell_quote};
 use store::identity::ReportSize;
-use store::usage::request_log::{CacheLoss, CacheLossGroups, CacheReport, CallerIds, ModelTurns};
+use store::team_history::CallerFilter;
+use store::usage::request_log::{CacheLoss, CacheLossGroups, CacheReport, ModelTurns};
 
 pub(crate) async fn show(
     State(admin): State<Admin>,
@@ -29,19 +30,18 @@ pub(crate) async fn show(
     let CacheMissQuery { key, user, team, model, time } = input.query()?;
     let time = relative_time::read_range(&admin, &time, Some(super::preview::DEFAULT_DAYS))?;
     let names = [&key, &user, &team].map(Option::as_deref);
-    let mut caller = find_callers(&admin, Viewer::with_role(&principal)?, names).await?;
-    caller.team = caller.team.or(principal.restricted_team()?);
-    Ok(Reply::ok(&load(&admin, time, caller, model).await?))
+    let callers = find_history(&admin, Viewer::with_role(&principal)?, names).await?;
+    Ok(Reply::ok(&load(&admin, time, callers, model).await?))
 }
 
 pub(super) async fn load(
     admin: &Admin,
     time: Range<u64>,
-    caller: CallerIds,
+    callers: CallerFilter,
     model: Option<String>,
 ) -> Result<CacheMissReport, AdminError> {
-    let is_complete = caller == CallerIds::default() && model.is_none();
-    let query = async move |database| Ok(CacheReport::load(&database, time, caller, model.as_deref()).await?);
+    let is_complete = callers == CallerFilter::default() && model.is_none();
+    let query = async move |database| Ok(CacheReport::load(&database, time, &callers, model.as_deref()).await?);
     let report = admin.identity.run_report(ReportSize::Aggregation, query).await?;
     let models = admin.app.pools.all();
     let can_extend = |name: &str| models.iter().any(|model| *model.label == *name && !model.has_long_cache());

@@ -64,7 +64,7 @@ async fn explain_for(admin: &Admin, viewer: Viewer<'_>, query: ExplainRequestQue
         }
     };
     let others = match history.limited_attempt() {
-        Some(attempt) => Competitors::find(&admin.identity, &admin.quotas.calendar, attempt).await?,
+        Some(attempt) => Competitors::find(&admin.identity, &admin.quotas.calendar, attempt, viewer.history()).await?,
         None => Competitors::default(),
     };
     Ok(Reply::ok(&build_explanation(admin, viewer, &history, &others, nearby).await))
@@ -88,7 +88,8 @@ pub(crate) fn parse_request_id(typed: &str) -> Result<[u8; 16], AdminError> {
 async fn find_by_id(admin: &Admin, viewer: Viewer<'_>, typed: &str) -> Result<RequestHistory, AdminError> {
     let id = parse_request_id(typed)?;
     let found = RequestHistory::find_by_id(&admin.identity, id).await?;
-    if let Some(history) = found.filter(|history| viewer.can_view(history.attempts[0].0.caller)) {
+    let is_visible = |(head, entry): &(Head, Entry)| viewer.can_view(head.caller, entry.arrival_us());
+    if let Some(history) = found.filter(|history| is_visible(&history.attempts[0])) {
         return Ok(history);
     }
     let id = RequestId(id).to_string();
@@ -144,8 +145,8 @@ async fn find_near(
             ));
         }
     };
-    let found = RequestHistory::find_near(&admin.identity, at_us, |caller| {
-        viewer.can_view(caller) && (key.is_none() || caller.key == key)
+    let found = RequestHistory::find_near(&admin.identity, at_us, |caller, arrival_us| {
+        viewer.can_view(caller, arrival_us) && (key.is_none() || caller.key == key)
     })
     .await?;
     found.ok_or_else(|| {
@@ -186,9 +187,8 @@ async fn build_explanation(
     let limited_attempt = history.limited_attempt();
     let limit = limited_attempt.and_then(|(head, _)| head.limit.as_deref());
     let is_caller = matches!(viewer, Viewer::Caller(_));
-    let [held_by, went_first] = [&others.holders, &others.served_first].map(|shares| {
-        shares.iter().filter(|share| !is_caller && viewer.can_view(share.caller)).take(LINES_MAX).collect::<Vec<_>>()
-    });
+    let [held_by, went_first] = [&others.holders, &others.served_first]
+        .map(|shares| shares.iter().filter(|share| !is_caller && share.is_visible).take(LINES_MAX).collect::<Vec<_>>());
     let scopes = held_by.iter().chain(&went_first).flat_map(|share| share.caller.scopes());
     let scopes: Vec<Scope> = scopes.chain(first.caller.scopes()).chain(limit.and_then(ReachedLimit::scope)).collect();
     let names = admin.identity.names(&scopes).await;
@@ -306,6 +306,7 @@ fn limit_shares(
     let (listed_requests, listed_amount) = listed.iter().copied().fold((0, 0), add);
     let rest = Share {
         caller: request_log::CallerIds::default(),
+        is_visible: false,
         requests: total_requests - listed_requests,
         amount: total_amount - listed_amount,
     };

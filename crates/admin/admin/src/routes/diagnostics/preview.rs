@@ -12,8 +12,7 @@ use crate::error::AdminError;
 use crate::format::{join_list, several};
 use crate::input::handler::{self, BodyInput, Reply};
 use crate::input::relative_time;
-use crate::limits::tenant_cache::TenantCache;
-use crate::reports::replays::{CurrentLimits, Outcome, Scenario};
+use crate::reports::replays::{CurrentLimits, Outcome, Scenario, stream_owners};
 use crate::state::Admin;
 use admin_api::diagnostics::preview::{KeyPreview, Preview, PreviewChange, PreviewRequest};
 use axum::extract::State;
@@ -23,6 +22,7 @@ use ledger::model::{KeyId, Scope};
 use replay::{EstimateBias, Stream};
 use std::collections::{BTreeMap, BTreeSet};
 use store::format::rfc3339;
+use store::team_tree::TeamLinks;
 
 /// The default number of days of recorded requests that a preview or an advice report replays.
 pub(crate) const DEFAULT_DAYS: u64 = 7;
@@ -61,13 +61,14 @@ pub(crate) async fn preview(
     }
     let scenarios = [Scenario::default(), changes.scenario];
     let ignored_fields = changes.ignored_fields;
-    let outcome = admin.replays.run(&current, &scenarios, (time.clone(), requests_max)).await?;
+    let tree = viewer.replay_tree(&admin).await?;
+    let outcome = admin.replays.run((&current, &tree), &scenarios, (time.clone(), requests_max)).await?;
     let mut keys = compare_runs(&outcome, viewer);
     // A replay that runs in steps takes too long to repeat.
     if outcome.step_us == 0 && keys.iter().any(|(_, key)| key.depends_on_estimates()) {
         let extremes = [EstimateBias::Shorter, EstimateBias::Longer]
             .map(|estimate_bias| Scenario { estimate_bias, ..scenarios[1].clone() });
-        let again = admin.replays.run(&current, &extremes, (time, requests_max)).await?;
+        let again = admin.replays.run((&current, &tree), &extremes, (time, requests_max)).await?;
         let mut again: BTreeMap<_, _> = compare_runs(&again, viewer).into_iter().collect();
         for (id, key) in &mut keys {
             key.at_extremes = again.remove(id).map(|both| [both.baseline, both.changed]);
@@ -81,7 +82,7 @@ pub(crate) async fn preview(
         key: name.clone(),
         comparison: key.view(),
     });
-    let touched = count_touched(&admin, viewer, &scenarios[1], &outcome).await?;
+    let touched = count_touched(viewer, &tree, &scenarios[1], &outcome);
     let mut notes = uncertainty_notes(&named, &ignored_fields);
     notes.extend(
         matches!(viewer, Viewer::Admin)
@@ -137,20 +138,11 @@ pub(crate) async fn key_names(admin: &Admin, ids: impl Iterator<Item = KeyId>) -
 }
 
 /// Returns the number of visible requests to which a limit that `scenario` may change applies directly.
-async fn count_touched(
-    admin: &Admin,
-    viewer: Viewer<'_>,
-    scenario: &Scenario,
-    outcome: &Outcome,
-) -> Result<u64, AdminError> {
-    let mut tenants = TenantCache::new(&admin.identity);
-    let mut touched = 0;
-    for (stream, tally) in outcome.recorded.streams.iter().zip(&outcome.recorded.tallies) {
-        if viewer.can_view(stream.caller) && affects_stream(scenario, stream, &tenants.owners(stream.caller).await?) {
-            touched += tally.requests;
-        }
-    }
-    Ok(touched)
+fn count_touched(viewer: Viewer<'_>, tree: &TeamLinks, scenario: &Scenario, outcome: &Outcome) -> u64 {
+    let streams = outcome.recorded.streams.iter().zip(&outcome.recorded.tallies);
+    let visible = streams.filter(|(stream, _)| viewer.can_view(stream.caller, stream.since_us));
+    let touched = visible.filter(|(stream, _)| affects_stream(scenario, stream, &stream_owners(stream, tree)));
+    touched.map(|(_, tally)| tally.requests).sum()
 }
 
 /// A stream consists of one caller's requests to one model. `owners` are that caller's tenants.

@@ -103,8 +103,8 @@ async fn show_for(admin: &Admin, viewer: Viewer<'_>, id: &str) -> Outcome<Reques
     let request = RequestId(parse_request_id(id)?);
     require_log(admin)?;
     let filter = LogFilter {
-        visible: viewer.visible_ids(),
-        subteams: viewer.subteams().to_vec(),
+        visible: viewer.own_ids(),
+        teams: viewer.history().cloned(),
         request: Some(request.0),
         ..LogFilter::default()
     };

@@ -8,7 +8,7 @@ use crate::auth::viewer::Viewer;
 use crate::error::AdminError;
 use crate::input::handler::{Input, Outcome, Reply};
 use crate::input::relative_time::parse_range;
-use crate::routes::shared::callers::find_callers;
+use crate::routes::shared::callers::find_history;
 use crate::state::Admin;
 use admin_api::TimeRange;
 use admin_api::diagnostics::stats::{Stats, StatsGrouping, StatsOptions, StatsQuery};
@@ -19,6 +19,7 @@ use std::ops::Range;
 use store::error::StoreError;
 use store::identity::ReportSize;
 use store::role::Role;
+use store::team_history::CallerFilter;
 use store::usage::request_log::CallerIds;
 use store::usage::stats::{self, Grouping, StatsError, StatsFilter, StatsReport};
 
@@ -32,10 +33,9 @@ pub(crate) async fn show(
 ) -> Outcome<Stats> {
     let StatsQuery { key, user, team, options } = input.query()?;
     let names = [&key, &user, &team].map(Option::as_deref);
-    let CallerIds { key, user, team } = find_callers(&admin, Viewer::with_role(&principal)?, names).await?;
-    let team = team.or(principal.restricted_team()?);
+    let CallerFilter { key, user, teams } = find_history(&admin, Viewer::with_role(&principal)?, names).await?;
     let shows_model_limits = principal.role.is_admin() || principal.role == Role::Auditor;
-    let filter = StatsFilter { key, user, team, ..StatsFilter::default() };
+    let filter = StatsFilter { key, user, teams, ..StatsFilter::default() };
     Ok(Reply::ok(&load(&admin, options, filter, shows_model_limits).await?))
 }
 
@@ -49,7 +49,7 @@ pub(crate) async fn show_own(
         return Err(AdminError::Forbidden(message.to_owned()));
     }
     let viewer = Viewer::caller(&admin, principal, &input.head.headers).await?;
-    let CallerIds { key, user, .. } = viewer.visible_ids().ok_or(AdminError::Internal)?;
+    let CallerIds { key, user, .. } = viewer.own_ids().ok_or(AdminError::Internal)?;
     let filter = StatsFilter { user, key: key.filter(|_| user.is_none()), ..StatsFilter::default() };
     let mut stats = load(&admin, input.query()?, filter, false).await?;
     let requests = if user.is_some() { "your own requests" } else { "the requests of your API key" };

@@ -4,6 +4,7 @@ use super::quota_increases::DURATION_US_MAX;
 use super::quotas::{quota_status, quota_usage};
 use crate::alerting::Alert;
 use crate::auth::principal::{Action, AdminPrincipal};
+use crate::auth::viewer::Viewer;
 use crate::error::AdminError;
 use crate::format::period;
 use crate::input::fields::PathName;
@@ -29,6 +30,7 @@ use store::identity::{
     RouteGroup, quota_name,
 };
 use store::role::Role;
+use store::usage::request_log::CallerIds;
 use store::usage::{Bound, GroupBy, Period, ReportFilter, usage_report};
 
 const REASON_CHARS_MAX: usize = 500;
@@ -179,9 +181,8 @@ async fn spend(
     let budget = budgets(admin, &tenant).into_iter().find(|budget| budget.kind == request.quota);
     let Some(budget) = budget.filter(|_| principal.require_view(tenant.team).is_ok()) else { return Ok(None) };
     let scope = request.scope;
-    let key = (scope.kind == ScopeKind::Key).then_some(KeyId(scope.id));
-    let only =
-        ReportFilter { key, user: scope.user(), team: scope.team(), with_subteams: true, ..ReportFilter::default() };
+    let callers = CallerIds { key: scope.key(), user: scope.user(), team: scope.team() };
+    let only = ReportFilter::from(Viewer::with_role(principal)?.filter(admin, callers).await?);
     // Totals are stored by quarter hour.
     let from = Bound::at(wall_us().saturating_sub(WEEK_US) / QUARTER_HOUR_US * QUARTER_HOUR_US);
     let calendar = admin.quotas.calendar.clone();

@@ -1,20 +1,32 @@
-//! Resolves the names of keys, users and teams in the filters of the request log, statistics and lists.
+//! Resolves the names of keys, users and teams in the filters of logs, captures, reports and lists.
 //!
 //! A name that the viewer cannot see gives the same response as a name that does not exist. An ID is not looked up, so
-//! it also finds the requests of a key, user or team that was deleted or has left the viewer's team.
+//! it also finds the requests of a key, user or team that was deleted.
 
-use crate::auth::viewer::Viewer;
+use crate::auth::viewer::{NOW, Viewer};
 use crate::error::AdminError;
+use crate::limits::quota_history::totals_between;
 use crate::state::Admin;
 use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use store::error::StoreError;
 use store::format::parse_id;
-use store::identity::{Key, KeyRef, OwnerRef};
+use store::identity::{Key, KeyRef, OwnerRef, ReportSize};
+use store::team_history::CallerFilter;
 use store::usage::request_log::CallerIds;
+use store::usage::{GroupBy, ReportFilter};
 
 pub(crate) type Id = [u8; 16];
 
-/// Resolves the filters `[key, user, team]`.
+/// Returns the past requests that match the filters `[key, user, team]`, restricted to a team lead's history.
+pub(crate) async fn find_history(
+    admin: &Admin,
+    viewer: Viewer<'_>,
+    names: [Option<&str>; 3],
+) -> Result<CallerFilter, AdminError> {
+    viewer.filter(admin, find_callers(admin, viewer, names).await?).await
+}
+
+/// Resolves the filters `[key, user, team]`. They can include a team lead's former keys, users and subteams.
 pub(crate) async fn find_callers(
     admin: &Admin,
     viewer: Viewer<'_>,
@@ -43,35 +55,47 @@ async fn find_key(admin: &Admin, viewer: Viewer<'_>, name: &str) -> Result<KeyId
     }
 }
 
-/// Returns the key, or `None` if it does not exist or cannot send requests that `viewer` can see.
+/// Returns the key, or `None` if it does not exist or has no past or future requests that `viewer` can see.
 pub(crate) async fn visible_key(
     admin: &Admin,
     viewer: Viewer<'_>,
     reference: &KeyRef,
 ) -> Result<Option<Key>, AdminError> {
     let Some(key) = optional(admin.identity.key(reference).await)? else { return Ok(None) };
-    let mut is_visible = viewer.can_view(engine::request::decisions::caller_ids(&key.caller));
+    let mut is_visible = viewer.can_view(engine::request::decisions::caller_ids(&key.caller), NOW);
     // A key without its own team can bill any team of its user.
-    if let (false, Viewer::Lead(..), None, Some(user)) = (is_visible, viewer, key.own_team, key.caller.user()) {
+    if let (false, Viewer::Lead(..), None, Some(user)) = (is_visible, viewer, key.team, key.caller.user()) {
         is_visible = is_member(admin, user, viewer).await?;
     }
-    Ok(is_visible.then_some(key))
+    let only = ReportFilter { key: Some(key.caller.key_id()), ..ReportFilter::default() };
+    Ok((is_visible || has_usage_for_lead(admin, viewer, only).await?).then_some(key))
 }
 
 async fn find_user(admin: &Admin, viewer: Viewer<'_>, name: &str) -> Result<UserId, AdminError> {
     let found = find_owner(admin, viewer, ScopeKind::User, name).await?.map(UserId);
     let id = found.ok_or_else(|| AdminError::not_found("user", name))?;
-    match viewer {
-        Viewer::Lead(..) if parse_id(name).is_none() && !is_member(admin, id, viewer).await? => {
-            Err(AdminError::not_found("user", name))
-        }
-        _ => Ok(id),
-    }
+    let only = ReportFilter { user: Some(id), ..ReportFilter::default() };
+    let is_visible = viewer.history().is_none()
+        || parse_id(name).is_some()
+        || is_member(admin, id, viewer).await?
+        || has_usage_for_lead(admin, viewer, only).await?;
+    is_visible.then_some(id).ok_or_else(|| AdminError::not_found("user", name))
+}
+
+/// Returns whether `viewer` is a team lead whose history has usage that matches `only`.
+async fn has_usage_for_lead(admin: &Admin, viewer: Viewer<'_>, only: ReportFilter) -> Result<bool, AdminError> {
+    let Some(history) = viewer.history() else { return Ok(false) };
+    let only = ReportFilter { teams: Some(history.clone()), ..only };
+    let calendar = admin.quotas.calendar.clone();
+    let rows = admin.identity.run_report(ReportSize::Page, async move |database| {
+        totals_between(&database, &[GroupBy::Team], &only, 0..u64::MAX, &calendar).await
+    });
+    Ok(!rows.await?.is_empty())
 }
 
 async fn find_team(admin: &Admin, viewer: Viewer<'_>, name: &str) -> Result<TeamId, AdminError> {
-    match (find_owner(admin, viewer, ScopeKind::Team, name).await?.map(TeamId), viewer) {
-        (found, Viewer::Lead(..)) if !found.is_some_and(|team| viewer.can_view_team(team)) => {
+    match (find_owner(admin, viewer, ScopeKind::Team, name).await?.map(TeamId), viewer.history()) {
+        (found, Some(history)) if !found.is_some_and(|team| history.has_team(team)) => {
             Err(AdminError::Forbidden("As a team lead, you can only see your own team's requests.".to_owned()))
         }
         (found, _) => found.ok_or_else(|| AdminError::not_found("team", name)),

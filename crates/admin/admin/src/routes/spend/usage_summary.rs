@@ -114,28 +114,17 @@ pub(crate) async fn resolve_filter(
     filter: UsageFilter,
 ) -> Result<ReportFilter, AdminError> {
     let UsageFilter { key, user, team, model, provider, tag, top } = filter;
-    let CallerIds { key, user, team } = match principal.restricted_team()? {
-        Some(own_team) => {
-            let names = [&key, &user, &team].map(Option::as_deref);
-            let ids = find_callers(admin, Viewer::with_role(principal)?, names).await?;
-            CallerIds { team: ids.team.or(Some(own_team)), ..ids }
-        }
+    let viewer = Viewer::with_role(principal)?;
+    let callers = match viewer.history() {
+        Some(_) => find_callers(admin, viewer, [&key, &user, &team].map(Option::as_deref)).await?,
         None => CallerIds {
             key: key_id(admin, key).await?,
             user: owner_id(admin, ScopeKind::User, user).await?.map(UserId),
             team: owner_id(admin, ScopeKind::Team, team).await?.map(TeamId),
         },
     };
-    Ok(ReportFilter {
-        key,
-        user,
-        team,
-        with_subteams: team.is_some(),
-        model,
-        provider,
-        tag,
-        top: top.map(|top| top as usize),
-    })
+    let callers = viewer.filter(admin, callers).await?;
+    Ok(ReportFilter { model, provider, tag, top: top.map(|top| top as usize), ..callers.into() })
 }
 
 async fn key_id(admin: &Admin, name: Option<String>) -> Result<Option<KeyId>, AdminError> {

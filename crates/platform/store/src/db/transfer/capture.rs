@@ -97,7 +97,7 @@ mod tests {
             requests: first_request_at(0)..first_request_at(u64::MAX),
             key: None,
             user: None,
-            team: None,
+            teams: None,
         };
         assert_eq!(destination.list(&all, 10).await.unwrap(), [late]);
         assert_eq!(destination.erased(1, 10).await.unwrap().len(), 2);

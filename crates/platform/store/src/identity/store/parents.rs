@@ -5,6 +5,8 @@ use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
 use crate::error::StoreError;
 use crate::identity::{Identity, Owner};
+use crate::team_history::TeamHistory;
+use crate::team_tree::TeamLinks;
 use base::clock::wall_us;
 use ledger::model::{ANCESTORS_MAX, TeamId};
 
@@ -24,6 +26,12 @@ impl Identity {
     pub async fn subteams(&self, team: TeamId) -> Result<Vec<TeamId>, StoreError> {
         let rows = self.read(self.store().fetch_all(sql(SUBTEAMS).bind(team))).await?;
         Ok(rows.iter().map(|row| row.id("team_id")).collect::<Result<_, _>>()?)
+    }
+
+    /// Returns the requests of `team`, and the requests that other teams sent while they were below `team`.
+    pub async fn team_history(&self, team: TeamId) -> Result<TeamHistory, StoreError> {
+        let rows = self.read(self.store().fetch_all(TeamLinks::query(team))).await?;
+        Ok(TeamHistory::new(team, &TeamLinks::read(&rows)?))
     }
 
     /// Checks that `team` can be deleted.

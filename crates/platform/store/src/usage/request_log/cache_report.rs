@@ -1,9 +1,9 @@
 //! Reads the results of the prompt cache analysis.
 
 use super::cache_results::{PERIOD_US, first_id_at};
-use super::decision::CallerIds;
 use crate::db::Database;
 use crate::db::sql::{Row, Value, dynamic_sql, sql_with_list};
+use crate::team_history::CallerFilter;
 use prompt_cache::Cause;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -67,19 +67,29 @@ pub struct CacheReport {
 }
 
 impl CacheReport {
-    /// Loads the report for the turns that have `model` and all IDs of `caller`. A team includes its current subteams.
+    /// Loads the report for the turns that have `model` and match `callers`.
     pub async fn load(
         database: &Database,
         time: Range<u64>,
-        caller: CallerIds,
+        callers: &CallerFilter,
         model: Option<&str>,
     ) -> Result<Self, sqlx::Error> {
         let time = time.start / PERIOD_US * PERIOD_US..time.end.next_multiple_of(PERIOD_US);
         let [from, to] = [time.start, time.end].map(|at_us| Value::from(first_id_at(at_us)));
-        let values = [from, to, caller.key.into(), caller.user.into(), caller.team.into(), model.into()];
-        let selection = Selection { database, values };
+        let mut values = vec![from, to, callers.key.into(), callers.user.into(), model.into()];
+        let mut selected = SELECTED.to_owned();
+        if let Some(teams) = &callers.teams {
+            let mut bind = |value: Value| {
+                values.push(value);
+                format!("${}", values.len())
+            };
+            let misses = teams.request_id_sql("id", &mut bind);
+            let totals = teams.for_totals(PERIOD_US, |_| true).request_id_sql("id", &mut bind);
+            selected += &format!(" AND (cause IS NOT NULL AND {misses} OR cause IS NULL AND {totals})");
+        }
+        let selection = Selection { database, selected: &selected, values };
         let totals = sums(["turns", "unmatched", "avoided_nano_usd", "added_nano_usd"]);
-        let turns = selection.fetch(format!("SELECT pool, {totals} {SELECTED} GROUP BY pool ORDER BY pool")).await?;
+        let turns = selection.fetch(format!("SELECT pool, {totals} {selected} GROUP BY pool ORDER BY pool")).await?;
         Ok(Self {
             time,
             causes: selection.losses("", "").await?.iter().map(read_loss).collect::<Result<_, _>>()?,
@@ -94,13 +104,13 @@ impl CacheReport {
 
 /// The rows that [`Selection::values`] select.
 const SELECTED: &str = "FROM prompt_cache_results WHERE id >= $1 AND id < $2 AND (key_id = $3 OR $3 IS NULL) \
-    AND (user_id = $4 OR $4 IS NULL) AND (team_id = $5 OR $5 IS NULL \
-    OR team_id IN (SELECT team_id FROM team_ancestors WHERE ancestor_id = $5 AND ended_at IS NULL)) \
-    AND (model = $6 OR $6 IS NULL)";
+    AND (user_id = $4 OR $4 IS NULL) AND (model = $5 OR $5 IS NULL)";
 
 struct Selection<'a> {
     database: &'a Database,
-    values: [Value; 6],
+    /// [`SELECTED`], and the condition on the teams.
+    selected: &'a str,
+    values: Vec<Value>,
 }
 
 impl Selection<'_> {
@@ -110,9 +120,10 @@ impl Selection<'_> {
 
     async fn losses(&self, more_columns: &str, condition: &str) -> Result<Vec<Row>, sqlx::Error> {
         let statement = format!(
-            "SELECT cause, by_gateway{more_columns}, {} {SELECTED} AND cause IS NOT NULL {condition} \
+            "SELECT cause, by_gateway{more_columns}, {} {} AND cause IS NOT NULL {condition} \
              GROUP BY cause, by_gateway{more_columns} ORDER BY sum(loss_nano_usd) DESC, cause",
-            sums(LOSS_COLUMNS)
+            sums(LOSS_COLUMNS),
+            self.selected
         );
         self.fetch(statement).await
     }
@@ -123,8 +134,9 @@ impl Selection<'_> {
         read: fn(&Row, &str) -> Result<K, sqlx::Error>,
     ) -> Result<CacheLossGroups<K>, sqlx::Error> {
         let largest = format!(
-            "AND {column} IN (SELECT {column} {SELECTED} AND cause IS NOT NULL GROUP BY {column} \
-             ORDER BY sum(loss_nano_usd) DESC, {column} LIMIT {GROUPS_MAX})"
+            "AND {column} IN (SELECT {column} {} AND cause IS NOT NULL GROUP BY {column} \
+             ORDER BY sum(loss_nano_usd) DESC, {column} LIMIT {GROUPS_MAX})",
+            self.selected
         );
         let rows = self.losses(&format!(", {column}"), &largest).await?;
         let mut groups = CacheLossGroups::new();

@@ -2,17 +2,17 @@
 
 use super::decision::CallerIds;
 use super::entry::{CacheStatus, LogEntry, LogHead, Outcome};
-use ledger::model::TeamId;
+use crate::team_history::TeamHistory;
 
 /// The conditions that a request log entry must meet. The default value matches every entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogFilter {
-    /// The entries that the viewer can see: those with any of these IDs. `None` if the viewer can see all entries.
+    /// The entries that a caller without a role can see: those with any of these IDs. `None` for a viewer with a role.
     pub visible: Option<CallerIds>,
     /// The API key, user and team. An entry must have all IDs that are set.
     pub caller: CallerIds,
-    /// The teams that count as the team in `visible` and in `caller`.
-    pub subteams: Vec<TeamId>,
+    /// The teams, with their subteams at the time of each request.
+    pub teams: Option<TeamHistory>,
     /// The request ID.
     pub request: Option<[u8; 16]>,
     /// The earliest arrival time, in microseconds since the Unix epoch.
@@ -123,15 +123,12 @@ impl LogFilter {
 
     /// Returns whether the fields that are specific to one request meet the conditions.
     pub(super) fn matches_entry(&self, entry: &LogEntry) -> bool {
-        let subteam = entry.caller.team.filter(|team| self.subteams.contains(team));
-        let pairs = |ids: CallerIds| {
-            let ids = CallerIds { team: ids.team.map(|team| subteam.unwrap_or(team)), ..ids };
-            ids.to_bytes().into_iter().zip(entry.caller.to_bytes())
-        };
+        let pairs = |ids: CallerIds| ids.to_bytes().into_iter().zip(entry.caller.to_bytes());
         let details = &entry.details;
         let usage = details.usage();
         self.visible.is_none_or(|ids| pairs(ids).any(|(wanted, id)| wanted.is_some() && wanted == id))
             && pairs(self.caller).all(|(wanted, id)| wanted.is_none() || wanted == id)
+            && self.teams.as_ref().is_none_or(|teams| teams.contains(entry.caller.team, entry.arrival_us()))
             && self.request.is_none_or(|request| entry.request == request)
             && self.from_us.is_none_or(|from_us| entry.arrival_us() >= from_us)
             && self.to_us.is_none_or(|to_us| entry.arrival_us() < to_us)

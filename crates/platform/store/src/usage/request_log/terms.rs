@@ -182,9 +182,10 @@ impl TermCondition {
 /// filter has no indexed condition.
 fn caller_clauses(filter: &LogFilter) -> Vec<Vec<u32>> {
     // A clause with many alternatives is slower than reading the pages, so a parent team is not searched in the index.
-    let searched = |ids: CallerIds| CallerIds { team: ids.team.filter(|_| filter.subteams.is_empty()), ..ids };
-    let mut clauses: Vec<Vec<u32>> = caller_hashes(searched(filter.caller)).map(|caller| vec![caller]).collect();
-    clauses.extend(filter.visible.filter(|ids| searched(*ids) == *ids).map(|ids| caller_hashes(ids).collect()));
+    let only_team = filter.teams.iter().filter(|teams| teams.teams().len() == 1).find_map(|teams| teams.teams().next());
+    let caller = CallerIds { team: filter.caller.team.or(only_team), ..filter.caller };
+    let mut clauses: Vec<Vec<u32>> = caller_hashes(caller).map(|caller| vec![caller]).collect();
+    clauses.extend(filter.visible.map(|ids| caller_hashes(ids).collect()));
     if clauses.is_empty() && (filter.model.is_some() || result_clauses(filter) != [[ANY_RESULT]]) {
         clauses.push(vec![ANY_CALLER]);
     }

@@ -108,7 +108,9 @@ pub(super) async fn query_at(database: &Database, query: &StatsQuery, now: u64) 
     let to = horizons.round_up(query.to_us.div_ceil(MINUTE_US).min(now + 1)).max(from);
     let step = query.step_us.map(|us| us.div_ceil(MINUTE_US).max(1).next_multiple_of(horizons.resolution(from)));
     let bounds = point_bounds(from, to, step)?;
-    let points = Cover::new(&bounds, to > now);
+    let moves = move_minutes(&query.filter);
+    let cover = |bounds: &[u64]| Cover::around_moves(bounds, to > now, &moves, &horizons);
+    let points = cover(&bounds);
     let series = |slices| Series::from_slices(slices, step.is_some());
     let report = StatsReport {
         from_us: from * MINUTE_US,
@@ -121,7 +123,7 @@ pub(super) async fn query_at(database: &Database, query: &StatsQuery, now: u64) 
     let Some(by) = query.by else {
         return Ok(StatsReport { total: series(snapshot.totals(&query.filter, points).await?), ..report });
     };
-    let groups = rank(snapshot.count_groups(&query.filter, by, Cover::new(&[from, to], to > now)).await?);
+    let groups = rank(snapshot.count_groups(&query.filter, by, cover(&[from, to])).await?);
     let top = groups.len().min(query.top.unwrap_or(usize::MAX));
     let omitted_groups = groups.len() - top;
     let group_points = (top * points.slice_count()) as u64;
@@ -152,7 +154,12 @@ pub async fn slices(
     let mut snapshot = Snapshot::new(database.begin_reading().await?).await?;
     let horizons = table::horizons(&mut snapshot.tx).await?;
     let bounds: Vec<u64> = bounds_us.iter().map(|us| horizons.round_down(us / MINUTE_US)).collect();
-    snapshot.totals(filter, Cover::new(&bounds, false)).await
+    snapshot.totals(filter, Cover::around_moves(&bounds, false, &move_minutes(filter), &horizons)).await
+}
+
+/// Returns the minutes in which a team entered or left the filter's teams.
+fn move_minutes(filter: &StatsFilter) -> Vec<u64> {
+    filter.teams.iter().flat_map(|teams| teams.moves()).map(|at_us| at_us / MINUTE_US).collect()
 }
 
 /// Returns `from`, each multiple of `step` after it, and `to`.

@@ -4,15 +4,16 @@ use super::layout::{Layout, caller_shard, id_shard, tag_shard};
 use super::measures::Measures;
 use super::page::{PageReader, Route, Source, tag_hash};
 use super::table::{self, StoredPage, corrupt_page};
-use super::timeline::{Cover, LENGTHS, Run};
+use super::timeline::{Cover, LENGTHS, Run, period_start};
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::model_patterns::ModelPatterns;
-use crate::team_tree::TeamLinks;
+use crate::team_history::TeamHistory;
 use crate::usage::request_log::CallerIds;
 use crate::usage::tags::OTHER;
+use base::clock::MINUTE_US;
 use jobs::blocking;
-use ledger::model::{KeyId, TeamId, UserId};
+use ledger::model::{KeyId, UserId};
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
@@ -46,8 +47,8 @@ pub struct StatsFilter {
     pub key: Option<KeyId>,
     /// The ID of the user.
     pub user: Option<UserId>,
-    /// The ID of the team. A subteam's stored period counts if the subteam was below this team at the period's end.
-    pub team: Option<TeamId>,
+    /// The teams, with their subteams at the time of each request.
+    pub teams: Option<TeamHistory>,
     /// The model name, as in usage reports.
     pub model: Option<String>,
     /// Whether `model` and the grouping by model use the configured model, where it is known, instead of the name.
@@ -91,8 +92,6 @@ struct Scan {
     layout: Layout,
     cover: Cover,
     tag_names: Arc<HashMap<u64, String>>,
-    /// The links that lead to the filter's team.
-    links: TeamLinks,
     purpose: Purpose,
     /// One bit for each shard to read, if an earlier scan has found them.
     shards: Option<u64>,
@@ -182,8 +181,8 @@ impl Snapshot {
         if scan.tag.is_some_and(|tag| !scan.tag_names.contains_key(&tag)) {
             return Ok(scan);
         }
-        if let Some(team) = scan.filter.team {
-            scan.links = TeamLinks::read(&self.tx.fetch_all(TeamLinks::query(team)).await?)?;
+        if scan.filter.teams.as_ref().is_some_and(|teams| teams.teams().len() == 0) {
+            return Ok(scan);
         }
         let shards = self.shards(&scan).await?;
         let is_narrow = scan.layout == Layout::Routes || shards.as_ref().is_some_and(|shards| shards.len() == 1);
@@ -196,7 +195,8 @@ impl Snapshot {
                 let add_rows = move || {
                     for row in rows {
                         let StoredPage { minute, shard, page } = StoredPage::read(&row)?;
-                        scan.add_page(page, Some((minute..minute + LENGTHS[part.level], shard)))
+                        let first = period_start(part.level, minute);
+                        scan.add_page(page, Some((first..first + LENGTHS[part.level], shard)))
                             .ok_or_else(corrupt_page)?;
                     }
                     Ok::<_, sqlx::Error>(scan)
@@ -214,10 +214,10 @@ impl Snapshot {
         if let Some(bits) = scan.shards {
             return Ok(Some((0..u64::from(u64::BITS)).filter(|shard| bits >> shard & 1 == 1).collect()));
         }
-        let StatsFilter { key, user, team, .. } = scan.filter;
+        let StatsFilter { key, user, ref teams, .. } = scan.filter;
         Ok(match (scan.layout, key) {
-            (Layout::Teams, _) if team.is_some() => {
-                Some(scan.links.teams().chain(team).map(|id| id_shard(Some(id.0))).collect())
+            (Layout::Teams, _) if teams.is_some() => {
+                Some(teams.iter().flat_map(TeamHistory::teams).map(|id| id_shard(Some(id.0))).collect())
             }
             (Layout::Tags, _) if scan.tag.is_some() => Some(scan.tag.map(tag_shard).into_iter().collect()),
             _ if user.is_some() => Some([id_shard(user.map(|id| id.0))].into()),
@@ -254,7 +254,6 @@ impl Scan {
             by,
             cover,
             tag_names: Arc::default(),
-            links: TeamLinks::default(),
             purpose,
             shards: None,
             indexes: HashMap::new(),
@@ -275,10 +274,9 @@ impl Scan {
         let shard_bit = place.as_ref().map_or(Some(0), |(_, shard)| 1_u64.checked_shl((*shard).try_into().ok()?))?;
         for cell in page.cells() {
             let cell = cell?;
-            let team = page.sources.get(cell.source)?.caller.team.filter(|team| Some(*team) != self.filter.team);
-            if let Some(subteam) = team.filter(|_| self.filter.team.is_some()) {
-                let end_us = place.as_ref().map_or(cell.minute + 1, |(minutes, _)| minutes.end) * 60_000_000;
-                if self.links.ancestors(subteam, end_us - 1).next().is_none() {
+            if let Some((teams, team)) = self.filter.teams.as_ref().zip(page.sources.get(cell.source)?.caller.team) {
+                let minutes = place.as_ref().map_or(cell.minute..cell.minute + 1, |(minutes, _)| minutes.clone());
+                if !teams.includes_total(team, &(minutes.start * MINUTE_US..minutes.end * MINUTE_US)) {
                     continue;
                 }
             }
@@ -301,11 +299,10 @@ impl Scan {
     fn select_source(&mut self, source: &Source) -> Selection {
         let [key, user, team] = source.caller.to_bytes();
         let differs = |wanted: Option<[u8; 16]>, id| wanted.is_some() && wanted != id;
-        let wanted = CallerIds { key: self.filter.key, user: self.filter.user, team: self.filter.team };
-        let [wanted_key, wanted_user, wanted_team] = wanted.to_bytes();
-        if differs(wanted_key, key)
-            || differs(wanted_user, user)
-            || differs(wanted_team, team) && !source.caller.team.is_some_and(|team| self.links.has_team(team))
+        let has_team = |teams: &TeamHistory| source.caller.team.is_some_and(|team| teams.has_team(team));
+        if differs(self.filter.key.map(|id| id.0), key)
+            || differs(self.filter.user.map(|id| id.0), user)
+            || !self.filter.teams.as_ref().is_none_or(has_team)
             || self.tag.is_some_and(|tag| tag != source.tag)
         {
             return Selection::Skip;
@@ -368,7 +365,7 @@ impl GroupTotals {
 }
 
 fn smallest_layout(filter: &StatsFilter, by: Option<Grouping>) -> Layout {
-    let StatsFilter { key, user, team, model, resolves_models: _, pool, models, target, tag } = filter;
+    let StatsFilter { key, user, teams, model, resolves_models: _, pool, models, target, tag } = filter;
     let needs_caller = key.is_some() || user.is_some() || matches!(by, Some(Grouping::Key | Grouping::User));
     let needs_tag = tag.is_some() || by == Some(Grouping::Tag);
     let filters_routes = model.is_some() || pool.is_some() || models.is_some() || target.is_some();
@@ -377,7 +374,7 @@ fn smallest_layout(filter: &StatsFilter, by: Option<Grouping>) -> Layout {
         (true, false) if !needs_route => Layout::Callers,
         (true, _) => Layout::Full,
         (false, true) => Layout::Tags,
-        (false, false) if team.is_some() || by == Some(Grouping::Team) => Layout::Teams,
+        (false, false) if teams.is_some() || by == Some(Grouping::Team) => Layout::Teams,
         (false, false) => Layout::Routes,
     }
 }

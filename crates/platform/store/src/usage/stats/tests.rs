@@ -155,7 +155,9 @@ fn filter_like(intent: &Intent, by: Grouping) -> StatsFilter {
     match by {
         Grouping::Model => StatsFilter { model: Some(label(intent, by)), ..all },
         Grouping::Target => StatsFilter { target: Some(label(intent, by)), ..all },
-        Grouping::Team => StatsFilter { team: intent.team, ..all },
+        Grouping::Team => {
+            StatsFilter { teams: intent.team.map(crate::team_history::TeamHistory::without_subteams), ..all }
+        }
         Grouping::User => StatsFilter { user: intent.user, ..all },
         Grouping::Key => StatsFilter { key: Some(intent.key_id), ..all },
         Grouping::Tag => StatsFilter { tag: Some(label(intent, by)), ..all },

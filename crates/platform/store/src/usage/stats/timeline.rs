@@ -1,6 +1,7 @@
 //! The levels of time resolution, and the choice of levels that cover a time range. Times are in minutes since the Unix
 //! epoch. This module performs no I/O.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 pub(super) const DAY: u64 = 1_440;
@@ -77,6 +78,15 @@ impl Cover {
             }
         }
         Self { starts: bounds[..bounds.len().saturating_sub(1)].to_vec(), runs }
+    }
+
+    /// Like [`Self::new`], but uses the shortest stored period for each minute in `moves`. A move then affects as few
+    /// requests as possible.
+    pub(super) fn around_moves(bounds: &[u64], is_open: bool, moves: &[u64], horizons: &Horizons) -> Self {
+        let cuts = moves.iter().flat_map(|minute| [horizons.round_down(*minute), horizons.round_up(minute + 1)]);
+        let inside = cuts.filter(|cut| bounds.first() < Some(cut) && Some(cut) < bounds.last());
+        let all = Vec::from_iter(BTreeSet::from_iter(inside.chain(bounds.iter().copied())));
+        Self { starts: bounds[..bounds.len().saturating_sub(1)].to_vec(), ..Self::new(&all, is_open) }
     }
 
     pub(super) fn slice_count(&self) -> usize {

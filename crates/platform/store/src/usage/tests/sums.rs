@@ -225,7 +225,10 @@ async fn a_report_of_any_period_is_the_sum_of_its_rows() {
                 assert_eq!(found, expected(&database, by, period, &calendar).await, "{url} {by:?} {period:?}");
             }
             let teams = expected(&database, GroupBy::Team, period, &calendar).await;
-            let only = ReportFilter { team: Some(TeamId([1; 16])), ..ReportFilter::default() };
+            let only = ReportFilter {
+                teams: Some(crate::team_history::TeamHistory::without_subteams(TeamId([1; 16]))),
+                ..ReportFilter::default()
+            };
             let days = folded(&database, &[GroupBy::Day], 0, &only, period, &calendar).await;
             let expected = teams.get(&hex::encode([1; 16])).map_or(0, |sum| sum.charged_tokens);
             assert_eq!(days.values().map(|sum| sum.charged_tokens).sum::<u64>(), expected, "{url} {period:?}");

@@ -63,7 +63,8 @@ async fn a_trend_matches_the_report_in_any_time_zone() {
                 query.metric = [TrendMetric::Cost, TrendMetric::Calls, TrendMetric::Tokens][round / 6];
                 query.is_monthly = round % 4 == 1;
                 query.filter.top = Some(2 + round % 3);
-                query.filter.team = (round % 5 == 4).then_some(TeamId([1; 16]));
+                query.filter.teams =
+                    (round % 5 == 4).then(|| crate::team_history::TeamHistory::without_subteams(TeamId([1; 16])));
                 let found = query.run(&database, &calendar).await.unwrap();
                 assert_eq!(found, expected(&database, by, period, &query, &calendar).await, "{url} {query:?}");
                 points += found.iter().map(|series| series.values.len()).sum::<usize>();

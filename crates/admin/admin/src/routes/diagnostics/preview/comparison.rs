@@ -62,7 +62,7 @@ pub(crate) fn group_by_key(
 ) -> Vec<(KeyId, ReplayComparison)> {
     let mut keys: BTreeMap<KeyId, ReplayComparison> = BTreeMap::new();
     let streams = outcome.recorded.streams.iter().enumerate();
-    for (at, stream) in streams.filter(|(_, stream)| viewer.can_view(stream.caller)) {
+    for (at, stream) in streams.filter(|(_, stream)| viewer.can_view(stream.caller, stream.since_us)) {
         let key = keys.entry(stream.caller.key.unwrap_or_default()).or_default();
         key.step_us = outcome.step_us;
         key.actual.add(&outcome.recorded.tallies[at]);

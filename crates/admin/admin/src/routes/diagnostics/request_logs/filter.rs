@@ -4,13 +4,13 @@ use super::session_filter::find_session;
 use crate::auth::viewer::Viewer;
 use crate::error::AdminError;
 use crate::input::relative_time;
-use crate::routes::shared::callers::find_callers;
+use crate::routes::shared::callers::find_history;
 use crate::state::Admin;
 use admin_api::diagnostics::request_logs::ListLogsQuery;
 use admin_api::{Dollars, TimeRange};
 use serde_json::Value;
 use store::identity::parse_nano_usd;
-use store::usage::request_log::{CacheStatus, LogFilter, LogThresholds, Outcome, StatusFilter};
+use store::usage::request_log::{CacheStatus, CallerIds, LogFilter, LogThresholds, Outcome, StatusFilter};
 
 pub(super) async fn from_query(
     admin: &Admin,
@@ -22,20 +22,15 @@ pub(super) async fn from_query(
     let status =
         query.status.as_deref().map(|text| StatusFilter::parse(text).ok_or_else(invalid_status)).transpose()?;
     let caches = [CacheStatus::Hit, CacheStatus::Miss, CacheStatus::Bypass, CacheStatus::Replay];
-    let caller = find_callers(admin, viewer, [&query.key, &query.user, &query.team].map(Option::as_deref)).await?;
+    let callers = find_history(admin, viewer, [&query.key, &query.user, &query.team].map(Option::as_deref)).await?;
     let session = match &query.session {
-        Some(name) => Some(find_session(admin, viewer, name, caller.key).await?),
+        Some(name) => Some(find_session(admin, viewer, name, callers.key).await?),
         None => None,
     };
-    let subteams = match caller.team {
-        Some(team) => admin.identity.subteams(team).await?,
-        None => viewer.subteams().to_vec(),
-    };
     Ok(LogFilter {
-        // The viewer can see all requests of a team that `find_callers` has accepted.
-        visible: viewer.visible_ids().filter(|_| caller.team.is_none()),
-        subteams,
-        caller,
+        visible: viewer.own_ids(),
+        caller: CallerIds { key: callers.key, user: callers.user, team: None },
+        teams: callers.teams,
         request: None,
         from_us,
         to_us,

@@ -5,6 +5,7 @@
 
 use super::{notes, run, time_range, view};
 use crate::auth::principal::AdminPrincipal;
+use crate::auth::viewer::Viewer;
 use crate::error::AdminError;
 use crate::format::describe_limit;
 use crate::input::handler::{Input, Outcome, Reply};
@@ -21,7 +22,8 @@ use store::error::StoreError;
 use store::format::{kind, rfc3339};
 use store::identity::ReportSize;
 use store::model_patterns::ModelPatterns;
-use store::usage::request_log::ReachedLimit;
+use store::team_history::CallerFilter;
+use store::usage::request_log::{CallerIds, ReachedLimit};
 use store::usage::stats::{self, Measures, StatsFilter, StatsQuery};
 
 /// The default intervals between points, in minutes. The shortest one that gives at most `DEFAULT_POINTS_MAX` is used.
@@ -130,6 +132,8 @@ async fn tenant(admin: &Admin, principal: &AdminPrincipal, name: &str) -> Result
     let tenant = find_tenant(admin, name, None).await?;
     principal.require_view(tenant.team)?;
     let scope = tenant.scope;
+    let callers = CallerIds { key: scope.key(), user: scope.user(), team: scope.team() };
+    let CallerFilter { key, user, teams } = Viewer::with_role(principal)?.filter(admin, callers).await?;
     let stored = tenant.limits.to_tenant_limits(scope, tenant.version, wall_us());
     // The ledger's limits include the effect of schedules.
     let active = admin.capacity.leader().with_state(|state| state.tenant_limits(scope));
@@ -138,7 +142,7 @@ async fn tenant(admin: &Admin, principal: &AdminPrincipal, name: &str) -> Result
     let model_quotas = tenant.model_quotas.iter().map(|group| (group.models.clone(), group.to_tenant_limits(&limits)));
     Ok(Subject {
         name: format!("{}:{}", kind(scope.kind), tenant.name),
-        filter: StatsFilter { key: scope.key(), user: scope.user(), team: scope.team(), ..StatsFilter::default() },
+        filter: StatsFilter { key, user, teams, ..StatsFilter::default() },
         target: None,
         rates: rates.filter(|limit| limit.max > 0).collect(),
         quotas: [(Vec::new(), limits)].into_iter().chain(model_quotas).collect(),
