@@ -51,7 +51,7 @@ distance: services ## Send traffic to providers 150 and 400 ms away, over HTTP/1
 	ALL_DISTANCES=1 $(CARGO) test --workspace --test it -- --include-ignored distant_providers::distant_providers --nocapture
 
 access: services ## Try random actions by all roles on three nodes, with PostgreSQL and Redis outages, for RUNS (30) seeds
-	ACCESS_SEEDS=$(or $(RUNS),30) $(CARGO) test --workspace --test it -- --include-ignored access::sequences --nocapture
+	ACCESS_SEEDS=$(or $(RUNS),30) $(CARGO) test --workspace --test it -- --include-ignored access::sequences access::random_policies --nocapture
 
 scim: ## Run the SCIM conformance suites scim2-tester and scim-sanity against a node (needs pip; BIN=prebuilt binaries)
 	@CARGO="$(CARGO)" BIN="$(BIN)" sh tests/scim/run.sh

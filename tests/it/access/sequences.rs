@@ -19,11 +19,11 @@ use world::World;
 
 const STEPS: usize = 60;
 
-fn number_from_env(name: &str, default: u64) -> u64 {
+pub(super) fn number_from_env(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
-fn seeds(default_count: u64) -> std::ops::Range<u64> {
+pub(super) fn seeds(default_count: u64) -> std::ops::Range<u64> {
     let first = number_from_env("FIRST_SEED", 0);
     first..first + number_from_env("ACCESS_SEEDS", default_count)
 }
