@@ -3,8 +3,11 @@
 use super::scenario::{Creator, Model, Name, OFFICE, Owner, SERVERS, Scenario, Team, UPPER_TEAMS};
 use crate::access::company::{Caller, Company, GROUPS};
 use crate::mcp::setup::{add_server, grant};
+use crate::rig::wait_until;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use store::db::Database;
+use store::db::sql::dynamic_sql;
 use support::mcp::{Generation, McpServer};
 use support::{Reply, Script, Upstream};
 
@@ -55,9 +58,10 @@ impl Deployment {
 
     async fn create_keys(&mut self, scenario: &Scenario) {
         let root = &self.company.root;
-        // The company already has the teams red and blue.
-        for name in scenario.teams.keys().filter(|name| !["red", "blue"].contains(name)) {
-            root.send_ok("POST ~/teams", json!({ "name": name, "member_keys": 3 })).await;
+        for name in scenario.teams.keys() {
+            // The company already has the teams red and blue.
+            let route = if ["red", "blue"].contains(name) { &format!("PATCH ~/teams/{name}") } else { "POST ~/teams" };
+            root.send_ok(route, json!({ "name": name, "member_keys": scenario.keys.len() })).await;
         }
         let mut sessions = BTreeMap::new();
         for (user, teams) in &scenario.users {
@@ -106,6 +110,16 @@ impl Deployment {
         let failing = after.models.values().flat_map(|model| &model.targets).filter(|target| target.is_down);
         let healthy = Script::from(Reply::tokens(2));
         self.provider.set(failing.fold(healthy, |script, target| script.on_model(&target.name, Reply::status(500))));
+        self.wait_for_ledger().await;
+    }
+
+    /// Waits until the ledger has received every change, which is when the last cached copy becomes stale.
+    async fn wait_for_ledger(&self) {
+        let url = format!("sqlite:{}", self.company.app.gateway.data_dir().join("identity.db").display());
+        let database = Database::open(&url).await.unwrap();
+        let pending = || dynamic_sql("SELECT id FROM outbox WHERE due_at = 0".to_owned());
+        wait_until(async || database.fetch_all(pending()).await.unwrap().is_empty()).await;
+        database.close().await;
     }
 }
 
