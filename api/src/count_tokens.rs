@@ -5,7 +5,7 @@
 
 use crate::cost::prompt_tokens;
 use crate::prompt_files::{FileOwner, inline_files};
-use crate::{credential, pipeline, responses};
+use crate::{credential, pipeline, responses, state_access};
 use axum::body::Body;
 use base::clock::boot_us;
 use dialects::Route;
@@ -58,6 +58,7 @@ pub(crate) async fn count(
     let model = route.model.as_deref().unwrap_or(&outline.params.model);
     let found = pipeline::resolve_allowed_model(app, &caller, model)?;
     context.pool = Some(found.pool.label.clone());
+    state_access::check(app, &caller, wire, &body).await?;
     let tokens = prompt_tokens::count(&Arc::new(outline), &body, found.pool.tokenizer).await?;
     let mut response = Response::new(Body::from(dialects::token_count_body(wire, tokens)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));

@@ -31,6 +31,7 @@ mod scaler;
 mod server;
 mod settlement;
 mod sockets;
+mod state_access;
 mod stream_keepalive;
 #[cfg(test)]
 mod tests;

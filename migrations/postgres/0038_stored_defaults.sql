@@ -16,6 +16,13 @@ ON CONFLICT DO NOTHING;
 UPDATE api_keys SET secret_private = 1
 WHERE secret_private IS NULL AND substr(origin, 1, 7) IN ('sign-in', 'issuer:') AND coalesce(creator_role, '') <> 'team_lead';
 
+-- Who created each piece of provider-side state. `fingerprint` is a hash of its ID. An empty owner means everyone.
+CREATE TABLE IF NOT EXISTS state_owners (
+    fingerprint BIGINT NOT NULL,
+    owner       TEXT NOT NULL,
+    PRIMARY KEY (fingerprint, owner)
+);
+
 DROP VIEW IF EXISTS callers_with_regions;
 DROP VIEW IF EXISTS callers_with_people;
 DROP VIEW IF EXISTS callers_with_suspension;

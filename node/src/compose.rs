@@ -192,6 +192,7 @@ impl Node {
         let database = identity.database();
         Shipper::new(journal, database.clone()).start(jobs);
         app.start_guardrail_count_job();
+        app.state_owners.start(jobs);
         app.activity.rejections.clone().start(jobs, database.clone());
         start_retention(jobs, database.clone(), kept.0);
         start_decision_cleanup(jobs, database.clone(), kept.1);

@@ -3,6 +3,7 @@
 
 mod provider;
 mod provider_state;
+mod state_owners;
 
 use crate::rig::app;
 use reqwest::Method;

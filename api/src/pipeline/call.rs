@@ -2,8 +2,8 @@
 //! next step that `verdict.rs` chooses.
 
 mod field_rejection;
-mod origin_recorder;
 mod send;
+mod state_recorder;
 mod state_rejection;
 
 use super::call_setup::FailedCall;
@@ -27,8 +27,8 @@ use engine::routing::circuits::Probe;
 use engine::upstream::attempts::{ChosenTarget, FinalFailure, ResendReason};
 use engine::upstream::send_gate::GateStatus;
 use engine::upstream::{Checkout, ErrorClass, UpstreamResponse};
-use origin_recorder::record_origin;
 use send::{PreparedCall, SentCall, send};
+use state_recorder::Recorder;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -151,9 +151,8 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
             if let Some(repair) = request.attempts.field_repair(&chosen.target).filter(|_| is_success) {
                 chosen.target.health.record_repair(repair);
             }
-            if is_success && let Some((origin, accepted)) = request.attempts.response_origin(&chosen.target) {
-                Box::pin(record_origin(app, request.caller.key_id(), origin, accepted, &mut upstream_response, &terms))
-                    .await;
+            if is_success && let Some(recorder) = Recorder::new(app, &mut request, &chosen.target, terms.upstream) {
+                Box::pin(recorder.record(app, &mut upstream_response, &terms)).await;
             }
             terms.cache = take_cache_step(&mut request, &chosen);
             terms.socket_call = request.is_on_socket().then(|| socket_call_info(&request, &chosen));

@@ -134,6 +134,7 @@ impl Conversation {
         let route = Route::from_kind(&REALTIME);
         let body = Bytes::from(format!(r#"{{"model":{},"response":{event}}}"#, json!(self.route.model)));
         let outline = Arc::new(dialects::parse_outline(&route, &body)?);
+        crate::state_access::check(app, &caller, route.wire, &body).await?;
         let mut context = RequestContext::new(self.context.arrival(), Family::Openai);
         let screen_params = (&caller, self.route.resolved.pool.tokenizer, screen);
         let (outline, changed, _) =

@@ -3,11 +3,13 @@
 
 mod references;
 mod rejection;
+mod state_ids;
 
 pub use model_types::Fingerprint;
 pub(crate) use references::contains_reference;
 pub use references::{RequestReferences, ResponseReferences};
 pub use rejection::StateRejection;
+pub use state_ids::{Claim, CreatedState, StateKind, UsedState};
 
 use crate::fields::JsonNode;
 use crate::json;

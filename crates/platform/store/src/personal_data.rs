@@ -106,6 +106,7 @@ pub const DATA_STORES: &[DataStore] = &[
             "roles",
             "spent_elsewhere",
             "state_origins",
+            "state_owners",
             "stats_levels",
             "stats_start",
             "team_ancestors",

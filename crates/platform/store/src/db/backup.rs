@@ -50,8 +50,8 @@ const TABLES: [(&str, &str); 27] = [
     ("scim_members", "group_id, member_id"),
     ("outbox", "id"),
 ];
-/// A table that 0.3.0 does not restore, so it cannot be in [`TABLES`].
-const BUDGET_REQUESTS: &str = "budget_requests";
+/// The tables that 0.3.0 does not restore, so they cannot be in [`TABLES`].
+const NEWER_TABLES: [&str; 2] = ["budget_requests", "state_owners"];
 /// The columns that the database fills. `summed` exists only in SQLite, where it tells a trigger to skip a record.
 const GENERATED_COLUMNS: [(&str, &str); 2] = [("outbox", "id"), ("usage_entries", "summed")];
 
@@ -115,7 +115,7 @@ impl std::fmt::Debug for RowSnapshot {
 impl RowSnapshot {
     /// Writes all tables that belong in a backup, and returns the writer. Only a few batches of rows are in memory.
     pub async fn write_all<W: Write + Send + 'static>(self, writer: W) -> Result<W, DumpError> {
-        let mut more = vec![BUDGET_REQUESTS];
+        let mut more = NEWER_TABLES.to_vec();
         if let DbTransaction::Sqlite(_) = self.0 {
             more.extend(history::TABLES);
         }
@@ -257,7 +257,7 @@ impl RowBuffer {
     async fn for_table(tx: &mut DbTransaction, head: TableHeader) -> Result<Self, RestoreError> {
         let TableHeader { table, columns: column_names } = head;
         let newer = |column: &str| RestoreError::Newer { table: table.clone(), column: column.to_owned() };
-        let mut known = TABLES.into_iter().map(|(table, _)| table).chain([BUDGET_REQUESTS]).chain(history::TABLES);
+        let mut known = TABLES.into_iter().map(|(table, _)| table).chain(NEWER_TABLES).chain(history::TABLES);
         let known = known.find(|known| *known == table).ok_or_else(|| newer("*"))?;
         // Column names are interpolated into the statement, so they come from this database and never from the backup.
         let mut present = columns(tx, known).await?;

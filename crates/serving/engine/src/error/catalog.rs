@@ -168,7 +168,7 @@ pub const ERROR_CODES: &[ErrorCode] = &[
     ErrorCode {
         code: "not_found",
         status: 404,
-        meaning: "The response, file or batch does not exist.",
+        meaning: "The object does not exist, or belongs to another caller.",
         action: "Do not retry. Check the ID.",
     },
     ErrorCode {

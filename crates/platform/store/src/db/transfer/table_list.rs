@@ -3,7 +3,7 @@
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-pub(super) const TABLES: [&str; 75] = [
+pub(super) const TABLES: [&str; 76] = [
     "teams",
     "users",
     "more_teams",
@@ -40,6 +40,7 @@ pub(super) const TABLES: [&str; 75] = [
     "mcp_tokens",
     "mcp_sessions",
     "state_origins",
+    "state_owners",
     "config_plans",
     "config_plan_steps",
     "audit_events",
