@@ -3,6 +3,7 @@
 use crate::realtime_route::RealtimeRoute;
 use engine::app::App;
 use engine::error::Error;
+use engine::routing::destinations::{Restrictions, allow_target};
 use engine::routing::{Pool, ResolvedModel};
 use std::sync::Arc;
 use store::identity::Caller;
@@ -33,27 +34,19 @@ impl ModelNames {
     pub(crate) fn as_strs(&self) -> [&str; 3] {
         self.0.each_ref().map(AsRef::as_ref)
     }
-
-    fn is_allowed_for(&self, caller: &Caller) -> bool {
-        let [name, resolved, _] = self.as_strs();
-        caller.models.allows(name) || caller.models.allows(resolved)
-    }
 }
 
 /// Resolves the model name `model` to the pool of targets that serves it, and checks that the caller may use the model.
 pub(crate) fn resolve_allowed_model(app: &App, caller: &Caller, model: &str) -> Result<ResolvedModel, Error> {
     let found = app.pools.find(model).ok_or_else(|| Error::UnknownModel { model: model.to_owned() })?;
-    if !caller.models.allows(model) && !caller.models.allows(&found.model) {
-        return Err(Error::ModelNotAllowed { model: model.to_owned() });
-    }
+    Restrictions::of(caller).check_lists(&app.pools, &found).map_err(|denial| denial.to_error(caller, model))?;
     Ok(found)
 }
 
 /// Returns whether any restriction on this caller depends on which model serves the request, such as a model
 /// allow-list, a region or a budget. If so, the upstream must not be allowed to choose a different model.
 pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
-    !caller.models.is_empty()
-        || caller.regions().is_some()
+    !Restrictions::of(caller).is_empty()
         || caller.pass.is_some()
         || caller.model_quota_limits().next().is_some()
         // The request is charged at the requested model's price.
@@ -77,7 +70,9 @@ pub(crate) fn check_secondary_model(app: &App, caller: &Caller, name: &str) -> R
     if models.is_empty() || app.pools.find(name).is_some() {
         models.push(ModelNames::resolve(app, name));
     }
-    if caller.models.allows(name) || models.iter().any(|model| model.is_allowed_for(caller)) {
+    let restrictions = Restrictions::of(caller);
+    let is_allowed = |name: &str| restrictions.check_name(&app.pools, name).is_ok();
+    if is_allowed(name) || models.iter().any(|model| is_allowed(model.as_strs()[1])) {
         Ok(models)
     } else {
         Err(Error::ModelNotAllowed { model: name.to_owned() })
@@ -96,10 +91,6 @@ pub(crate) fn check_realtime_route(app: &App, caller: &Caller, line: &RealtimeRo
         code: "target_removed",
         problem: "The target that served this session was removed or changed. Open a new connection.".to_owned(),
     })?;
-    match caller.regions() {
-        Some(regions) if !target.is_in_regions(regions, &line.resolved.model) => {
-            Err(Error::OutsideRegions { regions: regions.join(", ") })
-        }
-        _ => Ok(requested),
-    }
+    allow_target(&app.pools, caller, &line.resolved, &target).map_err(|denial| denial.to_error(caller, &line.model))?;
+    Ok(requested)
 }

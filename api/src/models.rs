@@ -131,48 +131,27 @@ pub(crate) async fn retrieve(
     let caller =
         credential::authenticate(&app.identity, headers, uri, RouteGroup::Models, context.arrival.client).await?;
     context.caller = Some(caller.clone());
-    let unknown = || Error::UnknownModel { model: id.to_owned() };
-    if let Some(pool) = find_allowed_pool(app, &caller, id) {
-        let limits = app.limit_status.limits(&pool.label).unwrap_or(pool.limits);
-        return Ok(json_response(StatusCode::OK, &model_view(context.family, id, &pool, limits)));
-    }
     // A name that a wildcard pool serves is also a model, although it cannot be listed.
-    let found = app.pools.find(id).filter(|_| caller.models.allows(id)).ok_or_else(unknown)?;
-    Ok(json_response(StatusCode::OK, &model_view(context.family, id, &found.pool, found.pool.limits)))
+    let pool = usable_pool(app, &caller, id).ok_or_else(|| Error::UnknownModel { model: id.to_owned() })?;
+    let limits = app.limit_status.limits(&pool.label).unwrap_or(pool.limits);
+    Ok(json_response(StatusCode::OK, &model_view(context.family, id, &pool, limits)))
 }
 
-/// Returns the model names to list for an API key, each with its pool. They are the allowed models and aliases, plus
-/// names in the key's allow-list that are served only through a wildcard pattern.
+/// Returns the model names to list for an API key, each with its pool. They are the usable models and aliases, plus
+/// names in the key's model lists that are served only through a wildcard pattern.
 ///
 /// Patterns are omitted, because a menu built from this list would offer them as models.
 fn visible_models(app: &App, caller: &Caller) -> BTreeMap<Arc<str>, Arc<Pool>> {
-    let is_name = |name: &str| !name.contains('*');
-    let pools = app.pools.all().into_iter();
-    let pools = pools.filter(|pool| is_name(&pool.label) && caller.models.allows(&pool.label));
-    let mut models: BTreeMap<_, _> = pools.map(|pool| (pool.label.clone(), pool)).collect();
-    for name in caller.models.iter().filter(|name| is_name(name)) {
-        if let Some(found) = app.pools.find(name) {
-            models.entry(name.into()).or_insert(found.pool);
-        }
-    }
-    for (alias, stands_for) in app.pools.aliases().iter() {
-        if let Some(pool) = alias_pool(app, caller, alias, stands_for) {
-            models.insert(alias.clone(), pool);
-        }
-    }
-    models
+    let aliases = app.pools.aliases();
+    let labels = app.pools.all().into_iter().map(|pool| pool.label.clone());
+    let listed = caller.model_lists().flat_map(|list| list.iter()).map(Arc::from);
+    let names = labels.chain(listed).filter(|name| !name.contains('*')).chain(aliases.keys().cloned());
+    names.filter_map(|name| usable_pool(app, caller, &name).map(|pool| (name, pool))).collect()
 }
 
-/// Returns the pool of targets that serves the model or alias named `id`. Returns `None` if the name does not exist or
-/// the caller may not use it.
-fn find_allowed_pool(app: &App, caller: &Caller, id: &str) -> Option<Arc<Pool>> {
-    let alias = app.pools.aliases().get(id).and_then(|stands_for| alias_pool(app, caller, id, stands_for));
-    alias.or_else(|| app.pools.get(id).filter(|_| caller.models.allows(id)))
-}
-
-fn alias_pool(app: &App, caller: &Caller, alias: &str, stands_for: &str) -> Option<Arc<Pool>> {
-    let may = caller.models.allows(alias) || caller.models.allows(stands_for);
-    app.pools.find(alias).filter(|_| may).map(|found| found.pool)
+/// Returns the pool of targets that serves the model or alias `name`, if the caller can use it.
+fn usable_pool(app: &App, caller: &Caller, name: &str) -> Option<Arc<Pool>> {
+    app.pools.find(name).filter(|found| app.can_use_model(caller, found)).map(|found| found.pool)
 }
 
 fn model_view<'a>(family: Family, id: &'a str, pool: &'a Pool, limits: PoolLimits) -> ModelView<'a> {

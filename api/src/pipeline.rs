@@ -47,13 +47,14 @@ use axum::body::Body;
 use bytes::Bytes;
 use call::call;
 use connect::{Renewal, RequestToRenew, renew_admission};
+use dialects::conversation::CreatedState;
 use dialects::endpoints::{Attachments, RequestEncoding};
 use dialects::request_outline::RequestOutline;
 use dialects::{Route, Wire};
 use engine::admission::session_names::RequestedSession;
 use engine::admission::{AdmissionPermit, Session};
 use engine::app::App;
-use engine::error::Error;
+use engine::error::{Error, envelope};
 use engine::request::body::{ParsingCost, Upload};
 use engine::request::context::RequestContext;
 use engine::resources::blocking_work::is_large;
@@ -131,6 +132,8 @@ struct ParsedRequest {
     /// The result of the response cache lookup: a hit to serve, or a miss whose response will be stored. `None` if the
     /// request does not use the cache.
     cache: Option<Box<CacheStep>>,
+    /// The reader for the provider-side state that the response creates, if it can create any.
+    created_state: Option<Box<CreatedState>>,
 }
 
 /// Returns the size of a request's non-text input: its uploaded files, or the conversation history that the provider
@@ -341,12 +344,15 @@ fn disconnected() -> Response<Body> {
 /// outcome in the metrics.
 fn respond_with_failure(
     app: &App,
-    failed: FinalFailure,
+    mut failed: FinalFailure,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
     context.attempt.was_sent = failed.outcome.is_some();
     if let Some(outcome) = failed.outcome {
         app.metrics.record_outcome(outcome);
+    }
+    if let (Ok(response), Some(skipped)) = (&mut failed.response, &context.attempt.skipped_fallbacks) {
+        envelope::add_note(response, skipped);
     }
     failed.response.map(|response| response.map(Body::from))
 }

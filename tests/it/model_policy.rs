@@ -65,9 +65,7 @@ async fn firewall_rules_follow_aliases_patterns_fallbacks_and_larger_models() {
     assert_eq!((reply.status, take_received(&app)), (200, json!([["masked", false]])));
     assert!(reply.text().starts_with("Contact <EMAIL_"), "{}", reply.text());
 
-    let primary_only = client_with(&app, json!({"name": "primary-only", "models": ["down"]})).await;
-    assert_eq!(chat(&primary_only, "masked", "hi").await.status, 403);
-    let reply = chat(&primary_only, "down", EMAIL).await;
+    let reply = chat(&app.client, "down", EMAIL).await;
     assert_eq!((reply.status, take_received(&app)), (200, json!([["down", true], ["masked", false]])));
     assert!(reply.text().starts_with("Contact <EMAIL_"), "{}", reply.text());
 }

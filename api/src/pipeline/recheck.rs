@@ -9,7 +9,8 @@ use crate::{credential, model_policy};
 use engine::app::App;
 use engine::error::Error;
 use engine::request::context::RequestContext;
-use engine::routing::{Pool, ResolvedModel};
+use engine::routing::destinations::{Restrictions, allow_target};
+use engine::routing::{Pool, ResolvedModel, Target};
 use engine::upstream::attempts::ChosenTarget;
 use http::{HeaderMap, Uri};
 use ledger::model::TenantLimits;
@@ -116,7 +117,11 @@ fn has_same_rules(app: &App, request: &ParsedRequest, requested: &ResolvedModel,
     let current = &request.estimate.resolved;
     is_same(&request.original.requested.pool, &requested.pool)
         && app.pools.find(&current.model).is_none_or(|now| is_same(&current.pool, &now.pool))
-        && (request.estimate.rules.is_none() || request.caller.models.iter().eq(earlier.models.iter()))
+        && (request.estimate.rules.is_none() || model_lists(&request.caller) == model_lists(earlier))
+}
+
+fn model_lists(caller: &Caller) -> Vec<Vec<&str>> {
+    caller.model_lists().map(|list| list.iter().collect()).collect()
 }
 
 /// Authenticates the request again and returns its caller with up-to-date permissions. If the stores that contain API
@@ -155,18 +160,18 @@ fn is_requested_or_fallback(request: &ParsedRequest, requested: &ResolvedModel) 
 /// was before its permissions were reloaded.
 fn is_target_allowed(app: &App, request: &ParsedRequest, chosen: &ChosenTarget, earlier: &Caller) -> bool {
     let ParsedRequest { caller, estimate, .. } = request;
+    let is_allowed = |target: &Target| allow_target(&app.pools, caller, &estimate.resolved, target).is_ok();
     if request.is_cached() {
-        return caller.regions() == earlier.regions();
+        // The cache does not record which target produced a response.
+        return caller.regions() == earlier.regions()
+            && Restrictions::of(caller).check_lists(&app.pools, &estimate.resolved).is_ok();
     }
     if chosen.target.supplier.is_some() {
-        return caller.regions() == earlier.regions()
+        return is_allowed(&chosen.target)
             && app.marketplace.denial_reason(caller).is_none()
             && app.pools.find(&estimate.resolved.model).is_some_and(|found| found.pool.has_marketplace_target);
     }
-    let current = app.pools.current_target(&estimate.resolved, &chosen.target);
-    current.is_some_and(|target| {
-        caller.regions().is_none_or(|regions| target.is_in_regions(regions, &estimate.resolved.model))
-    })
+    app.pools.current_target(&estimate.resolved, &chosen.target).is_some_and(|target| is_allowed(&target))
 }
 
 /// Stops the request from reading or writing the response cache, because its cache key was computed under a policy that

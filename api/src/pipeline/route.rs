@@ -30,9 +30,7 @@ pub(super) async fn route(
         if let Some(sequence) = estimate.rules.as_mut().and_then(|rules| rules.sequence.take()) {
             attempts.set_sequence(sequence);
         }
-        if let Some(regions) = caller.regions() {
-            attempts.restrict_to_regions(regions, &estimate.resolved, &app.pools);
-        }
+        attempts.restrict(caller, &estimate.resolved, &app.pools);
         let wait_left = wait_until.map_or(*max_wait, |until| until.saturating_duration_since(Instant::now()));
         let max_gateway_wait = app.admission.waits_for_providers().then_some(wait_left);
         let supplier_denial = match outline.kind {
@@ -68,6 +66,7 @@ pub(super) async fn route(
             return Ok(RoutedRequest { request, chosen });
         }
         if !Box::pin(fall_back(app, &mut request, context)).await {
+            context.attempt.skipped_fallbacks = request.attempts.skipped_fallbacks();
             return Err(Box::new(request.attempts.final_failure(Error::UpstreamUnreachable)));
         }
         tracing::debug!(request_id = %context.arrival.id, model = %request.estimate.model, "switching to a fallback model");
@@ -103,8 +102,6 @@ async fn locate_state(app: &App, request: &mut ParsedRequest) {
 
 /// Moves the request to the next fallback model whose policy and context length allow the request. Returns false if no
 /// such model is left.
-///
-/// The fallback need not be in the API key's list of allowed models, because an administrator configured it.
 async fn fall_back(app: &App, request: &mut ParsedRequest, context: &mut RequestContext) -> bool {
     while let Some(model) = request.attempts.next_fallback_model() {
         let Some(resolved) = app.pools.find(&model) else { continue };

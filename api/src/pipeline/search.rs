@@ -14,7 +14,8 @@ use engine::error::{Error, envelope};
 use engine::mcp::search_tool::SearchCall;
 use engine::request::context::RequestContext;
 use engine::resources::blocking_work::scan_off_reactor;
-use engine::routing::{ResolvedModel, Target};
+use engine::routing::Target;
+use engine::routing::destinations::{Restrictions, allow_target};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Response};
 use std::sync::Arc;
@@ -43,11 +44,9 @@ pub(super) async fn redirect(
     }
     let name = outline.params.model.as_str();
     let Ok(requested) = resolve_allowed_model(app, caller, name) else { return Ok(None) };
-    let is_in_regions = |target: &Target, found: &ResolvedModel| {
-        caller.regions().is_none_or(|regions| target.is_in_regions(regions, &found.model))
-    };
-    let outside_regions = || caller.regions().map(|regions| Error::OutsideRegions { regions: regions.join(", ") });
-    let mut targets = requested.pool.targets.iter().filter(|target| is_in_regions(target, &requested));
+    let restrictions = Restrictions::of(caller);
+    let is_allowed = |target: &&Arc<Target>| restrictions.check_region(target, &requested.model).is_ok();
+    let mut targets = requested.pool.targets.iter().filter(is_allowed);
     if targets.any(|target| target.has_web_search(outline.wire, &requested.model)) {
         return Ok(None);
     }
@@ -60,20 +59,18 @@ pub(super) async fn redirect(
     for (model, found) in models {
         // A provider's tool is never translated.
         for target in found.pool.targets.iter().filter(|target| target.passes_through(outline.wire, &found.model)) {
-            denial = match resolve_allowed_model(app, caller, model) {
-                _ if !is_in_regions(target, &found) => outside_regions(),
-                _ if found.model == requested.model => return Ok(None),
+            denial = match allow_target(&app.pools, caller, &found, target) {
+                Ok(_) if found.model == requested.model => return Ok(None),
                 Ok(_) => {
                     return Ok(Some(Redirect::Model(model.as_str().into(), ModelNames::new(name.into(), &requested))));
                 }
-                Err(error) => Some(error),
+                Err(denied) => Some(denied.to_error(caller, model)),
             };
         }
     }
     match settings.search_tool.is_empty() {
         true => denial.map_or(Ok(None), Err),
-        // An MCP server has no known region.
-        false => outside_regions().map_or(Ok(Some(Redirect::Tool)), Err),
+        false => Ok(Some(Redirect::Tool)),
     }
 }
 

@@ -369,6 +369,7 @@ impl Generator<'_> {
         let optional = json!({
             "description": self.pick(&["Wiki", "Search"]),
             "disabled": self.below(2) == 0,
+            "region": self.pick(&["eu", "us-east-1"]),
             "stateful": self.below(2) == 0,
             "timeout_s": 1 + self.below(999),
             "check_interval_s": self.amount(),

@@ -60,6 +60,8 @@ async fn a_search_tool_follows_grants_filters_guardrails_regions_and_the_run_bud
     assert_eq!(reply.json()["candidates"][0]["content"]["parts"][0]["text"], PAGES, "{reply:?}");
     let chat = json!({"model": "m", "messages": [{"role": "user", "content": PAGES}], "web_search_options": {}});
     assert_eq!(app.client.chat_stream(&chat).await.unwrap().text(), PAGES);
+    admin_ok(&app.client, Method::PATCH, "/mcp-servers/web", json!({"region": "eu"})).await;
+    assert_eq!(search(&european, PAGES).await.status, 200);
     server.script(|script| script.call_status = Some(500));
     assert_eq!(search(&app.client, PAGES).await.status, 502);
     assert!(app.upstream.calls().is_empty());

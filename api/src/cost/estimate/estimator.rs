@@ -18,6 +18,7 @@ use engine::admission::Session;
 use engine::app::App;
 use engine::error::{Error, truncate_input};
 use engine::resources::blocking_work::{analyze_off_reactor, off_reactor, scan_off_reactor};
+use engine::routing::destinations::Restrictions;
 use engine::routing::{Pool, ResolvedModel, typical_output};
 use gateway_config::prices::Price;
 use ledger::model::{QuotaKind, QuotaUnit, QuotaWindow, TenantLimits};
@@ -242,7 +243,7 @@ impl Estimator<'_> {
             } else {
                 found.pool.typical_output.tokens()
             };
-            let error = match found.pool.output_max(self.context_tokens(), requested, typical) {
+            let mut error = match found.pool.output_max(self.context_tokens(), requested, typical) {
                 Ok(output) => {
                     return Ok(ContextFit {
                         resolved: found,
@@ -252,13 +253,29 @@ impl Estimator<'_> {
                 }
                 Err(error) => error,
             };
-            let Some(larger) = self.app.pools.larger_context_model(&found).filter(|_| !self.has_pass()) else {
+            let Some(larger) = self.larger_model(&found, &mut error) else {
                 // Agents request the longest output that any model supports, so cap it instead of rejecting.
                 let output_max = found.pool.remaining_output(self.context_tokens()).ok_or(error)?;
                 return Ok(ContextFit { resolved: found, output_max, is_shortened: true });
             };
             found = larger;
         }
+    }
+
+    /// Returns the first model that the caller may use in the chain of larger models after `found`. A model that is
+    /// skipped is named in `too_long`, the error at `found`.
+    fn larger_model(&self, found: &ResolvedModel, too_long: &mut Error) -> Option<ResolvedModel> {
+        let pools = &self.app.pools;
+        let restrictions = Restrictions::of(self.caller);
+        let mut larger = pools.larger_context_model(found).filter(|_| !self.has_pass())?;
+        while let Err(denial) = restrictions.check_model(pools, &larger) {
+            if let Error::ContextLength { skipped: skipped @ None, .. } = too_long {
+                let reason = denial.describe(&larger.model);
+                *skipped = Some(format!("A larger model was skipped, because {reason}.").into());
+            }
+            larger = pools.larger_context_model(&larger)?;
+        }
+        Some(larger)
     }
 
     /// Returns the output tokens per choice to reserve against rate limits, at most `output_max`. A large cap is

@@ -34,7 +34,7 @@ struct KeyFields<'a> {
     /// The API key's ID, if guardrail rules exist for that specific key. Including it keeps the key from sharing cached
     /// responses with keys that have other rules.
     key_with_rules: Option<KeyId>,
-    allowed_models: Vec<&'a str>,
+    allowed_models: Vec<Vec<&'a str>>,
     scopes: Vec<&'static str>,
     regions: Option<&'a [String]>,
     firewall_version: u64,
@@ -87,6 +87,7 @@ pub(super) fn hasher(
         checkout: _,
         origin: _,
         cache: _,
+        created_state: _,
     } = request;
     // Gemini has the model and the stream flag in the path. The other fields always come from the body.
     let RequestParams { model, stream, wants_usage: _, output_max: _, choices: _, thinking_tokens: _, service_tier: _ } =
@@ -98,7 +99,7 @@ pub(super) fn hasher(
         cache_cleared_at: *reset_at,
         team: caller.team(),
         key_with_rules: has_key_rules.then_some(caller.key_id()),
-        allowed_models: caller.models.iter().collect(),
+        allowed_models: caller.model_lists().map(|list| list.iter().collect()).collect(),
         scopes: caller.scopes.names().collect(),
         regions: caller.regions().map(|regions| &regions[..]),
         firewall_version,

@@ -18,9 +18,10 @@ use engine::observability::traces::TRACEPARENT;
 use engine::request::context::RequestContext;
 use engine::routing::Target;
 use engine::routing::circuits::Probe;
+use engine::routing::destinations::allow_target;
 use engine::upstream::attempts::ChosenTarget;
 use engine::upstream::send_gate::GateStatus;
-use engine::upstream::{self, Checkout, Destination, Payload, UpstreamResponse};
+use engine::upstream::{self, Checkout, Payload, UpstreamResponse};
 use gateway_config::prices::Price;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response};
@@ -170,6 +171,12 @@ async fn transmit(
     until: Instant,
 ) -> Result<UpstreamResponse, Error> {
     let Message { path, mut headers, body, checkout } = message;
+    let ParsedRequest { caller, estimate, .. } = request;
+    let target = allow_target(&app.pools, caller, &estimate.resolved, target).map_err(|denial| {
+        // Routing skips such a target, so the caller's permissions or an alias have just changed.
+        call.gate().exclude_failure();
+        denial.to_error(caller, &estimate.model)
+    })?;
     if request.is_on_socket() {
         let memory = app.body_limits.memory.response_buffer_reservation(request.caller.key_id());
         return Box::pin(app.client.open_socket((target, &path), headers, call.gate(), until, memory)).await;
@@ -181,8 +188,8 @@ async fn transmit(
         }
         None => body.into(),
     };
-    let destination = Destination { target, replica: request.attempts.replicas.current.as_deref() };
-    app.client.send((destination, checkout), &path, headers, payload, call.gate(), until).await
+    let replica = request.attempts.replicas.current.as_deref();
+    app.client.send((target, replica, checkout), &path, headers, payload, call.gate(), until).await
 }
 
 /// Reports the call's replica as unreachable if no connection to it could be opened.

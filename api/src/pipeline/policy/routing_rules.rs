@@ -11,6 +11,7 @@ use engine::app::App;
 use engine::error::Error;
 use engine::request::context::RequestContext;
 use engine::resources::blocking_work::{analyze_off_reactor, scan_off_reactor};
+use engine::routing::destinations::Restrictions;
 use engine::routing::price_lookup::comparison_cost;
 use engine::routing::rules::{ModelRouting, Obstacle, Rule, RuleInput, Verdict};
 use engine::routing::{OrderInput, Pool, ResolvedModel, Target};
@@ -148,8 +149,7 @@ impl Walk<'_> {
         let input = RuleInput {
             key: Some((caller.key_id(), &caller.key_name)),
             team: caller.team().map(|id| (id, team_name.as_deref().unwrap_or_default())),
-            models: &caller.models,
-            regions: caller.regions().map(|regions| &regions[..]),
+            restrictions: &Restrictions::of(caller),
             tag: context.content.tag.as_ref().ok().and_then(Option::as_deref),
             endpoint: request.outline.kind.map_or(text_endpoint, |kind| kind.name),
             input_tokens,

@@ -49,6 +49,11 @@ impl Target {
 }
 
 impl Location {
+    /// Returns the location of a server that is not a cloud's model endpoint. An empty `region` is unknown.
+    pub fn from_label(region: &str) -> Self {
+        Self { cloud: Auth::Key, region: region.to_owned(), is_known: !region.is_empty(), ..Self::default() }
+    }
+
     /// Returns the cloud whose official model endpoint is `host`, or `None` for any other host.
     pub(crate) fn cloud_for_host(host: &str) -> Option<Auth> {
         parse_cloud_host(host).map(|(cloud, _)| cloud)

@@ -13,6 +13,7 @@ use engine::error::{Error, envelope};
 use engine::request::batch_line::{BatchLine, RecordedUsage};
 use engine::request::context::{Arrival, RequestContext};
 use engine::routing::Target;
+use engine::routing::destinations::Denial;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::header::RETRY_AFTER;
@@ -162,11 +163,14 @@ async fn run_attempt(
     work.check_scope(&caller)?;
     line.checked = CheckedPolicy::current(app, &caller);
     if line.target.is_some() && slot.state().provider_batch_id.is_none() {
-        if caller.regions().is_some() {
+        // The target must be at least as recent as `line.checked`.
+        line.target = provider_batch::target_for(&slot).ok().flatten();
+        let allowed = line.target.as_ref().and_then(|target| provider_batch::allow_service(work, &caller, target));
+        // The pipeline rejects a line whose model is not allowed.
+        if matches!(allowed, Some(Err(Denial::OutsideRegions))) {
+            line.target = None;
             provider_batch::fall_back_to_local(work, "the team is restricted to specific regions").await;
         }
-        // The target must be at least as recent as `line.checked`.
-        line.target = provider_batch::target_for(&slot).ok().flatten().filter(|_| caller.regions().is_none());
     }
     line.session = app.admission.batch_session(&caller, &work.batch).await?;
     if let Some(found) = line.target.as_ref().and_then(|_| app.pools.find(&work.batch.model)) {

@@ -14,6 +14,7 @@ use base::clock::HOUR_US;
 use bytes::Bytes;
 use engine::App;
 use engine::routing::Target;
+use engine::routing::destinations::{Allowed, BatchService, Denial, allow_batch_service};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, WeakShared};
 use gateway_config::prices::ServiceClass;
@@ -69,9 +70,9 @@ pub(crate) fn eligible_target(
         && found.pool.routing.is_none()
         && input::route_for_endpoint(&batch.params.endpoint)?.kind.is_none()
         && batch.params.expires_at - batch.created_at >= WINDOW_US_MIN
-        // The lines would occupy all concurrency slots for hours, and the region in which a batch API runs is unknown.
+        // The lines would occupy all concurrency slots for hours.
         && tenants.iter().all(|limits| limits.concurrent.is_none())
-        && caller.regions().is_none();
+        && allow_batch_service(&shared.app.pools, caller, &found, target).is_ok();
     (is_cheaper && is_possible).then(|| target.name.to_string())
 }
 
@@ -105,6 +106,16 @@ pub(crate) fn target_for(slot: &LineSlot) -> Result<Option<Arc<Target>>, TargetG
     let is_named = |target: &&Arc<Target>| Some(&*target.name) == progress.service.as_deref();
     let target = found.pool.targets.iter().find(is_named).filter(|target| target.may_have_batch_service());
     target.cloned().map(Some).ok_or(TargetGone)
+}
+
+/// Checks that the batch API of `target` may receive the lines of `work`. Returns `None` if the model no longer exists.
+pub(crate) fn allow_service<'a>(
+    work: &BatchWork,
+    caller: &Caller,
+    target: &'a Target,
+) -> Option<Result<Allowed<BatchService<'a>>, Denial>> {
+    let pools = &work.shared.app.pools;
+    Some(allow_batch_service(pools, caller, &pools.find(&work.batch.model)?, target))
 }
 
 type PendingResponses = WeakShared<BoxFuture<'static, Arc<LineResponses>>>;
@@ -236,7 +247,8 @@ impl BatchSubmitter {
             }
         }
         let gathered = std::mem::take(&mut *self.queued.lock());
-        let current = work.caller().await.ok().map(|caller| CheckedPolicy::current(&work.shared.app, &caller));
+        let caller = work.caller().await.ok();
+        let current = caller.as_ref().map(|caller| CheckedPolicy::current(&work.shared.app, caller));
         let (gathered, outdated): (Vec<_>, Vec<_>) =
             gathered.into_iter().partition(|line| current.as_ref() == Some(&line.checked));
         for line in outdated {
@@ -244,20 +256,22 @@ impl BatchSubmitter {
             let _ = line.policy_changed.send(());
         }
         let Some(target) = gathered.last().map(|line| line.target.clone()) else { return };
+        let Some(Ok(service)) = caller.and_then(|caller| allow_service(&work, &caller, &target)) else { return };
         let mut by_path: BTreeMap<String, Vec<QueuedLine>> = BTreeMap::new();
         let may_go = work.progress.borrow().service_in_use().is_some() && !work.closing.is_cancelled();
         for line in gathered.into_iter().filter(|line| may_go && line.slot.set_stage(Stage::Submitting)) {
             by_path.entry(line.path.clone()).or_default().push(line);
         }
         for (path, lines) in by_path {
-            submit(&work, &target, &path, lines).await;
+            submit(&work, service, &path, lines).await;
         }
     }
 }
 
-async fn submit(work: &BatchWork, target: &Target, path: &str, lines: Vec<QueuedLine>) {
+async fn submit(work: &BatchWork, service: Allowed<BatchService<'_>>, path: &str, lines: Vec<QueuedLine>) {
+    let target = service.target;
     let bodies: Vec<(u64, Bytes)> = lines.iter().map(|line| (line.slot.line.number, line.body.clone())).collect();
-    let id = match BatchApiClient::new(work, target).create(path, &bodies).await {
+    let id = match BatchApiClient::new(work, target).create(service, path, &bodies).await {
         Ok(id) => id,
         Err(reason) => return fall_back_to_local(work, &reason).await,
     };

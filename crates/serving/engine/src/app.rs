@@ -26,8 +26,9 @@ use crate::request::rejected_requests::RejectedRequests;
 use crate::resources::count_allowance::CountAllowances;
 use crate::resources::overload::Overload;
 use crate::routing::circuits::Circuits;
+use crate::routing::destinations::allow_target;
 use crate::routing::replicas::Replicas;
-use crate::routing::{BadPool, Pools};
+use crate::routing::{BadPool, Pools, ResolvedModel};
 use crate::screening::Firewall;
 use crate::screening::counts::{CountWriter, Counts};
 use crate::screening::services::Services;
@@ -53,8 +54,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use store::identity::Identity;
+use store::identity::{Caller, Identity};
 use store::state_origins::StateOrigins;
+use store::state_owners::StateOwners;
 use store::usage::{Journal, RequestIds};
 use tokio::time::Instant;
 
@@ -165,6 +167,8 @@ pub struct App {
     pub conversations: EncryptedConversations,
     /// The records of which target created each piece of provider-side state.
     pub state_origins: StateOrigins,
+    /// The teams that own provider-side state.
+    pub state_owners: StateOwners,
     /// The recording of prompts and responses.
     pub capture: Capture,
     pub traces: Traces,
@@ -292,6 +296,7 @@ impl App {
             capture: Capture::new(config, place, &parts.identity, &client, parts.metrics.registry())?,
             conversations: EncryptedConversations::new(parts.identity.clone(), firewall.clone()),
             state_origins: StateOrigins::new(parts.identity.clone()),
+            state_owners: StateOwners::new(parts.identity.clone()),
             identity: parts.identity,
             journal: parts.journal,
             limit_status: parts.limit_status,
@@ -377,6 +382,14 @@ impl App {
     pub fn set_model_loader(&self, loader: ModelLoader) {
         // The callback is set only once, at startup.
         let _ = self.model_loader.set(loader);
+    }
+
+    /// Returns whether the model `found` has a target that may serve `caller`.
+    pub fn can_use_model(&self, caller: &Caller, found: &ResolvedModel) -> bool {
+        found.pool.targets.iter().any(|target| {
+            allow_target(&self.pools, caller, found, target).is_ok()
+                && (!target.is_marketplace() || self.marketplace.denial_reason(caller).is_none())
+        })
     }
 
     /// Fetches the cluster's latest model list, in case a recently added model has not reached this node yet.

@@ -44,6 +44,8 @@ pub enum Error {
         prompt: u64,
         /// The number of output tokens that the request asks for.
         output: u64,
+        /// The sentence that names a larger model that the caller may not use.
+        skipped: Option<Box<str>>,
     },
     /// The request has no credentials.
     #[error("No API key was provided. Send your key in the `Authorization: Bearer KEY` header.")]
@@ -156,10 +158,10 @@ pub enum Error {
         /// The requested response ID.
         id: String,
     },
-    /// The caller has no such file or batch.
+    /// The caller has no such file, batch or provider-side state.
     #[error("No {object_type} with ID \"{}\" was found.", truncate_input(id))]
     UnknownObject {
-        /// The type of the requested object: `file` or `batch`.
+        /// The type of the requested object, such as `file` or `batch`.
         object_type: &'static str,
         /// The requested object ID.
         id: String,
@@ -189,6 +191,9 @@ pub enum Error {
     /// Stored responses are unavailable.
     #[error("Stored responses are temporarily unavailable. Try again in 1 s.")]
     ResponsesUnavailable,
+    /// The owners of the provider-side state that a request uses cannot be read.
+    #[error("Access to this request's items, containers and files cannot be checked right now. Try again in 1 s.")]
+    StateOwnersUnavailable,
     /// This node has not loaded the cluster's guardrail rules yet, or an external guardrail that the rules use is not
     /// responding.
     #[error("Guardrails are temporarily unavailable, so the content could not be checked. Try again later.")]
@@ -445,6 +450,11 @@ impl Error {
         }
     }
 
+    /// Returns the sentence that names the larger model that would have prevented this error.
+    pub(crate) fn skipped_model(&self) -> Option<&str> {
+        if let Self::ContextLength { skipped, .. } = self { skipped.as_deref() } else { None }
+    }
+
     /// Returns the time until a retry might succeed, if known.
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
@@ -464,6 +474,7 @@ impl Error {
             | Self::IdempotencyUnavailable
             | Self::ReplayCheckUnavailable
             | Self::ResponsesUnavailable
+            | Self::StateOwnersUnavailable
             | Self::BatchesUnavailable { .. }
             | Self::JournalUnavailable
             | Self::UploadWriteFailed

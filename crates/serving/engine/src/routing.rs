@@ -9,6 +9,7 @@ pub mod cloud;
 mod cloud_settings;
 pub mod confirmation;
 pub mod credential;
+pub mod destinations;
 mod failures;
 mod home_target;
 mod latency_averages;
@@ -284,7 +285,7 @@ impl Pool {
         let output = requested.unwrap_or_else(|| self.default_output.unwrap_or(typical_output).min(left.max(1)));
         if output > left {
             let needed = prompt.saturating_add(output);
-            return Err(Error::ContextLength { limit: context_max, needed, prompt, output });
+            return Err(Error::ContextLength { limit: context_max, needed, prompt, output, skipped: None });
         }
         Ok(output)
     }

@@ -43,6 +43,8 @@ use crate::admission::Admission;
 use crate::error::Error;
 use crate::resources::memory::BodyMemory;
 use crate::routing::credential::Credential;
+use crate::routing::destinations::Allowed;
+use crate::routing::replicas::Replica;
 use crate::routing::{Pool, Target, TargetLocation, pacing};
 use address::join_url;
 use exchange::Exchange;
@@ -120,7 +122,20 @@ impl Client {
     /// - Returns [`Error::UpstreamInterrupted`] if the connection breaks.
     /// - Returns [`Error::UpstreamClosed`] if the upstream closed the connection as the request was sent.
     /// - Returns [`Error::UpstreamTimeout`] if no response arrives in time.
-    pub async fn send(
+    pub fn send<'a>(
+        &'a self,
+        (target, replica, checkout): (Allowed<&'a Target>, Option<&'a Replica>, Option<Checkout>),
+        path: &'a str,
+        headers: HeaderMap,
+        body: Payload,
+        gate: SendGate,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<UpstreamResponse, Error>> {
+        self.send_to((Destination { target: target.get(), replica }, checkout), path, headers, body, gate, deadline)
+    }
+
+    /// Sends a request like [`Self::send`]. Health checks call this directly, because they contain no caller's data.
+    async fn send_to(
         &self,
         (destination, checkout): (Destination<'_>, Option<Checkout>),
         path: &str,

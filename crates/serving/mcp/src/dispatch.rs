@@ -132,8 +132,7 @@ pub(crate) async fn close_upstream_sessions(client: &ClientRequest) {
     let app = &client.node.app;
     let all = app.mcp_servers.snapshot();
     let caller = client.upstream_caller(None);
-    let upstreams = all.servers().filter_map(|server| server.upstream().ok());
-    futures_util::future::join_all(upstreams.map(|upstream| app.client.mcp.close_sessions(upstream, &caller))).await;
+    futures_util::future::join_all(all.servers().map(|server| server.close_sessions(&app.client.mcp, &caller))).await;
 }
 
 fn http_error(id: Option<Id>, problem: &Problem) -> Response<Body> {

@@ -5,6 +5,7 @@ use crate::failure::{Problem, UpstreamFailure};
 use crate::guardrails::Guardrails;
 use engine::error::truncate_input;
 use engine::mcp::servers::{CredentialError, McpServer, McpSnapshot, McpTool};
+use engine::routing::destinations::Allowed;
 use mcp_client::{Context, Failure};
 use mcp_protocol::Revision;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ pub(crate) fn find_server<'a>(
     client: &ClientRequest,
     name: &str,
 ) -> Result<&'a Arc<McpServer>, Problem> {
-    all.server(name).filter(|server| !server.access(&client.caller).is_none()).ok_or_else(|| {
+    let server = all.server(name).filter(|server| !server.grants.access(&client.caller).is_none()).ok_or_else(|| {
         let message = format!(
             "MCP server \"{}\" does not exist, or you do not have access to it. Check the URL, or ask an administrator \
              to grant you access.{}",
@@ -31,6 +32,23 @@ pub(crate) fn find_server<'a>(
             shared_secret_hint(client)
         );
         Problem { status: 404, code: "not_found", message }
+    })?;
+    allow(server, client).map(|_| server)
+}
+
+/// Checks that `server`, which the caller has been granted, is in the caller's regions.
+fn allow<'a>(server: &'a McpServer, client: &ClientRequest) -> Result<Allowed<&'a McpServer>, Problem> {
+    server.allow(&client.caller).map_err(|_| {
+        let name = &server.name;
+        let place = match server.location.region() {
+            "" => "states no region".to_owned(),
+            region => format!("is in region {region}"),
+        };
+        let message = format!(
+            "MCP server \"{name}\" {place}, and your team is restricted to other regions. Do not retry. If the server \
+             runs in your team's regions, ask an administrator to run `gateway mcp update {name} --region REGION`."
+        );
+        Problem { status: 403, code: "region_not_allowed", message }
     })
 }
 
@@ -49,8 +67,8 @@ impl<'a> Target<'a> {
             }
             None => all.resolve(name),
         };
-        match found.filter(|(server, tool)| server.access(&client.caller).allows(tool.name())) {
-            Some((server, tool)) => Ok(Self { server, tool: Some(tool) }),
+        match found.filter(|(server, tool)| server.grants.access(&client.caller).allows(tool.name())) {
+            Some((server, tool)) => allow(server, client).map(|_| Self { server, tool: Some(tool) }),
             None => Err(unavailable_tool(all, client, server_name, name)),
         }
     }
@@ -77,7 +95,7 @@ impl<'a> Target<'a> {
         run: Option<[u8; 16]>,
     ) -> Result<(&'a Arc<mcp_client::Server>, Context), Problem> {
         let problem = |error| self.credential_problem(client, error);
-        let upstream = self.server.upstream().map_err(problem)?;
+        let upstream = allow(self.server, client)?.upstream().map_err(problem)?;
         let mut context = Context::new(client.upstream_caller(run), revision, self.server.timeout);
         context.account = client.caller.key_id().0;
         context.personal_token = self.server.personal_token(&client.caller).map_err(problem)?;

@@ -18,7 +18,7 @@ async fn test_model(site: &Site, model: &str) {
 }
 
 #[tokio::test]
-async fn regions_apply_to_runtime_models_and_the_playground_but_not_to_tools_tests_or_capture() {
+async fn regions_apply_to_runtime_models_and_the_playground_but_not_to_tests_or_capture() {
     let site = Site::start().await;
     site.add_model(json!({ "region": "us-east-1" })).await;
     site.send(Method::PATCH, "/teams/legal", json!({ "regions": ["eu"] })).await;
@@ -43,9 +43,9 @@ async fn regions_apply_to_runtime_models_and_the_playground_but_not_to_tools_tes
     content(&site.reader, &served).await;
     assert_eq!(site.captured().await, [served]);
 
-    // A model test sends a fixed prompt, and an MCP server has no region.
+    // A model test sends a fixed prompt.
     test_model(&site, "m").await;
-    let _server = add_server(&site.app.client, "wiki", Generation::Modern, json!({})).await;
+    let _server = add_server(&site.app.client, "wiki", Generation::Modern, json!({ "region": "eu" })).await;
     grant(&site.app.client, "wiki", "team:legal", &[]).await;
     let reply = McpClient::modern(&site.member, "/mcp").call("wiki__echo", json!({ "text": "hello" })).await;
     assert_eq!(reply.text(), "hello");

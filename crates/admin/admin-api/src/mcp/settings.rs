@@ -16,6 +16,10 @@ pub struct McpServerSettings {
     /// A description for users and admins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// The region in which the server processes data: a cloud region or any label, e.g. `eu`. A team that is restricted
+    /// to regions can use only the servers in those regions. An empty string removes the region.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
     /// Whether the server is hidden from all callers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disabled: Option<bool>,

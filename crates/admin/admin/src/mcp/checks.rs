@@ -64,7 +64,7 @@ fn is_due(entry: &ServerEntry, status: &McpServerStatus) -> bool {
 
 /// Checks a server, unless it lacks a secret, and stores the result. Returns notes about nodes that are late.
 pub(crate) async fn check(registry: &Registry, entry: &ServerEntry) -> Result<Vec<String>, StoreError> {
-    let Some(client) = &entry.server.client else { return Ok(Vec::new()) };
+    let Some(client) = &entry.client else { return Ok(Vec::new()) };
     let context = Context::gateway(entry.server.timeout.min(CHECK_TIMEOUT));
     if entry.definition.is_checked_as_user() {
         return check_as_user(registry, entry, client, context).await;

@@ -8,7 +8,7 @@ use crate::error::AdminError;
 use admin_api::Patch;
 use admin_api::mcp::servers::McpSecrets;
 use admin_api::mcp::settings::{McpOAuthClient, McpPersonalTokenSettings, McpServerSettings, McpUserOAuth};
-use gateway_config::{AllowedIps, redact};
+use gateway_config::{AllowedIps, is_host_label, redact};
 use mcp_client::{ClientCredentials, PersonalToken, Server, ServerSettings};
 use reqwest::Url;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +18,7 @@ const NAME_CHARS_MAX: usize = 24;
 const TIMEOUT_S: u64 = 300;
 const CHECK_INTERVAL_S: u64 = 60;
 const DESCRIPTION_CHARS_MAX: usize = 500;
+const REGION_BYTES_MAX: usize = 64;
 const URL_BYTES_MAX: usize = 2_048;
 const TOOL_NAME_BYTES_MAX: usize = 256;
 const HEADERS_MAX: usize = 32;
@@ -239,6 +240,13 @@ fn merge(base: McpServerSettings, update: McpServerSettings) -> Result<McpServer
     if description.chars().count() > DESCRIPTION_CHARS_MAX || description.contains(char::is_control) {
         return Err(AdminError::invalid("description", "must be one line of at most 500 characters"));
     }
+    let region = update.region.or(base.region).filter(|region| !region.is_empty());
+    if region.as_ref().is_some_and(|region| !is_host_label(region) || region.len() > REGION_BYTES_MAX) {
+        return Err(AdminError::invalid(
+            "region",
+            "must have at most 64 lowercase letters, digits and hyphens, e.g. eu",
+        ));
+    }
     let networks = AllowedIps::parse(&update.allowed_networks.or(base.allowed_networks).unwrap_or_default());
     let networks = networks.map_err(|error| AdminError::invalid("allowed_networks", error.to_string()))?;
     let names = update.header_names.or(base.header_names).unwrap_or_default();
@@ -255,6 +263,7 @@ fn merge(base: McpServerSettings, update: McpServerSettings) -> Result<McpServer
     Ok(McpServerSettings {
         url: Some(redact::url(&http_url("url", &url)?)),
         description: (!description.is_empty()).then_some(description),
+        region,
         disabled: update.disabled.or(base.disabled).filter(|is_set| *is_set),
         stateful: update.stateful.or(base.stateful).filter(|is_set| *is_set),
         timeout_s: update.timeout_s.or(base.timeout_s).filter(|seconds| *seconds != TIMEOUT_S),

@@ -23,6 +23,8 @@ pub(crate) struct ServerEntry {
     /// The reason that this node cannot connect to the server, as a clause.
     pub(crate) secret_error: Option<String>,
     pub(crate) server: Arc<McpServer>,
+    /// The connection for checks and sign-ins, or `None` if there is a `secret_error`.
+    pub(crate) client: Option<Arc<Server>>,
     /// The number of encryption keys that this node had. A key that arrives later can make more secrets readable.
     pub(super) key_count: usize,
 }
@@ -57,7 +59,7 @@ impl ServerEntry {
         });
         let settings = definition.client_settings(name);
         // A client contains this node's upstream sessions and access token.
-        let client = previous.and_then(|known| known.server.client.clone());
+        let client = previous.and_then(|known| known.client.clone());
         let client = match client.filter(|client| *client.settings() == settings) {
             Some(client) => client,
             None => Arc::new(Server::new(settings)?),
@@ -83,10 +85,12 @@ impl ServerEntry {
             pending: comparison.iter().flat_map(Comparison::pending_tools).cloned().collect(),
             grants: stored.grants.iter().cloned().collect(),
             personal_tokens: personal_tokens(app, &definition, &stored, &client, &cipher, unchanged),
-            client: secret_error.is_none().then_some(client),
+            location: gateway_config::Location::from_label(definition.settings.region.as_deref().unwrap_or_default()),
+            connection: secret_error.is_none().then(|| client.clone().into()),
             confirmation: engine::routing::confirmation::Confirmation::default(),
         };
-        Ok(Self { stored, definition, comparison, secret_error, server: Arc::new(server), key_count })
+        let client = secret_error.is_none().then_some(client);
+        Ok(Self { stored, definition, comparison, secret_error, server: Arc::new(server), client, key_count })
     }
 
     pub(crate) fn name(&self) -> &str {

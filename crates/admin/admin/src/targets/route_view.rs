@@ -8,6 +8,7 @@ use engine::App;
 use engine::routing::circuits::CircuitStatus;
 use engine::routing::rules::Rule;
 use engine::routing::{ResolvedModel, Target};
+use std::iter::successors;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -25,7 +26,8 @@ pub(crate) fn explain(app: &App, model: &str, request: &SampleRequest) -> RouteE
     }
     let how = if found.pool.label.contains('*') { "is the longest matching pattern" } else { "is an exact match" };
     view.steps.push(format!("model \"{}\" {how}", found.pool.label));
-    if request.key.as_ref().is_some_and(|key| !key.models.allows(model) && !key.models.allows(&found.model)) {
+    let restrictions = request.restrictions();
+    if restrictions.check_lists(&app.pools, &found).is_err() {
         view.steps.push("the API key is not allowed to use this model, so the request fails with 403".to_owned());
         return view;
     }
@@ -35,10 +37,14 @@ pub(crate) fn explain(app: &App, model: &str, request: &SampleRequest) -> RouteE
     let Some(found) = found else { return view };
     let pool = &found.pool;
     if let Some(context_max) = pool.context_max.map(base::format::count) {
-        let beyond = match &pool.larger_model {
-            Some(larger) => format!("is sent to \"{larger}\" if that model has a larger context window"),
-            None => "is rejected with 400 context_length_exceeded".to_owned(),
-        };
+        let mut beyond = "is rejected with 400 context_length_exceeded".to_owned();
+        for larger in successors(app.pools.larger_context_model(&found), |last| app.pools.larger_context_model(last)) {
+            let Err(denial) = restrictions.check_model(&app.pools, &larger) else {
+                beyond = format!("is sent to \"{}\"", larger.model);
+                break;
+            };
+            view.steps.push(format!("a larger model is skipped, because {}", denial.describe(&larger.model)));
+        }
         view.steps.push(format!(
             "the context window is {context_max} tokens (input and output), and a longer request {beyond}"
         ));
@@ -50,6 +56,10 @@ pub(crate) fn explain(app: &App, model: &str, request: &SampleRequest) -> RouteE
             view.steps.push(format!("the fallback \"{name}\" is skipped, because no such model exists"));
             continue;
         };
+        if let Err(denial) = restrictions.check_model(&app.pools, &fallback) {
+            view.steps.push(format!("the fallback \"{name}\" is skipped, because {}", denial.describe(name)));
+            continue;
+        }
         view.steps.push(format!("if no target responds, the request falls back to \"{name}\""));
         let RuleOutcome { found, applied } = request.follow_rules(app, (fallback, Some(pool)), &mut view.steps);
         found.iter().for_each(|found| explain_targets(app, request, (found, applied.last()), &mut view));
@@ -79,7 +89,7 @@ fn explain_targets(
         let target = &pool.targets[number];
         let turns = cycle.iter().filter(|turn| **turn == number).count() as f64;
         let upstream_model = target.upstream_model(model);
-        let is_outside = request.regions().is_some_and(|regions| !target.is_in_regions(regions, model));
+        let is_outside = request.restrictions().check_region(target, model).is_err();
         let outside = is_outside.then(|| "target is outside the team's regions".to_owned());
         view.targets.push(RouteTarget {
             pool: pool.label.to_string(),

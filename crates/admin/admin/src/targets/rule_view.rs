@@ -2,21 +2,20 @@
 
 use base::format::{duration, money};
 use engine::App;
+use engine::routing::destinations::Restrictions;
 use engine::routing::price_lookup::comparison_cost;
 use engine::routing::rules::{Rule, RuleInput, Verdict};
 use engine::routing::{OrderInput, Pool, ResolvedModel, Target};
 use gateway_config::TargetOrder;
-use ledger::model::{TeamId, TenantLimits};
+use ledger::model::TenantLimits;
 use std::sync::Arc;
-use store::identity::{Caller, Owner};
-use store::model_patterns::ModelPatterns;
+use store::identity::Caller;
 
 /// The request that an explanation is about.
 pub(crate) struct SampleRequest {
-    pub(crate) key: Option<Arc<Caller>>,
-    pub(crate) team: Option<Owner>,
-    /// The limits of the key, its user and the team.
-    pub(crate) tenants: Vec<TenantLimits>,
+    /// The given key under the given team. Without a key, it has only the team's rules.
+    pub(crate) caller: Arc<Caller>,
+    pub(crate) has_key: bool,
     pub(crate) tag: Option<String>,
     pub(crate) endpoint: String,
     pub(crate) input_tokens: u64,
@@ -31,13 +30,13 @@ pub(super) struct RuleOutcome {
 }
 
 impl SampleRequest {
-    /// Returns the regions that the request is restricted to.
-    pub(super) fn regions(&self) -> Option<&[String]> {
-        self.team.as_ref().map(|team| &team.regions[..]).filter(|regions| !regions.is_empty())
+    /// Returns the model lists and regions that apply to the request.
+    pub(super) fn restrictions(&self) -> Restrictions<'_> {
+        Restrictions::of(&self.caller)
     }
 
     fn limits(&self, rule: &Rule) -> Option<&TenantLimits> {
-        self.tenants.iter().find(|limits| rule.applies_to(limits.scope))
+        self.caller.tenants.iter().find(|limits| rule.applies_to(limits.scope))
     }
 
     /// Describes the budget that is closest to the rule's threshold.
@@ -65,17 +64,16 @@ impl SampleRequest {
         (mut found, failed): (ResolvedModel, Option<&Pool>),
         steps: &mut Vec<String>,
     ) -> RuleOutcome {
-        let all_models = ModelPatterns::default();
+        let restrictions = self.restrictions();
         let mut excluded = Vec::from_iter(failed.map(|pool| pool.label.clone()));
         let mut applied = Vec::new();
         loop {
             let Some(routing) = &found.pool.routing else { return RuleOutcome { found: Some(found), applied } };
             excluded.push(found.pool.label.clone());
             let input = RuleInput {
-                key: self.key.as_ref().map(|key| (key.key_id(), &*key.key_name)),
-                team: self.team.as_ref().map(|team| (TeamId(team.scope.id), team.name.as_str())),
-                models: self.key.as_ref().map_or(&all_models, |key| &key.models),
-                regions: self.regions(),
+                key: self.has_key.then(|| (self.caller.key_id(), &*self.caller.key_name)),
+                team: self.caller.team().zip(self.caller.team_name()),
+                restrictions: &restrictions,
                 tag: self.tag.as_deref(),
                 endpoint: &self.endpoint,
                 input_tokens: self.input_tokens,

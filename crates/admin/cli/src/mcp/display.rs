@@ -77,6 +77,7 @@ pub(super) fn render_settings(details: &McpServerDetails) -> String {
         ("Scopes", scopes.map(|scopes| list_cell(scopes)).unwrap_or_default()),
         ("Personal tokens", personal.unwrap_or_default()),
         ("Allowed networks", list_cell(settings.allowed_networks.as_deref().unwrap_or_default())),
+        ("Region", settings.region.clone().unwrap_or_default()),
         ("Stateful", settings.stateful.map(|_| "yes".to_owned()).unwrap_or_default()),
         ("Call timeout", seconds(settings.timeout_s)),
         ("Check interval", seconds(settings.check_interval_s)),

@@ -58,6 +58,10 @@ struct SettingsArgs {
     /// Description for users and admins.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
+    /// Region where the server runs: a cloud region such as us-east-1, or your own label such as eu. Teams that are
+    /// restricted to regions can use only the servers in those regions. Pass an empty string to remove the region.
+    #[arg(long)]
+    region: Option<String>,
     /// Whether the server keeps state in its sessions, so that a caller must use one session through all nodes.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     stateful: Option<bool>,
@@ -204,6 +208,7 @@ impl SettingsArgs {
         let without_none = |networks: Vec<String>| networks.into_iter().filter(|network| network != "none").collect();
         let settings = McpServerSettings {
             description: self.description,
+            region: self.region,
             stateful: self.stateful,
             timeout_s: self.call_timeout.map(|timeout| timeout.as_secs()),
             check_interval_s: self.check_interval.map(|interval| interval.as_secs()),

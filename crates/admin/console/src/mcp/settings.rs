@@ -39,6 +39,7 @@ pub(super) fn tab(view: &View, server: &McpServer) -> Markup {
         (heading("General", &dialog_button(view, can_edit, "edit", "Edit server")))
         dl.property-card {
             dt { "URL" } dd { (or_dash(settings.url.as_ref())) }
+            dt { "Region" } dd { (or_dash(settings.region.as_ref())) }
             dt { "Sessions" } dd { (SESSIONS[usize::from(settings.stateful == Some(true))].1) }
             dt { "Timeout" } dd { (settings.timeout_s.unwrap_or(TIMEOUT_DEFAULT_S)) " s" }
             dt { "Check interval" } dd { (settings.check_interval_s.unwrap_or(CHECK_INTERVAL_DEFAULT_S)) " s" }
@@ -84,6 +85,8 @@ fn fields(view: &View, server: &McpServer) -> Markup {
                 .hint("Changing the scheme, host or port deletes the stored secrets and personal tokens."))
         }
         (Field::input("Description", "description").current(settings.description.as_ref()).placeholder("None"))
+        (Field::input("Region", "region").current(settings.region.as_ref()).placeholder("Not set")
+            .hint("Needed only for data residency, e.g. eu."))
         (Field::select("Sessions", "stateful:json", &SESSIONS).current([settings.stateful == Some(true)]))
         div.field-row {
             (Field::input("Timeout (s)", "timeout_s:count").required()

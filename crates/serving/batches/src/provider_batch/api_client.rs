@@ -10,7 +10,8 @@ use engine::error::{ResponseError, truncate_input};
 use engine::request::body::BodyLimits;
 use engine::resources::memory::read_document;
 use engine::routing::Target;
-use engine::upstream::{Client, UpstreamResponse};
+use engine::routing::destinations::{Allowed, BatchService};
+use engine::upstream::{BatchServiceError, Client, UpstreamResponse};
 use gateway_config::Dialect;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
@@ -71,7 +72,12 @@ impl<'a> BatchApiClient<'a> {
 
     /// Creates a batch at the provider from `lines`, each given as `(line number, request body)` for the endpoint
     /// `path`. Returns the provider's batch ID, or an error message.
-    pub(super) async fn create(&self, path: &str, lines: &[(u64, Bytes)]) -> Result<String, String> {
+    pub(super) async fn create(
+        &self,
+        service: Allowed<BatchService<'_>>,
+        path: &str,
+        lines: &[(u64, Bytes)],
+    ) -> Result<String, String> {
         let written = |member: &str, between: &[u8]| {
             let line = |(number, body): &(u64, Bytes)| {
                 [format!(r#"{{"custom_id":"{number}",{member}:"#).as_bytes(), &strip_newlines(body), b"}"].concat()
@@ -82,20 +88,20 @@ impl<'a> BatchApiClient<'a> {
             [br#"{"requests":["#, &written(r#""params""#, b",")[..], b"]}"].concat()
         } else {
             let endpoint = format!("/v1{path}");
-            let file = self.upload(&written(&format!(r#""method":"POST","url":"{endpoint}","body""#), b"\n")).await?;
+            let file =
+                self.upload(service, &written(&format!(r#""method":"POST","url":"{endpoint}","body""#), b"\n")).await?;
             json!({ "input_file_id": file, "endpoint": endpoint, "completion_window": "24h" }).to_string().into_bytes()
         };
-        extract_id(&read_json(self.send(Method::POST, &self.path(""), Some((JSON, body))).await?).await?["id"])
+        extract_id(&read_json(self.submit(service, &self.path(""), JSON, body).await?).await?["id"])
     }
 
-    async fn upload(&self, lines: &[u8]) -> Result<String, String> {
+    async fn upload(&self, service: Allowed<BatchService<'_>>, lines: &[u8]) -> Result<String, String> {
         // The boundary cannot occur in the data, because no line of JSON starts with it.
         const FORM_PREFIX: &str = "--lines\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n--lines\r\n\
             Content-Disposition: form-data; name=\"file\"; filename=\"lines.jsonl\"\r\nContent-Type: application/octet-stream\r\n\r\n";
         let form = [FORM_PREFIX.as_bytes(), lines, b"\n\r\n--lines--\r\n"].concat();
         extract_id(
-            &read_json(self.send(Method::POST, "/files", Some(("multipart/form-data; boundary=lines", form))).await?)
-                .await?["id"],
+            &read_json(self.submit(service, "/files", "multipart/form-data; boundary=lines", form).await?).await?["id"],
         )
     }
 
@@ -103,15 +109,14 @@ impl<'a> BatchApiClient<'a> {
     /// not be repeated. A 4xx response other than 429 also counts as processed, because providers reject the
     /// cancellation of a finished batch.
     pub(super) async fn cancel(&self, id: &str) -> bool {
-        let response =
-            self.send(Method::POST, &self.path(&format!("/{id}/cancel")), Some((JSON, b"{}".to_vec()))).await;
+        let response = self.send(Method::POST, &self.path(&format!("/{id}/cancel"))).await;
         response.is_ok_and(|response| {
             !response.status().is_server_error() && response.status() != StatusCode::TOO_MANY_REQUESTS
         })
     }
 
     pub(super) async fn fetch_status(&self, id: &str) -> Result<ProviderBatchStatus, String> {
-        let response = self.send(Method::GET, &self.path(&format!("/{id}")), None).await?;
+        let response = self.send(Method::GET, &self.path(&format!("/{id}"))).await?;
         if response.status() == StatusCode::NOT_FOUND {
             return Ok(ProviderBatchStatus::Failed("the provider no longer has the batch".to_owned()));
         }
@@ -138,7 +143,7 @@ impl<'a> BatchApiClient<'a> {
     }
 
     async fn download(&self, path: &str, responses: &mut LineResponses) -> Result<(), String> {
-        let response = self.send(Method::GET, path, None).await?;
+        let response = self.send(Method::GET, path).await?;
         if !response.status().is_success() {
             return read_json(response).await.map(drop);
         }
@@ -170,22 +175,36 @@ impl<'a> BatchApiClient<'a> {
         Ok(())
     }
 
-    async fn send(
+    async fn submit(
         &self,
-        method: Method,
+        service: Allowed<BatchService<'_>>,
         path: &str,
-        body: Option<(&'static str, Vec<u8>)>,
+        media_type: &'static str,
+        body: Vec<u8>,
     ) -> Result<UpstreamResponse, String> {
+        let mut headers = self.headers();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+        with_timeout(self.client.submit_to_batch_service(service, path, headers, body.into())).await
+    }
+
+    async fn send(&self, method: Method, path: &str) -> Result<UpstreamResponse, String> {
+        with_timeout(self.client.manage_at_batch_service(self.target, (method, path), self.headers())).await
+    }
+
+    fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        headers.extend(body.as_ref().map(|(kind, _)| (CONTENT_TYPE, HeaderValue::from_static(kind))));
         if let Some(beta) = self.beta.filter(|_| self.is_anthropic()) {
             headers.insert("anthropic-beta", beta.clone());
         }
-        let call =
-            self.client.call_batch_service(self.target, (method, path), headers, body.map(|(_, body)| body.into()));
-        let response = timeout(TRANSFER_TIMEOUT, call).await.map_err(|_| "the request timed out".to_owned())?;
-        response.map_err(|error| error.to_string())
+        headers
     }
+}
+
+async fn with_timeout(
+    call: impl Future<Output = Result<UpstreamResponse, BatchServiceError>>,
+) -> Result<UpstreamResponse, String> {
+    let response = timeout(TRANSFER_TIMEOUT, call).await.map_err(|_| "the request timed out".to_owned())?;
+    response.map_err(|error| error.to_string())
 }
 
 async fn read_json(response: UpstreamResponse) -> Result<Value, String> {

@@ -9,7 +9,8 @@ use base::clock::boot_us;
 use dialects::error_body::client_status;
 use std::sync::Arc;
 use store::usage::request_log::{
-    CacheStatus, Decision, LogDetails, LogError, LogHead, LogRecord, Outcome, STATUS_CLIENT_CLOSED, ShortText,
+    CacheStatus, Decision, ERROR_MESSAGE_MAX, LogDetails, LogError, LogHead, LogRecord, Outcome, STATUS_CLIENT_CLOSED,
+    ShortText,
 };
 
 /// Records that the request starts an attempt, and returns the tracker to which the attempt must report its end.
@@ -42,6 +43,11 @@ pub fn record_response(app: &App, context: &RequestContext, status: u16) {
         let relayed = attempts.max_by_key(|attempt| client_status(attempt.status, context.family) == status);
         record.head.error = relayed.and_then(|attempt| attempt.error.clone());
         record.head.outcome = Outcome::UpstreamError;
+        record
+            .head
+            .error
+            .iter_mut()
+            .for_each(|error| note_skipped(error, context.attempt.skipped_fallbacks.as_deref()));
     }
     report(app, context, Some(record), None, None);
 }
@@ -74,7 +80,8 @@ pub fn record_disconnect(app: &App, context: &RequestContext) {
 /// Reports a request that failed with `error`, an error that the gateway generated itself, and records its final
 /// decision.
 pub fn record_error(app: &App, context: &RequestContext, error: &Error) {
-    let stored = log_error(error);
+    let mut stored = log_error(error);
+    note_skipped(&mut stored, error.skipped_model().or(context.attempt.skipped_fallbacks.as_deref()));
     let decision =
         app.activity.decisions.is_recording(boot_us()).then(|| error_decision(context, error, stored.message.clone()));
     report(app, context, failed_record(app, context, error, stored), decision, Some(error));
@@ -83,6 +90,14 @@ pub fn record_error(app: &App, context: &RequestContext, error: &Error) {
 /// Reports a request like [`record_error`], but records no decision.
 pub fn record_error_without_decision(app: &App, context: &RequestContext, error: &Error) {
     report(app, context, failed_record(app, context, error, log_error(error)), None, Some(error));
+}
+
+/// Adds the destinations that were skipped to the stored error. They take precedence over the end of a long message.
+fn note_skipped(error: &mut LogError, skipped: Option<&str>) {
+    if let Some(skipped) = skipped {
+        let end = error.message.floor_char_boundary(ERROR_MESSAGE_MAX.saturating_sub(skipped.len() + ". ".len()));
+        error.message = envelope::with_note(&error.message[..end], skipped).into();
+    }
 }
 
 fn failed_record(app: &App, context: &RequestContext, error: &Error, stored: Box<LogError>) -> Option<LogRecord> {

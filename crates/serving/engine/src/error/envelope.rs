@@ -244,6 +244,7 @@ fn classify(error: &Error) -> ErrorClass {
         | Error::IdempotencyUnavailable
         | Error::ReplayCheckUnavailable
         | Error::ResponsesUnavailable
+        | Error::StateOwnersUnavailable
         | Error::BatchesUnavailable { .. }
         | Error::RulesUnavailable
         | Error::JournalUnavailable
@@ -338,7 +339,26 @@ fn message(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) 
         Error::Rejected(_) => Some(format!("{} (request {id})", error.describe(subject))),
         _ => None,
     };
-    words.unwrap_or_else(|| error.describe(subject))
+    let words = words.unwrap_or_else(|| error.describe(subject));
+    match error.skipped_model().or(subject.skipped) {
+        Some(skipped) => with_note(&words, skipped),
+        None => words,
+    }
+}
+
+/// Returns `message` followed by the sentence `note`.
+pub(crate) fn with_note(message: &str, note: &str) -> String {
+    format!("{}. {note}", message.trim_end_matches('.'))
+}
+
+/// Adds the sentence `note` to the message of a provider's error response, in any API format.
+pub fn add_note(response: &mut Response<bytes::Bytes>, note: &str) {
+    let Some(mut body) = dialects::json_limits::parse_tree(response.body()) else { return };
+    if let Some(Value::String(message)) = body.pointer_mut("/error/message") {
+        *message = with_note(message, note);
+        *response.body_mut() = body.to_string().into();
+        response.headers_mut().remove(http::header::CONTENT_LENGTH);
+    }
 }
 
 /// Returns the `details` array of a Google-format error: the retry delay and, for a 429, the quota violation. The array
@@ -452,7 +472,13 @@ mod tests {
             let body = written(error, family);
             assert!(body["error"]["message"].as_str().unwrap().contains(phrase), "{body}");
         };
-        let too_long = |prompt: u64| Error::ContextLength { limit: 8_000, needed: prompt + 500, prompt, output: 500 };
+        let too_long = |prompt: u64| Error::ContextLength {
+            limit: 8_000,
+            needed: prompt + 500,
+            prompt,
+            output: 500,
+            skipped: None,
+        };
         // Codex matches the code, and LiteLLM matches OpenAI's wording.
         assert_eq!(written(&too_long(9_000), Family::Openai)["error"]["code"], "context_length_exceeded");
         assert_has(&too_long(9_000), Family::Openai, "This model's maximum context length is 8000 tokens");

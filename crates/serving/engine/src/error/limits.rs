@@ -28,6 +28,8 @@ pub struct Subject<'a> {
     pub(crate) limits: Option<TenantLimits>,
     /// The gateway's URL, if the caller can request more budget there.
     pub(crate) base_url: Option<&'a str>,
+    /// The sentences that name the fallbacks that the caller may not use.
+    pub(crate) skipped: Option<&'a str>,
 }
 
 impl Subject<'_> {

@@ -27,6 +27,7 @@ pub use trade_tracker::{Deal, PREEMPTED_MARKER};
 use crate::error::Error;
 use crate::error::rejection::FREE_TIER;
 use crate::routing::Target;
+use crate::routing::destinations::Restrictions;
 use base::clock;
 use client::{MarketplaceClient, MarketplaceError};
 use gateway_config::{Config, Publication};
@@ -230,10 +231,11 @@ impl Marketplace {
         let member = self.member().ok_or_else(|| none("the marketplace is disabled".to_owned()))?;
         let (found, _) = member.supplier_cache.get(model).await.map_err(|cause| none(cause.to_string()))?;
         let agreement = member.agreement();
+        let restrictions = Restrictions::of(caller);
         let may_reach = |target: &Arc<Target>| {
             let supplier = target.supplier.as_ref();
             supplier.is_some_and(|supplier| agreement.allows(caller.key_id(), caller.team(), Some(&supplier.id)))
-                && caller.regions().is_none_or(|regions| target.is_in_regions(regions, model))
+                && restrictions.check_region(target, model).is_ok()
         };
         Ok(found.into_iter().filter(may_reach).collect())
     }

@@ -7,6 +7,8 @@ mod access;
 
 pub use access::{CredentialError, Grants, McpAccess, PersonalTokens};
 
+use crate::routing::destinations::{Allowed, Denial, allow_server};
+use gateway_config::Location;
 use mcp_protocol::{ServerDescription, Tool};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -104,10 +106,30 @@ pub struct McpServer {
     pub grants: Grants,
     /// The users' tokens, if the server requires personal tokens.
     pub personal_tokens: Option<PersonalTokens>,
+    pub location: Location,
     /// The connection, or `None` if a secret is missing or cannot be decrypted.
-    pub client: Option<Arc<mcp_client::Server>>,
+    pub connection: Option<McpConnection>,
     /// The failures that have not been confirmed yet.
     pub confirmation: crate::routing::confirmation::Confirmation,
+}
+
+/// The connection to an MCP server, which requests can reach only through [`McpServer::allow`].
+pub struct McpConnection(pub(crate) Arc<mcp_client::Server>);
+
+impl From<Arc<mcp_client::Server>> for McpConnection {
+    fn from(server: Arc<mcp_client::Server>) -> Self {
+        Self(server)
+    }
+}
+
+impl<'a> Allowed<&'a McpServer> {
+    /// Returns the connection to the server.
+    ///
+    /// # Errors
+    /// Returns [`CredentialError::MissingSecret`] if this node lacks one of the server's secrets.
+    pub fn upstream(self) -> Result<&'a Arc<mcp_client::Server>, CredentialError> {
+        self.get().connection.as_ref().map(|connection| &connection.0).ok_or(CredentialError::MissingSecret)
+    }
 }
 
 /// An accepted tool.
@@ -142,17 +164,21 @@ impl McpServer {
         own.or(self.limits.price_nano_usd).unwrap_or(0)
     }
 
-    /// Returns the part of the server that `caller` can use.
-    pub fn access(&self, caller: &Caller) -> McpAccess<'_> {
-        self.grants.access(caller)
+    /// Checks that the server is in the regions of `caller`.
+    pub fn allow(&self, caller: &Caller) -> Result<Allowed<&Self>, Denial> {
+        allow_server(caller, &self.location, self)
     }
 
-    /// Returns the connection to the server.
-    ///
-    /// # Errors
-    /// Returns [`CredentialError::MissingSecret`] if this node lacks one of the server's secrets.
-    pub fn upstream(&self) -> Result<&Arc<mcp_client::Server>, CredentialError> {
-        self.client.as_ref().ok_or(CredentialError::MissingSecret)
+    /// Returns the part of the server that `caller` can use, which is empty outside the caller's regions.
+    pub fn access(&self, caller: &Caller) -> McpAccess<'_> {
+        if self.allow(caller).is_ok() { self.grants.access(caller) } else { McpAccess::default() }
+    }
+
+    /// Closes the upstream sessions of `caller`. This sends none of the caller's data.
+    pub async fn close_sessions(&self, client: &mcp_client::Client, caller: &str) {
+        if let Some(connection) = &self.connection {
+            client.close_sessions(&connection.0, caller).await;
+        }
     }
 
     /// Returns the caller's personal token, or `None` if the server does not use personal tokens.

@@ -172,6 +172,8 @@ pub struct AttemptReport {
     pub was_sent: bool,
     /// Whether the caller was charged for an attempt that produced no response for the client.
     pub was_charged: bool,
+    /// The sentences that name the fallbacks that the caller may not use. It is set when no other destination is left.
+    pub skipped_fallbacks: Option<Box<str>>,
 }
 
 impl RequestContext {
@@ -235,6 +237,7 @@ impl RequestContext {
             _ => self.content.model.as_deref(),
         };
         let ancestors = named.map_or(&[][..], Caller::ancestor_names);
-        Subject { key, user, team, ancestors, model, missing_price, limits, base_url }
+        let skipped = self.attempt.skipped_fallbacks.as_deref();
+        Subject { key, user, team, ancestors, model, missing_price, limits, base_url, skipped }
     }
 }

@@ -64,6 +64,7 @@ struct Table {
     /// The pools whose name is a wildcard pattern, longest pattern first.
     wildcards: Vec<Arc<Pool>>,
     aliases: Arc<Aliases>,
+    aliases_by_model: HashMap<Arc<str>, Vec<Arc<str>>>,
     client_headers: Arc<[HeaderPattern]>,
     accounts: Arc<ConversationAccounts>,
     identities: Arc<CloudIdentities>,
@@ -216,6 +217,11 @@ impl Pools {
         self.table().aliases.clone()
     }
 
+    /// Returns whether `model` has an alias that satisfies `is_wanted`.
+    pub(super) fn has_alias(&self, model: &str, is_wanted: impl Fn(&str) -> bool) -> bool {
+        self.table().aliases_by_model.get(model).is_some_and(|aliases| aliases.iter().any(|alias| is_wanted(alias)))
+    }
+
     /// Returns the patterns of the extra client headers that at least one target is configured to forward upstream.
     /// Headers that are standard for an API format are not included.
     pub fn client_headers(&self) -> Arc<[HeaderPattern]> {
@@ -231,6 +237,9 @@ impl Table {
         let accounts = before.1.accounts.clone();
         let aliases = config.aliases.iter().map(|(alias, model)| (alias.as_str().into(), model.as_str().into()));
         let mut table = Self { aliases: Arc::new(aliases.collect()), accounts: accounts.clone(), ..Self::default() };
+        for (alias, model) in table.aliases.iter() {
+            table.aliases_by_model.entry(model.clone()).or_default().push(alias.clone());
+        }
         table.identities = before.1.identities.clone();
         let mut bad = Vec::new();
         let mut client_headers = Vec::new();

@@ -1,12 +1,12 @@
 //! Selects the routing rule that applies to a request. The request path and `model explain` share this code.
 
+use super::destinations::{Denial, Restrictions};
 use super::{Pool, Pools, ResolvedModel};
 use gateway_config::{RoutingRule, TargetOrder};
 use ledger::model::{KeyId, Scope, TeamId};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use store::format::parse_id;
-use store::model_patterns::ModelPatterns;
 use store::state_origins::StateOrigin;
 
 /// The rules and the target order of a model that has a rule or does not use weights.
@@ -45,10 +45,7 @@ pub struct RuleInput<'a> {
     pub key: Option<(KeyId, &'a str)>,
     /// The ID and the name of the team. The name is empty if it is unknown.
     pub team: Option<(TeamId, &'a str)>,
-    /// The models that the API key may use.
-    pub models: &'a ModelPatterns,
-    /// The regions that the team is restricted to.
-    pub regions: Option<&'a [String]>,
+    pub restrictions: &'a Restrictions<'a>,
     pub tag: Option<&'a str>,
     pub endpoint: &'a str,
     pub input_tokens: u64,
@@ -83,8 +80,7 @@ pub enum Verdict {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     NotConfigured,
-    NotAllowed,
-    OutsideRegions,
+    Denied(Denial),
     AlreadyTried,
     Pinned,
     StateElsewhere,
@@ -95,8 +91,7 @@ impl Obstacle {
     pub fn describe(self, model: &str) -> String {
         match self {
             Self::NotConfigured => format!("model \"{model}\" is not configured"),
-            Self::NotAllowed => format!("the API key is not allowed to use model \"{model}\""),
-            Self::OutsideRegions => format!("model \"{model}\" has no target in the team's regions"),
+            Self::Denied(denial) => denial.describe(model),
             Self::AlreadyTried => format!("model \"{model}\" could not serve the request"),
             Self::Pinned => format!("an open session or a provider's batch cannot move to model \"{model}\""),
             Self::StateElsewhere => format!("model \"{model}\" lacks the conversation's provider-side state"),
@@ -145,14 +140,9 @@ impl Rule {
 
     /// Returns the rule's model, if the request may move there.
     fn destination(&self, pools: &Pools, input: &RuleInput<'_>) -> Result<ResolvedModel, Obstacle> {
-        let name = &self.settings.use_model;
-        let found = pools.find(name).ok_or(Obstacle::NotConfigured)?;
-        let reaches = |regions| found.pool.targets.iter().any(|target| target.is_in_regions(regions, &found.model));
-        if !input.models.allows(name) && !input.models.allows(&found.model) {
-            Err(Obstacle::NotAllowed)
-        } else if !input.regions.is_none_or(reaches) {
-            Err(Obstacle::OutsideRegions)
-        } else if input.excluded.contains(&found.pool.label) {
+        let found = pools.find(&self.settings.use_model).ok_or(Obstacle::NotConfigured)?;
+        input.restrictions.check_model(pools, &found).map_err(Obstacle::Denied)?;
+        if input.excluded.contains(&found.pool.label) {
             Err(Obstacle::AlreadyTried)
         } else if input.is_pinned {
             Err(Obstacle::Pinned)

@@ -12,7 +12,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// Returns the health check of `server`.
 pub(super) fn new(app: &App, server: &McpServer) -> HealthCheck {
     let mcp = app.client.mcp.clone();
-    let connection = server.client.clone();
+    let connection = server.connection.as_ref().map(|connection| connection.0.clone());
     let context = Context::gateway(server.timeout.min(TIMEOUT_MAX));
     let has_shared_credentials = server.personal_tokens.is_none();
     Box::pin(async move {

@@ -7,9 +7,9 @@ mod affinity;
 mod choice;
 mod field_repairs;
 mod provider_state;
-mod regions;
 mod replicas;
 mod resends;
+mod restriction;
 
 pub use provider_state::StateRecovery;
 pub use replicas::ReplicaAttempts;
@@ -161,8 +161,7 @@ pub struct Attempts {
     field_repairs: Vec<(Arc<Target>, FieldRepair)>,
     /// The index of the target that has just rejected a field, and that the next attempt prefers.
     repaired_target: Option<usize>,
-    /// The regions that the request is restricted to.
-    region_restriction: Option<Box<regions::RegionRestriction>>,
+    restriction: Option<Box<restriction::Restriction>>,
     /// The only target that may serve the request, or `None` if the target is chosen from the pool's targets.
     pinned_target: Option<Arc<Target>>,
     /// The order in which the request tries the current pool's targets. Unless routing rules have set it, it is taken
@@ -280,6 +279,7 @@ impl Attempts {
     /// Keeps the request at its current model.
     pub fn drop_fallbacks(&mut self) {
         self.fallback = Vec::new().into_iter();
+        self.restriction.iter_mut().for_each(|restriction| restriction.skipped.clear());
     }
 
     /// Records an attempt that failed with `class` and can be retried.

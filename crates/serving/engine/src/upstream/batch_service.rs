@@ -2,10 +2,12 @@
 //! the `batches` crate defines their content.
 
 use super::{Client, UpstreamResponse, add_required_headers, join_url, secret_masking};
+use crate::routing::destinations::{Allowed, BatchService};
 use crate::routing::{Target, TargetLocation};
 use bytes::Bytes;
 use gateway_config::Dialect;
-use http::{HeaderMap, Method};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method};
 
 /// The reason that a request to a provider's batch or file API got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,8 +31,30 @@ impl Target {
 }
 
 impl Client {
-    /// Sends a request to the batch or file API endpoint `path` of a target, and waits for the response headers.
-    pub async fn call_batch_service(
+    /// Posts `body` to the batch or file API endpoint `path`, and waits for the response headers.
+    pub async fn submit_to_batch_service(
+        &self,
+        service: Allowed<BatchService<'_>>,
+        path: &str,
+        headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<UpstreamResponse, BatchServiceError> {
+        self.call_batch_service(service.target, (Method::POST, path), headers, Some(body)).await
+    }
+
+    /// Reads, cancels or deletes a batch or file that `target` already has, and waits for the response headers.
+    pub async fn manage_at_batch_service(
+        &self,
+        target: &Target,
+        (method, path): (Method, &str),
+        mut headers: HeaderMap,
+    ) -> Result<UpstreamResponse, BatchServiceError> {
+        let body = (method == Method::POST).then(|| Bytes::from_static(b"{}"));
+        headers.extend(body.is_some().then_some((CONTENT_TYPE, HeaderValue::from_static("application/json"))));
+        self.call_batch_service(target, (method, path), headers, body).await
+    }
+
+    async fn call_batch_service(
         &self,
         target: &Target,
         (method, path): (Method, &str),

@@ -155,8 +155,14 @@ impl CheckedCall {
             let deadline = Instant::now() + TIMEOUT.min(pool.request_max).min(checker.client.first_byte_max);
             let payload = SegmentedBytes::from(body.clone()).into();
             let exchange = async {
-                let sending =
-                    checker.client.send((destination, None), &path, headers.clone(), payload, gate.clone(), deadline);
+                let sending = checker.client.send_to(
+                    (destination, None),
+                    &path,
+                    headers.clone(),
+                    payload,
+                    gate.clone(),
+                    deadline,
+                );
                 let response = sending.await?;
                 let status = response.status().as_u16();
                 Ok((status, read_body(response).await.map_err(|_| Error::UpstreamInterrupted)?))

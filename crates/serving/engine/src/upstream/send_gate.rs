@@ -152,7 +152,7 @@ impl SendGate {
 
     /// Excludes this request's failure from the circuit breaker's count. Used when the request may have caused the
     /// failure, and when one broken connection fails several requests.
-    pub(crate) fn exclude_failure(&self) {
+    pub fn exclude_failure(&self) {
         self.lock().is_failure_excluded = true;
     }
 

@@ -104,7 +104,7 @@ pub(crate) async fn finish(
 fn oauth_server(entry: &ServerEntry) -> Result<(&Server, &McpUserOAuth), AdminError> {
     let unusable = |reason: &str| failed(entry.name(), Cause::Authorization(reason.to_owned()));
     let settings = entry.definition.settings.user_oauth().ok_or_else(|| unusable("it is not set up for OAuth"))?;
-    let server = entry.server.client.as_ref().filter(|_| !entry.definition.is_disabled());
+    let server = entry.client.as_ref().filter(|_| !entry.definition.is_disabled());
     Ok((server.ok_or_else(|| unusable("it is disabled or lacks a secret"))?, settings))
 }
 

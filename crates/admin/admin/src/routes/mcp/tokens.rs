@@ -74,7 +74,7 @@ pub(crate) async fn remove(
 
 /// Revokes a deleted OAuth connection at its authorization server, and returns a warning if that fails.
 async fn revoke_connection(admin: &Admin, entry: &ServerEntry, user: UserId, stored: Option<String>) -> Option<String> {
-    let server = entry.server.client.as_ref().filter(|_| entry.server.uses_oauth())?;
+    let server = entry.client.as_ref().filter(|_| entry.server.uses_oauth())?;
     let tokens = entry.cipher(admin.settings.mcp.key()).decrypt_connection(user, &stored?)?;
     let secret = entry.definition.secrets.client_secret.as_deref();
     let cause = admin.app.client.mcp.revoke_tokens(server, &tokens, secret).await.err()?;
@@ -108,7 +108,7 @@ fn is_visible(entry: &ServerEntry, caller: &Caller) -> bool {
 
 /// Lists the server's tools with a new token, and returns a warning if that fails.
 async fn test_token(admin: &Admin, entry: &ServerEntry, user: UserId, token: &str) -> Option<String> {
-    let client = entry.server.client.as_ref().filter(|_| !entry.definition.is_disabled())?;
+    let client = entry.client.as_ref().filter(|_| !entry.definition.is_disabled())?;
     let mut context = Context::gateway(entry.server.timeout.min(CHECK_TIMEOUT));
     context.caller = format!("token test {}", hex::encode(user));
     context.personal_token = entry.definition.token_header(token);

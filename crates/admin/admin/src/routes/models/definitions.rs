@@ -7,6 +7,7 @@ use crate::error::AdminError;
 use crate::input::fields::{PathName, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::limits::model_limits::show_active_limits;
+use crate::routes::shared::fallback_access;
 use crate::settings::documents::NodeSyncStatus;
 use crate::settings::model_documents::{Edit, ModelEdit};
 use crate::settings::model_edits::{self, ModelChange};
@@ -163,6 +164,7 @@ pub(crate) async fn set(
     let mut detail = audit_detail(&change);
     let named = change.specified_keys(&name);
     let can_remove_targets = change.remove_target.is_some() || change.set.contains_key("targets");
+    let sets_fallback = ["fallback", "larger_model"].iter().any(|setting| change.set.contains_key(*setting));
     let edit = match key_from {
         Some(source) => {
             detail["key_from"] = source.as_str().into();
@@ -176,7 +178,11 @@ pub(crate) async fn set(
     let tests = if untested { Vec::new() } else { test_before_change(&admin, &principal, &name, &edit).await? };
     commit_change(&admin, principal, ModelEdit { edit, specified_keys: named }, version, ("model.set", &name), detail)
         .await?;
-    Ok(Reply::ok(&ModelDetails { tried: tests, ..details(&admin, &name).ok_or(AdminError::Internal)? }))
+    let mut details = details(&admin, &name).ok_or(AdminError::Internal)?;
+    if sets_fallback {
+        details.notes.extend(fallback_access::notes_for_model(&admin, &name).await);
+    }
+    Ok(Reply::ok(&ModelDetails { tried: tests, ..details }))
 }
 
 /// Sends test requests to a model's targets before `edit` is saved, if the edit changes their connection settings.

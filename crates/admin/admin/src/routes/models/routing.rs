@@ -14,8 +14,7 @@ use admin_api::models::routes::{ExplainRouteQuery, RouteExplanation};
 use axum::extract::State;
 use base::clock::wall_us;
 use gateway_config::RoutingRule;
-use ledger::model::ScopeKind;
-use store::identity::{KeyRef, OwnerRef};
+use store::identity::{Key, KeyRef, Owners};
 
 pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<CircuitList> {
     Ok(Reply::ok(&CircuitList { circuits: circuits::all(&admin.app) }))
@@ -59,30 +58,17 @@ async fn sample_request(admin: &Admin, query: ExplainRouteQuery) -> Result<Sampl
         let known = Vec::from_iter(RoutingRule::endpoint_types()).join(", ");
         return Err(AdminError::invalid("endpoint", format!("The endpoint type must be one of these: {known}.")));
     }
-    let key = match &query.key {
-        Some(key) => Some(admin.identity.key(&KeyRef::parse(key)?).await.map_err(AdminError::from_lookup(key))?.caller),
-        None => None,
+    let mut key = match &query.key {
+        Some(key) => admin.identity.key(&KeyRef::parse(key)?).await.map_err(AdminError::from_lookup(key))?,
+        None => tenants::member_key(admin, Owners::default()),
     };
-    let team_id = match &query.team {
-        Some(team) => Some(tenants::team_id(admin, team).await?),
-        None => key.as_ref().and_then(|key| key.team()),
-    };
-    let mut tenants = Vec::from_iter(key.iter().flat_map(|key| key.tenants.iter().copied()));
-    tenants.retain(|limits| limits.scope.kind != ScopeKind::Team);
-    let mut team = None;
-    if let Some(id) = team_id {
-        let mut owner = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(id.0)).await?;
-        tenants.push(owner.limits.to_tenant_limits(id.scope(), owner.version, wall_us()));
-        for ancestor in admin.identity.ancestors(id).await? {
-            tenants.push(ancestor.limits.to_tenant_limits(ancestor.scope, ancestor.version, wall_us()));
-            owner.regions = gateway_config::common_regions(&owner.regions, &ancestor.regions);
-        }
-        team = Some(owner);
+    if let Some(team) = &query.team {
+        let teams = tenants::team_with_ancestors(admin, Some(tenants::team_id(admin, team).await?)).await?;
+        key = Key::new(key.stored, Owners { teams, ..key.owners }, wall_us());
     }
     Ok(SampleRequest {
-        key,
-        team,
-        tenants,
+        caller: key.caller,
+        has_key: query.key.is_some(),
         tag: query.tag,
         endpoint,
         input_tokens: query.input_tokens.unwrap_or(1_000),

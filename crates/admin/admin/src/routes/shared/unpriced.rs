@@ -33,12 +33,8 @@ impl UnpricedModels {
         };
         let with_fallback = models.keys().filter(is_hosted).cloned().collect();
         let configured = admin.app.pools.served_config();
-        let aliases = configured.served.aliases.iter().map(|(alias, model)| (alias.as_str(), model.as_str()));
-        let others = configured.served.pools().flat_map(|(name, pool)| {
-            pool.fallback.iter().chain([&pool.larger_model]).map(move |other| (name, other.as_str()))
-        });
-        for (name, leads_to) in aliases.chain(others) {
-            let found = admin.app.pools.find(leads_to).filter(|_| !leads_to.is_empty());
+        for (name, leads_to) in &configured.served.aliases {
+            let found = admin.app.pools.find(leads_to);
             if let Some(names) = found.and_then(|found| models.get_mut(&*found.pool.label)) {
                 names.insert(name.to_owned());
             }
@@ -47,15 +43,15 @@ impl UnpricedModels {
     }
 
     fn reachable_models<'a>(&'a self, key: &'a Caller) -> impl Iterator<Item = &'a str> {
-        let allowed = &key.models;
         let mut quotas = key.tenants.iter().flat_map(|tenant| tenant.quotas.iter());
         let has_hard_budget = quotas.any(|(kind, limit)| kind.is_budget() && !limit.soft);
-        let may_use = move |name: &String| {
+        let may_use = |allowed: &ModelPatterns, name: &String| {
             allowed.allows(name)
                 || name.contains('*') && allowed.iter().any(|pattern| ModelPatterns::new([name]).allows(pattern))
         };
         let free = self.0.iter().filter(move |(model, _)| !(has_hard_budget && self.1.contains(*model)));
-        free.filter(move |(_, names)| names.iter().any(may_use)).map(|(model, _)| model.as_str())
+        free.filter(move |(_, names)| key.model_lists().all(|list| names.iter().any(|name| may_use(list, name))))
+            .map(|(model, _)| model.as_str())
     }
 }
 

@@ -24,7 +24,8 @@ impl FromIterator<(McpSubject, String)> for Grants {
 }
 
 impl Grants {
-    pub(super) fn access(&self, caller: &Caller) -> McpAccess<'_> {
+    /// Returns the grants of `caller`, regardless of the server's region.
+    pub fn access(&self, caller: &Caller) -> McpAccess<'_> {
         McpAccess(McpSubject::for_caller(caller).filter_map(|subject| self.0.get(&subject)).collect())
     }
 
@@ -40,7 +41,7 @@ impl Grants {
 }
 
 /// The union of the grants that apply to one caller.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct McpAccess<'a>(Vec<&'a BTreeSet<String>>);
 
 impl McpAccess<'_> {
