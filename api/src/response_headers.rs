@@ -176,6 +176,9 @@ fn add_gateway_headers(headers: &mut HeaderMap, context: &RequestContext, overhe
     {
         headers.insert(const { header_name("x-tokligence-changed") }, names);
     }
+    if let Some(counts) = context.content.findings.unscanned().and_then(|text| HeaderValue::try_from(text).ok()) {
+        headers.insert(const { header_name("x-tokligence-unscanned") }, counts);
+    }
     if let Some(outcome) = context.content.cache {
         headers.insert(const { header_name("x-tokligence-cache") }, HeaderValue::from_static(outcome));
     }

@@ -2,6 +2,7 @@
 //! rejection costs.
 
 mod agents;
+mod documents;
 mod filters;
 mod stream_endings;
 

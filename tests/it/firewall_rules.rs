@@ -60,14 +60,7 @@ async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
 
     cluster.nodes[2].kill9().await.unwrap();
     let args = ["guardrail", "set", "ticket", "enforce", "--pattern", "ACME-[0-9]{4,6}"];
-    let rejected = gateway(&cluster.nodes[1], &args).await;
-    assert!(
-        rejected.status.code() == Some(1)
-            && output_text(&rejected).contains("or to `refuse` to block them (CLI: --unreadable)"),
-        "{}",
-        output_text(&rejected)
-    );
-    let set = gateway(&cluster.nodes[1], &[&args[..], &["--unreadable", "pass"]].concat()).await;
+    let set = gateway(&cluster.nodes[1], &args).await;
     let text = output_text(&set);
     assert!(set.status.success() && text.contains("Active on 2 of 3 nodes") && text.contains("Node 3: "), "{text}");
     cluster.restart(3).await.unwrap();

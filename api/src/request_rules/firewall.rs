@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dialects::embed::{self, DecodedInput};
 use dialects::endpoints;
 use dialects::request_outline::RequestOutline;
+use dialects::text_visitor::Unreadable;
 use dialects::tokens::Tokenizer;
 use dialects::{Route, Wire};
 use engine::app::App;
@@ -61,17 +62,17 @@ pub(crate) async fn screen_request(
         true => scan_off_reactor(&body, move |body| embed::decode_token_ids(body, tokenizer)).await?,
         false => None,
     };
-    let (readable, is_unreadable) = match numbers {
-        Some(DecodedInput::Readable(text)) => (app.body_limits.memory.track_body(caller.key_id(), text.into())?, false),
+    let (readable, unreadable) = match numbers {
+        Some(DecodedInput::Readable(text)) => (app.body_limits.memory.track_body(caller.key_id(), text.into())?, None),
         Some(DecodedInput::TooMany) => {
             let message = "The request has more than 1,000,000 token IDs, which is more than guardrails can scan. Split \
                 it into smaller requests.";
             return Err(Error::invalid("input", message));
         }
-        Some(DecodedInput::Unreadable) => (body.clone(), true),
-        None => (body.clone(), endpoints::has_unreadable_input(&outline, &body)),
+        Some(DecodedInput::Unreadable) => (body.clone(), Some(Unreadable::Document)),
+        None => (body.clone(), endpoints::unreadable_input(&outline, &body)),
     };
-    let screen = if is_unreadable { screen.with_unreadable() } else { screen };
+    let screen = screen.with_unreadable(unreadable);
     let services = app.firewall_services.clone();
     let request = context.arrival.id;
     let external = || ExternalFilters { services, caller: caller.clone(), request };

@@ -112,6 +112,10 @@ const SECTIONS: &[Section] = &[
             ),
             ("X-Tokligence-Changed", "The request fields that the gateway adjusted for the model."),
             (
+                "X-Tokligence-Unscanned",
+                "How many files guardrails could not scan, by outcome, e.g. `passed=2, replaced=1`.",
+            ),
+            (
                 "X-Tokligence-Output-Capped-By",
                 "The limit that lowered the maximum output: `context`, `session_budget_usd` or `session_tokens`.",
             ),

@@ -67,9 +67,10 @@ pub(super) enum FirewallCommand {
     },
     /// Change settings that apply to all guardrail rules.
     Settings {
-        /// Whether to allow (`pass`) or reject (`refuse`) requests with content that cannot be scanned, such as images
-        /// and PDFs. Applies only when a rule is set to block requests (`enforce` mode).
-        #[arg(long, value_parser = ["pass", "refuse"])]
+        /// Policy for content that cannot be scanned, for rules without their own policy. `default` allows images and
+        /// audio, but not documents such as PDFs. `pass` also allows documents. `refuse` also rejects images and audio
+        /// in `enforce` mode.
+        #[arg(long, value_parser = ["pass", "refuse", "default"])]
         unreadable: Option<String>,
         /// Name of a tool (a function that the model can call) that may receive the original values of redacted
         /// secrets, card numbers and national IDs. When the model calls this tool, the gateway replaces the

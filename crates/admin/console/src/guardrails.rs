@@ -75,7 +75,7 @@ async fn list_tab(view: &View) -> Page {
     };
     let dialog = match &list {
         Some(list) if view.is_dialog_open("create") => Some(dialogs::create(view, list).await),
-        Some(list) if view.is_dialog_open("all") => Some(dialogs::set_all(view, list).await),
+        Some(_) if view.is_dialog_open("all") => Some(dialogs::set_all(view).await),
         _ => None,
     };
     Page::new("Guardrails", content).with_actions(actions).with_dialog(dialog).refresh_every(30)

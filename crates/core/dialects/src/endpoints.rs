@@ -21,6 +21,6 @@ pub use model_types::endpoints::{
 };
 pub use reported_usage::read_event;
 pub(crate) use request::parse_outline;
-pub use request::{build_upstream_body, form_fields, has_unreadable_input};
+pub use request::{build_upstream_body, form_fields, unreadable_input};
 pub use usage_estimate::UsageEstimate;
 pub use worst_case::{Attachments, IMAGE_INPUT_TOKENS, image_output_tokens};

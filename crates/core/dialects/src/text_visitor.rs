@@ -5,13 +5,14 @@
 //!
 //! The body is assumed to be JSON that has already been validated. In any other input, some texts may be missed.
 
+mod attachment;
+mod file_content;
 mod outline;
 pub mod stream;
 
 use crate::json_limits;
 use crate::json_writer::quoted;
-use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE};
+use attachment::{Attachment, Site};
 use outline::{Frame, Outline, Token, Value};
 use serde::de::IgnoredAny;
 use std::borrow::Cow;
@@ -48,14 +49,29 @@ pub enum ReasoningStatus {
     Open,
 }
 
+/// Content that the gateway cannot inspect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unreadable {
+    /// An image, audio or video.
+    Media,
+    /// Any other content, such as a PDF, text in an unknown encoding, or a document that the provider fetches.
+    Document,
+}
+
+/// A byte range of a JSON body, and the JSON that replaces it.
+type Edit = (Range<usize>, String);
+
 /// A visitor that inspects, and can replace, each text in a JSON request or response body. Guardrails use it to scan
 /// and redact content.
 pub trait TextVisitor {
     /// Visits a text and returns its replacement, or `None` to keep it.
     fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String>;
 
-    /// Called for content that the gateway cannot inspect, such as an image, a PDF or a file referenced by ID.
-    fn visit_unreadable(&mut self);
+    /// Visits content that the gateway cannot inspect, and returns whether to replace it with a notice. `can_replace`
+    /// is false if the API has no place for a notice there, and the content then stays.
+    fn visit_unreadable(&mut self, _: Unreadable, _can_replace: bool) -> bool {
+        false
+    }
 
     /// Visits the next chunk of a streamed text and returns the text to forward instead, or `None` to keep the chunk.
     fn visit_chunk(&mut self, _: TextId, _: &str) -> Option<String> {
@@ -83,7 +99,7 @@ fn visit_json(
     depth: usize,
 ) -> Option<String> {
     let outline = Outline::build(body, depth > 0);
-    let mut edits: Vec<(Range<usize>, String)> = Vec::new();
+    let mut edits: Vec<Edit> = Vec::new();
     let lanes: BTreeMap<_, _> = chunks.iter().rev().map(|(at, text_id)| ((at.start, at.end), text_id)).collect();
     for token in &outline.tokens {
         let frame = &outline.frames[token.frame];
@@ -108,54 +124,49 @@ fn visit_json(
                 );
             }
             Value::Text => {
-                edits.extend(
-                    visit_token(body, &outline, token, outer, visitor, depth).map(|text| (token.range.clone(), text)),
-                );
+                let member = unescaped_name(field_name(body, token));
+                let site = Site { body, outline: &outline, token, member: &member, is_nested: depth > 0 };
+                edits.extend(visit_string(&site, outer, visitor, depth));
             }
         }
     }
+    // A notice replaces a whole content part, including the edits of that part's other fields.
+    edits.sort_by_key(|(at, _)| at.start);
+    edits.dedup_by(|(later, _), (earlier, _)| later.start < earlier.end);
     (!edits.is_empty()).then(|| apply_edits(body, &edits))
 }
 
-fn visit_token(
-    body: &str,
-    outline: &Outline,
-    token: &Token,
-    outer: &TextContext<'_>,
-    visitor: &mut dyn TextVisitor,
-    depth: usize,
-) -> Option<String> {
+fn visit_string(site: &Site<'_>, outer: &TextContext<'_>, visitor: &mut dyn TextVisitor, depth: usize) -> Vec<Edit> {
+    let Site { body, outline, token, member, .. } = *site;
+    let frame = &outline.frames[token.frame];
     let raw = &body[token.range.clone()];
-    let member = field_name(body, token);
-    match classify_string(body, &outline.frames[token.frame], member, raw) {
-        StringKind::Metadata => None,
-        StringKind::Unreadable => {
-            visitor.visit_unreadable();
-            None
-        }
-        StringKind::Encoded(range) => {
-            let (Some(text), encoded) = (decode_base64(&raw[range.clone()]), &raw[range.clone()]) else {
-                visitor.visit_unreadable();
-                return None;
-            };
-            let place = text_context(body, outline, token, outer);
-            let changed = visitor.visit_text(&place, &text)?;
-            let encoded =
-                if encoded.contains(['-', '_']) { URL_SAFE.encode(changed) } else { STANDARD.encode(changed) };
-            Some([&raw[..range.start], &encoded, &raw[range.end..]].concat())
-        }
-        StringKind::Text { is_external: is_elsewhere } => {
-            if is_elsewhere {
-                visitor.visit_unreadable();
-            }
-            let place = text_context(body, outline, token, outer);
-            let text = unescape(raw);
-            if depth < DEPTH_MAX && is_json(&text) {
-                return visit_json(&text, &place, &[], visitor, depth + 1).map(|text| quoted(&text));
-            }
-            visitor.visit_text(&place, &text).map(|text| quoted(&text))
-        }
+    let kind = frame.type_range.clone().map(|at| &body[at]);
+    if is_generated_image(kind, member, raw) {
+        visitor.visit_unreadable(Unreadable::Media, false);
+        return Vec::new();
     }
+    if !frame.is_data && is_metadata(kind, member, raw) {
+        return Vec::new();
+    }
+    let text = unescape(raw);
+    let place = || text_context(body, outline, token, outer);
+    let changed = match site.attachment(&text) {
+        Some(Attachment::Text { start, file }) => {
+            let changed = visitor.visit_text(&place(), &file.text);
+            changed.map(|changed| [&text[..start], &file.encode(&changed)].concat())
+        }
+        Some(Attachment::Unreadable { content, is_text, notice }) => {
+            if visitor.visit_unreadable(content, !notice.is_empty()) {
+                return notice;
+            }
+            is_text.then(|| visitor.visit_text(&place(), &text)).flatten()
+        }
+        // Outside an attachment, as in a citation, a file ID gives the model no content.
+        None if member == "file_id" && !frame.is_data => None,
+        None if depth < DEPTH_MAX && is_json(&text) => visit_json(&text, &place(), &[], visitor, depth + 1),
+        None => visitor.visit_text(&place(), &text),
+    };
+    changed.map(|text| (token.range.clone(), quoted(&text))).into_iter().collect()
 }
 
 fn text_context<'a>(body: &'a str, outline: &Outline, token: &Token, outer: &'a TextContext<'a>) -> TextContext<'a> {
@@ -185,123 +196,43 @@ fn reasoning_status(body: &str, frame: &Frame, member: &str) -> Option<Reasoning
     }
 }
 
-/// The kind of content in a JSON string, which determines whether and how it is passed to the visitor.
-enum StringKind {
-    /// Protocol metadata, such as an ID, a type or a signature.
-    Metadata,
-    /// Content that the gateway cannot inspect.
-    Unreadable,
-    /// Base64-encoded text. The range locates the base64 data within the JSON string literal, in bytes.
-    Encoded(Range<usize>),
-    Text {
-        /// Whether the string is the URL of external content, such as an image or a file, which the gateway cannot
-        /// inspect.
-        is_external: bool,
-    },
-}
-
-fn classify_string(body: &str, frame: &Frame, member: &str, raw: &str) -> StringKind {
-    let inner = 1..raw.len() - 1;
-    let is_id = || raw[inner.clone()].bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte));
-    let kind = frame.type_range.clone().map(|at| &body[at]);
-    // A replacement inside the encoded data would corrupt the image.
-    if matches!(member, "result" | "partial_image_b64")
+/// Returns whether the string literal `raw` is an image that a model generated. A replacement inside its encoded data
+/// would corrupt the image.
+fn is_generated_image(kind: Option<&str>, member: &str, raw: &str) -> bool {
+    matches!(member, "result" | "partial_image_b64")
         && kind.is_some_and(|kind| kind.len() < LABEL_BYTES_MAX && kind.contains("image_generation_call"))
         && crate::image_type::is_base64_image(raw)
-    {
-        return StringKind::Unreadable;
-    }
-    if !frame.is_data {
-        match member {
-            "type"
-            | "role"
-            | "id"
-            | "call_id"
-            | "tool_call_id"
-            | "tool_use_id"
-            | "item_id"
-            | "response_id"
-            | "previous_response_id"
-            | "object"
-            | "model"
-            | "status"
-            | "finish_reason"
-            | "stop_reason"
-            | "media_type"
-            | "mimeType"
-            | "mime_type"
-            | "format"
-            | "system_fingerprint"
-            | "service_tier"
-                if is_id() =>
-            {
-                return StringKind::Metadata;
-            }
-            "signature" | "thoughtSignature" | "thought_signature" | "encrypted_content" | "obfuscation" => {
-                return StringKind::Metadata;
-            }
-            "data" if matches!(kind, Some("\"redacted_thinking\"" | "\"reasoning.encrypted\"")) => {
-                return StringKind::Metadata;
-            }
-            "file_id" | "fileUri" | "file_uri" => return StringKind::Unreadable,
-            "file_url" => return StringKind::Text { is_external: true },
-            _ => {}
+}
+
+/// Returns whether the string literal `raw` is protocol metadata, such as an ID, a type or a signature.
+fn is_metadata(kind: Option<&str>, member: &str, raw: &str) -> bool {
+    match member {
+        "type"
+        | "role"
+        | "id"
+        | "call_id"
+        | "tool_call_id"
+        | "tool_use_id"
+        | "item_id"
+        | "response_id"
+        | "previous_response_id"
+        | "object"
+        | "model"
+        | "status"
+        | "finish_reason"
+        | "stop_reason"
+        | "media_type"
+        | "mimeType"
+        | "mime_type"
+        | "format"
+        | "system_fingerprint"
+        | "service_tier" => {
+            raw[1..raw.len() - 1].bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte))
         }
+        "signature" | "thoughtSignature" | "thought_signature" | "encrypted_content" | "obfuscation" => true,
+        "data" => matches!(kind, Some("\"redacted_thinking\"" | "\"reasoning.encrypted\"")),
+        _ => false,
     }
-    let is_data = frame.is_data || is_data_field(member);
-    if let Some(url) = raw.strip_prefix("\"data:") {
-        // A provider decodes these fields. Any other text can start with `data:` by coincidence.
-        let is_file = !is_data && matches!(member, "url" | "image_url" | "file_data");
-        let (header, data) = url.split_once(',').unwrap_or_default();
-        let payload = raw.len() - data.len()..raw.len() - 1;
-        return match header.strip_suffix(";base64") {
-            Some(media_type) if is_file => classify_file(media_type, payload),
-            Some(media_type) => classify_possible_file(media_type, raw, payload),
-            None if is_file && data.is_empty() => StringKind::Unreadable,
-            None => StringKind::Text { is_external: false },
-        };
-    }
-    let is_payload = member == "data" && kind != Some("\"text\"") || member == "blob" && is_data;
-    if let Some(at) = frame.media_type.clone().filter(|_| is_payload) {
-        let media_type = truncated_label(body, at);
-        return if is_data { classify_possible_file(media_type, raw, inner) } else { classify_file(media_type, inner) };
-    }
-    let is_media = matches!(member, "url" | "image_url") && frame.is_media;
-    StringKind::Text { is_external: is_media || member == "image_url" }
-}
-
-/// Classifies the base64 data of a file in a field that the provider's API defines.
-fn classify_file(media_type: &str, payload: Range<usize>) -> StringKind {
-    if is_text_media_type(media_type) { StringKind::Encoded(payload) } else { StringKind::Unreadable }
-}
-
-/// Classifies a string whose label suggests a file, but which can be any text, as in a tool's arguments. It counts as a
-/// file only if its media type and its encoding are both valid.
-fn classify_possible_file(media_type: &str, raw: &str, payload: Range<usize>) -> StringKind {
-    const BINARY_FORMATS: [&str; 10] = ["wav", "mp3", "flac", "ogg", "png", "jpeg", "jpg", "gif", "webp", "pdf"];
-    let has_only =
-        |text: &str, signs: &[u8]| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte));
-    let data = &raw[payload.clone()];
-    // Backslashes belong to JSON escapes, such as `\/`.
-    if !has_only(&media_type.replace("; ", ";"), b"/+-.;=\\") || !has_only(data, b"+/=-_\\") {
-        return StringKind::Text { is_external: false };
-    }
-    if is_text_media_type(media_type) {
-        return decode_base64(data).map_or(StringKind::Text { is_external: true }, |_| StringKind::Encoded(payload));
-    }
-    let is_binary = media_type.contains('/') || BINARY_FORMATS.contains(&media_type);
-    if is_binary { StringKind::Unreadable } else { StringKind::Text { is_external: false } }
-}
-
-fn is_text_media_type(media_type: &str) -> bool {
-    let is_json = |end: &str| media_type.contains(end);
-    media_type.starts_with("text/") || ["json", "xml", "yaml", "csv", "javascript"].into_iter().any(is_json)
-}
-
-fn decode_base64(encoded: &str) -> Option<String> {
-    let unescaped = encoded.replace("\\/", "/");
-    let bytes = STANDARD.decode(&unescaped).or_else(|_| STANDARD_NO_PAD.decode(&unescaped));
-    String::from_utf8(bytes.or_else(|_| URL_SAFE.decode(&unescaped)).ok()?).ok()
 }
 
 /// Returns whether the field named `member` holds arbitrary application data, such as tool call arguments or tool

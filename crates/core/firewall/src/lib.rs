@@ -6,6 +6,7 @@
 pub mod builtin;
 mod clean_cache;
 pub mod concealer;
+pub mod effective;
 pub mod example;
 pub mod json_filter;
 mod pattern;

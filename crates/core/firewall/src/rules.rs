@@ -31,8 +31,8 @@ pub const ENTITY_TYPES: [&str; 5] = ["PERSON", "LOCATION", "ADDRESS", "BIRTH_DAT
 pub struct RuleSet {
     /// The guardrail rules by name. A built-in rule appears here only once an operator has configured it.
     pub rules: BTreeMap<String, Rule>,
-    /// Whether to forward or reject a request that contains unscannable content, such as an image or a PDF, if a rule
-    /// in `enforce` mode applies to the request. It can be `None` only while no rule uses that mode.
+    /// The policy for content that cannot be scanned, for the rules that have no policy of their own. `Refuse` affects
+    /// only rules in `enforce` mode.
     pub unreadable: Option<UnreadablePolicy>,
     /// The names of the tools that may receive redacted secrets, card numbers and national IDs. Placeholders for such
     /// values are replaced by the originals only in calls to these tools.
@@ -49,8 +49,7 @@ pub struct RuleSet {
 pub struct Rule {
     /// The detector that defines what the rule finds, such as a regular expression, a word list or an external service.
     pub finds: Detector,
-    /// The rule's mode for each scope. The narrowest scope that covers a request wins, in this order: API key, team,
-    /// model, cluster.
+    /// The rule's mode for each scope. See [`crate::effective`] for the mode that applies to a request.
     pub modes: BTreeMap<RuleScope, Mode>,
     /// Context words such as `phone`, one of which must appear shortly before a value for that value to count as a
     /// match. For a built-in rule, they extend the built-in context words. A rule that has no context words matches a
@@ -65,6 +64,10 @@ pub struct Rule {
     pub allow_for: BTreeMap<RuleScope, Vec<String>>,
     /// Whether the rule scans requests, responses or both.
     pub looks_at: ScanTarget,
+    /// The rule's policy for content that cannot be scanned. Without any policy, images and audio pass, and documents
+    /// do not. It is set only after the upgrade is finalized, because 0.3.0 cannot read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreadable: Option<UnreadablePolicy>,
 }
 
 /// The method by which a guardrail rule finds matches: a built-in detector, a regular expression, a word list or an
@@ -293,7 +296,7 @@ pub enum ScanTarget {
 pub enum UnreadablePolicy {
     /// The unscannable content is forwarded as it is, and the occurrence is counted.
     Pass,
-    /// The request is rejected.
+    /// The unscannable content is not forwarded.
     Refuse,
 }
 
@@ -417,7 +420,7 @@ pub struct RuleSubject<'a> {
 impl<'a> RuleSubject<'a> {
     /// Yields one `RuleSubject` for each model whose guardrail settings apply to the request: first `self`, then a copy
     /// with `model` replaced by each entry of `other_models`.
-    fn per_model(self) -> impl Iterator<Item = Self> {
+    pub(crate) fn per_model(self) -> impl Iterator<Item = Self> {
         std::iter::once(self.model).chain(self.other_models.iter().copied()).map(move |model| self.with_model(model))
     }
 
@@ -427,29 +430,8 @@ impl<'a> RuleSubject<'a> {
 }
 
 impl Rule {
-    /// Returns the mode in which this rule applies to the request `subject`. If several models are involved, e.g. after
-    /// a fallback, the strictest of their modes is returned. A mode that is set for an ancestor team is the minimum.
-    pub fn mode(&self, subject: RuleSubject<'_>) -> Mode {
-        let inherited = subject.ancestors.into_iter().flatten().map(|team| self.team_mode(team));
-        subject.per_model().map(|subject| self.mode_for_one_model(subject)).chain(inherited).max().unwrap_or_default()
-    }
-
     fn team_mode(&self, team: TeamId) -> Mode {
         self.modes.get(&RuleScope::Tenant(team.scope())).copied().unwrap_or(Mode::Disabled)
-    }
-
-    fn mode_for_one_model(&self, subject: RuleSubject<'_>) -> Mode {
-        // The narrowest scope comes last.
-        let mut matching = self.modes.iter().rev().filter(|(scope, _)| scope.covers(subject));
-        match matching.next() {
-            // No name of a model can weaken the mode that is set for another of its names.
-            Some((RuleScope::Model(_), &mode)) => matching
-                .filter(|(scope, _)| matches!(scope, RuleScope::Model(_)))
-                .map(|(_, mode)| *mode)
-                .fold(mode, Mode::max),
-            Some((_, &mode)) => mode,
-            None => Mode::Disabled,
-        }
     }
 
     /// Returns the narrowest scope in `allow_for` that covers the request, if any. That scope's exceptions apply in
@@ -551,13 +533,6 @@ impl RuleSet {
                 }
                 filter => filter.validation_error().map_or(Ok(()), bad)?,
             }
-            if rule.strictest_mode() == Mode::Enforce && self.unreadable.is_none() {
-                return bad(
-                    "before a rule can block requests, choose how to handle images, PDFs and files that cannot be \
-                     scanned: set `unreadable` to `pass` (forward them) or `refuse` (reject the request)"
-                        .to_owned(),
-                );
-            }
         }
         Ok(())
     }
@@ -566,41 +541,6 @@ impl RuleSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_narrowest_scope_applies() {
-        let key = [1; 16];
-        let team = [2; 16];
-        let modes = [
-            (RuleScope::Cluster, Mode::Monitor),
-            (RuleScope::Model("m".to_owned()), Mode::Disabled),
-            (RuleScope::Tenant(TeamId(team).scope()), Mode::Redact),
-            (RuleScope::Tenant(KeyId(key).scope()), Mode::Enforce),
-        ];
-        let rule = Rule { modes: modes.into(), ..Rule::default() };
-        let mode = |key, team, model| rule.mode(RuleSubject { key, team, model: [model; 3], ..RuleSubject::default() });
-        assert_eq!(mode(KeyId(key), Some(TeamId(team)), "m"), Mode::Enforce);
-        assert_eq!(mode(KeyId([3; 16]), Some(TeamId(team)), "m"), Mode::Redact);
-        assert_eq!(mode(KeyId([3; 16]), None, "m"), Mode::Disabled);
-        assert_eq!(mode(KeyId([3; 16]), None, "n"), Mode::Monitor);
-    }
-
-    #[test]
-    fn the_strictest_mode_among_all_names_and_models_applies() {
-        let model = |name: &str| RuleScope::Model(name.to_owned());
-        let modes = [
-            (RuleScope::Cluster, Mode::Redact),
-            (model("alias"), Mode::Disabled),
-            (model("external-*"), Mode::Enforce),
-            (model("in-house"), Mode::Disabled),
-        ];
-        let rule = Rule { modes: modes.into(), ..Rule::default() };
-        let mode = |model, other_models| rule.mode(RuleSubject { model, other_models, ..RuleSubject::default() });
-        assert_eq!(mode(["alias", "external-1", "external-*"], &[]), Mode::Enforce);
-        assert_eq!(mode(["other-alias", "in-house", "in-house"], &[]), Mode::Disabled);
-        assert_eq!(mode(["fallback"; 3], &[["in-house"; 3]]), Mode::Redact);
-        assert_eq!(mode(["in-house"; 3], &[["primary"; 3]]), Mode::Redact);
-    }
 
     #[test]
     fn a_scope_parses_from_its_text_form() {

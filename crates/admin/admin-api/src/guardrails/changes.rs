@@ -53,10 +53,6 @@ pub struct SetGuardrailRequest {
     /// default), `team:NAME`, `key:NAME` or `model:NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub r#for: Option<String>,
-    /// The policy for content that cannot be scanned, such as images: `pass` (allow) or `refuse` (reject). The policy
-    /// applies to all guardrails in `enforce` mode, not only to this guardrail.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub unreadable: Option<String>,
     /// The changes to the guardrail's settings, such as its mode and pattern.
     #[serde(flatten)]
     pub rule: GuardrailUpdate,
@@ -66,8 +62,8 @@ pub struct SetGuardrailRequest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct GuardrailUpdate {
     /// The action to take when the guardrail matches: `disabled`, `monitor` (only count the match, the default for a
-    /// new guardrail), `redact` or `enforce` (block). With `null`, the mode is inherited from a wider scope, such as
-    /// the cluster.
+    /// new guardrail), `redact` or `enforce` (block). The strictest mode of all scopes applies, except that
+    /// `disabled` cancels the modes of wider scopes. `null` removes the scope's mode.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub mode: Patch<String>,
     /// The regular expression to match.
@@ -91,6 +87,12 @@ pub struct GuardrailUpdate {
     /// The traffic to scan: `requests` (the default for an external guardrail), `answers` (responses) or `both`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub looks_at: Option<String>,
+    /// The guardrail's policy for content that cannot be scanned, in all scopes: `pass` (allow all of it), `refuse`
+    /// (allow none of it) or `default` (use the shared setting). Without any policy, images and audio pass, and a
+    /// document is replaced with a notice under `redact` and rejected under `enforce`. Until an upgrade from 0.3.0 is
+    /// finalized, this field changes the shared setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreadable: Option<String>,
     /// The settings of an external guardrail.
     #[serde(flatten)]
     pub service: GuardrailServiceUpdate,
@@ -162,8 +164,8 @@ pub struct UpdateGuardrailSettingsRequest {
     /// configuration has changed since that version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// The policy for content that cannot be scanned, such as images, while a guardrail is in `enforce` mode: `pass`
-    /// (allow) or `refuse` (reject).
+    /// The policy for content that cannot be scanned, for guardrails without their own policy: `pass` (allow all of
+    /// it), `refuse` (under `enforce`, also reject images and audio) or `default` (allow only images and audio).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable: Option<String>,
     /// The names of the tools that receive the original, unredacted values in their arguments when the model calls

@@ -22,8 +22,8 @@ pub struct GuardrailList {
     /// The keys, teams and models in coding agent mode, which keeps redaction from corrupting the files that a coding
     /// agent writes.
     pub coding_agents: Vec<GuardrailScope>,
-    /// The policy for content that cannot be scanned, such as images: `pass` (allow), `refuse` (reject), or `null` if
-    /// no policy has been chosen.
+    /// The policy for content that cannot be scanned, for guardrails without their own policy: `pass` (allow all of
+    /// it), `refuse` (under `enforce`, also reject images and audio) or `null` (allow only images and audio).
     pub unreadable: Option<String>,
     /// The names of the tools that receive the original, unredacted values in their arguments when the model calls
     /// them. Other tools receive redaction placeholders.
@@ -51,6 +51,10 @@ pub struct Guardrail {
     pub modes: Vec<GuardrailMode>,
     /// The traffic that is scanned: `requests`, `answers` (responses) or `both`.
     pub looks_at: String,
+    /// The guardrail's own policy for content that cannot be scanned: `pass` (allow all of it) or `refuse` (allow none
+    /// of it). It is omitted if the shared setting applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreadable: Option<String>,
     /// The keywords that must precede a match. If the list is not empty, a match counts only if one of these keywords
     /// appears shortly before the matched text.
     pub near: Vec<String>,

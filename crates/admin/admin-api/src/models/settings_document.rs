@@ -252,7 +252,7 @@ pub struct GuardrailEntry {
 /// The settings that apply to all guardrails.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct GuardrailSettingsEntry {
-    /// The policy for content that cannot be scanned: `pass` (allow) or `refuse` (reject).
+    /// The policy for content that cannot be scanned, for guardrails without their own policy: `pass` or `refuse`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable: Option<String>,
     /// The tools that receive the original values instead of redaction placeholders.

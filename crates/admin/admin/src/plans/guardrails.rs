@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, HashMap};
 const DETECTOR_FIELDS: [&str; 8] =
     ["pattern", "words", "guardrail", "presidio", "names", "prompt_shields", "bedrock_guardrail", "openai_moderation"];
 /// The fields that every type of guardrail has.
-pub(super) const COMMON_FIELDS: [&str; 5] = ["modes", "near", "allow", "allow_for", "looks_at"];
+pub(super) const COMMON_FIELDS: [&str; 6] = ["modes", "near", "allow", "allow_for", "looks_at", "unreadable"];
 /// The field of the object that replaces a secret in a stored plan.
 const DIGEST_FIELD: &str = "secret_sha256";
 
@@ -53,7 +53,7 @@ fn parse_mode(name: &str) -> Result<Mode, AdminError> {
     parse_variant("mode", name, &Mode::ALL.map(Mode::as_str).join(", "))
 }
 
-fn rule_fields(Rule { finds, modes, near, allow, allow_for, looks_at }: &Rule) -> JsonObject {
+fn rule_fields(Rule { finds, modes, near, allow, allow_for, looks_at, unreadable }: &Rule) -> JsonObject {
     let pattern = if let Detector::Pattern { pattern, longest } = finds { Some((pattern, longest)) } else { None };
     let rule = GuardrailUpdate {
         mode: Patch::Keep,
@@ -63,6 +63,7 @@ fn rule_fields(Rule { finds, modes, near, allow, allow_for, looks_at }: &Rule) -
         near: Patch::Set(near.clone()),
         allow: Patch::Set(allow.clone()),
         looks_at: (*looks_at != ScanTarget::Both).then(|| variant_name(looks_at)),
+        unreadable: unreadable.map(variant_name),
         service: finds.service().map(|service| service_fields(finds.kind(), service)).unwrap_or_default(),
     };
     let modes = modes.iter().filter(|(scope, mode)| (*scope, *mode) != (&RuleScope::Cluster, &Mode::Disabled));
@@ -205,6 +206,7 @@ fn parse_entry(name: &str, fields: JsonObject) -> Result<(Rule, GuardrailEntry),
 
 pub(super) fn normalize_settings(fields: JsonObject) -> Result<JsonObject, AdminError> {
     let mut entry: GuardrailSettingsEntry = parse(fields)?;
+    entry.unreadable.take_if(|policy| policy == "default");
     parse_policy(entry.unreadable.as_deref())?;
     entry.trusted_tools.sort_unstable();
     entry.trusted_tools.dedup();
@@ -212,10 +214,10 @@ pub(super) fn normalize_settings(fields: JsonObject) -> Result<JsonObject, Admin
 }
 
 fn parse_policy(name: Option<&str>) -> Result<Option<UnreadablePolicy>, AdminError> {
-    name.map(|name| parse_variant("unreadable", name, "pass, refuse")).transpose()
+    name.map(|name| parse_variant("unreadable", name, "pass, refuse, default")).transpose()
 }
 
-/// Fails if a guardrail is enforced without a policy for content that cannot be scanned.
+/// Fails if a guardrail is enforced without a shared policy for content that cannot be scanned, which 0.3.0 requires.
 pub(super) fn check_policy(settings: &Settings) -> Result<(), AdminError> {
     let shared = settings.fields(Section::GuardrailSettings, "all");
     let mut enforced = settings.entries(Section::Guardrails).filter(|(_, entry)| {
@@ -226,9 +228,9 @@ pub(super) fn check_policy(settings: &Settings) -> Result<(), AdminError> {
     else {
         return Ok(());
     };
-    let problem = "Before you enforce a guardrail, choose how to handle files that cannot be scanned. In \
-                   `[firewall_settings.all]`, set `unreadable` to \"pass\" to allow them, or to \"refuse\" to block \
-                   them.";
+    let problem = "Until the upgrade is finalized, an enforced guardrail needs one policy for all files that cannot \
+                   be scanned. In `[firewall_settings.all]`, set `unreadable` to \"pass\" to allow them, or to \
+                   \"refuse\" to block them.";
     Err(entry_error(Section::Guardrails, name, AdminError::invalid("unreadable", problem)))
 }
 

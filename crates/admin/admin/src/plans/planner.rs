@@ -43,7 +43,11 @@ pub(super) fn plan(
     document: &SettingsDocument,
     prune: bool,
 ) -> Result<Target, AdminError> {
-    let sections = sections(document, current);
+    let mut sections = sections(document);
+    let is_finalized = admin.app.admission.is_finalized();
+    if !is_finalized {
+        share_guardrail_policy(&mut sections, current);
+    }
     let mut target = Target { settings: current.clone(), ..Target::default() };
     let listed_users = sections.get(&Section::Users);
     target.notes.extend(listed_users.and_then(|listed| warnings::for_unlisted_users(current, listed, prune)));
@@ -73,16 +77,21 @@ pub(super) fn plan(
     check_dependencies(&target.settings)?;
     check_references(&target.settings)?;
     super::alerts::check_destinations(&target.settings)?;
-    guardrails::check_policy(&target.settings)?;
+    if !is_finalized {
+        guardrails::check_policy(&target.settings)?;
+    }
     Ok(target)
 }
 
 /// Returns the sections that a document contains.
-fn sections(document: &SettingsDocument, current: &Settings) -> Sections {
+fn sections(document: &SettingsDocument) -> Sections {
     let mut document = to_object(document);
     let mut take = |section: Section| Some((section, serde_json::from_value(document.remove(section.name())?).ok()?));
-    let mut sections: Sections = Section::ALL.into_iter().filter_map(&mut take).collect();
-    // As in a request that sets a guardrail, a guardrail's entry can contain this shared setting.
+    Section::ALL.into_iter().filter_map(&mut take).collect()
+}
+
+/// Moves a guardrail's policy for content that cannot be scanned to the shared settings, where 0.3.0 stores it.
+fn share_guardrail_policy(sections: &mut Sections, current: &Settings) {
     let rules = sections.get_mut(&Section::Guardrails).into_iter().flat_map(BTreeMap::values_mut);
     if let Some(policy) = rules.filter_map(|rule| rule.remove("unreadable")).fold(None, |_, policy| Some(policy)) {
         let shared = sections.entry(Section::GuardrailSettings).or_default().entry("all".to_owned());
@@ -90,7 +99,6 @@ fn sections(document: &SettingsDocument, current: &Settings) -> Sections {
             shared.or_insert_with(|| current.fields(Section::GuardrailSettings, "all").cloned().unwrap_or_default());
         shared.insert("unreadable".to_owned(), policy);
     }
-    sections
 }
 
 impl Planner<'_> {

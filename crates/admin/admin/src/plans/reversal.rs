@@ -25,7 +25,7 @@ struct Reversal<'a> {
 }
 
 /// Returns the result of undoing `steps`, which are ordered from newest to oldest and can refer to objects by ID.
-pub(super) fn reverse(current: &Settings, steps: &[Step], secrets: &KnownSecrets) -> Target {
+pub(super) fn reverse(current: &Settings, steps: &[Step], secrets: &KnownSecrets, is_finalized: bool) -> Target {
     let mut reversal = Reversal {
         current,
         directory: Directory::new(current),
@@ -46,7 +46,9 @@ pub(super) fn reverse(current: &Settings, steps: &[Step], secrets: &KnownSecrets
     }
     reversal.recreate_deleted();
     reversal.resolve(secrets);
-    reversal.keep_guardrail_policy();
+    if !is_finalized {
+        reversal.keep_guardrail_policy();
+    }
     reversal.keep_referenced();
     reversal.keep_dependencies();
     tenants::drop_profile_limits(current, &mut reversal.target.settings);
@@ -140,7 +142,7 @@ impl Reversal<'_> {
         }
     }
 
-    /// Keeps the policy for content that cannot be scanned if a guardrail is still enforced.
+    /// Keeps the policy for content that cannot be scanned if a guardrail is still enforced, as 0.3.0 requires.
     fn keep_guardrail_policy(&mut self) {
         let section = Section::GuardrailSettings;
         let policy = self.current.fields(section, "all").and_then(|fields| fields.get("unreadable"));

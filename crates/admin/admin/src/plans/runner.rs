@@ -284,7 +284,9 @@ impl Run<'_> {
         }
         steps.retain(|step| !step.is_irreversible());
         steps.reverse();
-        let target = reversal::reverse(&current, &steps, &KnownSecrets::read(&self.api.admin).await);
+        let admin = &self.api.admin;
+        let secrets = KnownSecrets::read(admin).await;
+        let target = reversal::reverse(&current, &steps, &secrets, admin.app.admission.is_finalized());
         let mut steps = current.steps_to(&target.settings, team_tree::order);
         problems.extend(Writer::new(self.api, &current, &target).write_all(&mut steps).await?);
         problems.extend(target.notes);

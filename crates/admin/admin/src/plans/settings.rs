@@ -115,7 +115,8 @@ pub(crate) async fn roll_back(
     if to.is_none() {
         notes.extend(later_edits::rebase_steps(&api.admin, &current, &mut steps));
     }
-    let mut target = reversal::reverse(&current, &steps, &KnownSecrets::read(&api.admin).await);
+    let secrets = KnownSecrets::read(&api.admin).await;
+    let mut target = reversal::reverse(&current, &steps, &secrets, api.admin.app.admission.is_finalized());
     target.notes.extend(notes);
     target.notes.extend(suspensions::keep(&current, &mut target.settings, &suspensions::ResumedTenants::new()));
     let draft = Draft { kind: "rollback", request, models, configured, current, target };

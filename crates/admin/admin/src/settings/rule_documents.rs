@@ -6,7 +6,7 @@ use crate::settings::documents::{CurrentDocument, DocumentRef, Documents, Kind, 
 use admin_api::guardrails::rules::GuardrailNode;
 use engine::App;
 use engine::screening::RulesDocument;
-use firewall::rules::{BadRule, RuleScope, RuleSet};
+use firewall::rules::{BadRule, Mode, RuleScope, RuleSet};
 use ledger::entry::Op;
 use ledger::model::FirewallRules;
 use ledger::state::State;
@@ -147,7 +147,8 @@ impl RuleDocuments {
     /// Changes the rules on all nodes.
     pub(crate) async fn change(&self, change: RuleChange) -> Result<FirewallState, AdminError> {
         let RuleChange { edit, version, by } = change;
-        let edit = |CurrentDocument { number, body, is_lost }: CurrentDocument| {
+        let is_finalized = self.0.kind().0.admission.is_finalized();
+        let edit = move |CurrentDocument { number, body, is_lost }: CurrentDocument| {
             let before = match body {
                 Some(body) => Some(parse_document(&body).ok_or(AdminError::Internal)?),
                 None => None,
@@ -159,6 +160,7 @@ impl RuleDocuments {
                 None => BaseRules { current: (!is_lost).then(RuleSet::default), previous: None },
             };
             let rules = edit(&known)?;
+            let rules = if is_finalized { rules } else { for_previous_release(rules)? };
             if known.current.as_ref() == Some(&rules) {
                 return Ok(None);
             }
@@ -198,6 +200,21 @@ impl RuleDocuments {
     }
 }
 
+/// Converts rules to what 0.3.0 reads. That release has one policy for content that cannot be scanned, and needs the
+/// policy as soon as a rule is enforced.
+fn for_previous_release(mut set: RuleSet) -> Result<RuleSet, AdminError> {
+    for rule in set.rules.values_mut() {
+        set.unreadable = rule.unreadable.take().or(set.unreadable);
+    }
+    if set.unreadable.is_none() && set.rules.values().any(|rule| rule.strictest_mode() == Mode::Enforce) {
+        let problem = "Until the upgrade is finalized, an enforced guardrail needs one policy for all files that \
+             cannot be scanned. Set `unreadable` to `pass` to allow them, or to `refuse` to block them (CLI: \
+             --unreadable).";
+        return Err(AdminError::invalid("unreadable", problem));
+    }
+    Ok(set)
+}
+
 /// Returns whether any rule blocks or redacts content, so that a node without these rules must reject requests.
 fn is_enforcing(rules: &RuleSet) -> bool {
     rules.rules.values().any(|rule| rule.strictest_mode().is_enforcing())
@@ -219,9 +236,22 @@ fn new_secret() -> Result<[u8; 32], AdminError> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use firewall::rules::{Rule, UnreadablePolicy};
 
     /// Returns the JSON of a test document that has the version `number` and no guardrail rules.
     pub(crate) fn document(number: u64) -> String {
         encode(&RulesDocument { number, secret: [1; 32], rules: RuleSet::default(), before: None })
+    }
+
+    #[test]
+    fn the_previous_release_gets_one_policy_for_unreadable_content() {
+        let convert = |unreadable| {
+            let rule = Rule { modes: [(RuleScope::Cluster, Mode::Enforce)].into(), unreadable, ..Rule::default() };
+            for_previous_release(RuleSet { rules: [("email".to_owned(), rule)].into(), ..RuleSet::default() })
+        };
+        assert!(convert(None).is_err());
+        let stored = serde_json::to_value(convert(Some(UnreadablePolicy::Pass)).unwrap()).unwrap();
+        assert_eq!(stored["unreadable"], "pass");
+        assert_eq!(stored["rules"]["email"].get("unreadable"), None);
     }
 }

@@ -59,10 +59,7 @@ pub(super) fn render_list(list: &GuardrailList) -> String {
 /// Formats the settings that apply to all rules, and the nodes on which the rules are active.
 pub(super) fn render_global_settings(list: &GuardrailList) -> String {
     let mut lines = vec![format_node_status(list)];
-    if let Some(unreadable) = &list.unreadable {
-        let policy = if unreadable == "pass" { "allowed" } else { "rejected" };
-        lines.push(format!("Requests with content that cannot be scanned are {policy}."));
-    }
+    lines.extend(format_unreadable(list));
     if !list.trusted_tools.is_empty() {
         lines.push(format!("Trusted tools: {}", list_cell(&list.trusted_tools)));
     }
@@ -76,6 +73,23 @@ pub(super) fn render_global_settings(list: &GuardrailList) -> String {
     }
     lines.extend(list.rules.iter().filter_map(name_service_overhead));
     lines.join("\n")
+}
+
+/// Describes the policies for content that cannot be scanned: the shared policy, and those of the rules in `list`.
+fn format_unreadable(list: &GuardrailList) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (policy, effect, shared) in [
+        ("pass", "All content that cannot be scanned is allowed", "all rules"),
+        ("refuse", "Images, audio and documents that cannot be scanned are not allowed", "all `enforce` rules"),
+    ] {
+        if list.unreadable.as_deref() == Some(policy) {
+            lines.push(format!("{effect} by {shared} that have no policy of their own."));
+        }
+        let own = list.rules.iter().filter(|rule| rule.unreadable.as_deref() == Some(policy));
+        let names: Vec<String> = own.map(|rule| rule.name.clone()).collect();
+        lines.extend((!names.is_empty()).then(|| format!("{effect} by: {}", list_cell(&names))));
+    }
+    lines
 }
 
 /// For a rule that uses the name detection service (`tokligence-names`), describes the latency that it adds and how
@@ -136,6 +150,11 @@ pub(super) fn render_update(name: &str, list: &GuardrailList) -> String {
             .collect(),
     };
     lines.push(format_node_status(list));
+    lines.extend(format_unreadable(list));
+    if rules.iter().any(has_weaker_override) {
+        lines
+            .push("The strictest mode applies. To exempt a team, key or model, set its mode to `disabled`.".to_owned());
+    }
     lines.extend(
         rules
             .iter()
@@ -163,6 +182,14 @@ pub(super) fn render_update(name: &str, list: &GuardrailList) -> String {
     };
     lines.push(next);
     lines.join("\n")
+}
+
+/// Returns whether a rule has a mode for a model, team or key that is weaker than its mode for the cluster.
+fn has_weaker_override(rule: &Guardrail) -> bool {
+    let mut ranks =
+        rule.modes.iter().map(|it| ["monitor", "redact", "enforce"].iter().position(|mode| *mode == it.mode));
+    let cluster = ranks.next().flatten();
+    ranks.any(|rank| rank.is_some() && rank < cluster)
 }
 
 pub(super) fn render_removal(name: &str, remaining: &GuardrailList) -> String {

@@ -36,8 +36,8 @@ pub(in super::super) struct SetArgs {
     rule: String,
     /// Action to take when the rule matches. `monitor` only counts the match, `redact` replaces the matched text with a
     /// placeholder, `enforce` blocks the request, and `disabled` turns the rule off. New rules default to `monitor`.
-    /// Use `inherit` with --team, --key or --model to remove the separate mode for that team, API key or model, so that
-    /// the broader setting applies again.
+    /// The strictest mode of the cluster, model, team and API key applies, except that `disabled` cancels the modes of
+    /// broader scopes. Use `inherit` with --team, --key or --model to remove that scope's mode.
     #[arg(value_parser = ["disabled", "monitor", "redact", "enforce", "inherit"])]
     mode: Option<String>,
     #[command(flatten)]
@@ -125,9 +125,9 @@ pub(in super::super) struct SetArgs {
     /// external guardrail service, and to `both` for all other rules.
     #[arg(long, value_parser = ["both", "requests", "answers"], help_heading = DETECTION_HEADING)]
     looks_at: Option<String>,
-    /// Whether to allow (`pass`) or reject (`refuse`) requests with content that cannot be scanned, such as images and
-    /// PDFs. Applies only when a rule is set to block requests (`enforce` mode).
-    #[arg(long, value_parser = ["pass", "refuse"], help_heading = DETECTION_HEADING)]
+    /// The rule's policy for content that cannot be scanned, in all scopes. `pass` allows documents such as PDFs, and
+    /// `refuse` also stops images and audio. `default` uses the policy from `gateway guardrail settings`.
+    #[arg(long, value_parser = ["pass", "refuse", "default"], help_heading = DETECTION_HEADING)]
     unreadable: Option<String>,
 }
 
@@ -160,9 +160,10 @@ impl SetArgs {
             near: list(self.near),
             allow: list(self.allow),
             looks_at: self.looks_at,
+            unreadable: self.unreadable,
             service,
         };
-        SetGuardrailRequest { version: None, r#for: self.scope.text(), unreadable: self.unreadable, rule }
+        SetGuardrailRequest { version: None, r#for: self.scope.text(), rule }
     }
 }
 

@@ -52,9 +52,9 @@ pub(crate) async fn page(view: &View, name: &str) -> Result<Page, ConsoleError> 
         ("Delete guardrail", "Deletes the guardrail with its overrides and exceptions.")
     };
     let dialog = if view.is_dialog_open("edit") {
-        Some(dialogs::edit(view, &list, rule))
+        Some(dialogs::edit(view, rule))
     } else if edited.is_some() || view.is_dialog_open("override") {
-        Some(dialogs::set_override(view, &list, rule, edited).await)
+        Some(dialogs::set_override(view, rule, edited).await)
     } else if view.is_dialog_open("delete") {
         let call = FormAction::at(&changes::DELETE, name);
         let fields = html! { p { (effect) } input type="hidden" name="_then" value="/console/guardrails"; };
@@ -86,6 +86,9 @@ fn settings_list(rule: &Guardrail) -> Markup {
         @if let Some(pattern) = &rule.pattern { dt { "Pattern" } dd { code { (pattern) } } }
         @if let Some(words) = rule.words { dt { "Words" } dd { (count(words)) } }
         @if !rule.near.is_empty() { dt { "Preceding keywords" } dd { (rule.near.join(", ")) } }
+        @if let Some(policy) = &rule.unreadable {
+            dt { "Files that cannot be scanned" } dd { (labels::name_in(&labels::FILE_POLICIES, policy)) }
+        }
         dt { "Exceptions" } dd { (list_or_dash(&rule.allow)) }
         @if let Some(service) = &rule.service {
             dt { "Service" } dd { (service.url) @if labels::is_unreachable(rule) { div.bad { "Not responding" } } }
@@ -124,7 +127,7 @@ fn overrides_table(view: &View, rule: &Guardrail, overrides: &[Override<'_>]) ->
         ]
     };
     let columns = &COLUMNS[..COLUMNS.len() - usize::from(view.is_read_only())];
-    let advice = "An override sets a different mode or more exceptions for one team, key or model.";
+    let advice = "An override sets a stricter mode or an exception for one team, key or model.";
     html! {
         div.table-title {
             h2 { "Overrides" }

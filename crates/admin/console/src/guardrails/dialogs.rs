@@ -41,19 +41,18 @@ pub(super) async fn scope_field(view: &View, label: &str, name: &str) -> Field {
 }
 
 /// Returns the choice of a mode. The values are JSON, because `null` inherits the mode.
-fn mode_field(list: &GuardrailList, selected: Option<&str>) -> Choices {
+fn mode_field(selected: Option<&str>) -> Choices {
     let add = |choices: Choices, (value, name, effect): (&str, &str, &str)| {
-        choices.option(&json!(value).to_string(), name, effect).fields(html! {
-            // The first enforced guardrail needs this policy. Afterward, it is on the Settings tab.
-            @if value == "enforce" && list.unreadable.is_none() { (file_policy_field().initial("pass")) }
-        })
+        choices.option(&json!(value).to_string(), name, effect)
     };
     MODES.into_iter().fold(Choices::one("Mode", "mode:json"), add).selected([json!(selected)])
 }
 
-pub(super) fn file_policy_field() -> Field {
-    Field::select("Images and PDFs", "unreadable", &FILE_POLICIES)
-        .hint("Guardrails cannot scan these files. This choice applies to all enforced guardrails.")
+/// Returns the choice of a policy for content that cannot be scanned. `hint` explains the default.
+pub(super) fn file_policy_field(current: Option<&str>, hint: &str) -> Field {
+    Field::select("Files that cannot be scanned", "unreadable", &FILE_POLICIES)
+        .current([current.unwrap_or("default")])
+        .hint(hint)
 }
 
 fn exceptions_field(current: &[String]) -> Field {
@@ -100,15 +99,15 @@ pub(super) async fn create<'a>(view: &'a View, list: &GuardrailList) -> Dialog<'
             (Field::input("Service API key", "service_key").placeholder("None").hint(KEY_HINT))
             p.notice { "The service receives the original text, before any redaction." }
         })) }
-        (mode_field(list, Some("monitor")))
+        (mode_field(Some("monitor")))
         (scope_field(view, "Scope", "for").await.placeholder("All requests"))
     };
     Dialog::new(view, "Add guardrail", &FormAction::new(&changes::SET), fields).submit_label("Add guardrail")
 }
 
-pub(super) fn edit<'a>(view: &'a View, list: &GuardrailList, rule: &Guardrail) -> Dialog<'a> {
+pub(super) fn edit<'a>(view: &'a View, rule: &Guardrail) -> Dialog<'a> {
     let fields = html! {
-        (mode_field(list, Some(labels::default_mode(rule))))
+        (mode_field(Some(labels::default_mode(rule))))
         @if let Some(pattern) = &rule.pattern {
             (Field::input("Regular expression", "pattern").current(Some(pattern)).required())
         }
@@ -130,19 +129,15 @@ pub(super) fn edit<'a>(view: &'a View, list: &GuardrailList, rule: &Guardrail) -
             }
         }
         (Field::select("Scans", "looks_at", &DIRECTIONS).current(Some(&rule.looks_at)))
+        (file_policy_field(rule.unreadable.as_deref(), "The default is the choice on the Settings tab."))
         (exceptions_field(&rule.allow))
     };
     Dialog::new(view, "Edit guardrail", &route(rule), fields).description(&labels::title(rule))
 }
 
 /// Builds the dialog for the override `edited`, or for a new override.
-pub(super) async fn set_override<'a>(
-    view: &'a View,
-    list: &GuardrailList,
-    rule: &Guardrail,
-    edited: Option<&Override<'_>>,
-) -> Dialog<'a> {
-    let mode = mode_field(list, edited.map_or(Some("monitor"), |edited| edited.mode));
+pub(super) async fn set_override<'a>(view: &'a View, rule: &Guardrail, edited: Option<&Override<'_>>) -> Dialog<'a> {
+    let mode = mode_field(edited.map_or(Some("monitor"), |edited| edited.mode));
     let fields = html! {
         @if let Some(edited) = edited { input type="hidden" name="for" value=(edited.scope.r#for); }
         @else { (scope_field(view, "Scope", "for").await.required()) }
@@ -157,9 +152,9 @@ pub(super) async fn set_override<'a>(
     }
 }
 
-pub(super) async fn set_all<'a>(view: &'a View, list: &GuardrailList) -> Dialog<'a> {
+pub(super) async fn set_all(view: &View) -> Dialog<'_> {
     let fields = html! {
-        (mode_field(list, Some("monitor")))
+        (mode_field(Some("monitor")))
         (scope_field(view, "Scope", "for").await.placeholder("All requests"))
     };
     Dialog::new(view, "Set all guardrails", &FormAction::at(&changes::SET, "all"), fields)

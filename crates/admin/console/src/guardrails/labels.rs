@@ -28,7 +28,8 @@ pub(super) const TYPES: [(&str, &str); 8] = [
 pub(super) const EXTERNAL_START: usize = 2;
 pub(super) const DIRECTIONS: [(&str, &str); 3] =
     [("both", "Requests and responses"), ("requests", "Requests"), ("answers", "Responses")];
-pub(super) const FILE_POLICIES: [(&str, &str); 2] = [("pass", "Allow"), ("refuse", "Block")];
+pub(super) const FILE_POLICIES: [(&str, &str); 3] =
+    [("default", "Default"), ("pass", "Allow all"), ("refuse", "Block all")];
 
 /// Returns the name of `value` in a list of values and names.
 pub(super) fn name_in<'a>(names: &[(&str, &'a str)], value: &'a str) -> &'a str {

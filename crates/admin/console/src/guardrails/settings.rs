@@ -12,6 +12,8 @@ use icondata_lu::{LuBot, LuPencil};
 use maud::html;
 
 const COLUMNS: [Column; 2] = [Column::text("Scope"), Column::number("Actions")];
+const FILE_HINT: &str =
+    "By default, images and audio pass, and documents such as PDFs do not. Block all affects only enforced guardrails.";
 const AGENT_EFFECT: &str =
     "Responses to a coding agent are not redacted, and its own secrets are restored in tool calls.";
 
@@ -36,7 +38,7 @@ pub(super) async fn tab(view: &View) -> Page {
     };
     let content = html! {
         dl.property-card {
-            dt { "Images and PDFs in enforce mode" } dd { (policy.unwrap_or("Not set")) }
+            dt { "Files that cannot be scanned" } dd { (policy.unwrap_or("Allow only images and audio")) }
             dt { "Trusted tools" } dd { (list_or_dash(&list.trusted_tools)) }
         }
         div.table-title { h2 { "Coding agents" } (link("agent", "Add coding agent")) }
@@ -52,7 +54,7 @@ pub(super) async fn tab(view: &View) -> Page {
 
 async fn dialog<'a>(view: &'a View, list: &GuardrailList) -> Option<Dialog<'a>> {
     if view.is_dialog_open("all") {
-        return Some(dialogs::set_all(view, list).await);
+        return Some(dialogs::set_all(view).await);
     }
     if view.is_dialog_open("agent") {
         let fields = html! { (dialogs::scope_field(view, "Scope", "coding_agent").await.required()) };
@@ -64,7 +66,7 @@ async fn dialog<'a>(view: &'a View, list: &GuardrailList) -> Option<Dialog<'a>> 
         );
     }
     let fields = html! {
-        (dialogs::file_policy_field().current(list.unreadable.as_ref()))
+        (dialogs::file_policy_field(list.unreadable.as_deref(), FILE_HINT))
         (Field::text_area("Trusted tools", "trusted_tools:lines").current(Some(list.trusted_tools.join("\n")))
             .hint("These tools receive the original values instead of placeholders. Enter one name per line."))
     };

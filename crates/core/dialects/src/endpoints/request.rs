@@ -7,6 +7,7 @@ use crate::chat::RequestChanges;
 use crate::error::Error;
 use crate::fields::{Members, elements};
 use crate::request_outline::{self, RequestOutline, TopField};
+use crate::text_visitor::Unreadable;
 use crate::{UpstreamBody, litellm_fields, splice};
 use bytes::Bytes;
 
@@ -58,18 +59,18 @@ pub(super) fn is_number_array(raw: &str) -> bool {
     raw.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with(|first: char| first.is_ascii_digit()))
 }
 
-/// Returns whether a request contains input that the gateway cannot inspect: files, audio, or token IDs instead of
-/// text.
-pub fn has_unreadable_input(outline: &RequestOutline, body: &[u8]) -> bool {
-    let Some(kind) = outline.kind else { return false };
-    let opens_conversation = *kind == REALTIME && outline.member(body, "response").is_none();
+/// Returns the input of a request that the gateway cannot inspect: files, audio, or token IDs instead of text.
+pub fn unreadable_input(outline: &RequestOutline, body: &[u8]) -> Option<Unreadable> {
+    let kind = outline.kind?;
     let has = |raw: &str| {
         is_number_array(raw) || elements("", raw).is_ok_and(|all| all.iter().any(|one| is_number_array(one.raw)))
     };
-    kind.encoding == RequestEncoding::Form
-        || kind.unit == Unit::Page
-        || opens_conversation
-        || outline.prompts(body).any(|(_, raw)| has(raw))
+    if outline.prompts(body).any(|(_, raw)| has(raw)) {
+        return Some(Unreadable::Document);
+    }
+    let opens_conversation = *kind == REALTIME && outline.member(body, "response").is_none();
+    let has_media = kind.encoding == RequestEncoding::Form || kind.unit == Unit::Page || opens_conversation;
+    has_media.then_some(Unreadable::Media)
 }
 
 /// Returns the client's request body with the upstream model name and the output token limit applied.

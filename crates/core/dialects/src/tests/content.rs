@@ -170,8 +170,9 @@ fn guardrails_neither_scan_nor_change_a_generated_image() {
             Some("redacted".to_owned())
         }
 
-        fn visit_unreadable(&mut self) {
+        fn visit_unreadable(&mut self, _: text_visitor::Unreadable, _: bool) -> bool {
             self.0 += 1;
+            false
         }
     }
     let mut redactor = Redactor(0);

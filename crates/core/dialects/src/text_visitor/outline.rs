@@ -38,15 +38,19 @@ pub(super) enum Value {
 /// object's `type` field or the name of the tool being called. An array inherits its context from the enclosing object.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frame {
-    parent: usize,
-    is_object: bool,
+    pub(super) parent: usize,
+    pub(super) is_object: bool,
+    /// The byte range of this object or array, including its brackets.
+    pub(super) range: Range<usize>,
     /// The byte range of the name of the field whose value is this object or array.
-    member: Option<Range<usize>>,
+    pub(super) member: Option<Range<usize>>,
     /// Whether this object or array is arbitrary application data, such as tool call arguments or tool results, rather
     /// than structure defined by the provider's API.
     pub(super) is_data: bool,
-    /// Whether this JSON object or array describes an image or a file.
-    pub(super) is_media: bool,
+    /// Whether this JSON object or array is nested in a `messages` field.
+    pub(super) is_in_messages: bool,
+    /// Whether this JSON object has a `uri` field, as an MCP resource does.
+    pub(super) has_uri: bool,
     /// Whether this JSON object or array is, or is nested in, a block of model reasoning.
     pub(super) is_reasoning: bool,
     pub(super) has_signature: bool,
@@ -85,10 +89,12 @@ impl Outline {
                     let is_object = byte == b'{';
                     let member =
                         if outline.frames[here].is_object { name.take() } else { outline.frames[here].member.clone() };
-                    outline.frames.push(Frame { parent: here, is_object, member, ..Frame::default() });
+                    let range = at..bytes.len();
+                    outline.frames.push(Frame { parent: here, is_object, range, member, ..Frame::default() });
                     here = outline.frames.len() - 1;
                 }
                 b'}' | b']' => {
+                    outline.frames[here].range.end = at + 1;
                     here = outline.frames[here].parent;
                     name = None;
                 }
@@ -123,6 +129,7 @@ impl Outline {
                 "\"media_type\"" | "\"mimeType\"" | "\"mime_type\"" | "\"format\"" => {
                     here.media_type = Some(at.clone())
                 }
+                "\"uri\"" => here.has_uri = true,
                 "\"name\"" => here.name = Some(at.clone()),
                 "\"signature\"" | "\"encrypted_content\"" => here.has_signature = true,
                 _ => {}
@@ -142,7 +149,7 @@ impl Outline {
             let is_reasoning = frame.type_range.clone().is_some_and(|at| &body[at] == "\"reasoning\"");
             let begins_data = is_data_field(member) && parent.type_range.is_some() | parent.name.is_some();
             frame.is_data |= parent.is_data || begins_data;
-            frame.is_media |= parent.is_media || matches!(member, "image_url" | "source");
+            frame.is_in_messages = parent.is_in_messages || member == "messages";
             frame.has_signature |= parent.is_reasoning && parent.has_signature;
             frame.is_reasoning |= parent.is_reasoning || is_reasoning;
             frame.tool = if begins_data { parent.name.or(parent.tool) } else { parent.tool };

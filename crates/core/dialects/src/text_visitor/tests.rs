@@ -1,6 +1,10 @@
 //! Tests which texts the visitor sees and skips in each API format.
 
+mod attachments;
+
 use super::*;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value as Json, json};
 
 /// A visitor that records every text and replaces the word `secret`.
@@ -18,8 +22,9 @@ impl TextVisitor for Notes {
         text.contains("secret").then(|| text.replace("secret", "<S \"é\">"))
     }
 
-    fn visit_unreadable(&mut self) {
+    fn visit_unreadable(&mut self, _: Unreadable, _: bool) -> bool {
         self.unreadable += 1;
+        false
     }
 
     fn visit_chunk(&mut self, _: TextId, text: &str) -> Option<String> {
@@ -87,8 +92,8 @@ fn text_files_are_read_and_other_files_are_counted() {
         (json!({"source": {"type": "base64", "media_type": "image/png", "data": png}}), &[][..], 1),
         (json!({"source": {"data": encoded, "media_type": "text/csv", "type": "base64"}}), &["data=a secret"], 0),
         (json!({"source": {"type": "text", "media_type": "text/plain", "data": "a secret"}}), &["data=a secret"], 0),
-        (json!({"source": {"type": "url", "url": "https://a.de/x"}}), &["url=https://a.de/x"], 1),
-        (json!({"source": {"type": "file", "file_id": "f"}}), &[], 1),
+        (json!({"type": "image", "source": {"type": "url", "url": "https://a.de/x"}}), &["url=https://a.de/x"], 1),
+        (json!({"type": "document", "source": {"type": "file", "file_id": "f"}}), &[], 1),
         (json!({"inlineData": {"mimeType": "application/json", "data": encoded}}), &["data=a secret"], 0),
         (json!({"inlineData": {"mimeType": "application/pdf", "data": png}}), &[], 1),
         (json!({"fileData": {"fileUri": "gs://x"}}), &[], 1),

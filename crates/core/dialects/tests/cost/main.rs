@@ -105,8 +105,6 @@ impl TextVisitor for NoopVisitor {
     fn visit_text(&mut self, _: &TextContext<'_>, _: &str) -> Option<String> {
         None
     }
-
-    fn visit_unreadable(&mut self) {}
 }
 
 fn translate(from: Wire, to: Wire, body: &[u8]) -> Result<Bytes, Error> {
@@ -204,7 +202,7 @@ fn cost_is_linear_in_every_element() {
             drop(UsageEstimate::new(kind, body, Tokenizer::Bytes, Attachments::default()));
             drop(
                 dialects::parse_outline(&Route::from_kind(kind), body)
-                    .map(|asked| endpoints::has_unreadable_input(&asked, body)),
+                    .map(|asked| endpoints::unreadable_input(&asked, body)),
             );
         });
     }

@@ -146,7 +146,6 @@ pub(super) fn collect_texts(body: &str) -> Vec<FilterInput> {
             }
             None
         }
-        fn visit_unreadable(&mut self) {}
     }
     let mut texts = TextCollector(Vec::new(), HashSet::new(), HashSet::new());
     serde_json::from_str::<Tools>(body).unwrap_or_default().collect_names(&mut texts.2);

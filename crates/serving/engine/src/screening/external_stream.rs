@@ -230,8 +230,6 @@ impl TextVisitor for EventTextCollector<'_> {
         None
     }
 
-    fn visit_unreadable(&mut self) {}
-
     fn visit_chunk(&mut self, lane: TextId, chunk: &str) -> Option<String> {
         self.texts.entry(lane).or_default().push_str(chunk);
         None
@@ -261,8 +259,6 @@ impl TextVisitor for TextReplacer<'_> {
             }
         }
     }
-
-    fn visit_unreadable(&mut self) {}
 
     fn visit_chunk(&mut self, lane: TextId, _: &str) -> Option<String> {
         self.changed.get_mut(&lane).map(std::mem::take)

@@ -15,6 +15,7 @@ mod responses;
 pub(crate) mod services;
 mod streams;
 mod tool_calls;
+mod unreadable;
 
 pub use attempt_matches::CallFindings;
 pub use deferred_completion::DeferredCompletion;

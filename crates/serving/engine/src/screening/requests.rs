@@ -4,15 +4,17 @@ use super::examples::{Example, Examples};
 use super::external_filters::{ExternalFilters, Outcome, Verdicts, collect_texts, has_external_rules};
 use super::findings::Findings;
 use super::responses::ResponseRules;
+use super::unreadable::{UNREADABLE, UnreadableContent};
 use super::{ActiveRules, Firewall};
 use crate::error::Error;
 use crate::resources::blocking_work::{analyze_off_reactor, off_reactor};
 use bytes::Bytes;
 use dialects::Wire;
-use dialects::text_visitor::{self, ReasoningStatus, TextContext, TextVisitor};
+use dialects::text_visitor::{self, ReasoningStatus, TextContext, TextVisitor, Unreadable};
+use firewall::effective::UnreadableModes;
 use firewall::example::mask_match;
 use firewall::placeholder::Placeholders;
-use firewall::rules::{Mode, Rule, RuleSubject, UnreadablePolicy};
+use firewall::rules::{Mode, Rule, RuleSubject};
 use firewall::scan::{Direction, Modes, RuleMatch, Scanner};
 use firewall::text_stream::merge_overlaps;
 use ledger::model::{ANCESTORS_MAX, KeyId, TeamId};
@@ -20,9 +22,6 @@ use sha2::{Digest, Sha256};
 use simdutf8::basic::from_utf8;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The pseudo-rule name under which content that guardrails cannot scan, such as live audio, is counted and reported.
-const UNREADABLE: &str = "unreadable";
 
 /// The maximum number of matches that are redacted in one request. The limit bounds memory use, because each
 /// placeholder takes up to a kilobyte.
@@ -53,8 +52,8 @@ pub struct BlockReason {
 impl From<BlockReason> for Error {
     fn from(BlockReason { rule }: BlockReason) -> Self {
         let problem = if *rule == *UNREADABLE {
-            "firewall_blocked: The request contains an image, PDF or file that guardrails cannot scan. Send its \
-             content as text instead."
+            "firewall_blocked: The request contains content that guardrails cannot scan, such as a PDF, an image or \
+             token IDs. Send the content as UTF-8 text instead."
                 .to_owned()
         } else if *rule == *TOO_MANY_MATCHES {
             "firewall_blocked: The request has more than 100,000 matches to redact, which is the limit. Split it into smaller requests."
@@ -109,7 +108,7 @@ impl Firewall {
             ancestors,
             is_coding_agent,
             examples,
-            is_unreadable: false,
+            unreadable: None,
         }))
     }
 }
@@ -127,9 +126,8 @@ pub struct RequestScreen {
     ancestors: [Option<TeamId>; ANCESTORS_MAX],
     is_coding_agent: bool,
     examples: Arc<Examples>,
-    /// Whether the request has content that guardrails cannot scan and that does not appear in its JSON body, such as
-    /// live audio.
-    is_unreadable: bool,
+    /// The request's content that guardrails cannot scan and that is not a string in its JSON body, such as live audio.
+    unreadable: Option<Unreadable>,
 }
 
 /// Two `RequestScreen`s are equal if they would screen any request identically, because they have the same rules
@@ -162,14 +160,14 @@ impl RequestScreen {
         if self.rules.scanner.as_ref().is_some_and(|scanner| has_external_rules(scanner, &self.response_modes)) {
             return Err(Error::NotScreened);
         }
-        let screened =
-            self.with_unreadable().scan(Wire::Chat, b"{}", &Verdicts::default(), &mut Findings::default())?;
+        let screen = self.with_unreadable(Some(Unreadable::Media));
+        let screened = screen.scan(Wire::Chat, b"{}", &Verdicts::default(), &mut Findings::default())?;
         Ok(screened.response_rules.map(Arc::new))
     }
 
     /// Marks the request as containing content that cannot be scanned.
-    pub fn with_unreadable(self) -> Self {
-        Self { is_unreadable: true, ..self }
+    pub fn with_unreadable(self, unreadable: Option<Unreadable>) -> Self {
+        Self { unreadable, ..self }
     }
 
     /// Returns the screens for the arguments and the results of the MCP tool `tool`.
@@ -219,17 +217,16 @@ impl RequestScreen {
         verdicts: &Verdicts,
         findings: &mut Findings,
     ) -> Result<ScreeningResult, BlockReason> {
-        let (Some(scanner), Ok(text)) = (&self.rules.scanner, from_utf8(body)) else {
+        let (Some(scanner), Some(document), Ok(text)) = (&self.rules.scanner, &self.rules.document, from_utf8(body))
+        else {
             return Ok(ScreeningResult::default());
         };
-        let secret = self.rules.document.as_ref().map_or([0; 32], |document| document.secret);
-        let secret = Sha256::new().chain_update(secret).chain_update(self.placeholder_owner()).finalize().into();
-        let mut visitor = RequestVisitor::new(
-            scanner,
-            &self.request_modes,
-            verdicts,
-            Placeholders::new(secret).with_coding_agent(self.is_coding_agent),
-        );
+        let secret =
+            Sha256::new().chain_update(document.secret).chain_update(self.placeholder_owner()).finalize().into();
+        let applied = scanner.rules().zip(self.request_modes.iter());
+        let unreadable = document.rules.unreadable_modes(applied.map(|((_, name, rule), mode)| (&**name, rule, *mode)));
+        let new_visitor = |values| RequestVisitor::new(scanner, &self.request_modes, unreadable, verdicts, values);
+        let mut visitor = new_visitor(Placeholders::new(secret).with_coding_agent(self.is_coding_agent));
         visitor.records_numbers = self.response_modes.contains(&Mode::Redact);
         let mut changed = text_visitor::visit(text, &mut visitor);
         if visitor.may_have_typed_placeholder
@@ -237,13 +234,14 @@ impl RequestScreen {
             && !visitor.placeholders.is_empty()
         {
             // Now that all placeholders are known, a second pass can find any that the client typed literally.
-            let mut again =
-                RequestVisitor::new(scanner, &self.request_modes, verdicts, std::mem::take(&mut visitor.placeholders));
+            let mut again = new_visitor(std::mem::take(&mut visitor.placeholders));
             again.escapes = true;
             changed = text_visitor::visit(text, &mut again);
             visitor = again;
         }
-        let unreadable = visitor.unreadable + usize::from(self.is_unreadable);
+        if let Some(content) = self.unreadable {
+            visitor.unreadable.add(content, false);
+        }
         let RequestVisitor { placeholders, match_counts, blocked, changed_reasoning, enforced_matches, .. } = visitor;
         for (rule, text) in visitor.examples {
             let rule = scanner.rule_name(rule).clone();
@@ -254,20 +252,14 @@ impl RequestScreen {
         for (rule, count) in (0..).zip(&match_counts) {
             (0..*count).for_each(|_| findings.add(scanner.rule_name(rule), self.request_modes[usize::from(rule)]));
         }
-        let rules = self.rules.document.as_ref().map(|document| &document.rules);
-        let enforces = self.request_modes.contains(&Mode::Enforce);
-        let rejects = enforces && rules.is_some_and(|rules| rules.unreadable == Some(UnreadablePolicy::Refuse));
-        if unreadable > 0 {
-            let mode = if rejects { Mode::Enforce } else { Mode::Monitor };
-            (0..unreadable).for_each(|_| findings.add(&UNREADABLE.into(), mode));
-        }
+        findings.extend(visitor.unreadable.findings);
         if let Some(rule) = blocked {
             return Err(BlockReason { rule: scanner.rule_name(rule).clone() });
         }
         if enforced_matches > REDACTED_MAX {
             return Err(BlockReason { rule: TOO_MANY_MATCHES.into() });
         }
-        if unreadable > 0 && rejects {
+        if visitor.unreadable.is_rejected {
             return Err(BlockReason { rule: UNREADABLE.into() });
         }
         if changed_reasoning {
@@ -277,16 +269,13 @@ impl RequestScreen {
             changed = without.or(changed);
         }
         let checks_response = self.response_modes.iter().any(|&mode| mode != Mode::Disabled);
-        let response_rules = (checks_response || !placeholders.is_empty()).then(|| {
-            let trusted_tools = rules.map(|rules| rules.trusted_tools.clone()).unwrap_or_default();
-            ResponseRules {
-                scanner: scanner.clone(),
-                modes: self.response_modes.clone(),
-                placeholders,
-                trusted_tools,
-                is_coding_agent: self.is_coding_agent,
-                external: None,
-            }
+        let response_rules = (checks_response || !placeholders.is_empty()).then(|| ResponseRules {
+            scanner: scanner.clone(),
+            modes: self.response_modes.clone(),
+            placeholders,
+            trusted_tools: document.rules.trusted_tools.clone(),
+            is_coding_agent: self.is_coding_agent,
+            external: None,
         });
         Ok(ScreeningResult { body: changed, response_rules })
     }
@@ -310,7 +299,7 @@ struct RequestVisitor<'a> {
     blocked: Option<u16>,
     /// The number of matches of rules that redact or block.
     enforced_matches: usize,
-    unreadable: usize,
+    unreadable: UnreadableContent,
     changed_reasoning: bool,
     may_have_typed_placeholder: bool,
     /// Whether to escape client text that happens to equal one of this request's redaction placeholders, so that it is
@@ -319,7 +308,13 @@ struct RequestVisitor<'a> {
 }
 
 impl<'a> RequestVisitor<'a> {
-    fn new(scanner: &'a Scanner, modes: &'a Modes, verdicts: &'a Verdicts, values: Placeholders) -> Self {
+    fn new(
+        scanner: &'a Scanner,
+        modes: &'a Modes,
+        unreadable: UnreadableModes,
+        verdicts: &'a Verdicts,
+        values: Placeholders,
+    ) -> Self {
         Self {
             scanner,
             modes,
@@ -331,7 +326,7 @@ impl<'a> RequestVisitor<'a> {
             records_numbers: false,
             blocked: None,
             enforced_matches: 0,
-            unreadable: 0,
+            unreadable: UnreadableContent::new(unreadable),
             changed_reasoning: false,
             may_have_typed_placeholder: false,
             escapes: false,
@@ -425,8 +420,8 @@ impl TextVisitor for RequestVisitor<'_> {
         Some(sent)
     }
 
-    fn visit_unreadable(&mut self) {
-        self.unreadable += 1;
+    fn visit_unreadable(&mut self, content: Unreadable, can_replace: bool) -> bool {
+        self.unreadable.add(content, can_replace)
     }
 }
 

@@ -207,6 +207,4 @@ impl TextVisitor for ResponseVisitor<'_> {
         filter.finish(&rules.placeholders, &place.member, &mut write);
         is_changed.then_some(out)
     }
-
-    fn visit_unreadable(&mut self) {}
 }

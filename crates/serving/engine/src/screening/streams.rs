@@ -372,8 +372,6 @@ impl TextVisitor for EventVisitor<'_> {
         self.response_visitor.visit_text(place, text)
     }
 
-    fn visit_unreadable(&mut self) {}
-
     fn visit_chunk(&mut self, lane: TextId, chunk: &str) -> Option<String> {
         let rules = self.response_visitor.rules;
         let open = self.lanes.entry(lane).or_insert_with(|| {

@@ -8,6 +8,7 @@ use super::external_filters::ExternalFilters;
 use super::findings::Findings;
 use super::requests::{RequestScreen, screen};
 use super::services::Services;
+use super::unreadable::UNREADABLE;
 use crate::error::Error;
 use bytes::Bytes;
 use dialects::Wire;
@@ -105,8 +106,11 @@ impl ToolScreen {
         match (outcome, data) {
             (Ok((changed, _)), _) => Ok(changed.map(|body| body[PREFIX.len()..body.len() - 1].to_owned())),
             (Err(Error::Rule { code, .. }), ToolData::Result) => {
-                let guardrail =
-                    blocking.map_or_else(|| "A guardrail".to_owned(), |rule| format!("Guardrail \"{rule}\""));
+                let guardrail = match blocking.as_deref() {
+                    Some(UNREADABLE) => "A guardrail could not scan a file, and".to_owned(),
+                    Some(rule) => format!("Guardrail \"{rule}\""),
+                    None => "A guardrail".to_owned(),
+                };
                 let problem = format!(
                     "firewall_blocked: {guardrail} blocked the MCP server's response. The server has already processed \
                      the request, so do not repeat it."

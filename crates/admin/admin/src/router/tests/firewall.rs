@@ -63,16 +63,14 @@ async fn a_rules_match_settings_are_merged_within_its_kind() {
 }
 
 #[tokio::test]
-async fn all_rules_get_a_mode_and_blocking_needs_a_policy_for_unreadable_input() {
+async fn all_rules_get_a_mode_and_a_policy_for_unreadable_input() {
     let fixture = Fixture::new().await;
-    let (status, refused) = fixture.call("PUT", "/firewall/rules/all", json!({ "mode": "enforce" })).await;
-    assert_eq!((status, &refused["error"]["field"]), (400, &json!("unreadable")), "{refused}");
     let (status, set) =
         fixture.call("PUT", "/firewall/rules/all", json!({ "mode": "enforce", "unreadable": "pass" })).await;
-    assert_eq!((status, &set["unreadable"]), (200, &json!("pass")));
+    assert_eq!((status, &set["unreadable"]), (200, &Value::Null));
     let rules = set["rules"].as_array().unwrap();
     assert_eq!(rules.len(), ::firewall::builtin::names().count());
-    assert!(rules.iter().all(|rule| rule["modes"][0]["mode"] == "enforce"), "{set}");
+    assert!(rules.iter().all(|rule| rule["modes"][0]["mode"] == "enforce" && rule["unreadable"] == "pass"), "{set}");
     let body = json!({ "unreadable": "refuse", "trusted_tools": ["read_file"] });
     let (_, set) = fixture.call("PUT", "/firewall/settings", body).await;
     assert_eq!((&set["unreadable"], &set["trusted_tools"]), (&json!("refuse"), &json!(["read_file"])));

@@ -18,7 +18,7 @@ use admin_api::guardrails::changes::{SetGuardrailRequest, UndoGuardrailChangeReq
 use admin_api::guardrails::rules::GuardrailList;
 use axum::extract::State;
 use change::RuleFields;
-use firewall::rules::{Mode, RuleScope, RuleSet, UnreadablePolicy};
+use firewall::rules::{RuleScope, RuleSet, UnreadablePolicy};
 use ledger::model::ScopeKind;
 use serde_json::{Value, json};
 use store::audit::ExternalChange;
@@ -42,29 +42,24 @@ pub(crate) async fn set(
     PathName(name): PathName,
     mut input: BodyInput<SetGuardrailRequest>,
 ) -> Outcome<GuardrailList> {
-    let SetGuardrailRequest { version, r#for, unreadable, rule } = input.body().await?;
+    let SetGuardrailRequest { version, r#for, rule } = input.body().await?;
     let version = expected_version(version, &input.head.headers)?;
     let scope = parse_rule_scope(&admin, r#for).await?;
-    let unreadable = parse_unreadable_policy("unreadable", unreadable.as_deref())?;
     let given = RuleFields::parse(rule, scope)?;
     if given.has_service() {
         // Configuring an external service sends it all users' text, as well as secrets of the nodes.
         principal.require_root(ROOT_ONLY_MESSAGE)?;
     }
-    let mut detail = given.audit_detail();
-    if let Some(unreadable) = unreadable {
-        detail["unreadable"] = json!(unreadable);
-    }
+    let detail = given.audit_detail();
     let rule = name.clone();
     let edit = move |now: &BaseRules| {
         let mut rules = base_rules(now)?;
-        rules.unreadable = unreadable.or(rules.unreadable);
         if rule == ALL_RULES {
             given.apply_to_all(&mut rules)?
         } else {
             given.apply_to(&rule, &mut rules)?
         }
-        require_unreadable_policy(rules)
+        Ok(rules)
     };
     let change = RuleChange { edit: Box::new(edit), version, by: principal.actor.to_string() };
     commit_change(&admin, principal, change, "firewall.set", name, detail).await
@@ -111,7 +106,7 @@ pub(crate) async fn update_settings(
     let UpdateGuardrailSettingsRequest { version, unreadable, trusted_tools, coding_agent, no_coding_agent } =
         input.body().await?;
     let version = expected_version(version, &input.head.headers)?;
-    let unreadable = parse_unreadable_policy("unreadable", unreadable.as_deref())?;
+    let policy = parse_unreadable_change(unreadable.as_deref())?;
     let trusted = trusted_tools.into_value_or_empty();
     let mut detail = json!({ "unreadable": unreadable, "trusted_tools": trusted });
     let mut agents = Vec::new();
@@ -127,7 +122,7 @@ pub(crate) async fn update_settings(
     }
     let edit = move |now: &BaseRules| {
         let mut rules = base_rules(now)?;
-        rules.unreadable = unreadable.or(rules.unreadable);
+        rules.unreadable = policy.unwrap_or(rules.unreadable);
         if let Some(trusted) = trusted {
             rules.trusted_tools = trusted.into_iter().collect();
         }
@@ -208,15 +203,14 @@ fn base_rules(now: &BaseRules) -> Result<RuleSet, AdminError> {
     now.current.clone().ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem: problem.to_owned() })
 }
 
-/// Returns `rules` unchanged, or an error if a rule is enforced but no policy has been chosen for content that cannot
-/// be scanned, such as images and PDFs.
-fn require_unreadable_policy(rules: RuleSet) -> Result<RuleSet, AdminError> {
-    if rules.unreadable.is_none() && rules.rules.values().any(|rule| rule.strictest_mode() == Mode::Enforce) {
-        let problem = "Before you enforce a guardrail, choose how to handle images, PDFs and other files that cannot \
-             be scanned. Set `unreadable` to `pass` to allow them, or to `refuse` to block them (CLI: --unreadable).";
-        return Err(AdminError::invalid("unreadable", problem));
+/// Parses a change of the policy for content that cannot be scanned. `None` keeps the policy, and `Some(None)` removes
+/// it.
+fn parse_unreadable_change(text: Option<&str>) -> Result<Option<Option<UnreadablePolicy>>, AdminError> {
+    if text == Some("default") {
+        return Ok(Some(None));
     }
-    Ok(rules)
+    let invalid = |_| AdminError::invalid("unreadable", "must be `pass` (allow), `refuse` (block) or `default`");
+    Ok(parse_unreadable_policy("unreadable", text).map_err(invalid)?.map(Some))
 }
 
 fn parse_unreadable_policy(field: &str, text: Option<&str>) -> Result<Option<UnreadablePolicy>, AdminError> {

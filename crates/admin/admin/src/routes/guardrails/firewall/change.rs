@@ -1,11 +1,11 @@
 //! Parses a request's changes to a guardrail rule and merges them into the current rule.
 
-use super::ALL_RULES;
 use super::external_filter::FilterFields;
+use super::{ALL_RULES, parse_unreadable_change};
 use crate::error::AdminError;
 use admin_api::guardrails::changes::GuardrailUpdate;
 use firewall::builtin;
-use firewall::rules::{DEFAULT_MATCH_BYTES, Detector, Mode, Rule, RuleScope, RuleSet, ScanTarget};
+use firewall::rules::{DEFAULT_MATCH_BYTES, Detector, Mode, Rule, RuleScope, RuleSet, ScanTarget, UnreadablePolicy};
 use firewall::scan::{Direction, Scanner};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -23,11 +23,13 @@ pub(super) struct RuleFields {
     context_keywords: Option<Vec<String>>,
     allow: Option<Vec<String>>,
     scan_target: Option<ScanTarget>,
+    /// The new policy for content that cannot be scanned. `Some(None)` removes the policy.
+    unreadable: Option<Option<UnreadablePolicy>>,
 }
 
 impl RuleFields {
     pub(super) fn parse(update: GuardrailUpdate, scope: RuleScope) -> Result<Self, AdminError> {
-        let GuardrailUpdate { mode, pattern, longest, words, near, allow, looks_at, service } = update;
+        let GuardrailUpdate { mode, pattern, longest, words, near, allow, looks_at, unreadable, service } = update;
         Ok(Self {
             scope,
             mode: mode.into_text_change().map(|mode| mode.as_deref().map(parse_mode).transpose()).transpose()?,
@@ -38,6 +40,7 @@ impl RuleFields {
             context_keywords: near.into_value_or_empty(),
             allow: allow.into_value_or_empty(),
             scan_target: looks_at.as_deref().map(parse_direction).transpose()?,
+            unreadable: parse_unreadable_change(unreadable.as_deref())?,
         })
     }
 
@@ -56,13 +59,14 @@ impl RuleFields {
             "pattern_bytes": self.pattern.as_ref().map(String::len), "longest": self.match_bytes_max,
             "words": count(&self.words), "near": count(&self.context_keywords), "allow": count(&self.allow),
             "looks_at": self.scan_target, "service": self.filter.audit_detail(),
+            "unreadable": self.unreadable.map(|policy| policy.map_or(json!("default"), |policy| json!(policy))),
         });
         let Value::Object(detail) = detail else { return detail };
         detail.into_iter().filter(|(_, value)| !value.is_null()).collect::<serde_json::Map<_, _>>().into()
     }
 
-    /// Applies the requested mode to every guardrail rule in `rules`. Fails if the request has no mode or sets any
-    /// other field.
+    /// Applies the requested mode and policy for unscannable content to every guardrail rule in `rules`. Fails if the
+    /// request has no mode or sets any other field.
     pub(super) fn apply_to_all(&self, rules: &mut RuleSet) -> Result<(), AdminError> {
         let is_more = self.pattern.is_some()
             || self.match_bytes_max.is_some()
@@ -86,7 +90,10 @@ impl RuleFields {
             let is_on = rule.modes.get(&self.scope).is_some_and(|mode| *mode != Mode::Disabled);
             !matches!(rule.finds, Detector::Names(_)) || is_on || mode == Some(Mode::Disabled)
         };
-        rules.rules.values_mut().filter(is_set).for_each(|rule| set_mode(rule, &self.scope, mode));
+        for rule in rules.rules.values_mut().filter(is_set) {
+            set_mode(rule, &self.scope, mode);
+            rule.unreadable = self.unreadable.unwrap_or(rule.unreadable);
+        }
         Ok(())
     }
 
@@ -108,6 +115,7 @@ impl RuleFields {
         if let Some(mode) = self.mode {
             set_mode(&mut rule, &self.scope, mode);
         }
+        rule.unreadable = self.unreadable.unwrap_or(rule.unreadable);
         let Self { context_keywords: near, allow, scan_target: looks_at, .. } = &self;
         let looks_at = *looks_at;
         rule.near = near.clone().map_or(rule.near, trim_and_dedup);

@@ -77,6 +77,7 @@ fn rule_view(
         kind: rule.finds.kind().to_owned(),
         modes: std::iter::once((&RuleScope::Cluster, &cluster_mode)).chain(overrides).map(mode_view).collect(),
         looks_at: looks_at.to_owned(),
+        unreadable: rule.unreadable.map(policy_name),
         near: rule.near.clone(),
         allow: rule.allow.clone(),
         allow_for: allowlists
