@@ -49,6 +49,7 @@ mod degraded;
 mod demo;
 mod departments;
 mod deploy;
+mod destinations;
 mod diagnostics;
 mod dialects;
 mod disaster_recovery;

@@ -11,7 +11,7 @@ use crate::origin::Origin;
 use crate::prompt_files::{FileOwner, inline_files};
 use crate::prompt_turn::ClientPrompt;
 use crate::request_encoding::PreparedRequest;
-use crate::{request_rules, responses};
+use crate::{request_rules, responses, state_access};
 use bytes::Bytes;
 use dialects::Wire;
 use dialects::conversation::Conversation;
@@ -64,6 +64,7 @@ pub(super) async fn read(
 
     let ModelResolution { model, name, requested, receiver, other_models, uses_search_tool } =
         resolve_model(app, (&origin, &caller), &outline, &body, context).await?;
+    let created_state = state_access::check(app, &caller, outline.wire, &body).await?;
     let unscreened_body = copy_body_for_cache_key(app, &origin, &caller, &body, context);
     let original = OriginalRequest { route, outline, body, files, name, requested, other_models, custom_tools };
     let policy = AppliedPolicy::current(app, &caller, &original, receiver).await?;
@@ -111,6 +112,7 @@ pub(super) async fn read(
         screening,
         upload,
         cache: None,
+        created_state,
     });
     if let Some(body) = unscreened_body {
         Box::pin(cache::lookup(app, &mut request, &headers, &body, context)).await;

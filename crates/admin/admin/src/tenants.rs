@@ -4,10 +4,11 @@ use crate::auth::permissions;
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
-use ledger::model::{Scope, ScopeKind, TeamId, UserId};
+use ledger::model::{Priority, Scope, ScopeKind, TeamId, UserId};
+use std::sync::Arc;
 use store::error::StoreError;
 use store::format;
-use store::identity::{KeyRef, Limits, ModelQuotas, Owner, OwnerRef};
+use store::identity::{Key, KeyRef, Limits, ModelQuotas, Owner, OwnerRef, Owners};
 
 /// A key, a user or a team with its limits.
 pub(crate) struct Tenant {
@@ -46,7 +47,7 @@ pub(crate) async fn find_tenant(
                 key.caller.key_id().0,
                 key.caller.key_name.to_string(),
                 key.limits,
-                key.model_quotas,
+                key.model_quotas.clone(),
                 key.version,
                 key.caller.team(),
             )
@@ -58,7 +59,7 @@ pub(crate) async fn find_tenant(
                 permissions::check_owner_change(admin, principal, &owner).await?;
             }
             let team = owner.scope.team().or(owner.team);
-            (owner.scope.id, owner.name, owner.limits, owner.model_quotas, owner.version, team)
+            (owner.scope.id, owner.name.clone(), owner.settings.limits, owner.model_quotas, owner.version, team)
         }
         ScopeKind::Session => return Err(unknown()),
     };
@@ -101,6 +102,18 @@ pub(crate) async fn effective_team(
         Some(team) => Ok(Some(owner(ScopeKind::Team, team.0).await?)),
         None => Ok(None),
     }
+}
+
+/// Returns `team`, followed by the teams above it.
+pub(crate) async fn team_with_ancestors(admin: &Admin, team: Option<TeamId>) -> Result<Vec<Arc<Owner>>, AdminError> {
+    let Some(team) = team else { return Ok(Vec::new()) };
+    let own = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(team.0)).await?;
+    Ok([own].into_iter().chain(admin.identity.ancestors(team).await?).map(Arc::new).collect())
+}
+
+/// Returns a member's key that has only the rules of `owners`.
+pub(crate) fn member_key(admin: &Admin, owners: Owners) -> Key {
+    Key::for_member(owners, Priority(admin.default_priority), base::clock::wall_us())
 }
 
 async fn find_owner(admin: &Admin, kind: ScopeKind, named: &str) -> Result<Owner, AdminError> {

@@ -76,6 +76,13 @@ pub struct CallerDetails {
     pub(crate) is_secret_shared: bool,
 }
 
+impl CallerDetails {
+    /// Returns the restrictions of a caller that can use only `model`.
+    pub fn for_model(model: &str) -> Self {
+        Self { model_lists: vec![ModelPatterns::new([model])], ..Self::default() }
+    }
+}
+
 impl Caller {
     /// Returns the ID of the API key.
     pub fn key_id(&self) -> KeyId {

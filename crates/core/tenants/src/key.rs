@@ -285,6 +285,8 @@ pub struct StoredKey {
     pub version: u64,
     /// The time at which the key was created, in microseconds since the Unix epoch.
     pub created_at: u64,
+    /// The time at which the key was last updated, in microseconds since the Unix epoch.
+    pub updated_at: u64,
     /// The time at which the key's previous secret stops working, in wall-clock microseconds. Set after a rotation,
     /// while both the old and the new secret are valid.
     pub previous_until: Option<u64>,
@@ -316,6 +318,7 @@ impl StoredKey {
             is_in_further_team: false,
             version: 1,
             created_at: 0,
+            updated_at: 0,
             previous_until: None,
             revoked_at: None,
             source: None,

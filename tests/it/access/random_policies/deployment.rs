@@ -3,11 +3,8 @@
 use super::scenario::{Creator, Model, Name, OFFICE, Owner, SERVERS, Scenario, Team, UPPER_TEAMS};
 use crate::access::company::{Caller, Company, GROUPS};
 use crate::mcp::setup::{add_server, grant};
-use crate::rig::wait_until;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use store::db::Database;
-use store::db::sql::dynamic_sql;
 use support::mcp::{Generation, McpServer};
 use support::{Reply, Script, Upstream};
 
@@ -110,16 +107,6 @@ impl Deployment {
         let failing = after.models.values().flat_map(|model| &model.targets).filter(|target| target.is_down);
         let healthy = Script::from(Reply::tokens(2));
         self.provider.set(failing.fold(healthy, |script, target| script.on_model(&target.name, Reply::status(500))));
-        self.wait_for_ledger().await;
-    }
-
-    /// Waits until the ledger has received every change, which is when the last cached copy becomes stale.
-    async fn wait_for_ledger(&self) {
-        let url = format!("sqlite:{}", self.company.app.gateway.data_dir().join("identity.db").display());
-        let database = Database::open(&url).await.unwrap();
-        let pending = || dynamic_sql("SELECT id FROM outbox WHERE due_at = 0".to_owned());
-        wait_until(async || database.fetch_all(pending()).await.unwrap().is_empty()).await;
-        database.close().await;
     }
 }
 

@@ -4,7 +4,7 @@
 use super::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::state::Admin;
-use ledger::model::{Priority, ScopeKind, TeamId, UserId};
+use ledger::model::{ScopeKind, TeamId, UserId};
 use store::identity::{Key, Owner, OwnerPatch, UserMemberships};
 use store::role::Role;
 
@@ -45,7 +45,7 @@ pub(crate) async fn check_team_access(
     if team.scope.kind != ScopeKind::Team || principal.role == Role::RootAdmin {
         return Ok(());
     }
-    principal.authorize(Action::ChangeTeamRules(team, change, Priority(admin.default_priority)))?;
+    super::lead_changes::check_subteam(admin, principal, team, change)?;
     let mut changes_access = change.parent.is_some_and(|parent| parent != team.parent)
         || change.suspended.is_some_and(|suspended| suspended != team.suspended_at.is_some())
         || change.allowed_ips.as_ref().is_some_and(|list| *list != team.allowed_ips);

@@ -6,9 +6,10 @@ use engine::mcp::servers::CredentialError;
 use ledger::model::{Priority, ScopeKind, TeamId};
 use std::sync::Arc;
 use store::audit::Actor;
-use store::identity::{BudgetRequest, Caller, IdempotentRequest, Key, Owner, OwnerPatch, RouteGroup, UserMemberships};
+use store::identity::{BudgetRequest, Caller, IdempotentRequest, Key, Owner, RouteGroup, UserMemberships};
 use store::model_patterns::ModelPatterns;
 use store::role::Role;
+use store::team_history::TeamHistory;
 
 const IDEMPOTENCY_CHARS_MAX: usize = 255;
 
@@ -17,8 +18,6 @@ const NOT_A_READER: &str = "Reading captured content requires a separate permiss
     for SSO sessions. It cannot be granted to the admin key.";
 
 const OTHER_TEAM: &str = "As a team lead, you can only access your own team and its users and keys.";
-const SUBTEAM_RULES: &str = "As a team lead, you can change a subteam's limits, tag and number of personal keys, and \
-    narrow its models, regions, allowed IPs and priority. Ask an admin for other changes.";
 const MCP_PROFILE: &str = "grants access to MCP tools, so only an admin can assign it.";
 const MCP_USER: &str = "An admin granted this user access to MCP tools. Ask an admin to change the email address.";
 const MCP_KEY: &str = "An admin granted this key access to MCP tools. Ask an admin to rotate or reassign it.";
@@ -37,6 +36,8 @@ pub(crate) struct AdminPrincipal {
     pub(crate) key: Option<Arc<Key>>,
     /// The teams below a team lead's team. The lead manages them too.
     pub(crate) subteams: Vec<TeamId>,
+    /// The past requests that a team lead can see. Read it through [`super::viewer::Viewer`].
+    pub(super) history: TeamHistory,
 }
 
 /// An action that needs authorization.
@@ -57,8 +58,8 @@ pub(crate) enum Action<'a> {
     ChangeOwner(&'a Owner, &'a UserMemberships),
     /// Change a user's email address, which decides who can sign in as that user.
     ChangeEmail(&'a Owner, &'a UserMemberships),
-    /// Change a team's rules, as opposed to its limits. `Priority` is the gateway's default priority.
-    ChangeTeamRules(&'a Owner, &'a OwnerPatch, Priority),
+    /// Make a change that loosens the given rule of the named team, if there is such a rule.
+    Loosen(Option<&'a str>, &'a str),
     /// Make the given team a user's primary team.
     MoveUser(&'a Owner, Option<TeamId>),
     /// Remove a user.
@@ -125,9 +126,7 @@ impl AdminPrincipal {
             Action::IssueKeyFor(owner) => self.check_owner(owner),
             Action::ChangeOwner(owner, ties) => self.check_owner(owner).and_then(|()| self.check_memberships(ties)),
             Action::ChangeEmail(user, ties) => self.check_email_change(user, ties),
-            Action::ChangeTeamRules(team, change, default_priority) => {
-                require(!is_lead || only_narrows(team, change, default_priority), SUBTEAM_RULES)
-            }
+            Action::Loosen(rule, team) => rule.filter(|_| is_lead).map_or(Ok(()), |rule| Err(loosening(rule, team))),
             // A lead's role applies to the primary team, so a move would grant the role for another team.
             Action::MoveUser(user, team) => require(
                 !is_lead || user.role == Role::GatewayUser || user.team == team,
@@ -351,7 +350,14 @@ impl AdminPrincipal {
 
     /// Returns the principal for the admin key, or for the gateway itself.
     pub(crate) fn root(actor: Actor) -> Self {
-        Self { role: Role::RootAdmin, actor, caller: None, key: None, subteams: Vec::new() }
+        Self {
+            role: Role::RootAdmin,
+            actor,
+            caller: None,
+            key: None,
+            subteams: Vec::new(),
+            history: TeamHistory::default(),
+        }
     }
 
     /// Returns a `Forbidden` error with `message` unless the caller is a `root_admin`.
@@ -392,22 +398,11 @@ impl AdminPrincipal {
     }
 }
 
-/// Returns whether `change` gives `team` no access that it lacks. A name counts as access, because identity providers
-/// assign users to teams by name.
-fn only_narrows(team: &Owner, change: &OwnerPatch, default_priority: Priority) -> bool {
-    let is_within =
-        |new: &[String], old: &[String]| old.is_empty() || !new.is_empty() && new.iter().all(|it| old.contains(it));
-    let keeps = |new: &Option<String>, old: &str| new.as_ref().is_none_or(|new| new == old);
-    let members = change.members.apply_to(team.members.clone());
-    keeps(&change.name, &team.name)
-        && keeps(&change.profile, &team.profile)
-        && members.profile == team.members.profile
-        && change.parent.is_none_or(|parent| parent == team.parent)
-        && change.suspended.is_none_or(|is_suspended| is_suspended == team.suspended_at.is_some())
-        && members.priority.unwrap_or(default_priority) >= team.members.priority.unwrap_or(default_priority)
-        && ModelPatterns::new(&team.members.models).covers(&members.models)
-        && change.regions.as_ref().is_none_or(|regions| is_within(regions, &team.regions))
-        && change.allowed_ips.as_ref().is_none_or(|list| is_within(&list.to_strings(), &team.allowed_ips.to_strings()))
+fn loosening(rule: &str, team: &str) -> AdminError {
+    AdminError::Forbidden(format!(
+        "After this change, the {rule} of team \"{team}\" would no longer apply in full. As a team lead, you can change a \
+         subteam's limits and narrow its rules, also when you move a key or user. Ask an admin for this change."
+    ))
 }
 
 /// Returns whether `credential` is an interactive SSO session, which acts with its user's full rights, or is the same

@@ -2,6 +2,7 @@
 
 pub(crate) mod access_findings;
 pub(crate) mod audit_log;
+mod effective;
 pub(crate) mod key_grants;
 pub(crate) mod keys;
 pub(crate) mod listing;

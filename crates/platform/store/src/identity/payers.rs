@@ -96,9 +96,14 @@ impl Default for PayerCache {
 }
 
 impl PayerCache {
-    /// Marks a cached end user as stale, so that the user is reloaded from the database.
+    /// Marks the entries that contain an end user or a team as stale, so that they are reloaded from the database.
     pub(super) fn mark_stale(&self, scope: Scope) {
-        if let Some(known) = self.0.lock().peek_mut(&scope.id) {
+        let mut cache = self.0.lock();
+        if scope.kind != ScopeKind::Team {
+            return cache.peek_mut(&scope.id).into_iter().for_each(|known| known.fresh_until_boot_us = 0);
+        }
+        let has_team = |payer: &Payer| [&payer.limits].into_iter().chain(&payer.ancestors).any(|it| it.id == scope.id);
+        for (_, known) in cache.iter_mut().filter(|(_, known)| known.payer.as_deref().is_some_and(has_team)) {
             known.fresh_until_boot_us = 0;
         }
     }

@@ -158,7 +158,6 @@ mod tests {
     use super::*;
     use http::HeaderValue;
     use store::identity::Tier;
-    use store::model_patterns::ModelPatterns;
 
     pub(crate) fn caller(priority: u8, ceiling: u8) -> Caller {
         Caller {
@@ -170,7 +169,6 @@ mod tests {
             ceiling: Priority(ceiling),
             tenants: [].into(),
             session: None,
-            models: ModelPatterns::default(),
             scopes: Default::default(),
             role: None,
             expires_at: None,

@@ -16,7 +16,6 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use store::identity::{Caller, OwnerList, Scopes, Tier};
-use store::model_patterns::ModelPatterns;
 
 /// The header that carries a buyer's pass, which is an access token signed by the marketplace.
 pub const PASS_HEADER: HeaderName = HeaderName::from_static(HEADERS[0]);
@@ -94,11 +93,10 @@ impl BuyerRequest {
             ceiling: BUYER_PRIORITY,
             tenants: Arc::new([pass_limits, all_buyers]),
             session: None,
-            models: ModelPatterns::new([&pass.model]),
             scopes: Scopes::default(),
             role: None,
             expires_at: None,
-            details: Default::default(),
+            details: store::identity::CallerDetails::for_model(&pass.model),
             request_tokens_max: None,
             degraded: None,
             pass: Some(pass.clone()),

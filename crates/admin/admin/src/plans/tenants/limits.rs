@@ -6,7 +6,7 @@ use crate::routes::shared::limit_fields;
 use admin_api::{JsonObject, LimitsUpdate, Patch};
 use serde::Deserialize;
 use serde_json::Value;
-use store::identity::{LIMITS, Limits, Profile};
+use store::identity::{LIMITS, Limits};
 
 /// Returns the limits that are set, in the form of a request.
 pub(super) fn to_update(limits: &Limits) -> LimitsUpdate {

@@ -14,7 +14,7 @@ use base::clock::cluster_wall_us;
 use ledger::model::{KeyId, Priority};
 use serde_json::{Value, json};
 use store::format::parse_id;
-use store::identity::{Delegation, KeyPatch, KeyRef, LIMITS, Profile};
+use store::identity::{Delegation, KeyPatch, KeyRef, LIMITS};
 use store::role::Role;
 
 /// The settings that the endpoints which create and update a team, user or key do not accept.

@@ -162,7 +162,10 @@ async fn a_team_lead_manages_only_their_own_teams_users_keys_and_budgets() {
     let key = own("POST", "/keys", json!({ "name": "ours" })).await.body;
     assert_eq!((&key["team"], &key["profile"], &key["rpm"]), (&json!("core"), &json!("member"), &json!(60)), "{key}");
     let caller = fixture.identity.lookup(key["key"].as_str().unwrap()).await.unwrap();
-    assert_eq!((caller.models.iter().collect::<Vec<_>>(), caller.priority.0), (vec!["m"], 6));
+    assert_eq!(
+        (caller.model_lists().flat_map(|list| list.iter()).collect::<Vec<_>>(), caller.priority.0),
+        (vec!["m"], 6)
+    );
     for (expected, method, path, body) in [
         (201, "POST", "/users", json!({ "name": "cleo" })),
         (201, "POST", "/keys", json!({ "name": "anns", "user": "ann", "priority": 7 })),

@@ -6,16 +6,16 @@ mod settings;
 pub(crate) use settings::{export, new_key, parse_settings, stored_tier, view};
 
 use super::listing::{ListRequest, Listing};
-use super::{key_grants, member_keys};
-use crate::auth::permissions;
+use super::{effective, key_grants, member_keys};
 use crate::auth::principal::{Action, AdminPrincipal};
+use crate::auth::{lead_changes, permissions};
 use crate::dependents;
 use crate::error::AdminError;
 use crate::input::fields::{PathName, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
 use crate::routes::limits::{quotas, time_rules};
 use crate::routes::models::rule_tenants;
-use crate::routes::shared::{new_quotas, unpriced};
+use crate::routes::shared::{fallback_access, new_quotas, unpriced};
 use crate::state::Admin;
 use crate::tenants::effective_team;
 use admin_api::access::keys::{
@@ -67,6 +67,7 @@ pub(crate) async fn create(
     let new = new_key(&admin, &name, change, delegation);
     let (key, secret) = admin.identity.create_key(&new, idempotency.as_ref(), &principal.actor).await?;
     notes.extend(unpriced::note_for_key(&admin, &key.caller));
+    notes.extend(fallback_access::notes_for_key(&admin, &key.caller));
     Ok(Reply::with_status(StatusCode::CREATED, &with_secret(ApiKey { notes, ..view(&key) }, secret.expose())))
 }
 
@@ -139,6 +140,7 @@ async fn apply_update(
     let id = current.caller.key_id();
     let sets_priority = change.priority.is_some() || change.tier.is_some();
     key_grants::update_delegation(&admin, &principal, &current, &mut change)?;
+    lead_changes::check_key_move(&admin, &principal, &current, &change).await?;
     if change.name.as_deref().is_some_and(|name| name != &*current.caller.key_name) {
         let scope = id.scope();
         notes.extend(rule_tenants::pin_name(&admin, &principal, scope, &current.caller.key_name).await?);
@@ -147,6 +149,7 @@ async fn apply_update(
     time_rules::pin_limits(&admin, id.scope(), &change.limits, sets_priority, keep, &principal).await?;
     notes.extend(new_quotas::note((id.scope(), &key.caller.key_name), &current.limits, &key.limits));
     notes.extend(unpriced::note_for_key(&admin, &key.caller));
+    notes.extend(fallback_access::notes_for_key(&admin, &key.caller));
     Ok(Reply::ok(&ApiKey { notes, ..view(&key) }))
 }
 
@@ -253,7 +256,7 @@ pub(crate) async fn show(
 ) -> Outcome<ApiKey> {
     let key = find(&admin, &reference).await?;
     principal.require_view(key.caller.team())?;
-    let mut views = [view(&key)];
+    let mut views = [ApiKey { effective: Some(effective::for_key(&admin, &key)), ..view(&key) }];
     fill_last_used(&admin, &mut views).await;
     Ok(Reply::ok(&views[0]))
 }

@@ -12,13 +12,15 @@ use admin_api::access::me::{CallerKey, CallerLimit, CallerModel, CallerUsage, Li
 use admin_api::limits::quotas::QuotaStatus;
 use axum::extract::State;
 use base::clock::wall_us;
+use engine::routing::ResolvedModel;
 use engine::routing::price_lookup::first_target_price;
 use ledger::model::{Scope, ScopeKind};
 use store::format::{kind, rfc3339};
 use store::identity::{
-    Caller, Dollars, KeyRef, LIMITS, Limits, ModelQuotas, Owner, OwnerRef, PayerError, ReportSize, RouteGroup,
-    TEAM_HEADER,
+    Caller, Dollars, KeyRef, LIMITS, Limits, ModelQuotas, Owner, OwnerRef, OwnerSettings, PayerError, ReportSize,
+    RouteGroup, TEAM_HEADER,
 };
+use store::team_history::TeamHistory;
 use store::usage::{GroupBy, Month, ReportFilter, usage_report};
 
 pub(crate) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, input: Input) -> Outcome<Me> {
@@ -55,10 +57,12 @@ pub(crate) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
             (&owner.limits, &owner.model_quotas),
             owner.version,
         ));
-        *name = Some(owner.name);
+        *name = Some(owner.name.clone());
     }
     if let Some(own) = caller.team() {
-        for Owner { scope, name, limits: set, model_quotas, version, .. } in admin.identity.ancestors(own).await? {
+        for Owner { scope, settings: OwnerSettings { name, limits: set, .. }, model_quotas, version, .. } in
+            admin.identity.ancestors(own).await?
+        {
             limits.extend(caller_limits(&admin, scope, &name, (&set, &model_quotas), version));
         }
     }
@@ -80,7 +84,7 @@ pub(crate) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
         used: or_null(used),
         limits,
         capture: settings::notices(&admin, &caller).await?,
-        models: allowed_models(&admin, |model| caller.models.allows(model)),
+        models: allowed_models(&admin, |found| admin.app.can_use_model(&caller, found)),
     }))
 }
 
@@ -104,7 +108,7 @@ async fn monthly_usage(admin: &Admin, caller: &Caller, user_teams: &[String]) ->
     let is_outside_teams = is_narrow && caller.team().is_none() && !user_teams.is_empty();
     let only = ReportFilter {
         user: caller.user(),
-        team: caller.team().filter(|_| is_narrow && caller.user().is_some()),
+        teams: caller.team().filter(|_| is_narrow && caller.user().is_some()).map(TeamHistory::without_subteams),
         key: (caller.user().is_none() || is_outside_teams).then_some(caller.key_id()),
         ..ReportFilter::default()
     };
@@ -177,18 +181,21 @@ fn quota_limit(holder: LimitHolder, status: QuotaStatus) -> CallerLimit {
 }
 
 /// Returns the models that the caller can use, with their prices if they have any.
-fn allowed_models(admin: &Admin, is_allowed: impl Fn(&str) -> bool) -> Vec<CallerModel> {
+fn allowed_models(admin: &Admin, is_allowed: impl Fn(&ResolvedModel) -> bool) -> Vec<CallerModel> {
     let configured = admin.app.pools.served_config();
     let aliases = configured.served.aliases.iter().map(|(alias, model)| (alias.as_str(), model.as_str()));
     let models = configured.served.pools().map(|(name, _)| (name, name)).chain(aliases);
     let per_million = |nano_usd_per_1k: u64| Dollars(nano_usd_per_1k.saturating_mul(1_000)).to_string();
-    let models = models.filter(|(name, _)| is_allowed(name)).map(|(name, model)| {
-        let price = admin.app.pools.find(model).and_then(|found| first_target_price(&*admin.app.prices, name, &found));
-        CallerModel {
-            name: name.to_owned(),
-            input_usd_per_million: price.as_ref().map(|price| per_million(price.input_nano_usd_per_1k)),
-            output_usd_per_million: price.as_ref().map(|price| per_million(price.output_nano_usd_per_1k)),
-        }
-    });
+    let models = models.filter(|(name, _)| admin.app.pools.find(name).is_some_and(|found| is_allowed(&found))).map(
+        |(name, model)| {
+            let price =
+                admin.app.pools.find(model).and_then(|found| first_target_price(&*admin.app.prices, name, &found));
+            CallerModel {
+                name: name.to_owned(),
+                input_usd_per_million: price.as_ref().map(|price| per_million(price.input_nano_usd_per_1k)),
+                output_usd_per_million: price.as_ref().map(|price| per_million(price.output_nano_usd_per_1k)),
+            }
+        },
+    );
     models.collect()
 }

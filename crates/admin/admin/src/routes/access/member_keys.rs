@@ -2,6 +2,7 @@
 
 use crate::error::AdminError;
 use crate::state::Admin;
+use engine::routing::destinations::Restrictions;
 use ledger::model::Priority;
 use store::identity::{KeyPatch, LimitsChange, MemberKeys, Owner, Tier};
 use store::model_patterns::ModelPatterns;
@@ -30,9 +31,14 @@ pub(crate) fn check_team_bounds(admin: &Admin, team: &Owner, change: &KeyPatch) 
         );
         return Err(AdminError::Forbidden(problem));
     }
-    let allowed = ModelPatterns::new(&team.members.models);
+    let list = ModelPatterns::new(&team.members.models);
+    let allowed = Restrictions::new([&list], None);
+    let pools = &admin.app.pools;
+    let is_allowed = |name: &String| {
+        list.allows(name) || pools.find(name).is_some_and(|found| allowed.check_lists(pools, &found).is_ok())
+    };
     if let Some(models) = &change.models
-        && models.iter().any(|model| !allowed.allows(model))
+        && !models.iter().all(is_allowed)
     {
         let models = team.members.models.join(", ");
         return Err(AdminError::Forbidden(format!(

@@ -80,7 +80,8 @@ pub(crate) async fn create(
     }
     member_keys::apply_defaults(&mut change, &team.members);
     member_keys::check_team_bounds(&admin, &team, &change)?;
-    let notes = change.models.iter().flatten().filter_map(|model| admin.unknown_model_warning(model)).collect();
+    let mut notes: Vec<_> =
+        change.models.iter().flatten().filter_map(|model| admin.unknown_model_warning(model)).collect();
     let mut new = keys::new_key(&admin, &name, change, key_grants::new_key_delegation(&admin, &principal, true));
     new.delegation.is_secret_shared = principal.own_key()?.delegation.is_secret_shared;
     inherit_restrictions(&mut new, principal.own_key()?)?;
@@ -90,6 +91,7 @@ pub(crate) async fn create(
         admin.identity.revoke_key(&KeyRef::Id(key.caller.key_id()), &principal.actor).await?;
         return Err(error);
     }
+    notes.extend(crate::routes::shared::fallback_access::notes_for_key(&admin, &key.caller));
     Ok(Reply::with_status(
         StatusCode::CREATED,
         &keys::with_secret(ApiKey { notes, ..keys::view(&key) }, secret.expose()),
@@ -207,7 +209,7 @@ pub(crate) async fn choose_team(
     };
     let credential = &principal.own_key()?.caller;
     if credential.team() != Some(*id) {
-        if credential.role == Some(Role::TeamLead) {
+        if principal.own_key()?.user_role() == Some(Role::TeamLead) {
             let problem = "A team lead cannot switch teams. To bill a request to another team, send the \
                 `X-Tokligence-Team` header.";
             return Err(AdminError::Forbidden(problem.to_owned()));
@@ -229,5 +231,5 @@ pub(crate) async fn choose_team(
     let change = OwnerPatch { keeps_teams: true, team: Some(Some(*id)), version, ..OwnerPatch::default() };
     let changed =
         admin.identity.update_owner(ScopeKind::User, &OwnerRef::Id(user.0), &change, &principal.actor).await?;
-    Ok(Reply::ok(&TeamChoice { user: changed.name, team: name.clone() }))
+    Ok(Reply::ok(&TeamChoice { user: changed.settings.name, team: name.clone() }))
 }

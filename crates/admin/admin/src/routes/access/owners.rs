@@ -20,7 +20,7 @@ use crate::dependents;
 use crate::error::AdminError;
 use crate::routes::limits::{quotas, time_rules};
 use crate::routes::models::rule_tenants;
-use crate::routes::shared::{new_quotas, unpriced};
+use crate::routes::shared::{fallback_access, new_quotas, unpriced};
 use crate::state::Admin;
 use admin_api::access::owners::ListOwnersQuery;
 use admin_api::limits::quotas::QuotaStatus;
@@ -119,6 +119,9 @@ async fn apply_change(
     }
     notes.extend(new_quotas::note((scope, &updated.name), &current.limits, &updated.limits));
     notes.extend(unpriced::note_for_owner(admin, scope).await);
+    if let Some(team) = scope.team().filter(|_| change.members.models.is_some() || updated.regions != current.regions) {
+        notes.extend(fallback_access::notes_for_team(admin, team).await);
+    }
     Ok((updated, notes))
 }
 

@@ -53,8 +53,8 @@ pub(crate) async fn complete_sign_in(
         admin.identity.user_teams(UserId(user.scope.id)).await?.into_iter().map(|(_, name)| name).collect();
     let session = SsoSession {
         key: secret.expose().to_owned(),
-        user: user.name,
-        team: user.team_name,
+        user: user.name.clone(),
+        team: user.team_name.clone(),
         teams,
         role: user.role.as_str().to_owned(),
         ends_at: rfc3339(done.expires_at),

@@ -62,7 +62,7 @@ fn own_user(principal: &AdminPrincipal) -> Result<(UserId, &str), AdminError> {
     let key = principal.own_key()?;
     let user = if key.is_session() { key.caller.user() } else { key.caller.mcp_user() };
     let denied = || AdminError::Forbidden("This API key cannot manage MCP clients. Sign in instead.".to_owned());
-    Ok((user.ok_or_else(denied)?, key.user_name.as_deref().unwrap_or_default()))
+    Ok((user.ok_or_else(denied)?, key.owners.user.as_ref().map_or("", |user| &user.name)))
 }
 
 fn view(client: &ConnectedClient, user: &str) -> McpConnection {

@@ -91,6 +91,7 @@ pub(super) fn read(row: &Row) -> Result<StoredKey, StoreError> {
         is_in_further_team: row.unsigned("memberships")? > 0,
         version: row.unsigned("version")?,
         created_at: row.unsigned("created_at")?,
+        updated_at: row.unsigned("updated_at")?,
         previous_until: row.optional_unsigned("previous_until")?,
         revoked_at: row.optional_unsigned("revoked_at")?,
         source: rows::source(row)?,

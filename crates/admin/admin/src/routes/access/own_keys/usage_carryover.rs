@@ -23,7 +23,9 @@ const POLLS_MAX: u32 = 50;
 /// includes what was copied from its predecessors.
 pub(super) async fn carry_over(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
     let kinds: Vec<QuotaKind> = QuotaKind::ALL.into_iter().filter(|kind| key.limits.quota(*kind) > 0).collect();
-    let Some((user, profile)) = key.caller.user().zip(key.profile.as_deref()).filter(|_| !kinds.is_empty()) else {
+    let Some((user, profile)) =
+        key.caller.user().zip(tenants::fields::non_empty(&key.profile)).filter(|_| !kinds.is_empty())
+    else {
         return Ok(());
     };
     let revoked = admin.identity.revoked_keys(user, profile).await?;

@@ -47,5 +47,5 @@ async fn parse_user(
     row: Row<CreateUserRequest>,
 ) -> Result<OwnerSettings, AdminError> {
     let CreateUserRequest { name, settings } = parse_row(row)?;
-    new_owner(principal, ScopeKind::User, name, parse_user_settings(admin, settings).await?)
+    new_owner(principal, ScopeKind::User, &name, &parse_user_settings(admin, settings).await?)
 }

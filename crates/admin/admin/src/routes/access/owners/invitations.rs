@@ -35,7 +35,7 @@ pub(crate) async fn create(
     let InviteRequest { users, role, team, owner } = input.body().await?;
     let settings = UserSettings { email: Patch::Keep, role, team: Patch::set_if_some(team), owner };
     let change = parse_user_settings(&admin, settings).await?;
-    let template = new_owner(&principal, ScopeKind::User, String::new(), change.clone())?;
+    let template = new_owner(&principal, ScopeKind::User, "", &change)?;
     mcp_delegation::check_profile(&admin, &principal, None, Some(&template.profile)).await?;
     let mut invitees = Vec::new();
     for person in parse_people(&users)? {

@@ -41,7 +41,7 @@ pub(crate) async fn list_keys(
             kept.extend(collect_keys(&admin, team_keys, |key| key.caller.user().is_none()).await?);
         }
     }
-    Ok(Reply::ok(&UserKeys { user: user.name, stop, stay: kept }))
+    Ok(Reply::ok(&UserKeys { user: user.settings.name, stop, stay: kept }))
 }
 
 async fn collect_keys(
@@ -55,7 +55,7 @@ async fn collect_keys(
         let summary = |key: &Key| KeySummary {
             id: hex::encode(key.caller.key_id()),
             name: key.caller.key_name.to_string(),
-            team: key.team_name.clone(),
+            team: key.team_name(),
         };
         all.extend(keys.iter().filter(|key| include(key)).map(summary));
         if keys.len() < PAGE_SIZE as usize {
@@ -75,7 +75,7 @@ pub(crate) async fn list_accounts(
         id: hex::encode(user.scope.id),
         end_user: user.scope.is_end_user(),
         deleted: user.removed_at.is_some(),
-        name: user.name,
+        name: user.name.clone(),
     };
     let accounts = find_accounts(&admin, &reference).await?.into_iter().map(summary).collect();
     Ok(Reply::ok(&UserAccounts { accounts }))

@@ -456,7 +456,7 @@ impl SyncPlanner<'_> {
         found: Option<&Key>,
     ) -> Result<RowOutcome, AdminError> {
         let name = row.fields.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
-        if found.is_some_and(|key| key.disabled)
+        if found.is_some_and(|key| key.is_disabled())
             || self.refers_to_removed(&row.fields, "user", ScopeKind::User)
             || self.refers_to_removed(&row.fields, "team", ScopeKind::Team)
         {
@@ -468,7 +468,7 @@ impl SyncPlanner<'_> {
         let mut current = to_json(found.map(keys::view));
         if let Some(key) = found {
             // The view also shows a team that the key inherits from its user.
-            current["team_id"] = key.own_team.map(hex::encode).into();
+            current["team_id"] = key.team.map(hex::encode).into();
         }
         let stored = found.and_then(|key| key.source.as_ref());
         let (merge, source) = self.compare((ScopeKind::Key, at), row, stored, &current);
@@ -512,7 +512,7 @@ impl SyncPlanner<'_> {
         (change.name, change.expires_at) = (name, expires_at.or(change.expires_at));
         change.team = team.map(Some).or(change.team);
         change.user = user.map(Some).or(change.user);
-        if team.is_some() && found.is_some_and(|key| key.own_team == team) {
+        if team.is_some() && found.is_some_and(|key| key.team == team) {
             changes.remove("team");
         }
         if user.is_some() && found.is_some_and(|key| key.caller.user() == user) {

@@ -8,6 +8,7 @@ use crate::auth::principal::AdminPrincipal;
 use crate::format::join_list;
 use crate::input::fields::{PathName, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
+use crate::routes::access::effective;
 use crate::routes::access::listing::Listing;
 use crate::state::Admin;
 use admin_api::access::owners::ListOwnersQuery;
@@ -57,7 +58,8 @@ pub(crate) async fn show(
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<Team> {
-    Ok(Reply::ok(&team_view(&find_visible(&admin, &principal, ScopeKind::Team, &reference).await?)))
+    let team = find_visible(&admin, &principal, ScopeKind::Team, &reference).await?;
+    Ok(Reply::ok(&Team { effective: Some(effective::for_owner(&admin, &team).await?), ..team_view(&team) }))
 }
 
 pub(crate) async fn update(

@@ -3,10 +3,11 @@
 use super::settings::parse_user_settings;
 use super::view::user_view;
 use super::{apply_change, find, find_created, find_visible, list_page, new_owner, remove_owner};
-use crate::auth::permissions;
 use crate::auth::principal::{Action, AdminPrincipal};
+use crate::auth::{lead_changes, permissions};
 use crate::input::fields::{PathName, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
+use crate::routes::access::effective;
 use crate::routes::access::listing::Listing;
 use crate::routes::access::mcp_delegation;
 use crate::state::Admin;
@@ -55,7 +56,8 @@ pub(crate) async fn show(
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<User> {
-    Ok(Reply::ok(&user_view(&find_visible(&admin, &principal, ScopeKind::User, &reference).await?)))
+    let user = find_visible(&admin, &principal, ScopeKind::User, &reference).await?;
+    Ok(Reply::ok(&User { effective: Some(effective::for_owner(&admin, &user).await?), ..user_view(&user) }))
 }
 
 pub(crate) async fn update(
@@ -84,6 +86,7 @@ async fn apply_update(
     if let Some(team) = change.team {
         principal.require_view(team)?;
         principal.authorize(Action::MoveUser(&current, team))?;
+        lead_changes::check_user_move(&admin, &principal, &current, team).await?;
     }
     if change.email.as_ref().is_some_and(|email| email.as_deref().map(str::to_lowercase) != current.email) {
         principal.authorize(Action::ChangeEmail(&current, &ties))?;
