@@ -46,7 +46,9 @@ impl History {
             root.send_ok("POST ~/teams", json!({ "name": name, "parent": parent })).await;
         }
         root.send_ok("POST ~/users", json!({ "name": "ann", "team": "ads" })).await;
-        let key = root.key("POST ~/keys", json!({ "name": "app", "user": "ann", "rpm": 1_000 })).await;
+        let key = root
+            .key("POST ~/keys", json!({ "name": "app", "user": "ann", "rpm": 1_000, "session_tokens": 1_000_000 }))
+            .await;
         root.send_ok("PUT ~/capture/policies/key:app", json!({})).await;
         let mut conversation = Conversation::new("agent", "sonnet");
         for number in ALL {
@@ -56,8 +58,10 @@ impl History {
             if number == LATER.start {
                 root.send_ok(route, change.clone()).await;
                 set_minute(31);
+                // Turns of different teams are never matched.
+                conversation = Conversation::new("later", "sonnet");
             }
-            // Each turn misses the prompt cache.
+            // Each turn after the first misses the prompt cache.
             conversation.system.push('!');
             conversation.send(&key.0, &provider).await;
         }
@@ -130,9 +134,9 @@ impl History {
         let cost = self.costs[visible.clone()].iter().sum::<u64>();
         let days = lead.get(&format!("/spend/logs?start_date={0}&end_date={0}", self.day())).await;
         assert_eq!(days[0]["spend"], cost as f64 / 1e9);
-        let change = json!({ "method": "PATCH", "path": "/keys/own", "body": { "rpm": 1 } });
-        self.root.send("DELETE ~/keys/own", &Value::Null, &[]).await;
-        lead.send_ok("POST ~/keys", json!({ "name": "own" })).await;
+        let name = format!("own-{}-{}", visible.start, visible.end);
+        lead.send_ok("POST ~/keys", json!({ "name": name })).await;
+        let change = json!({ "method": "PATCH", "path": format!("/keys/{name}"), "body": { "rpm": 1 } });
         let preview = lead.send_ok("POST ~/preview", json!({ "changes": [change] })).await;
         assert_eq!(preview["all"]["requests"], visible.len(), "{preview}");
     }
