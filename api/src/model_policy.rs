@@ -39,14 +39,16 @@ impl ModelNames {
 /// Resolves the model name `model` to the pool of targets that serves it, and checks that the caller may use the model.
 pub(crate) fn resolve_allowed_model(app: &App, caller: &Caller, model: &str) -> Result<ResolvedModel, Error> {
     let found = app.pools.find(model).ok_or_else(|| Error::UnknownModel { model: model.to_owned() })?;
-    Restrictions::of(caller).check_lists(&app.pools, &found).map_err(|denial| denial.to_error(caller, model))?;
+    Restrictions::for_caller(caller)
+        .check_lists(&app.pools, &found)
+        .map_err(|denial| denial.to_error(caller, model))?;
     Ok(found)
 }
 
 /// Returns whether any restriction on this caller depends on which model serves the request, such as a model
 /// allow-list, a region or a budget. If so, the upstream must not be allowed to choose a different model.
 pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
-    !Restrictions::of(caller).is_empty()
+    !Restrictions::for_caller(caller).is_empty()
         || caller.pass.is_some()
         || caller.model_quota_limits().next().is_some()
         // The request is charged at the requested model's price.
@@ -70,7 +72,7 @@ pub(crate) fn check_secondary_model(app: &App, caller: &Caller, name: &str) -> R
     if models.is_empty() || app.pools.find(name).is_some() {
         models.push(ModelNames::resolve(app, name));
     }
-    let restrictions = Restrictions::of(caller);
+    let restrictions = Restrictions::for_caller(caller);
     let is_allowed = |name: &str| restrictions.check_name(&app.pools, name).is_ok();
     if is_allowed(name) || models.iter().any(|model| is_allowed(model.as_strs()[1])) {
         Ok(models)

@@ -176,6 +176,11 @@ fn add_gateway_headers(headers: &mut HeaderMap, context: &RequestContext, overhe
     {
         headers.insert(const { header_name("x-tokligence-changed") }, names);
     }
+    if let Some(reasons) =
+        context.attempt.skipped_fallbacks.as_deref().and_then(|text| HeaderValue::try_from(text).ok())
+    {
+        headers.insert(const { header_name("x-tokligence-skipped") }, reasons);
+    }
     if let Some(counts) = context.content.findings.unscanned().and_then(|text| HeaderValue::try_from(text).ok()) {
         headers.insert(const { header_name("x-tokligence-unscanned") }, counts);
     }

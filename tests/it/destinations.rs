@@ -114,6 +114,28 @@ async fn saving_a_list_or_a_fallback_names_the_keys_that_cannot_use_the_fallback
     let model = json!({"new": true, "untested": true, "set": {"dialect": "loopback", "fallback": ["huge"]}});
     let notes = send(Method::PUT, "/models/new", model).await;
     assert!(contains(&notes, r#""new" but not its fallback "huge", which their requests will skip: k0"#), "{notes}");
+
+    let notes = send(Method::PATCH, "/teams/contracts", json!({"parent": "eu"})).await;
+    assert!(contains(&notes, r#""down" but not its fallback "cloud", which their requests will skip: k0"#), "{notes}");
+    let file = tempfile::NamedTempFile::with_suffix(".toml").unwrap();
+    let (_, export) = crate::circuits::gateway(&app.client, "config export").await;
+    std::fs::write(&file, export.replace(r#"fallback = ["huge"]"#, r#"fallback = ["cloud"]"#)).unwrap();
+    let (code, text) = crate::circuits::gateway(&app.client, &format!("config apply {}", file.path().display())).await;
+    assert!(code == 0 && text.contains(r#""new" but not its fallback "cloud""#), "{text}");
+}
+
+#[tokio::test]
+async fn a_response_from_a_later_fallback_names_the_skipped_one() {
+    let app = app()
+        .script(Script::from(Reply::tokens(2)).on_model("down", Reply::status(503)))
+        .pool("down", |pool| pool.set("fallback", vec!["cloud", "spare"]))
+        .pool("cloud", |pool| pool)
+        .pool("spare", |pool| pool);
+    let app = app.start().await.unwrap();
+    let client = client_with(&app, json!({"name": "app", "models": ["down", "spare"]})).await;
+    let reply = client.chat(&chat_body("down", "hi", 5)).await.unwrap();
+    assert!(reply.status == 200 && reply.header("x-tokligence-skipped").contains(NOT_ALLOWED), "{reply:?}");
+    assert_eq!(take_models(&app), ["down", "spare"]);
 }
 
 #[tokio::test]

@@ -22,8 +22,11 @@ pub(super) async fn take_identifiers(
     body: &mut Bytes,
     context: &mut RequestContext,
 ) -> Result<(Option<String>, Option<String>), Error> {
+    if caller.end_user_source().is_none() {
+        return Ok((None, None));
+    }
     let original = body.clone();
-    let end_user = take_end_user(app, caller, headers, body, context).await?;
+    let end_user = Box::pin(take_end_user(app, caller, headers, body, context)).await?;
     let is_needed = caller.session.is_some() && body.len() != original.len();
     let user_id = if is_needed { off_reactor(&original, read_user_id).await? } else { None };
     Ok((end_user, user_id))

@@ -49,10 +49,7 @@ pub(super) async fn read(
     let mut parsing = body::reserve_for_parsing(&app.body_limits.memory, caller.key_id(), input, &body).await?;
     // The owner of files is taken before an end user replaces the caller.
     let file_owner = FileOwner::new(&caller);
-    let (end_user, user_id) = match caller.end_user_source() {
-        Some(_) => Box::pin(end_user::take_identifiers(app, &mut caller, &mut headers, &mut body, context)).await?,
-        None => (None, None),
-    };
+    let (end_user, user_id) = end_user::take_identifiers(app, &mut caller, &mut headers, &mut body, context).await?;
     let (body, conversation) =
         responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
     let (body, files) = inline_files(app, &route, file_owner, body, &mut parsing).await?;

@@ -164,7 +164,7 @@ fn is_target_allowed(app: &App, request: &ParsedRequest, chosen: &ChosenTarget, 
     if request.is_cached() {
         // The cache does not record which target produced a response.
         return caller.regions() == earlier.regions()
-            && Restrictions::of(caller).check_lists(&app.pools, &estimate.resolved).is_ok();
+            && Restrictions::for_caller(caller).check_lists(&app.pools, &estimate.resolved).is_ok();
     }
     if chosen.target.supplier.is_some() {
         return is_allowed(&chosen.target)

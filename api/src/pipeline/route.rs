@@ -65,8 +65,8 @@ pub(super) async fn route(
             connect::warm_up(app, &request, &chosen, context).await;
             return Ok(RoutedRequest { request, chosen });
         }
+        context.attempt.skipped_fallbacks = request.attempts.skipped_fallbacks();
         if !Box::pin(fall_back(app, &mut request, context)).await {
-            context.attempt.skipped_fallbacks = request.attempts.skipped_fallbacks();
             return Err(Box::new(request.attempts.final_failure(Error::UpstreamUnreachable)));
         }
         tracing::debug!(request_id = %context.arrival.id, model = %request.estimate.model, "switching to a fallback model");

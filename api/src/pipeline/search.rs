@@ -44,7 +44,7 @@ pub(super) async fn redirect(
     }
     let name = outline.params.model.as_str();
     let Ok(requested) = resolve_allowed_model(app, caller, name) else { return Ok(None) };
-    let restrictions = Restrictions::of(caller);
+    let restrictions = Restrictions::for_caller(caller);
     let is_allowed = |target: &&Arc<Target>| restrictions.check_region(target, &requested.model).is_ok();
     let mut targets = requested.pool.targets.iter().filter(is_allowed);
     if targets.any(|target| target.has_web_search(outline.wire, &requested.model)) {

@@ -111,6 +111,7 @@ const SECTIONS: &[Section] = &[
                 "The request fields that were dropped because the model or the gateway does not support them.",
             ),
             ("X-Tokligence-Changed", "The request fields that the gateway adjusted for the model."),
+            ("X-Tokligence-Skipped", "The fallbacks that were skipped because the caller may not use them, and why."),
             (
                 "X-Tokligence-Unscanned",
                 "How many files guardrails could not scan, by outcome, e.g. `passed=2, replaced=1`.",

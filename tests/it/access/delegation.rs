@@ -38,7 +38,7 @@ async fn a_lead_does_not_reach_another_team_through_a_shared_user() {
     }
     assert_eq!(tom.chat("large", &BLUE).await, 200);
 
-    root.send_ok("POST ~/keys", json!({ "name": "granted", "team": "red", "models": ["large"] })).await;
+    root.send_ok("POST ~/keys", json!({ "name": "granted", "team": "red", "priority": 0 })).await;
     lea.expect_rejection("POST ~/keys/granted/rotate", json!({}), 403, "Ask an admin").await;
     lea.expect_rejection("PATCH ~/keys/granted", json!({ "user": "lea" }), 403, "Ask an admin").await;
     lea.expect_rejection("POST ~/keys/own/rotate", json!({}), 403, "Ask an admin").await;
@@ -75,7 +75,7 @@ async fn a_lead_does_not_reach_another_team_through_a_shared_user() {
 }
 
 #[tokio::test]
-async fn a_members_keys_follow_the_team_and_an_admins_grants_stay() {
+async fn a_members_keys_follow_the_team_and_its_models_bind_an_admins_keys_too() {
     let company = Company::start().await;
     let root = &company.root;
     root.send_ok("PATCH ~/teams/red", json!({ "member_priority": 1 })).await;
@@ -102,10 +102,10 @@ async fn a_members_keys_follow_the_team_and_an_admins_grants_stay() {
     }
     assert_eq!(
         [laptop.chat("large", &[]).await, laptop.chat("small", &[]).await, granted.chat("large", &[]).await],
-        [403, 403, 200]
+        [403, 403, 403]
     );
-    root.send_ok("PATCH ~/keys/laptop", json!({ "models": ["large"] })).await;
-    assert_eq!(laptop.chat("large", &[]).await, 200);
+    root.send_ok("PATCH ~/keys/laptop", json!({ "models": ["large", "small"] })).await;
+    assert_eq!([laptop.chat("large", &[]).await, laptop.chat("small", &[]).await], [403, 200]);
     root.send_ok("PATCH ~/users/max", json!({ "team": null })).await;
     assert_eq!(laptop.chat("large", &[]).await, 401, "a personal key needs a team");
 

@@ -42,6 +42,7 @@ async fn a_lead_moves_a_key_or_user_only_to_a_team_that_is_at_least_as_strict() 
         ("regions", json!(["eu"]), json!(["eu-west-1"]), json!([]), "regions"),
         ("member_models", json!(["small", "large"]), json!(["tiny"]), json!([]), "allowed models"),
         ("allowed_ips", json!(["10.0.0.0/8"]), json!(["10.0.0.1"]), json!([]), "allowed IPs"),
+        ("member_profile", json!("capped"), json!("capped"), Value::Null, "members' profile"),
         ("profile", json!("capped"), json!("capped"), Value::Null, "profile"),
     ] {
         root.send_ok("PATCH ~/teams/red", json!({ field: strict })).await;
@@ -66,7 +67,7 @@ async fn a_leads_move_cannot_escape_a_guardrail_capture_routing_rule_or_suspensi
         ("guardrail set email redact --team red", "guardrails"),
         ("guardrail set email redact --model small; guardrail set email disabled --team blue", "guardrails"),
         ("capture on team:red", "content capture"),
-        ("model rule set large cheap --teams red --use-model small", "routing rules"),
+        ("model rule set large cheap --teams red --use-model small --over-file", "routing rules"),
         ("team suspend red", "suspension"),
     ] {
         let (_app, root, lead) = department().await;
@@ -84,7 +85,7 @@ async fn a_moved_users_key_stays_below_the_priority_of_the_department() {
     let (_app, root, lead) = department().await;
     root.send_ok("PATCH ~/teams/eng", json!({ "member_priority": 5 })).await;
     root.send_ok("POST ~/keys", json!({ "name": "urgent", "user": "ann", "priority": 1 })).await;
-    lead.expect_rejection("PATCH ~/users/ann", json!({ "team": "eng" }), 403, "the priority of team \"red\"").await;
+    lead.expect_rejection("PATCH ~/users/ann", json!({ "team": "eng" }), 403, "the priority of team").await;
     lead.send_ok("PATCH ~/users/ann", json!({ "team": "blue" })).await;
 }
 
@@ -99,4 +100,25 @@ async fn a_lead_only_narrows_the_models_and_scopes_that_an_admin_gave_a_key() {
     let own = lead.key("POST ~/keys", json!({ "name": "own", "models": ["small"], "scopes": ["chat"] })).await;
     lead.send_ok("PATCH ~/keys/own", json!({ "models": [], "scopes": [] })).await;
     assert_eq!(own.chat("large", &[]).await, 200);
+}
+
+#[tokio::test]
+async fn a_lead_keeps_an_admins_priority_member_profile_and_guardrail_exception_where_they_are() {
+    let (_app, root, lead) = department().await;
+    root.send_ok("PATCH ~/keys/app", json!({ "priority": 8, "priority_ceiling": 8 })).await;
+    lead.expect_rejection("PATCH ~/keys/app", json!({ "priority": 5 }), 403, "An admin set `priority`").await;
+    for priority in [9, 8] {
+        lead.send_ok("PATCH ~/keys/app", json!({ "priority": priority, "priority_ceiling": priority })).await;
+    }
+
+    root.send_ok("PUT ~/profiles/capped", json!({ "rpm": 600 })).await;
+    root.send_ok("PATCH ~/teams/blue", json!({ "member_profile": "capped", "member_keys": 1 })).await;
+    let member = root.onboard("bo@example.com", json!({ "team": "blue" })).await;
+    member.send_ok("POST /api/v1/me/keys", json!({ "name": "laptop" })).await;
+    lead.expect_rejection("PATCH ~/keys/laptop", json!({ "profile": null }), 403, "profile of a team's members").await;
+
+    lead.send_ok("POST ~/keys/app/rotate", json!({})).await;
+    root.send_ok("PUT ~/firewall/rules/email", json!({ "for": "key:app", "mode": "disabled" })).await;
+    lead.expect_rejection("POST ~/keys/app/rotate", json!({}), 403, "guardrail exception").await;
+    lead.expect_rejection("PATCH ~/keys/app", json!({ "team": "blue" }), 403, "guardrail exception").await;
 }

@@ -160,9 +160,8 @@ async fn keys_expire_on_new_installs_and_doctor_reports_what_an_upgraded_install
     assert!(
         until_shown <= in_30_days && until_shown > store::format::rfc3339(base::clock::wall_us() + 29 * 86_400_000_000)
     );
-    let old_key =
-        company.app.client.create_key(&json!({ "name": "old", "user": "ann", "models": ["large"] })).await.unwrap();
-    company.root.send_ok("PATCH ~/teams/red", json!({ "member_models": ["small"] })).await;
+    let old_key = company.app.client.create_key(&json!({ "name": "old", "user": "ann", "priority": 1 })).await.unwrap();
+    company.root.send_ok("PATCH ~/teams/red", json!({ "member_priority": 5 })).await;
     assert_eq!(company.root.get("~/doctor").await["findings"], json!([]));
 
     // Migration 35 leaves these columns empty in the rows of earlier releases.
@@ -180,7 +179,7 @@ async fn keys_expire_on_new_installs_and_doctor_reports_what_an_upgraded_install
         findings.contains("personal_keys_never_expire") && findings.contains(r#"\"old\" (team \"red\")"#),
         "{findings}"
     );
-    company.root.send_ok("PATCH ~/keys/old", json!({ "models": ["large"] })).await;
+    company.root.send_ok("PATCH ~/keys/old", json!({ "priority": 1 })).await;
     assert!(!company.root.get("~/doctor").await.to_string().contains("keys_exceed_team"));
 }
 

@@ -181,6 +181,11 @@ async fn a_moved_teams_requests_stay_with_the_parent_that_it_had() {
         assert_eq!(sales.status(&format!("GET ~/{route}")).await, 403, "{route}");
     }
 
+    let rotated = sales.key("POST ~/keys/app/rotate", json!({})).await;
+    let later = BTreeSet::from_iter(history.requests[LATER].iter().cloned());
+    assert_eq!(request_ids(&rotated.get("/api/v1/me/logs").await), later, "the lead knows this secret");
+    assert_eq!(rotated.get("/api/v1/me/stats").await["total"]["succeeded"], LATER.len());
+
     // The explanation of a later rejection names only the later requests among those that used the quota.
     history.root.send_ok("PATCH ~/keys/app", json!({ "requests_per_day": 1 })).await;
     let key = history.root.key("POST ~/keys/app/rotate", json!({})).await;

@@ -266,7 +266,7 @@ impl Estimator<'_> {
     /// skipped is named in `too_long`, the error at `found`.
     fn larger_model(&self, found: &ResolvedModel, too_long: &mut Error) -> Option<ResolvedModel> {
         let pools = &self.app.pools;
-        let restrictions = Restrictions::of(self.caller);
+        let restrictions = Restrictions::for_caller(self.caller);
         let mut larger = pools.larger_context_model(found).filter(|_| !self.has_pass())?;
         while let Err(denial) = restrictions.check_model(pools, &larger) {
             if let Error::ContextLength { skipped: skipped @ None, .. } = too_long {

@@ -149,7 +149,7 @@ impl Walk<'_> {
         let input = RuleInput {
             key: Some((caller.key_id(), &caller.key_name)),
             team: caller.team().map(|id| (id, team_name.as_deref().unwrap_or_default())),
-            restrictions: &Restrictions::of(caller),
+            restrictions: &Restrictions::for_caller(caller),
             tag: context.content.tag.as_ref().ok().and_then(Option::as_deref),
             endpoint: request.outline.kind.map_or(text_endpoint, |kind| kind.name),
             input_tokens,

@@ -6,6 +6,7 @@ use crate::error::SettingsError;
 use crate::limits::Limits;
 use crate::limits::limit_table::{LIMITS, LimitRow};
 use crate::model_patterns::ModelPatterns;
+use crate::role::Role;
 use crate::scopes::Scopes;
 use std::collections::BTreeMap;
 
@@ -15,6 +16,7 @@ pub(crate) const PROFILE: &str = "profile";
 pub(crate) const ALLOWED_IPS: &str = "allowed_ips";
 pub(crate) const MODELS: &str = "models";
 pub(crate) const SCOPES: &str = "scopes";
+const PRIORITY: &str = "priority";
 pub(crate) const EXPIRY: &str = "expires_at";
 pub(crate) const END_USERS: &str = "people_by";
 
@@ -43,6 +45,8 @@ pub struct Restrictions {
     pub(crate) allowed_ips: AllowedIps,
     pub(crate) models: Vec<String>,
     pub(crate) scopes: Scopes,
+    /// The key's priority ceiling on a scale that rises, as limits do, from 1 for the lowest priority.
+    pub(crate) urgency: u64,
     pub(crate) expires_at: Option<u64>,
     /// The key's `end_user_source` and `end_user_profile`.
     pub(crate) end_users: [String; 2],
@@ -166,6 +170,7 @@ impl AdminSettings {
             (ALLOWED_IPS, has(ALLOWED_IPS) && new.allowed_ips != old.allowed_ips),
             (MODELS, has(MODELS) && !ModelPatterns::new(&old.models).covers(&new.models)),
             (SCOPES, has(SCOPES) && !old.scopes.covers(new.scopes)),
+            (PRIORITY, self.is_exceeded(PRIORITY, old.urgency, new.urgency)),
             (EXPIRY, self.is_exceeded(EXPIRY, expiry(old), expiry(new))),
             (END_USERS, has(END_USERS) && new.end_users != old.end_users),
         ] {
@@ -210,11 +215,19 @@ impl AdminSettings {
         }
     }
 
-    /// Records a key's list of `models` as an admin's if its `delegation` shows that. 0.3.0 records it nowhere else.
-    pub fn include_model_list(&mut self, models: &[String], delegation: Delegation) {
-        if !models.is_empty() && !delegation.models_bounded && delegation.creator.is_some() {
-            self.0.insert(MODELS.to_owned(), 1);
-        }
+    /// Records the models, scopes and priority of a key as an admin's if its `delegation` shows that. 0.3.0 records this
+    /// nowhere else.
+    pub fn include_grants(&mut self, key: &Restrictions, delegation: Delegation) {
+        let Some(creator) = delegation.creator else { return };
+        let grants = [
+            (MODELS, u64::from(!key.models.is_empty() && !delegation.models_bounded)),
+            (SCOPES, u64::from(key.scopes.restricts_inference() && creator.is_admin())),
+            (
+                PRIORITY,
+                if delegation.fallback_priority.is_none() && creator != Role::GatewayUser { key.urgency } else { 0 },
+            ),
+        ];
+        self.0.extend(grants.into_iter().filter(|(_, value)| *value > 0).map(|(name, value)| (name.to_owned(), value)));
     }
 
     /// Returns whether changing the setting `name` from `old` to `new` raises it above both its old value and the

@@ -93,6 +93,7 @@ impl KeySettings {
             allowed_ips: self.allowed_ips.clone(),
             models: self.models.clone(),
             scopes: self.scopes,
+            urgency: u64::from(PRIORITY_MAX.saturating_sub(self.ceiling.0)) + 1,
             expires_at: self.expires_at,
             end_users: [self.end_user_source.clone(), self.end_user_profile.clone()],
         }

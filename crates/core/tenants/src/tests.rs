@@ -73,6 +73,7 @@ fn allows(caller: &Caller, model: &str) -> bool {
 fn every_level_narrows_the_models_of_a_key_whoever_created_it() {
     for creator in Role::ALL {
         let key = key("models=a b c/models=a b d/models=a c d", |key| {
+            key.team = Some(TeamId([1; 16]));
             key.models = list("a b c d e");
             key.delegation =
                 Delegation { creator: Some(creator), ..Delegation::default() }.restricted_to(creator, Priority(5));

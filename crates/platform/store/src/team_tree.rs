@@ -6,6 +6,10 @@ use ledger::model::TeamId;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
+/// The SQL expression for the team of the key `k`. Lists need it to filter and sort before they read a page.
+pub(crate) const KEY_TEAM: &str =
+    "coalesce(k.team_id, (SELECT team_id FROM users WHERE id = k.user_id AND k.team_fixed IS NULL))";
+
 /// Returns a SQL query for a team and its current subteams. `team` is the placeholder for the team's ID.
 pub(crate) fn with_subteams_sql(team: &str) -> String {
     format!(

@@ -14,7 +14,7 @@ use base::clock::HOUR_US;
 use bytes::Bytes;
 use engine::App;
 use engine::routing::Target;
-use engine::routing::destinations::{Allowed, BatchService, Denial, allow_batch_service};
+use engine::routing::destinations::{AllowedDestination, BatchService, Denial, allow_batch_service};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, WeakShared};
 use gateway_config::prices::ServiceClass;
@@ -113,7 +113,7 @@ pub(crate) fn allow_service<'a>(
     work: &BatchWork,
     caller: &Caller,
     target: &'a Target,
-) -> Option<Result<Allowed<BatchService<'a>>, Denial>> {
+) -> Option<Result<AllowedDestination<BatchService<'a>>, Denial>> {
     let pools = &work.shared.app.pools;
     Some(allow_batch_service(pools, caller, &pools.find(&work.batch.model)?, target))
 }
@@ -268,7 +268,7 @@ impl BatchSubmitter {
     }
 }
 
-async fn submit(work: &BatchWork, service: Allowed<BatchService<'_>>, path: &str, lines: Vec<QueuedLine>) {
+async fn submit(work: &BatchWork, service: AllowedDestination<BatchService<'_>>, path: &str, lines: Vec<QueuedLine>) {
     let target = service.target;
     let bodies: Vec<(u64, Bytes)> = lines.iter().map(|line| (line.slot.line.number, line.body.clone())).collect();
     let id = match BatchApiClient::new(work, target).create(service, path, &bodies).await {

@@ -43,7 +43,7 @@ use crate::admission::Admission;
 use crate::error::Error;
 use crate::resources::memory::BodyMemory;
 use crate::routing::credential::Credential;
-use crate::routing::destinations::Allowed;
+use crate::routing::destinations::AllowedDestination;
 use crate::routing::replicas::Replica;
 use crate::routing::{Pool, Target, TargetLocation, pacing};
 use address::join_url;
@@ -124,7 +124,7 @@ impl Client {
     /// - Returns [`Error::UpstreamTimeout`] if no response arrives in time.
     pub fn send<'a>(
         &'a self,
-        (target, replica, checkout): (Allowed<&'a Target>, Option<&'a Replica>, Option<Checkout>),
+        (target, replica, checkout): (AllowedDestination<&'a Target>, Option<&'a Replica>, Option<Checkout>),
         path: &'a str,
         headers: HeaderMap,
         body: Payload,

@@ -5,7 +5,7 @@ use crate::failure::{Problem, UpstreamFailure};
 use crate::guardrails::Guardrails;
 use engine::error::truncate_input;
 use engine::mcp::servers::{CredentialError, McpServer, McpSnapshot, McpTool};
-use engine::routing::destinations::Allowed;
+use engine::routing::destinations::AllowedDestination;
 use mcp_client::{Context, Failure};
 use mcp_protocol::Revision;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub(crate) fn find_server<'a>(
 }
 
 /// Checks that `server`, which the caller has been granted, is in the caller's regions.
-fn allow<'a>(server: &'a McpServer, client: &ClientRequest) -> Result<Allowed<&'a McpServer>, Problem> {
+fn allow<'a>(server: &'a McpServer, client: &ClientRequest) -> Result<AllowedDestination<&'a McpServer>, Problem> {
     server.allow(&client.caller).map_err(|_| {
         let name = &server.name;
         let place = match server.location.region() {

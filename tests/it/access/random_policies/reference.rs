@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The predicted result of a request.
 #[derive(Debug, Default)]
-pub(super) struct Expected {
+pub(super) struct Prediction {
     /// The failing targets that must receive the request.
     pub(super) failing: BTreeSet<String>,
     /// The targets or MCP servers of which exactly one must serve the request. Empty if the request must fail.
@@ -25,8 +25,8 @@ struct Policy<'a> {
     teams: Vec<Name>,
 }
 
-pub(super) fn expect(scenario: &Scenario, request: &Request) -> Expected {
-    let mut expected = Expected::default();
+pub(super) fn expect(scenario: &Scenario, request: &Request) -> Prediction {
+    let mut expected = Prediction::default();
     let result = Policy::new(scenario, request).and_then(|policy| match request.channel {
         Channel::Mcp(server) => policy.call_tool(server, &mut expected),
         Channel::Search => policy.call_tool(scenario.search_server, &mut expected),
@@ -128,12 +128,12 @@ impl<'a> Policy<'a> {
         }
     }
 
-    fn count_email(&self, is_redacted: bool, expected: &mut Expected) {
+    fn count_email(&self, is_redacted: bool, expected: &mut Prediction) {
         let class = if is_redacted { "email redacted" } else { "email passed" };
         expected.classes.extend(self.request.has_email.then_some(class));
     }
 
-    fn call_tool(&self, server: usize, expected: &mut Expected) -> Result<(), Rejection> {
+    fn call_tool(&self, server: usize, expected: &mut Prediction) -> Result<(), Rejection> {
         let (name, region) = SERVERS[server];
         let model = (self.request.channel == Channel::Search).then(|| self.resolve(self.request.model));
         model.map_or(Ok(()), |model| self.check_lists(model))?;
@@ -152,7 +152,7 @@ impl<'a> Policy<'a> {
         Ok(())
     }
 
-    fn call_model(&self, expected: &mut Expected) -> Result<(), Rejection> {
+    fn call_model(&self, expected: &mut Prediction) -> Result<(), Rejection> {
         let requested = self.resolve(self.request.model);
         self.check_lists(requested)?;
         let ruled = self.follow_rules(requested, &[], expected)?;
@@ -183,7 +183,7 @@ impl<'a> Policy<'a> {
     }
 
     /// Returns the model that the routing rules lead to. A rule never returns to a model that has failed.
-    fn follow_rules(&self, model: Name, failed: &[Name], expected: &mut Expected) -> Result<Name, Rejection> {
+    fn follow_rules(&self, model: Name, failed: &[Name], expected: &mut Prediction) -> Result<Name, Rejection> {
         self.screen(Some(model))?;
         match self.scenario.models[model].rule.filter(|next| !failed.contains(next)) {
             Some(next) if self.can_use(next) => return self.follow_rules(next, failed, expected),
@@ -194,7 +194,7 @@ impl<'a> Policy<'a> {
     }
 
     /// Returns the model whose context window fits the prompt.
-    fn fit_prompt(&self, model: Name, expected: &mut Expected) -> Result<Name, Rejection> {
+    fn fit_prompt(&self, model: Name, expected: &mut Prediction) -> Result<Name, Rejection> {
         let settings = &self.scenario.models[model];
         if !(self.request.is_long && settings.is_small) {
             return Ok(model);
@@ -208,7 +208,7 @@ impl<'a> Policy<'a> {
     }
 
     /// Sends the request to the model's allowed targets, in any order. Returns whether a target serves the request.
-    fn attempt(&self, model: Name, class: &'static str, expected: &mut Expected) -> Result<bool, Rejection> {
+    fn attempt(&self, model: Name, class: &'static str, expected: &mut Prediction) -> Result<bool, Rejection> {
         let is_redacted = self.screen(Some(model))?;
         expected.is_redacted_at.extend(self.targets(model).map(|target| (target.name.clone(), is_redacted)));
         expected.serving.extend(self.targets(model).filter(|target| !target.is_down).map(|target| target.name.clone()));

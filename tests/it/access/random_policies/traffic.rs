@@ -1,7 +1,7 @@
 //! Sends a request, and compares the response and what the mocks received with the reference model.
 
 use super::deployment::{Deployment, SMALL_CONTEXT_TOKENS};
-use super::reference::{self, Expected};
+use super::reference::{self, Prediction};
 use super::scenario::{Channel, Request, SERVERS, Scenario};
 use crate::access::company::Caller;
 use crate::batches;
@@ -76,7 +76,7 @@ fn headers(request: &Request) -> Vec<(&str, &str)> {
 }
 
 /// Sends the request, and returns the response as an error unless the request was served.
-async fn send(caller: &Caller, request: &Request, expected: &Expected) -> Result<(), String> {
+async fn send(caller: &Caller, request: &Request, expected: &Prediction) -> Result<(), String> {
     let email = if request.has_email { EMAIL } else { "" };
     let padding = if request.is_long { "long ".repeat(SMALL_CONTEXT_TOKENS / 4) } else { String::new() };
     let text = format!("{} {email} {padding}", request.marker);

@@ -20,6 +20,8 @@ const LEVELS_MAX: usize = 3;
 #[derive(Clone, Default)]
 pub(super) struct Tree {
     parents: BTreeMap<&'static str, &'static str>,
+    /// Each team with the teams that have ever been above it, whose leads can still read its past requests.
+    ever_below: BTreeSet<(&'static str, &'static str)>,
     /// The subteams from whose members' models a lead has removed the last model.
     narrowed: BTreeSet<&'static str>,
     /// Teams with the secret of a lead whom no other action changes.
@@ -39,13 +41,19 @@ impl Tree {
         team == top || self.ancestors(team).contains(&top)
     }
 
-    /// Returns the models that every ancestor of `team` allows.
+    fn record_ancestors(&mut self) {
+        for team in ALL_TEAMS {
+            self.ever_below.extend(self.ancestors(team).into_iter().map(|ancestor| (team, ancestor)));
+        }
+    }
+
+    /// Returns the models that `team` and every ancestor allow.
     fn models(&self, team: &str) -> BTreeSet<String> {
         let allows = |ancestor: &str, model: &str| match TEAMS.contains(&ancestor) {
             true => team_models(ancestor).contains(&model),
             false => model != "premium" || !self.narrowed.contains(ancestor),
         };
-        let ancestors = self.ancestors(team);
+        let ancestors = [vec![team], self.ancestors(team)].concat();
         let allowed = MODELS.into_iter().filter(|model| ancestors.iter().all(|ancestor| allows(ancestor, model)));
         allowed.map(str::to_owned).collect()
     }
@@ -116,7 +124,8 @@ impl World {
         if !is_valid {
             return;
         }
-        self.tree = moved;
+        self.tree.record_ancestors();
+        self.tree.parents = moved.parents;
         if let Some(parent) = parent
             && root.status(&format!("DELETE ~/teams/{}", self.name(parent))).await != 409
         {
@@ -168,7 +177,7 @@ impl World {
     }
 
     /// Returns a request about `team`, and whether the lead of `own` can make it.
-    fn lead_request(&mut self, own: &str, team: &str) -> (String, Value, bool) {
+    fn lead_request(&mut self, own: &'static str, team: &'static str) -> (String, Value, bool) {
         let name = self.name(team);
         let manages = self.tree.is_within(team, own);
         let is_below = manages && team != own;
@@ -176,7 +185,8 @@ impl World {
         match self.random_below(10) {
             0 | 1 => {
                 let path = self.pick(&["teams/", "logs?team=", "usage/summary?by=key&team="]);
-                (format!("GET ~/{path}{name}"), Value::Null, manages)
+                let has_history = path != "teams/" && self.tree.ever_below.contains(&(team, own));
+                (format!("GET ~/{path}{name}"), Value::Null, manages || has_history)
             }
             2 if SUBTEAMS.contains(&team) => (format!("GET ~/keys/{name}"), Value::Null, manages),
             2 | 3 => ("POST ~/users".into(), json!({ "name": self.new_name("member"), "team": name }), manages),

@@ -10,7 +10,7 @@ use crate::state::Admin;
 use crate::tenants::{member_key, team_with_ancestors};
 use base::clock::wall_us;
 use engine::routing::destinations::Restrictions;
-use firewall::rules::{RuleScope, RuleSubject};
+use firewall::rules::{Mode, RuleScope, RuleSubject};
 use ledger::model::{ScopeKind, TeamId};
 use std::sync::Arc;
 use store::identity::{Caller, Key, KeyPatch, ListPage, Owner, OwnerPatch, OwnerSettings, Owners};
@@ -29,35 +29,43 @@ pub(crate) fn check_subteam(
         return Ok(());
     }
     let settings = patch.apply_to(team.settings.clone(), wall_us()).validate()?;
-    let fixed = admins_setting(&Change { old: &team.settings, new: &settings });
+    principal
+        .authorize(Action::ChangeAdminsSetting(admins_setting(&Change { old: &team.settings, new: &settings })))?;
     // The ancestors are left out, because an admin who later loosens their rules relies on the subteam's.
     let [old, new] =
         [team.clone(), Owner { settings, ..team.clone() }].map(|team| key_of_team(admin, vec![Arc::new(team)]));
-    principal.authorize(Action::Loosen(fixed.or_else(|| widened(admin, &old.caller, &new.caller)), &team.name))
+    principal.authorize(Action::Loosen(widened(admin, &old.caller, &new.caller), &team.name))
 }
 
 /// Returns the name of a changed setting that is not a rule of the team's keys, but that only an admin can change.
 fn admins_setting(Change { old, new }: &Change<&OwnerSettings>) -> Option<&'static str> {
     let changes = [
         // Identity providers assign users to teams by name.
-        ("name", old.name != new.name),
-        ("parent", old.parent != new.parent),
-        ("profile", old.profile != new.profile.trim()),
-        ("members' profile", old.members.profile != new.members.profile.trim()),
-        ("suspension", old.suspended_at != new.suspended_at),
+        ("a team's name", old.name != new.name),
+        ("a team's parent", old.parent != new.parent),
+        ("a team's profile", old.profile != new.profile.trim()),
+        ("the profile of a team's members", old.members.profile != new.members.profile.trim()),
+        ("a team's suspension", old.suspended_at != new.suspended_at),
         // It also caps the keys that an admin created in the teams below.
-        ("priority", old.members.priority.is_some() && new.members.priority.is_none()),
+        ("a team's priority to none", old.members.priority.is_some() && new.members.priority.is_none()),
     ];
     changes.into_iter().find(|(_, is_changed)| *is_changed).map(|(name, _)| name)
 }
 
-/// Checks the team that a lead's `patch` gives `key`.
-pub(crate) async fn check_key_move(
+/// Checks the profile and the owners that a lead's `patch` gives `key`.
+pub(crate) async fn check_key_change(
     admin: &Admin,
     principal: &AdminPrincipal,
     key: &Key,
     patch: &KeyPatch,
 ) -> Result<(), AdminError> {
+    let is_members_profile =
+        key.owners.team().is_some_and(|team| !key.profile.is_empty() && team.members.profile == key.profile);
+    let leaves_profile = is_members_profile && patch.profile.as_ref().is_some_and(|name| name.trim() != key.profile);
+    principal.authorize(Action::ChangeAdminsSetting(leaves_profile.then_some("the profile of a team's members")))?;
+    if patch.team.is_some() || patch.user.is_some() {
+        check_reissue(admin, principal, key)?;
+    }
     let team = patch.team.flatten().filter(|team| principal.role == Role::TeamLead && key.caller.team() != Some(*team));
     let Some(team) = team else { return Ok(()) };
     let teams = team_with_ancestors(admin, Some(team)).await?;
@@ -66,6 +74,15 @@ pub(crate) async fn check_key_move(
     let moved = Key::new(moved, Owners { teams, ..key.owners.clone() }, wall_us());
     check_teams(admin, principal, &key.owners.teams, &moved.owners.teams).await?;
     check_key(admin, principal, key, &moved)
+}
+
+/// Checks that a lead who rotates or reassigns `key` does not pass on a guardrail exception that an admin gave to it.
+pub(crate) fn check_reissue(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
+    let active = admin.app.firewall.active_rules();
+    let mut rules = active.document.iter().flat_map(|document| document.rules.rules.values());
+    let has_exception = rules.any(|rule| rule.modes.get(&RuleScope::Tenant(key.id.scope())) == Some(&Mode::Disabled));
+    let setting = "the secret or owner of a key that has a guardrail exception";
+    principal.authorize(Action::ChangeAdminsSetting(has_exception.then_some(setting)))
 }
 
 /// Checks a lead's move of `user` to `team`, for the keys that follow the user now and in the future.
@@ -100,8 +117,11 @@ async fn check_teams(
     new: &[Arc<Owner>],
 ) -> Result<(), AdminError> {
     let captured: Vec<_> = capture_settings::active_policies(admin).await?.iter().map(|policy| policy.scope).collect();
-    // Routing rules apply only to the team that they name, so a move to one of its subteams also leaves them.
+    // These apply only to the team itself, so a move to one of its subteams also leaves them.
     if let Some(team) = old.first() {
+        let profile = &team.members.profile;
+        let leaves_profile = !profile.is_empty() && new.first().is_none_or(|next| next.members.profile != *profile);
+        principal.authorize(Action::Loosen(leaves_profile.then_some("members' profile"), &team.name))?;
         principal.authorize(Action::Loosen(has_routing_rule(admin, team).then_some("routing rules"), &team.name))?;
     }
     for team in old.iter().filter(|team| new.iter().all(|kept| kept.scope != team.scope)) {
@@ -129,7 +149,7 @@ fn widened(admin: &Admin, old: &Caller, new: &Caller) -> Option<&'static str> {
     let pools = &admin.app.pools;
     let lists_allow = |caller: &Caller, name: &str| {
         let found = pools.find(name);
-        Restrictions::of(caller).check_name(pools, found.as_ref().map_or(name, |found| &found.model)).is_ok()
+        Restrictions::for_caller(caller).check_name(pools, found.as_ref().map_or(name, |found| &found.model)).is_ok()
     };
     widened_rule(old, new, lists_allow).or_else(|| weakens_guardrail(admin, old, new).then_some("guardrails"))
 }

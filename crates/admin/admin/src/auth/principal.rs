@@ -60,6 +60,8 @@ pub(crate) enum Action<'a> {
     ChangeEmail(&'a Owner, &'a UserMemberships),
     /// Make a change that loosens the given rule of the named team, if there is such a rule.
     Loosen(Option<&'a str>, &'a str),
+    /// Change the given setting, which is not a team lead's to change, if there is such a setting.
+    ChangeAdminsSetting(Option<&'a str>),
     /// Make the given team a user's primary team.
     MoveUser(&'a Owner, Option<TeamId>),
     /// Remove a user.
@@ -126,6 +128,9 @@ impl AdminPrincipal {
             Action::IssueKeyFor(owner) => self.check_owner(owner),
             Action::ChangeOwner(owner, ties) => self.check_owner(owner).and_then(|()| self.check_memberships(ties)),
             Action::ChangeEmail(user, ties) => self.check_email_change(user, ties),
+            Action::ChangeAdminsSetting(setting) => {
+                setting.map_or(Ok(()), |setting| require(!is_lead, &format!("Only an admin can change {setting}.")))
+            }
             Action::Loosen(rule, team) => rule.filter(|_| is_lead).map_or(Ok(()), |rule| Err(loosening(rule, team))),
             // A lead's role applies to the primary team, so a move would grant the role for another team.
             Action::MoveUser(user, team) => require(

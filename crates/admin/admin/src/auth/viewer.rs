@@ -8,7 +8,8 @@ use crate::state::Admin;
 use ledger::model::TeamId;
 use std::sync::Arc;
 use store::error::StoreError;
-use store::identity::RouteGroup;
+use store::identity::{Caller, KeyRef, RouteGroup};
+use store::role::Role;
 use store::team_history::{CallerFilter, TeamHistory};
 use store::team_tree::TeamLinks;
 use store::usage::request_log;
@@ -21,8 +22,9 @@ pub(crate) const NOW: u64 = u64::MAX - 1;
 pub(crate) enum Viewer<'a> {
     Admin,
     Lead(&'a AdminPrincipal),
-    /// An ordinary caller without an admin or team lead role, who can see only their own requests.
-    Caller(request_log::CallerIds),
+    /// An ordinary caller without an admin or team lead role, who can see only their own requests. If a team lead
+    /// issued the secret, those requests must also be in the given history.
+    Caller(request_log::CallerIds, Option<&'a TeamHistory>),
 }
 
 impl<'a> Viewer<'a> {
@@ -36,31 +38,42 @@ impl<'a> Viewer<'a> {
     /// the activity of its user's other keys.
     pub(crate) async fn caller(
         admin: &Admin,
-        principal: AdminPrincipal,
+        principal: &'a mut AdminPrincipal,
         headers: &http::HeaderMap,
     ) -> Result<Self, AdminError> {
-        let mut caller = principal.caller.ok_or(AdminError::Unauthorized)?;
+        let mut caller = principal.caller.clone().ok_or(AdminError::Unauthorized)?;
+        let history = history_of_leads_secret(admin, &caller).await?.map(|history| {
+            principal.history = history;
+            &principal.history
+        });
         let hidden_user = caller.user().filter(|_| !caller.scopes.allows(RouteGroup::SelfService));
         if let Some(name) = crate::input::fields::payer_name(headers, caller.end_user_source())? {
             let end_user = admin.identity.caller_for_end_user(&caller, &name).await;
             caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
         }
         let ids = engine::request::decisions::caller_ids(&caller);
-        Ok(Self::Caller(request_log::CallerIds { user: ids.user.filter(|user| Some(*user) != hidden_user), ..ids }))
+        Ok(Self::Caller(
+            request_log::CallerIds { user: ids.user.filter(|user| Some(*user) != hidden_user), ..ids },
+            history,
+        ))
     }
 
     /// Returns the IDs of which a request must have at least one to be the caller's own. Returns `None` for a viewer
     /// with a role.
     pub(crate) fn own_ids(self) -> Option<request_log::CallerIds> {
-        let Self::Caller(viewer) = self else { return None };
+        let Self::Caller(viewer, _) = self else { return None };
         // End users share a key, and see only their own requests.
         let is_end_user = viewer.user.is_some_and(|id| id.scope().is_end_user());
         Some(request_log::CallerIds { key: viewer.key.filter(|_| !is_end_user), user: viewer.user, team: None })
     }
 
-    /// Returns the requests to which a team lead is restricted, or `None` for other viewers.
+    /// Returns the requests to which a team lead, or a secret from a team lead, is restricted.
     pub(crate) fn history(self) -> Option<&'a TeamHistory> {
-        if let Self::Lead(lead) = self { Some(&lead.history) } else { None }
+        match self {
+            Self::Admin => None,
+            Self::Lead(lead) => Some(&lead.history),
+            Self::Caller(_, history) => history,
+        }
     }
 
     /// Returns the filter for the requests that have all IDs of `callers`, restricted to [`Self::history`]. A team
@@ -98,4 +111,19 @@ impl<'a> Viewer<'a> {
     pub(crate) fn can_view_team(self, team: TeamId) -> bool {
         self.can_view(request_log::CallerIds { team: Some(team), key: None, user: None }, NOW)
     }
+}
+
+/// Returns the requests that every lead of the caller's team can see, if a lead issued the caller's secret. A key keeps
+/// its ID when it is rotated, so a lead could otherwise read its requests from before a move.
+async fn history_of_leads_secret(admin: &Admin, caller: &Caller) -> Result<Option<TeamHistory>, AdminError> {
+    let Some(team) = caller.team() else { return Ok(None) };
+    let key = admin.identity.key(&KeyRef::Id(caller.key_id())).await?;
+    if key.delegation.creator != Some(Role::TeamLead) || !key.delegation.is_secret_shared {
+        return Ok(None);
+    }
+    let mut history = TeamHistory::without_subteams(team);
+    for ancestor in caller.ancestors().into_iter().flatten() {
+        history = history.intersect(&admin.identity.team_history(ancestor).await?);
+    }
+    Ok(Some(history.into_permission()))
 }

@@ -208,6 +208,10 @@ impl Draft {
         let changes_models = !models.changes.is_empty();
         let request = (changes_models || !api.admin.file_only_models).then_some(request);
         if changes_models || !steps.is_empty() {
+            let is_rule =
+                |field: &String| ["models", "member_models", "regions", "parent", "team"].contains(&field.as_str());
+            let affects_fallbacks = changes_models || steps.iter().any(|step| step.changed_fields().any(is_rule));
+            let admin = api.admin.clone();
             let plan = Plan { kind, models: request, previous_version: models.version, current, target, steps };
             let completion = runner::run(api, plan).await?;
             outcome.models.version = completion.version;
@@ -218,6 +222,9 @@ impl Draft {
                     completion.rejections.join(" ")
                 );
                 return Err(AdminError::Conflict { field: "prune".to_owned(), problem });
+            }
+            if affects_fallbacks {
+                outcome.notes.extend(crate::routes::shared::fallback_access::notes_for_model(&admin, None).await);
             }
         } else if let Some(request) = request {
             // The request can still turn a limit that is already in effect into one of the model's settings.

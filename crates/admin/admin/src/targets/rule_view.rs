@@ -32,7 +32,7 @@ pub(super) struct RuleOutcome {
 impl SampleRequest {
     /// Returns the model lists and regions that apply to the request.
     pub(super) fn restrictions(&self) -> Restrictions<'_> {
-        Restrictions::of(&self.caller)
+        Restrictions::for_caller(&self.caller)
     }
 
     fn limits(&self, rule: &Rule) -> Option<&TenantLimits> {

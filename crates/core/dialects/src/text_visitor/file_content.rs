@@ -65,7 +65,7 @@ pub(super) fn read(label: &str, encoded: &str) -> Content {
     let (encoding, mark) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
     let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
     // UTF-16 without a byte order mark can be valid UTF-8, with a zero between its letters.
-    if let Some(text) = text.filter(|text| memchr(0, text.as_bytes()).is_none()) {
+    if let Some(text) = text.filter(|text| memchr(0, text.as_bytes()).is_none() && !encodes_content(text)) {
         let byte_order_mark = bytes[..mark].to_vec();
         let is_url_safe = encoded.contains(['-', '_']);
         return Content::Text(TextFile { text: text.into_owned(), encoding, byte_order_mark, is_url_safe });
@@ -74,6 +74,15 @@ pub(super) fn read(label: &str, encoded: &str) -> Content {
     let is_unsigned_media = is_media_type(label) && !SIGNED_FORMATS.iter().any(|format| label.ends_with(format));
     let is_media = has_media_signature(head) || is_unsigned_media && is_binary(&bytes);
     Content::Unreadable(if is_media { Unreadable::Media } else { Unreadable::Document })
+}
+
+/// Returns whether `text` is a container whose content a reader first decodes: RTF, or a MIME message with encoded parts.
+fn encodes_content(text: &str) -> bool {
+    let is_encoding_header = |(name, value): (&str, &str)| {
+        name.eq_ignore_ascii_case("content-transfer-encoding")
+            && ["base64", "quoted-printable"].iter().any(|encoding| value.trim().eq_ignore_ascii_case(encoding))
+    };
+    text.starts_with("{\\rtf") || text.lines().filter_map(|line| line.split_once(':')).any(is_encoding_header)
 }
 
 fn is_binary(bytes: &[u8]) -> bool {

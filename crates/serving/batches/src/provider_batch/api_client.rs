@@ -10,7 +10,7 @@ use engine::error::{ResponseError, truncate_input};
 use engine::request::body::BodyLimits;
 use engine::resources::memory::read_document;
 use engine::routing::Target;
-use engine::routing::destinations::{Allowed, BatchService};
+use engine::routing::destinations::{AllowedDestination, BatchService};
 use engine::upstream::{BatchServiceError, Client, UpstreamResponse};
 use gateway_config::Dialect;
 use http::header::CONTENT_TYPE;
@@ -74,7 +74,7 @@ impl<'a> BatchApiClient<'a> {
     /// `path`. Returns the provider's batch ID, or an error message.
     pub(super) async fn create(
         &self,
-        service: Allowed<BatchService<'_>>,
+        service: AllowedDestination<BatchService<'_>>,
         path: &str,
         lines: &[(u64, Bytes)],
     ) -> Result<String, String> {
@@ -95,7 +95,7 @@ impl<'a> BatchApiClient<'a> {
         extract_id(&read_json(self.submit(service, &self.path(""), JSON, body).await?).await?["id"])
     }
 
-    async fn upload(&self, service: Allowed<BatchService<'_>>, lines: &[u8]) -> Result<String, String> {
+    async fn upload(&self, service: AllowedDestination<BatchService<'_>>, lines: &[u8]) -> Result<String, String> {
         // The boundary cannot occur in the data, because no line of JSON starts with it.
         const FORM_PREFIX: &str = "--lines\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n--lines\r\n\
             Content-Disposition: form-data; name=\"file\"; filename=\"lines.jsonl\"\r\nContent-Type: application/octet-stream\r\n\r\n";
@@ -177,7 +177,7 @@ impl<'a> BatchApiClient<'a> {
 
     async fn submit(
         &self,
-        service: Allowed<BatchService<'_>>,
+        service: AllowedDestination<BatchService<'_>>,
         path: &str,
         media_type: &'static str,
         body: Vec<u8>,

@@ -231,7 +231,7 @@ impl Marketplace {
         let member = self.member().ok_or_else(|| none("the marketplace is disabled".to_owned()))?;
         let (found, _) = member.supplier_cache.get(model).await.map_err(|cause| none(cause.to_string()))?;
         let agreement = member.agreement();
-        let restrictions = Restrictions::of(caller);
+        let restrictions = Restrictions::for_caller(caller);
         let may_reach = |target: &Arc<Target>| {
             let supplier = target.supplier.as_ref();
             supplier.is_some_and(|supplier| agreement.allows(caller.key_id(), caller.team(), Some(&supplier.id)))

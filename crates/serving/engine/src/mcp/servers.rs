@@ -7,7 +7,7 @@ mod access;
 
 pub use access::{CredentialError, Grants, McpAccess, PersonalTokens};
 
-use crate::routing::destinations::{Allowed, Denial, allow_server};
+use crate::routing::destinations::{AllowedDestination, Denial, allow_server};
 use gateway_config::Location;
 use mcp_protocol::{ServerDescription, Tool};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -122,7 +122,7 @@ impl From<Arc<mcp_client::Server>> for McpConnection {
     }
 }
 
-impl<'a> Allowed<&'a McpServer> {
+impl<'a> AllowedDestination<&'a McpServer> {
     /// Returns the connection to the server.
     ///
     /// # Errors
@@ -165,7 +165,7 @@ impl McpServer {
     }
 
     /// Checks that the server is in the regions of `caller`.
-    pub fn allow(&self, caller: &Caller) -> Result<Allowed<&Self>, Denial> {
+    pub fn allow(&self, caller: &Caller) -> Result<AllowedDestination<&Self>, Denial> {
         allow_server(caller, &self.location, self)
     }
 

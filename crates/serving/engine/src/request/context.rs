@@ -172,7 +172,7 @@ pub struct AttemptReport {
     pub was_sent: bool,
     /// Whether the caller was charged for an attempt that produced no response for the client.
     pub was_charged: bool,
-    /// The sentences that name the fallbacks that the caller may not use. It is set when no other destination is left.
+    /// The sentences that name the fallbacks that the caller may not use. It is set once the request needs a fallback.
     pub skipped_fallbacks: Option<Box<str>>,
 }
 

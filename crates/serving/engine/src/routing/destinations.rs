@@ -1,7 +1,7 @@
 //! The one check of where a caller's data may go.
 //!
-//! The functions that send a caller's data take an [`Allowed`] value, which only this module creates. Code that chooses
-//! among destinations uses [`Restrictions`] to skip those that the check would deny.
+//! The functions that send a caller's data take an [`AllowedDestination`] value, which only this module creates.
+//! Code that chooses among destinations uses [`Restrictions`] to skip those that the check would deny.
 
 use super::{Pools, ResolvedModel, Target};
 use crate::error::Error;
@@ -13,15 +13,15 @@ use store::model_patterns::ModelPatterns;
 
 /// A destination that may receive the data of the caller for whom it was checked.
 #[derive(Clone, Copy, Debug)]
-pub struct Allowed<T>(T);
+pub struct AllowedDestination<T>(T);
 
-impl<'a, T> Allowed<&'a T> {
+impl<'a, T> AllowedDestination<&'a T> {
     pub fn get(self) -> &'a T {
         self.0
     }
 }
 
-impl<T> Deref for Allowed<T> {
+impl<T> Deref for AllowedDestination<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -76,7 +76,7 @@ impl<'a> Restrictions<'a> {
         Self { lists: lists.into_iter().collect(), regions }
     }
 
-    pub fn of(caller: &'a Caller) -> Self {
+    pub fn for_caller(caller: &'a Caller) -> Self {
         Self::new(caller.model_lists(), caller.regions().map(|regions| &regions[..]))
     }
 
@@ -127,11 +127,11 @@ pub fn allow_target<'a>(
     caller: &Caller,
     found: &ResolvedModel,
     target: &'a Target,
-) -> Result<Allowed<&'a Target>, Denial> {
-    let restrictions = Restrictions::of(caller);
+) -> Result<AllowedDestination<&'a Target>, Denial> {
+    let restrictions = Restrictions::for_caller(caller);
     restrictions.check_lists(pools, found)?;
     restrictions.check_region(target, &found.model)?;
-    Ok(Allowed(target))
+    Ok(AllowedDestination(target))
 }
 
 /// Checks that the batch API of `target` may receive requests of `caller` for the model `found`. Providers do not state
@@ -141,16 +141,20 @@ pub fn allow_batch_service<'a>(
     caller: &Caller,
     found: &ResolvedModel,
     target: &'a Target,
-) -> Result<Allowed<BatchService<'a>>, Denial> {
-    let restrictions = Restrictions::of(caller);
+) -> Result<AllowedDestination<BatchService<'a>>, Denial> {
+    let restrictions = Restrictions::for_caller(caller);
     restrictions.check_location(&Location::default(), "")?;
     restrictions.check_lists(pools, found)?;
-    Ok(Allowed(BatchService { target }))
+    Ok(AllowedDestination(BatchService { target }))
 }
 
 /// Checks that `server`, which runs no model, may receive the data of `caller` at `location`.
-pub(crate) fn allow_server<T>(caller: &Caller, location: &Location, server: T) -> Result<Allowed<T>, Denial> {
-    Restrictions::of(caller).check_location(location, "").map(|()| Allowed(server))
+pub(crate) fn allow_server<T>(
+    caller: &Caller,
+    location: &Location,
+    server: T,
+) -> Result<AllowedDestination<T>, Denial> {
+    Restrictions::for_caller(caller).check_location(location, "").map(|()| AllowedDestination(server))
 }
 
 #[cfg(test)]

@@ -52,8 +52,9 @@ pub struct BlockReason {
 impl From<BlockReason> for Error {
     fn from(BlockReason { rule }: BlockReason) -> Self {
         let problem = if *rule == *UNREADABLE {
-            "firewall_blocked: The request contains content that guardrails cannot scan, such as a PDF, an image or \
-             token IDs. Send the content as UTF-8 text instead."
+            "firewall_blocked: The request contains content that guardrails cannot scan, such as a PDF or a file \
+             URL, in this turn or an earlier one. Send the content as UTF-8 text instead, or ask an admin to run \
+             `gateway guardrail set RULE --unreadable pass`."
                 .to_owned()
         } else if *rule == *TOO_MANY_MATCHES {
             "firewall_blocked: The request has more than 100,000 matches to redact, which is the limit. Split it into smaller requests."

@@ -2,7 +2,7 @@
 //! the `batches` crate defines their content.
 
 use super::{Client, UpstreamResponse, add_required_headers, join_url, secret_masking};
-use crate::routing::destinations::{Allowed, BatchService};
+use crate::routing::destinations::{AllowedDestination, BatchService};
 use crate::routing::{Target, TargetLocation};
 use bytes::Bytes;
 use gateway_config::Dialect;
@@ -34,7 +34,7 @@ impl Client {
     /// Posts `body` to the batch or file API endpoint `path`, and waits for the response headers.
     pub async fn submit_to_batch_service(
         &self,
-        service: Allowed<BatchService<'_>>,
+        service: AllowedDestination<BatchService<'_>>,
         path: &str,
         headers: HeaderMap,
         body: Bytes,

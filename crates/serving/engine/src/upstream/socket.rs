@@ -6,7 +6,7 @@ use super::{Client, UpstreamResponse, error_normalization, join_url, record_rate
 use crate::error::Error;
 use crate::resources::memory::{BufferReservation, MeteredConnection};
 use crate::routing::cloud::body_hash;
-use crate::routing::destinations::Allowed;
+use crate::routing::destinations::AllowedDestination;
 use crate::routing::{CallFailure, Cause, Target, TargetLocation};
 use crate::upstream::send_gate::SendGate;
 use http::header::{CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
@@ -41,7 +41,7 @@ impl Client {
     /// as sent afterward even if its admission has expired in the meantime.
     pub async fn open_socket(
         &self,
-        (target, path): (Allowed<&Target>, &str),
+        (target, path): (AllowedDestination<&Target>, &str),
         headers: HeaderMap,
         gate: SendGate,
         deadline: Instant,

@@ -48,8 +48,8 @@ pub(crate) async fn findings(admin: &Admin) -> Result<Vec<Finding>, AdminError> 
             ),
             "None yet. The keys continue to work",
             format!(
-                "Confirm or reduce each key's access by running `gateway key update {}` with `--models` or \
-                 `--priority`, or revoke the key",
+                "Confirm or reduce each key's priority by running `gateway key update {}` with `--priority`, \
+                 or revoke the key",
                 store::format::shell_quote(&keys[0].caller.key_name)
             ),
         ));

@@ -49,7 +49,7 @@ pub(crate) fn update_delegation(
         delegation.fallback_priority = (!is_admin).then_some(default_priority);
     }
     if is_admin {
-        let confirms_rights = delegation.creator.is_none() && (change.models.is_some() || sets_priority(change));
+        let confirms_rights = delegation.creator.is_none() && sets_priority(change);
         if changes_owner || confirms_rights {
             delegation.creator = Some(principal.role);
         }

@@ -140,7 +140,7 @@ async fn apply_update(
     let id = current.caller.key_id();
     let sets_priority = change.priority.is_some() || change.tier.is_some();
     key_grants::update_delegation(&admin, &principal, &current, &mut change)?;
-    lead_changes::check_key_move(&admin, &principal, &current, &change).await?;
+    lead_changes::check_key_change(&admin, &principal, &current, &change).await?;
     if change.name.as_deref().is_some_and(|name| name != &*current.caller.key_name) {
         let scope = id.scope();
         notes.extend(rule_tenants::pin_name(&admin, &principal, scope, &current.caller.key_name).await?);
@@ -174,6 +174,7 @@ pub(crate) async fn rotate(
     let default_priority = Priority(admin.default_priority);
     principal.authorize(Action::ReissueKey(&current, default_priority))?;
     super::mcp_delegation::check_reissue(&admin, &principal, &current).await?;
+    lead_changes::check_reissue(&admin, &principal, &current)?;
     let delegation = current.delegation.restricted_to(principal.role, default_priority);
     let team = principal.restricted_to(current.caller.team())?;
     key_grants::restrict_delegation(&admin, &principal, &current, delegation, team).await?;

@@ -119,7 +119,8 @@ async fn apply_change(
     }
     notes.extend(new_quotas::note((scope, &updated.name), &current.limits, &updated.limits));
     notes.extend(unpriced::note_for_owner(admin, scope).await);
-    if let Some(team) = scope.team().filter(|_| change.members.models.is_some() || updated.regions != current.regions) {
+    let has_new_rules = updated.regions != current.regions || updated.parent != current.parent;
+    if let Some(team) = scope.team().filter(|_| change.members.models.is_some() || has_new_rules) {
         notes.extend(fallback_access::notes_for_team(admin, team).await);
     }
     Ok((updated, notes))

@@ -40,10 +40,10 @@ pub(crate) async fn explain_any(
 
 pub(crate) async fn explain_own(
     State(admin): State<Admin>,
-    principal: AdminPrincipal,
+    mut principal: AdminPrincipal,
     input: Input<ExplainRequestQuery>,
 ) -> Outcome<RequestExplanation> {
-    explain_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, input.query()?).await
+    explain_for(&admin, Viewer::caller(&admin, &mut principal, &input.head.headers).await?, input.query()?).await
 }
 
 async fn explain_for(admin: &Admin, viewer: Viewer<'_>, query: ExplainRequestQuery) -> Outcome<RequestExplanation> {
@@ -126,8 +126,8 @@ async fn find_near(
     at_us: u64,
 ) -> Result<(RequestHistory, NearbyStats), AdminError> {
     let key = match (key, viewer) {
-        (None, Viewer::Caller(_)) => None,
-        (Some(_), Viewer::Caller(_)) => {
+        (None, Viewer::Caller(..)) => None,
+        (Some(_), Viewer::Caller(..)) => {
             return Err(AdminError::invalid(
                 "key",
                 "Only team leads and admins can look up requests by key. To look up your own requests, omit `key` and \
@@ -165,7 +165,7 @@ pub(crate) fn owner_phrase(viewer: Viewer<'_>) -> &'static str {
     match viewer {
         Viewer::Admin => "",
         Viewer::Lead(..) => " in your team",
-        Viewer::Caller(_) => " among your requests",
+        Viewer::Caller(..) => " among your requests",
     }
 }
 
@@ -186,7 +186,7 @@ async fn build_explanation(
     let (first, arrival) = &history.attempts[0];
     let limited_attempt = history.limited_attempt();
     let limit = limited_attempt.and_then(|(head, _)| head.limit.as_deref());
-    let is_caller = matches!(viewer, Viewer::Caller(_));
+    let is_caller = matches!(viewer, Viewer::Caller(..));
     let [held_by, went_first] = [&others.holders, &others.served_first]
         .map(|shares| shares.iter().filter(|share| !is_caller && share.is_visible).take(LINES_MAX).collect::<Vec<_>>());
     let scopes = held_by.iter().chain(&went_first).flat_map(|share| share.caller.scopes());

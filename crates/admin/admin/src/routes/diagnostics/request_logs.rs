@@ -32,10 +32,10 @@ pub(crate) async fn list(
 
 pub(crate) async fn list_own(
     State(admin): State<Admin>,
-    principal: AdminPrincipal,
+    mut principal: AdminPrincipal,
     input: Input<ListLogsQuery>,
 ) -> Outcome<RequestLogList> {
-    list_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, input.query()?).await
+    list_for(&admin, Viewer::caller(&admin, &mut principal, &input.head.headers).await?, input.query()?).await
 }
 
 pub(crate) async fn tail(
@@ -48,10 +48,10 @@ pub(crate) async fn tail(
 
 pub(crate) async fn tail_own(
     State(admin): State<Admin>,
-    principal: AdminPrincipal,
+    mut principal: AdminPrincipal,
     input: Input<ListLogsQuery>,
 ) -> Outcome<RequestLogTail> {
-    tail_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, input.query()?).await
+    tail_for(&admin, Viewer::caller(&admin, &mut principal, &input.head.headers).await?, input.query()?).await
 }
 
 pub(crate) async fn show(
@@ -65,11 +65,11 @@ pub(crate) async fn show(
 
 pub(crate) async fn show_own(
     State(admin): State<Admin>,
-    principal: AdminPrincipal,
+    mut principal: AdminPrincipal,
     PathName(id): PathName,
     input: Input,
 ) -> Outcome<RequestLogEntry> {
-    show_for(&admin, Viewer::caller(&admin, principal, &input.head.headers).await?, &id).await
+    show_for(&admin, Viewer::caller(&admin, &mut principal, &input.head.headers).await?, &id).await
 }
 
 async fn list_for(admin: &Admin, viewer: Viewer<'_>, query: ListLogsQuery) -> Outcome<RequestLogList> {

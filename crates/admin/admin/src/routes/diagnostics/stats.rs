@@ -41,16 +41,17 @@ pub(crate) async fn show(
 
 pub(crate) async fn show_own(
     State(admin): State<Admin>,
-    principal: AdminPrincipal,
+    mut principal: AdminPrincipal,
     input: Input<StatsOptions>,
 ) -> Outcome<Stats> {
     if principal.caller.is_none() {
         let message = "The admin key sends no model requests. Use `GET /api/v1/admin/stats` instead.";
         return Err(AdminError::Forbidden(message.to_owned()));
     }
-    let viewer = Viewer::caller(&admin, principal, &input.head.headers).await?;
+    let viewer = Viewer::caller(&admin, &mut principal, &input.head.headers).await?;
     let CallerIds { key, user, .. } = viewer.own_ids().ok_or(AdminError::Internal)?;
-    let filter = StatsFilter { user, key: key.filter(|_| user.is_none()), ..StatsFilter::default() };
+    let teams = viewer.history().cloned();
+    let filter = StatsFilter { user, key: key.filter(|_| user.is_none()), teams, ..StatsFilter::default() };
     let mut stats = load(&admin, input.query()?, filter, false).await?;
     let requests = if user.is_some() { "your own requests" } else { "the requests of your API key" };
     stats.notes.push(format!("These statistics cover only {requests}."));

@@ -164,7 +164,8 @@ pub(crate) async fn set(
     let mut detail = audit_detail(&change);
     let named = change.specified_keys(&name);
     let can_remove_targets = change.remove_target.is_some() || change.set.contains_key("targets");
-    let sets_fallback = ["fallback", "larger_model"].iter().any(|setting| change.set.contains_key(*setting));
+    let affects_fallbacks =
+        ["fallback", "larger_model", "region", "targets"].iter().any(|setting| change.set.contains_key(*setting));
     let edit = match key_from {
         Some(source) => {
             detail["key_from"] = source.as_str().into();
@@ -179,8 +180,8 @@ pub(crate) async fn set(
     commit_change(&admin, principal, ModelEdit { edit, specified_keys: named }, version, ("model.set", &name), detail)
         .await?;
     let mut details = details(&admin, &name).ok_or(AdminError::Internal)?;
-    if sets_fallback {
-        details.notes.extend(fallback_access::notes_for_model(&admin, &name).await);
+    if affects_fallbacks {
+        details.notes.extend(fallback_access::notes_for_model(&admin, Some(&name)).await);
     }
     Ok(Reply::ok(&ModelDetails { tried: tests, ..details }))
 }

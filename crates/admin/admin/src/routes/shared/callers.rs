@@ -84,7 +84,7 @@ async fn find_user(admin: &Admin, viewer: Viewer<'_>, name: &str) -> Result<User
 
 /// Returns whether `viewer` is a team lead whose history has usage that matches `only`.
 async fn has_usage_for_lead(admin: &Admin, viewer: Viewer<'_>, only: ReportFilter) -> Result<bool, AdminError> {
-    let Some(history) = viewer.history() else { return Ok(false) };
+    let (Viewer::Lead(_), Some(history)) = (viewer, viewer.history()) else { return Ok(false) };
     let only = ReportFilter { teams: Some(history.clone()), ..only };
     let calendar = admin.quotas.calendar.clone();
     let rows = admin.identity.run_report(ReportSize::Page, async move |database| {
@@ -104,7 +104,7 @@ async fn find_team(admin: &Admin, viewer: Viewer<'_>, name: &str) -> Result<Team
 
 /// Returns the ID of a user or team, or `None` if no such name exists.
 async fn find_owner(admin: &Admin, viewer: Viewer<'_>, kind: ScopeKind, name: &str) -> Result<Option<Id>, AdminError> {
-    if matches!(viewer, Viewer::Caller(_)) {
+    if matches!(viewer, Viewer::Caller(..)) {
         let field = store::format::kind(kind);
         let problem = format!("Only team leads and admins can filter by {field}. Omit it to see your own requests.");
         return Err(AdminError::invalid(field, problem));

@@ -2,7 +2,7 @@
 
 use crate::state::Admin;
 use engine::routing::destinations::Restrictions;
-use engine::routing::{Pool, Pools, ResolvedModel};
+use engine::routing::{Pools, ResolvedModel};
 use ledger::model::TeamId;
 use std::sync::Arc;
 use store::error::StoreError;
@@ -23,7 +23,8 @@ struct Alternative {
 }
 
 impl Alternative {
-    fn all(pools: &Pools, mut sources: Vec<Arc<Pool>>) -> Vec<Self> {
+    fn all(pools: &Pools) -> Vec<Self> {
+        let mut sources = pools.all();
         sources.sort_by_key(|pool| pool.label.clone());
         let mut all = Vec::new();
         for source in sources.iter().filter_map(|pool| pools.find(&pool.label)) {
@@ -62,7 +63,7 @@ impl Alternative {
 }
 
 fn add_key(all: &mut [Alternative], pools: &Pools, key: &Caller) {
-    let restrictions = Restrictions::of(key);
+    let restrictions = Restrictions::for_caller(key);
     for alternative in all.iter_mut().filter(|alternative| !restrictions.is_empty() && !alternative.is_full()) {
         if restrictions.check_model(pools, &alternative.destination).is_err()
             && alternative.is_requested_by(pools, key, &restrictions)
@@ -84,7 +85,7 @@ fn notes(all: &[Alternative]) -> Vec<String> {
 /// Returns a note for each fallback and larger model that `key` cannot use.
 pub(crate) fn notes_for_key(admin: &Admin, key: &Caller) -> Vec<String> {
     let pools = &admin.app.pools;
-    let mut all = Alternative::all(pools, pools.all());
+    let mut all = Alternative::all(pools);
     add_key(&mut all, pools, key);
     notes(&all)
 }
@@ -92,16 +93,20 @@ pub(crate) fn notes_for_key(admin: &Admin, key: &Caller) -> Vec<String> {
 /// Returns a note for each fallback and larger model that a key of `team` or its subteams cannot use.
 pub(crate) async fn notes_for_team(admin: &Admin, team: TeamId) -> Vec<String> {
     let keys = ListPage { team: Some(team), with_subteams: true, ..ListPage::default() };
-    search(admin, admin.app.pools.all(), keys).await
+    search(admin, Alternative::all(&admin.app.pools), keys).await
 }
 
-/// Returns a note for each fallback and larger model of `model` that any key cannot use.
-pub(crate) async fn notes_for_model(admin: &Admin, model: &str) -> Vec<String> {
-    search(admin, Vec::from_iter(admin.app.pools.find(model).map(|found| found.pool)), ListPage::default()).await
+/// Returns a note for each fallback and larger model that any key cannot use. With `model`, it covers only the fallbacks
+/// of that model and the uses of that model as a fallback.
+pub(crate) async fn notes_for_model(admin: &Admin, model: Option<&str>) -> Vec<String> {
+    let mut all = Alternative::all(&admin.app.pools);
+    all.retain(|it| {
+        model.is_none_or(|model| [&it.source, &it.destination].iter().any(|end| *end.pool.label == *model))
+    });
+    search(admin, all, ListPage::default()).await
 }
 
-async fn search(admin: &Admin, sources: Vec<Arc<Pool>>, keys: ListPage) -> Vec<String> {
-    let mut all = Alternative::all(&admin.app.pools, sources);
+async fn search(admin: &Admin, mut all: Vec<Alternative>, keys: ListPage) -> Vec<String> {
     // The change that the notes accompany is already saved, so a failed search must not fail the request.
     match add_keys(admin, &mut all, keys).await {
         Ok(()) => notes(&all),

@@ -72,6 +72,8 @@ fn the_bytes_decide_between_media_and_a_document() {
         ("audio/mpeg", b"Zo\xeb secret".to_vec(), Document),
         ("text/csv", utf16("a secret", u16::to_le_bytes), Document),
         ("image/png", utf16("a secret", u16::to_le_bytes), Document),
+        ("text/plain", br"{\rtf1 ann\'40acme.com}".to_vec(), Document),
+        ("message/rfc822", b"To: x\r\nContent-Transfer-Encoding: BASE64\r\n\r\nYW5u".to_vec(), Document),
         ("application/zip", b"PK\x03\x04\0".to_vec(), Document),
     ] {
         let body = json!({"type": "input_image", "image_url": url(label, &bytes)});

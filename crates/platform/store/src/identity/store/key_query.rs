@@ -16,10 +16,6 @@ use tenants::key::{KeySettings, StoredKey};
 use tenants::policy::Policy;
 use tenants::resolve::{Key, Owners, resolve};
 
-/// The SQL expression for the team of the key `k`. Lists need it to filter and sort before they read a page.
-pub(crate) const KEY_TEAM: &str =
-    "coalesce(k.team_id, (SELECT team_id FROM users WHERE id = k.user_id AND k.team_fixed IS NULL))";
-
 const COMMON_COLUMNS: &str = "name, created_at, tag, profile, suspended_at, model_quotas, origin, origin_said";
 
 /// The list of all columns. A column that several tables have comes from the one table that matches the row.

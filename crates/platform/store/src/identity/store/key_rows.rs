@@ -79,7 +79,7 @@ pub(super) fn read(row: &Row) -> Result<StoredKey, StoreError> {
         row.optional_text("people_limits")?.map_or(Some(Limits::default()), |it| rows::parse_limits(&it));
     let settings = read_settings(row)?;
     let mut admin_settings = rows::admin_settings(row)?;
-    admin_settings.include_model_list(&settings.models, settings.delegation);
+    admin_settings.include_grants(&settings.restrictions(), settings.delegation);
     Ok(StoredKey {
         id: row.id("id")?,
         prefix: row.text("key_prefix")?,

@@ -1,7 +1,7 @@
 //! SQL storage for API keys.
 
 use super::admin_settings::{self, Update};
-use super::key_query::{self, KEY_TEAM, KeyRow, keys_in, keys_where};
+use super::key_query::{self, KeyRow, keys_in, keys_where};
 use super::rows::{self, LIMIT_COLUMNS};
 use super::{
     IdempotentRequest, ListPage, PAGE_SIZE, Store, check_version, commit, idempotency, key_rows, name_filter, new_id,
@@ -13,6 +13,7 @@ use crate::db::sql::{Query, dynamic_sql, insert_sql, sql, sql_with_list};
 use crate::error::StoreError;
 use crate::identity::secret::{KeyHash, Secret};
 use crate::role::Role;
+use crate::team_tree::KEY_TEAM;
 use base::clock::{cluster_wall_us, wall_us};
 use ledger::model::{KeyId, Scope, ScopeKind, TenantLimits};
 use serde_json::json;

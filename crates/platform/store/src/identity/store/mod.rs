@@ -40,7 +40,6 @@ pub use grants::{AccessToken, GrantRef, IssuedTokens, McpClient, Refresh};
 pub use idempotency::IdempotentRequest;
 pub use import::{ImportEntry, ImportedKey, ImportedOwner};
 pub use invitations::{Invitation, Invitee, SESSION_US};
-pub(crate) use key_query::KEY_TEAM;
 pub(super) use keys::KeyMatch;
 pub use mcp_clients::{ConnectedClient, McpConsent};
 pub use model_quotas::ModelQuotaOwner;
@@ -52,7 +51,7 @@ pub use rewind::{AuditPosition, LostChanges, Repair, TenantList, TenantState};
 use crate::db::sql::{Query, Row, Value, name_patterns, sql};
 use crate::db::{Database, DbTransaction};
 use crate::error::StoreError;
-use crate::team_tree::with_subteams_sql;
+use crate::team_tree::{KEY_TEAM, with_subteams_sql};
 use ledger::model::{TeamId, UserId};
 
 /// The maximum number of rows on one page of a list.

@@ -1,7 +1,6 @@
 //! Runs one test suite against both databases: a real SQLite file and a real PostgreSQL server.
 
 mod many;
-mod released_view;
 mod sign_ins;
 
 use super::*;

@@ -26,7 +26,7 @@ impl Attempts {
     /// so it can still go to a slow or busy target.
     pub fn restrict(&mut self, caller: &Arc<Caller>, found: &ResolvedModel, pools: &Pools) {
         let mut skipped = self.restriction.take().map(|earlier| earlier.skipped).unwrap_or_default();
-        let restrictions = Restrictions::of(caller);
+        let restrictions = Restrictions::for_caller(caller);
         if restrictions.is_empty() {
             return;
         }
@@ -49,6 +49,6 @@ impl Attempts {
     /// Returns the error for a target that is outside the allowed regions, or `None` if the target is allowed.
     pub(super) fn region_error(&self, target: &Target) -> Option<Error> {
         let Restriction { caller, model, .. } = self.restriction.as_deref()?;
-        Restrictions::of(caller).check_region(target, model).err().map(|denial| denial.to_error(caller, model))
+        Restrictions::for_caller(caller).check_region(target, model).err().map(|denial| denial.to_error(caller, model))
     }
 }

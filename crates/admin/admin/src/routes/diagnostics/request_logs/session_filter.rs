@@ -20,7 +20,7 @@ pub(super) async fn find_session(
         return Ok(scope.id);
     }
     let key = match viewer {
-        Viewer::Caller(own) if parse_id(name).is_none() => key.or(own.key),
+        Viewer::Caller(own, _) if parse_id(name).is_none() => key.or(own.key),
         _ => key,
     };
     let mut visible = Vec::new();

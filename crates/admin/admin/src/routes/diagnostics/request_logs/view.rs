@@ -102,7 +102,7 @@ fn entry(LoggedRequest { head, entry }: &LoggedRequest, viewer: Viewer<'_>, name
 /// Describes a limit. A model's limits are hidden from callers without a role, as in `gateway why`.
 fn limit(reached: &ReachedLimit, viewer: Viewer<'_>, names: &Names) -> Option<LimitDescription> {
     let owner = match &reached.owner {
-        ReachedLimitOwner::Pool(_) if matches!(viewer, Viewer::Caller(_)) => return None,
+        ReachedLimitOwner::Pool(_) if matches!(viewer, Viewer::Caller(..)) => return None,
         ReachedLimitOwner::Pool(label) => label.to_string(),
         ReachedLimitOwner::Tenant(..) => reached.scope().map(|scope| scope_argument(scope, names.get(&scope)))?,
     };
