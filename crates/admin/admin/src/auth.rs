@@ -2,7 +2,6 @@
 
 pub(crate) mod access_rule;
 pub(crate) mod authentication;
-pub(crate) mod lead_changes;
 pub(crate) mod permissions;
 pub(crate) mod principal;
 pub(crate) mod viewer;

@@ -34,8 +34,8 @@ pub(crate) async fn check_key_change(admin: &Admin, principal: &AdminPrincipal, 
     }
 }
 
-/// Checks that a team lead only narrows a subteam's rules. Also requires the `root_admin` role for a change that could
-/// lock out an admin, i.e. a change to the parent, the suspension or the allowed IPs of a team that contains an admin.
+/// Requires the `root_admin` role for a change that could lock out an admin, i.e. a change to the parent, the suspension
+/// or the allowed IPs of a team that contains an admin.
 pub(crate) async fn check_team_access(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -45,7 +45,6 @@ pub(crate) async fn check_team_access(
     if team.scope.kind != ScopeKind::Team || principal.role == Role::RootAdmin {
         return Ok(());
     }
-    super::lead_changes::check_subteam(admin, principal, team, change)?;
     let mut changes_access = change.parent.is_some_and(|parent| parent != team.parent)
         || change.suspended.is_some_and(|suspended| suspended != team.suspended_at.is_some())
         || change.allowed_ips.as_ref().is_some_and(|list| *list != team.allowed_ips);

@@ -5,6 +5,7 @@ pub(crate) mod audit_log;
 mod effective;
 pub(crate) mod key_grants;
 pub(crate) mod keys;
+mod lead_changes;
 pub(crate) mod listing;
 pub(crate) mod litellm;
 pub(crate) mod mcp_delegation;

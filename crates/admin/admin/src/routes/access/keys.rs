@@ -6,9 +6,9 @@ mod settings;
 pub(crate) use settings::{export, new_key, parse_settings, stored_tier, view};
 
 use super::listing::{ListRequest, Listing};
-use super::{effective, key_grants, member_keys};
+use super::{effective, key_grants, lead_changes, member_keys};
+use crate::auth::permissions;
 use crate::auth::principal::{Action, AdminPrincipal};
-use crate::auth::{lead_changes, permissions};
 use crate::dependents;
 use crate::error::AdminError;
 use crate::input::fields::{PathName, expected_version};

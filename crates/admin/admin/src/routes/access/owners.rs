@@ -106,6 +106,7 @@ async fn apply_change(
     keep: bool,
 ) -> Result<(Owner, Vec<String>), AdminError> {
     time_rules::check_keep(principal, keep)?;
+    super::lead_changes::check_subteam(admin, principal, current, change)?;
     permissions::check_team_access(admin, principal, current, change).await?;
     let scope = current.scope;
     let mut notes = Vec::new();

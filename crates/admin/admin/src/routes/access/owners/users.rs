@@ -3,13 +3,13 @@
 use super::settings::parse_user_settings;
 use super::view::user_view;
 use super::{apply_change, find, find_created, find_visible, list_page, new_owner, remove_owner};
+use crate::auth::permissions;
 use crate::auth::principal::{Action, AdminPrincipal};
-use crate::auth::{lead_changes, permissions};
 use crate::input::fields::{PathName, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
-use crate::routes::access::effective;
 use crate::routes::access::listing::Listing;
 use crate::routes::access::mcp_delegation;
+use crate::routes::access::{effective, lead_changes};
 use crate::state::Admin;
 use admin_api::access::owners::ListOwnersQuery;
 use admin_api::access::users::{CreateUserRequest, UpdateUserRequest, User, UserList};

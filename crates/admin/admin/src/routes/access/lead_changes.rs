@@ -2,7 +2,7 @@
 //!
 //! The teams' rules are compared without the keys' own, because the lead could remove those in a second step.
 
-use super::principal::{Action, AdminPrincipal};
+use crate::auth::principal::{Action, AdminPrincipal};
 use crate::capture_settings;
 use crate::error::AdminError;
 use crate::settings::rule_edits::tenant_entries;
@@ -25,7 +25,7 @@ pub(crate) fn check_subteam(
     team: &Owner,
     patch: &OwnerPatch,
 ) -> Result<(), AdminError> {
-    if principal.role != Role::TeamLead {
+    if principal.role != Role::TeamLead || team.scope.kind != ScopeKind::Team {
         return Ok(());
     }
     let settings = patch.apply_to(team.settings.clone(), wall_us()).validate()?;
