@@ -1,4 +1,4 @@
-//! What `key show`, `user show` and `team show` report, compared with what requests get.
+//! Compares the output of `key show`, `user show` and `team show` with the results of requests.
 
 use super::company::without_sso;
 use crate::circuits::gateway;

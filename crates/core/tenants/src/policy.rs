@@ -47,7 +47,7 @@ pub struct Policy {
     pub expires_at: Option<u64>,
     /// The key's own per-model quotas.
     pub model_quotas: Vec<ModelQuotas>,
-    /// How the key identifies end users, if it does.
+    /// The key's end-user settings, if it identifies end users.
     pub end_users: Option<EndUserSettings>,
     /// The key's profile, if the profile has an MCP grant.
     pub mcp_profile: Option<String>,

@@ -34,7 +34,7 @@ pub struct Profile {
     pub use_counts: [u64; 3],
 }
 
-/// What a profile adds to a key, user or team, apart from the limits that are copied to it.
+/// The rules that a profile adds to a key, user or team, apart from the limits that are copied to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProfileRules {
     /// The profile's IP allow-list.

@@ -1,4 +1,4 @@
-//! Resolves a key's settings and those of its owners into one policy. This is the only place where a key inherits.
+//! Resolves the settings of a key and its owners into one policy. This is the only place where a key inherits.
 
 use crate::allowed_ips::AllowedIps;
 use crate::caller::Caller;

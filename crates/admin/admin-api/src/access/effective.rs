@@ -26,7 +26,7 @@ pub struct EffectiveRules {
     pub limits: Vec<InheritedLimits>,
 }
 
-/// One rule, and where it is set.
+/// One rule with its source.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct InheritedRule {
@@ -34,7 +34,7 @@ pub struct InheritedRule {
     pub rule: String,
     /// The allowed values, the priority, or the guardrail's mode.
     pub values: Vec<String>,
-    /// Where the rule is set: `key:NAME`, `user:NAME`, `team:NAME`, `profile:NAME`, `model:NAME` or `cluster`.
+    /// The rule's source: `key:NAME`, `user:NAME`, `team:NAME`, `profile:NAME`, `model:NAME` or `cluster`.
     pub source: String,
 }
 

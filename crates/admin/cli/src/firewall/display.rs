@@ -75,7 +75,7 @@ pub(super) fn render_global_settings(list: &GuardrailList) -> String {
     lines.join("\n")
 }
 
-/// Describes the policies for content that cannot be scanned: the shared policy, and those of the rules in `list`.
+/// Describes the policies for content that cannot be scanned: the shared policy, and each rule's policy in `list`.
 fn format_unreadable(list: &GuardrailList) -> Vec<String> {
     let mut lines = Vec::new();
     for (policy, effect, shared) in [

@@ -176,7 +176,7 @@ fn read_text<'a>(cursor: &mut Cursor<'a>) -> Option<Cow<'a, str>> {
     Some(cursor.string()?.decode().unwrap_or_default())
 }
 
-/// What a response shows about the owner of an ID.
+/// The evidence in a response about the owner of an ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// The request created the state.
