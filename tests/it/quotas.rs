@@ -232,7 +232,7 @@ async fn a_temporary_increase_expires_and_never_undoes_later_changes() {
     assert_eq!((&quota["limit"], &quota["extra"]["amount"]), (&json!(extra + 100_000_000), &json!(extra)), "{given}");
     wait_until(async || ask().await == 200).await;
     let export = crate::command::output_text(&crate::command::gateway(&app.gateway, &["config", "export"]).await);
-    assert!(export.contains("budget_nano_usd = 100000000\n"), "temporary budgets are not exported: {export}");
+    assert!(export.contains("budget_usd = 0.1\n"), "temporary budgets are not exported: {export}");
     let limit = async || run_line_json(&app, &["budget", "show", "key:app"]).await["quotas"][0]["limit"].clone();
     wait_until(async || limit().await == 100_000_000).await;
     wait_until(async || ask().await == 429).await;

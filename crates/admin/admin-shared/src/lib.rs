@@ -2,9 +2,11 @@
 //! without the server.
 
 pub mod audit_format;
+pub mod dollars;
 pub mod issues;
 pub mod prices;
 pub mod roles;
 pub mod route_rules;
+pub mod validation;
 pub mod value_format;
 pub mod workbook;

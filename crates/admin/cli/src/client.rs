@@ -158,8 +158,13 @@ impl Call {
 const NON_ADMIN_ROUTES: [&str; 2] = ["me", "sign-in"];
 
 /// The admin routes that change nothing, although they use POST.
-const READ_ONLY_POSTS: [&[&str]; 4] =
-    [&["preview"], &["firewall", "test"], &["providers", "discover"], &["usage", "reconcile"]];
+const READ_ONLY_POSTS: [&[&str]; 5] = [
+    &["preview"],
+    &["firewall", "test"],
+    &["providers", "discover"],
+    &["usage", "reconcile"],
+    &["config", "settings", "diff"],
+];
 
 fn to_json(body: &impl Serialize) -> serde_json::Value {
     serde_json::to_value(body).expect("request bodies are plain structs")

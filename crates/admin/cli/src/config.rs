@@ -1,66 +1,86 @@
-//! `gateway config`: exports and applies the cluster's runtime settings as one TOML file, for use in version control.
+//! `gateway config`: exports and applies the cluster's runtime settings as TOML files, for use in version control.
 
+mod check;
 mod file;
 mod omissions;
 mod report;
+mod source;
 
 use super::Context;
 use super::failure::Failure;
 use admin_api::Request;
 use admin_api::limits::pools::{self, ModelLimitsQuery};
 use admin_api::models::config::{self, RollBackConfigRequest};
-use admin_api::models::config_plans::{self as plans, ApplySettingsRequest, PlanOutcome, RollBackSettingsRequest};
-use clap::Subcommand;
+use admin_api::models::config_plans::{
+    self as plans, ApplySettingsRequest, DiffSettingsRequest, ExportSettingsQuery, PlanOutcome, RollBackSettingsRequest,
+};
+use clap::{Args, Subcommand};
 use report::{ChangeReport, render_history};
 use serde_json::json;
+use source::Source;
 use std::path::{Path, PathBuf};
+
+#[derive(Debug, Args)]
+pub(super) struct Files {
+    /// TOML settings file, such as one created by `gateway config export`, or a folder of `*.toml` files. Use `-` to read
+    /// from standard input.
+    file: PathBuf,
+}
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
-    /// List applies, rollbacks and changes to models and aliases, newest first.
+    /// List applies, syncs, imports, rollbacks and changes to models and aliases, newest first.
     History,
     /// Export all cluster settings as TOML. A note at the top of the output lists the secrets and the runtime state
     /// that are never exported.
-    Export,
-    /// Show what `gateway config apply` would change. Exits with code 3 if there are differences.
+    Export {
+        /// Also export all personal API keys, and all users who come from SSO or SCIM.
+        #[arg(long)]
+        people: bool,
+    },
+    /// Check the syntax, fields and values of settings files, without a gateway or a key.
+    Check(Files),
+    /// Show what `gateway config apply` would change, and the drift that it would leave. Exits with code 3 if there are
+    /// changes or drift.
     #[command(after_help = "Examples:\n  \
                             gateway config diff cluster.toml")]
     Diff {
-        /// Path to a TOML settings file, such as one created by `gateway config export`. Use `-` to read from standard
-        /// input.
-        file: PathBuf,
-        /// Also show the teams, users, API keys and prices that are not in the file.
+        #[command(flatten)]
+        files: Files,
+        /// Also show what `gateway config apply --prune` would delete.
         #[arg(long)]
         prune: bool,
     },
-    /// Apply an exported configuration file. Shows the changes first. The cluster then makes all of them or none, even
-    /// if this command is interrupted.
+    /// Apply settings files. Shows the changes first. The cluster then makes all of them or none, even if this command
+    /// is interrupted.
     #[command(after_help = "Examples:\n  \
                             gateway config apply cluster.toml --dry-run\n  \
-                            gateway config apply cluster.toml")]
+                            gateway config apply cluster.toml --prune")]
     Apply {
-        /// Path to a TOML settings file, such as one created by `gateway config export`. Use `-` to read from standard
-        /// input.
-        file: PathBuf,
+        #[command(flatten)]
+        files: Files,
         /// Show what would change without applying it.
         #[arg(long)]
         dry_run: bool,
-        /// Delete the teams, users and prices that are not in the file, and permanently revoke the API keys that are
-        /// not in the file.
+        /// Delete the entries that were applied under the same `owner` and are no longer in the files. API keys are
+        /// permanently revoked.
         #[arg(long)]
         prune: bool,
-        /// If the file has no models, delete all models that were created with the CLI or the admin API.
+        /// Confirm that `--prune` deletes the models of files that no longer have any.
         #[arg(long)]
         delete_all_models: bool,
+        /// The `reviewed_version` from `gateway config diff`. Nothing is applied if the plan has changed since then.
+        #[arg(long, value_name = "VERSION", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        if_version: Option<String>,
     },
-    /// Undo the most recent apply, or all applies and changes to models and aliases after a version. Never restores a
-    /// revoked API key or a forgotten user.
+    /// Undo the most recent apply, sync or import, or all of them and all changes to models and aliases after a version.
+    /// Never restores a revoked API key or a forgotten user.
     #[command(after_help = "Examples:\n  \
                             gateway config rollback\n  \
                             gateway config rollback 7 --dry-run")]
     Rollback {
-        /// Version to restore, as shown by `gateway config history`. Without a version, only the most recent apply is
-        /// undone, and later edits are kept.
+        /// Version to restore, as shown by `gateway config history`. Without a version, only the most recent apply,
+        /// sync or import is undone, and later edits are kept.
         version: Option<u64>,
         /// Show what would change without applying it.
         #[arg(long)]
@@ -72,18 +92,13 @@ impl ConfigCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             ConfigCommand::History => history(context).await,
-            ConfigCommand::Export => export(context).await,
-            ConfigCommand::Diff { file, prune } => {
+            ConfigCommand::Export { people } => export(context, people).await,
+            ConfigCommand::Check(files) => check(context, &files.file),
+            ConfigCommand::Diff { files, prune } => diff(context, &files.file, prune).await,
+            ConfigCommand::Apply { files, dry_run, prune, delete_all_models, if_version } => {
                 let options =
-                    ApplySettingsRequest { prune, delete_all_models: true, dry_run: true, ..Default::default() };
-                apply(context, &file, options).await.and_then(|report| match report.is_empty() {
-                    true => Ok(()),
-                    false => Err(Failure::Unhealthy(format!("The cluster's settings differ from {}.", file.display()))),
-                })
-            }
-            ConfigCommand::Apply { file, dry_run, prune, delete_all_models } => {
-                let options = ApplySettingsRequest { prune, delete_all_models, dry_run, ..Default::default() };
-                apply(context, &file, options).await.map(drop)
+                    ApplySettingsRequest { prune, delete_all_models, dry_run, if_version, ..Default::default() };
+                apply(context, &files.file, options).await
             }
             ConfigCommand::Rollback { version, dry_run } => roll_back(context, version, dry_run).await,
         }
@@ -104,8 +119,8 @@ async fn history(context: &Context) -> Result<(), Failure> {
     context.output.show(&all, |_| render_history(&history, &plans))
 }
 
-async fn export(context: &Context) -> Result<(), Failure> {
-    let export = context.client.call_slow(plans::EXPORT.request()).await?;
+async fn export(context: &Context, people: bool) -> Result<(), Failure> {
+    let export = context.client.call_slow(plans::EXPORT.with_query(&ExportSettingsQuery { people })).await?;
     let limits = context.client.call(pools::LIST.with_query(&ModelLimitsQuery { stale: true })).await?;
     let limits = omissions::limits_in_effect(&limits.pools);
     // The original JSON includes the sections that a later release has added.
@@ -128,16 +143,34 @@ async fn export(context: &Context) -> Result<(), Failure> {
     context.output.show(&document, |_| text)
 }
 
-async fn apply(context: &Context, path: &Path, options: ApplySettingsRequest) -> Result<ChangeReport, Failure> {
-    let text = file::read(path)?;
-    let settings = file::parse(&text).map_err(|cause| {
-        Failure::rejected(format!("Cannot use {}: {}.", path.display(), cause.trim_end().trim_end_matches('.')))
-    })?;
-    let body = ApplySettingsRequest { settings, ..options };
+fn check(context: &Context, path: &Path) -> Result<(), Failure> {
+    let problems = check::find_problems(&Source::read(path)?, path);
+    let text = if problems.is_empty() { "No problems found.".to_owned() } else { problems.join("\n") };
+    context.output.show(&json!({ "problems": problems }), |_| text)?;
+    let failure = || Failure::rejected(format!("Cannot use {}. Fix the problems listed above.", path.display()));
+    problems.is_empty().then_some(()).ok_or_else(failure)
+}
+
+async fn diff(context: &Context, path: &Path, prune: bool) -> Result<(), Failure> {
+    let source = Source::read(path)?;
+    let request = plans::DIFF.with_body(&DiffSettingsRequest { settings: source.settings.clone(), prune });
+    let outcome = context.client.call_slow(request).await.map_err(|failure| source.name_file(failure))?.into_inner();
+    let version = outcome.reviewed_version.clone();
+    let mut report = ChangeReport::from(outcome);
+    let text = format!("{}{}\nreviewed_version: {version}", report.render_changes(), report.render_result());
+    report.reviewed_version = Some(version);
+    context.output.show(&report, |_| text)?;
+    let failure = || Failure::Unhealthy(format!("The cluster's settings differ from {}.", path.display()));
+    report.is_empty().then_some(()).ok_or_else(failure)
+}
+
+async fn apply(context: &Context, path: &Path, options: ApplySettingsRequest) -> Result<(), Failure> {
+    let source = Source::read(path)?;
+    let body = ApplySettingsRequest { settings: source.settings.clone(), ..options };
     let request = |dry_run, digest| plans::APPLY.with_body(&ApplySettingsRequest { dry_run, digest, ..body.clone() });
-    let mut report = run_plan(context, body.dry_run, request).await?;
+    let mut report = run_plan(context, body.dry_run, request).await.map_err(|failure| source.name_file(failure))?;
     if !body.dry_run {
-        let omitted = omissions::omitted_keys(&text);
+        let omitted = source.omitted_keys;
         report.missing_keys = Some(Vec::new());
         if !omitted.is_empty() {
             // The changes are in effect, so a failure to look up this hint must not fail the command.
@@ -145,8 +178,7 @@ async fn apply(context: &Context, path: &Path, options: ApplySettingsRequest) ->
             report.missing_keys = export.map(|export| omissions::missing_keys(omitted, &export));
         }
     }
-    context.output.show(&report, ChangeReport::render_result)?;
-    Ok(report)
+    context.output.show(&report, ChangeReport::render_result)
 }
 
 async fn roll_back(context: &Context, to: Option<u64>, dry_run: bool) -> Result<(), Failure> {

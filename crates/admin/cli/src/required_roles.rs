@@ -21,6 +21,7 @@ const ROUTES: &[(&str, &Operation)] = &[
     ("user import", &access::users::IMPORT.operation),
     ("user sync", &access::sync::SYNC.operation),
     ("user list", &access::users::LIST.operation),
+    ("user invitations", &access::invitations::LIST.operation),
     ("user show", &access::users::GET.operation),
     ("user forget", &access::users::FORGET.operation),
     ("user unlink", &access::users::UNLINK.operation),
@@ -52,6 +53,7 @@ const ROUTES: &[(&str, &Operation)] = &[
     ("database status", &cluster::database::STATUS.operation),
     ("config", &models::config_plans::APPLY.operation),
     ("config history", &models::config::HISTORY.operation),
+    ("config diff", &models::config_plans::DIFF.operation),
     ("config export", &models::config_plans::EXPORT.operation),
     ("model limits", &limits::pools::UPDATE.operation),
     ("model limits list", &limits::pools::LIST.operation),
@@ -135,6 +137,7 @@ const ROUTES: &[(&str, &Operation)] = &[
 /// The commands that call no admin route, each with the note that its help shows instead of roles.
 const NOTES: &[(&str, &str)] = &[
     ("mcp token", NO_ROLE_NOTE),
+    ("config check", NO_ROLE_NOTE),
     ("database move", DISK_ACCESS_NOTE),
     ("batch", NO_ROLE_NOTE),
     ("cluster restore", DISK_ACCESS_NOTE),

@@ -3,18 +3,15 @@
 use crate::failure::Failure;
 use admin_api::JsonObject;
 use admin_api::models::settings_document::SettingsDocument;
+use admin_shared::dollars;
 use serde_json::{Value, json};
-use std::path::Path;
 
-/// Reads the text of a settings file, or of standard input if `path` is `-`.
-pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    let text = if path.as_os_str() == "-" { crate::read_stdin() } else { base::text_file::read(path) };
-    text.map_err(|error| Failure::rejected(format!("Cannot read {}: {error}.", path.display())))
-}
+/// The sections whose amounts are in nano-USD in the API, and in dollars in a file.
+const MONEY_SECTIONS: [&str; 6] = ["profiles", "teams", "users", "keys", "prices", "time_rules"];
 
 /// Parses a TOML file of cluster settings. Fails if the file has any section that is not cluster-wide, because such
 /// sections belong in a node's own configuration file.
-pub(super) fn parse(text: &str) -> Result<SettingsDocument, String> {
+pub(super) fn parse(text: &str) -> Result<JsonObject, String> {
     let table: toml::Table = toml::from_str(text).map_err(|error| gateway_config::redact::text(&error.to_string()))?;
     let mut all = to_object(table);
     // Models have the same section as in a node's configuration file.
@@ -31,6 +28,7 @@ pub(super) fn parse(text: &str) -> Result<SettingsDocument, String> {
         let Ok(document) = serde_json::from_value::<SettingsDocument>(json!({ name: section })) else {
             return Err(match name.as_str() {
                 "format" => "`format` must be a number".to_owned(),
+                "owner" => "`owner` must be a string".to_owned(),
                 "models" => "`provider.local` must be a table".to_owned(),
                 "aliases" => "`aliases` must be a table".to_owned(),
                 _ => format!("each entry in `{name}` must be a table"),
@@ -46,7 +44,19 @@ pub(super) fn parse(text: &str) -> Result<SettingsDocument, String> {
             unknown.join("`, `")
         ));
     }
-    serde_json::from_value(all.into()).map_err(|error| error.to_string())
+    for (section, entries) in all.iter_mut().filter(|(section, _)| MONEY_SECTIONS.contains(&section.as_str())) {
+        for (name, entry) in entries.as_object_mut().into_iter().flatten() {
+            let fields = entry.as_object().map(dollars::to_nano).transpose();
+            *entry = fields.map_err(|error| format!("in {}, {error}", table_name(section, name)))?.into();
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the header of an entry's table, e.g. `[teams.legal]`.
+pub(super) fn table_name(section: &str, name: &str) -> String {
+    let section = if section == "models" { "provider.local" } else { section };
+    crate::output::sanitize(&format!("[{section}.{}]", gateway_config::quote_toml_key(name)))
 }
 
 fn to_object(table: toml::Table) -> JsonObject {
@@ -64,13 +74,18 @@ fn to_json(value: toml::Value) -> Value {
             let minutes = text.strip_suffix(":00").filter(|minutes| minutes.len() == "HH:MM".len());
             minutes.unwrap_or(&text).into()
         }
+        // JSON would turn `nan` and `inf` into null, which means that the setting is omitted.
+        toml::Value::Float(number) if !number.is_finite() => number.to_string().into(),
         other => json!(other),
     }
 }
 
-/// Formats a settings document as TOML. Empty sections are included, because an omitted section is not applied.
+/// Formats a settings document as TOML, with amounts in dollars.
 pub(super) fn to_toml(document: &JsonObject) -> Result<String, Failure> {
     let mut file = document.clone();
+    for (_, entries) in file.iter_mut().filter(|(section, _)| MONEY_SECTIONS.contains(&section.as_str())) {
+        *entries = dollars::to_dollars(entries);
+    }
     let models = file.remove("models").filter(|models| models.as_object().is_some_and(|models| !models.is_empty()));
     file.extend(models.map(|models| ("provider".to_owned(), json!({ "local": models }))));
     toml::to_string_pretty(&file).map_err(|error| Failure::unexpected_response(&error))
@@ -86,8 +101,12 @@ mod tests {
         let document = json!({
             "format": 2, "models": models, "aliases": { "best": "gpt-5.1" },
             "teams": { "search": { "rps": 5 }, "plain": {} }, "profiles": {},
+            "keys": { "budget_usd": { "budget_nano_usd": 12_500_000_001_u64 } },
+            "prices": { "m": { "input_nano_usd_per_1k": 75_000, "output_nano_usd_per_1k": 1 } },
+            "mcp_servers": { "wiki": { "budget_usd": "5" } },
         });
         let text = to_toml(document.as_object().unwrap()).unwrap();
+        assert!(text.contains("= 12.500000001\n") && text.contains("input_usd_per_million = 0.075\n"), "{text}");
         assert_eq!(json!(parse(&text).unwrap()), document, "{text}");
     }
 

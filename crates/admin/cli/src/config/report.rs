@@ -3,6 +3,7 @@
 use crate::output::{cell, sanitize, table, text_cell};
 use admin_api::models::config::{ConfigChange, ConfigHistory};
 use admin_api::models::config_plans::{PlanOutcome, PlanSummary, SettingChange};
+use admin_shared::dollars::to_dollars;
 use serde::Serialize;
 use serde_json::Value;
 use store::format::shell_quote;
@@ -25,6 +26,10 @@ pub(super) struct ChangeReport {
     created_keys: Vec<String>,
     missing_word_lists: Vec<String>,
     notes: Vec<String>,
+    drift: Vec<String>,
+    /// The value for `--if-version`, which only a diff reports.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) reviewed_version: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -43,7 +48,7 @@ enum ReportedChange {
 
 impl From<PlanOutcome> for ChangeReport {
     fn from(outcome: PlanOutcome) -> Self {
-        let PlanOutcome { models, settings, previous_version, created_keys, missing_word_lists, notes, digest: _ } =
+        let PlanOutcome { models, settings, previous_version, created_keys, missing_word_lists, notes, drift, .. } =
             outcome;
         let others = settings.into_iter().map(|SettingChange { section, name, before, after, changed_secrets }| {
             let kind = if section == "time_rules" { "rule by time" } else { section.trim_end_matches('s') };
@@ -64,14 +69,16 @@ impl From<PlanOutcome> for ChangeReport {
             created_keys,
             missing_word_lists,
             notes,
+            drift,
+            reviewed_version: None,
         }
     }
 }
 
 impl ChangeReport {
-    /// Returns whether the cluster already has all requested settings.
+    /// Returns whether the cluster already has all requested settings, and no drift.
     pub(super) fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.missing_word_lists.is_empty()
+        self.changes.is_empty() && self.missing_word_lists.is_empty() && self.drift.is_empty()
     }
 
     /// Formats each change with the settings that differ.
@@ -79,7 +86,7 @@ impl ChangeReport {
         self.changes.iter().flat_map(ReportedChange::lines).map(|line| line + "\n").collect()
     }
 
-    /// Formats the warnings and the result.
+    /// Formats the drift, the warnings and the result.
     pub(super) fn render_result(&self) -> String {
         let mut warnings: Vec<String> = self.notes.iter().map(|note| sanitize(note)).collect();
         warnings.extend(self.missing_keys.iter().flatten().map(|owner| {
@@ -111,14 +118,15 @@ impl ChangeReport {
                 self.version, self.previous_version
             ),
         };
-        warnings.iter().map(|warning| format!("Warning: {warning}\n")).chain([result]).collect()
+        let drift = self.drift.iter().map(|drift| format!("Drift: {}\n", sanitize(drift)));
+        drift.chain(warnings.iter().map(|warning| format!("Warning: {warning}\n"))).chain([result]).collect()
     }
 }
 
 impl ReportedChange {
     fn lines(&self) -> Vec<String> {
         let (label, before, after) = match self {
-            Self::ModelOrAlias(change) => (model_label(change), &change.before, &change.after),
+            Self::ModelOrAlias(change) => (model_label(change), change.before.clone(), change.after.clone()),
             Self::Entry { kind, name, before, after, .. } => {
                 // These types have other names in JSON.
                 let kind = match kind.as_str() {
@@ -128,11 +136,12 @@ impl ReportedChange {
                     "model_limit" => "model limits",
                     other => other,
                 };
-                (format!("{kind} {} {}", text_cell(name.as_str()), change_verb(before, after)), before, after)
+                let label = format!("{kind} {} {}", text_cell(name.as_str()), change_verb(before, after));
+                (label, to_dollars(before), to_dollars(after))
             }
         };
         let mut lines = vec![label];
-        for (sign, side, other) in [('-', before, after), ('+', after, before)] {
+        for (sign, side, other) in [('-', &before, &after), ('+', &after, &before)] {
             let settings = side.as_object().into_iter().flatten().filter(|(key, value)| other.get(key) != Some(value));
             lines.extend(settings.map(|(key, value)| format!("  {sign} {key} = {}", cell(value))));
         }
