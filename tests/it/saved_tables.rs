@@ -80,6 +80,55 @@ async fn formatted_amounts_capitals_and_extra_columns_are_read() {
 }
 
 #[tokio::test]
+async fn a_column_that_resembles_a_limit_rejects_the_file() {
+    let office = Office::start().await;
+    let file = office.save("name,Monthly limit,phone\nann,50,123\n");
+    for [noun, verb] in [["user", "import"], ["user", "sync"], ["team", "sync"]] {
+        assert_output(&gateway(&office.app.gateway, &[noun, verb, &file, "--yes"]).await, 1, "named \"budget_usd\"");
+        assert_eq!(office.json(&format!("{noun} list")).await, json!([]));
+    }
+}
+
+#[tokio::test]
+async fn a_sync_sets_restrictions_and_can_be_rolled_back() {
+    let office = Office::start().await;
+    office.json("team create legal --regions us").await;
+    office.json("profile set basic --rpm 60").await;
+    let table = "Name,Regions,Member models,Allowed IPs,Member priority,Member keys,Member profile\n\
+                 legal,\"EU, ch\",m; gpt-*,10.0.0.0/8,0,3,Basic\nsales,any,,,none,0,\n";
+    let sync = ["team", "sync", &office.save(table), "--yes"];
+    assert_output(&gateway(&office.app.gateway, &sync).await, 0, "run `gateway config rollback ");
+    let team = office.json("team show legal").await;
+    let fields = ["regions", "member_models", "allowed_ips", "member_priority", "member_keys", "member_profile"];
+    assert_eq!(
+        json!(fields.map(|field| &team[field])),
+        json!([["eu", "ch"], ["m", "gpt-*"], ["10.0.0.0/8"], 0, 3, "basic"])
+    );
+    assert_output(&gateway(&office.app.gateway, &sync).await, 0, "2 teams unchanged");
+    assert_output(&gateway(&office.app.gateway, &["config", "history"]).await, 0, "2 in teams, (sync: applied)");
+
+    office.json("config rollback").await;
+    let teams = office.json("team list").await;
+    assert_eq!(
+        json!([teams.as_array().unwrap().len(), teams[0]["regions"], teams[0]["allowed_ips"]]),
+        json!([1, ["us"], []])
+    );
+}
+
+#[tokio::test]
+async fn an_erased_user_is_skipped_and_gets_no_key() {
+    let office = Office::start().await;
+    office.sync_json("name,email\nann,ann@example.com\n").await;
+    office.json("user suspend ann").await;
+    office.json("user forget ann --yes").await;
+    let keys = office.path("keys.csv");
+    let output = office.sync("name,email\nann,ann@example.com\nbob,\n", &["--keys", &keys]).await;
+    assert_output(&output, 0, "Row \"ann\" is skipped.");
+    assert_output(&output, 0, "Wrote 1 API key to");
+    assert_eq!(office.user_names().await, ["bob"]);
+}
+
+#[tokio::test]
 async fn a_similar_name_matches_only_if_it_is_unambiguous() {
     let office = Office::start().await;
     for line in ["team create core", "team create Core", "user create kim --email kim@example.com", "user create lee"] {

@@ -18,7 +18,7 @@ pub(super) async fn read_table(
     sheet_name: Option<&str>,
     kind: RowKind,
 ) -> Result<UserTable, Failure> {
-    let mut table = parse_rows(&sheet::read(file, sheet_name, "name")?, kind);
+    let mut table = parse_rows(&sheet::read(file, sheet_name, "name")?, kind)?;
     names::match_existing(&context.client, &mut table, kind).await?;
     context.output.print_notes(&table.notes)?;
     Ok(table)

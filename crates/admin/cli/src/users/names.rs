@@ -21,9 +21,12 @@ pub(super) async fn match_existing(client: &Client, table: &mut UserTable, kind:
         let teams = client.list(teams::LIST.request()).await?;
         match_column(table, ("team", "team"), teams.iter().map(|team| team.name.as_str()), |_, _| true);
     }
-    if has_column(table, "profile") {
+    for column in ["profile", "member_profile"] {
+        if !has_column(table, column) {
+            continue;
+        }
         let profiles = client.call(profiles::LIST.request()).await?.into_inner().profiles;
-        match_column(table, ("profile", "profile"), profiles.iter().map(|profile| profile.name.as_str()), |_, _| true);
+        match_column(table, (column, "profile"), profiles.iter().map(|profile| profile.name.as_str()), |_, _| true);
     }
     Ok(())
 }

@@ -1,9 +1,11 @@
 //! Converts the rows of a user or team import file to admin API request fields.
 
 use super::columns::{self, Column, ColumnType, RowKind};
+use crate::failure::Failure;
 use crate::output::{number, table, text_cell};
 use crate::sheet::{self, Sheet};
 use admin_api::{JsonObject, Row};
+use admin_shared::dollars::nano_name;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -23,7 +25,7 @@ pub(super) struct UserTable {
 
 /// A row of a user import file, with its line number. Each supported column becomes an admin API request field, which
 /// the gateway validates.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct UserRow {
     pub(super) line: u64,
     fields: JsonObject,
@@ -59,8 +61,8 @@ pub(super) fn render_errors(errors: &[RowError]) -> String {
 }
 
 /// Parses the rows of a user or team import file.
-pub(super) fn parse_rows(sheet: &Sheet, kind: RowKind) -> UserTable {
-    let (columns, notes) = columns::recognize(sheet, kind);
+pub(super) fn parse_rows(sheet: &Sheet, kind: RowKind) -> Result<UserTable, Failure> {
+    let (columns, notes) = columns::recognize(sheet, kind)?;
     let mut table = UserTable { notes, ..UserTable::default() };
     let budgets: Vec<_> = LIMITS.iter().filter_map(|limit| Some((limit.usd_name()?, limit.name))).collect();
     let mut spellings: HashMap<String, (&str, u64)> = HashMap::new();
@@ -85,7 +87,7 @@ pub(super) fn parse_rows(sheet: &Sheet, kind: RowKind) -> UserTable {
             Err(why) => table.errors.push(RowError { line: Some(*line), name: Some(name.to_owned()), why }),
         }
     }
-    table
+    Ok(table)
 }
 
 /// Returns the cells of `row` that are in one of `columns` and are not empty.
@@ -101,6 +103,7 @@ fn parse_field(column: &Column, cell: &str) -> Result<(String, Value), String> {
 
 fn parse_cell(content: ColumnType, cell: &str) -> Result<Value, String> {
     let is_none = cell.eq_ignore_ascii_case("none");
+    let items = cell.split([',', ';', '|']).flat_map(str::split_whitespace);
     let zero = || "0 is not a valid limit; leave the cell empty, or use `none` to remove the limit".to_owned();
     Ok(match content {
         // Accented letters have two Unicode forms that look the same, so normalize to NFC.
@@ -113,10 +116,17 @@ fn parse_cell(content: ColumnType, cell: &str) -> Result<Value, String> {
             "false" | "no" => false.into(),
             _ => return Err(format!("\"{cell}\" must be true or false")),
         },
-        ColumnType::List => {
-            cell.split([',', ';', ' ']).filter(|item| !is_none && !item.is_empty()).collect::<Vec<_>>().into()
+        ColumnType::Quotas => items.filter(|_| !is_none).map(nano_name).collect(),
+        ColumnType::Allowlist if ["any", "all"].contains(&cell.to_lowercase().as_str()) => Value::Array(Vec::new()),
+        // An empty list allows everything, which is the opposite of what `none` can mean here.
+        ColumnType::Allowlist if is_none || items.clone().next().is_none() => {
+            return Err(format!("\"{cell}\" is ambiguous; list the allowed values, or use `any` to allow all"));
         }
-        ColumnType::Dollars | ColumnType::Count if is_none => 0.into(),
+        ColumnType::Allowlist => items.collect(),
+        ColumnType::Priority if is_none => Value::Null,
+        ColumnType::Priority => crate::key::parse_priority(cell)?.into(),
+        ColumnType::Dollars | ColumnType::Count | ColumnType::Number if is_none => 0.into(),
+        ColumnType::Number => sheet::parse_count(cell)?.into(),
         ColumnType::Dollars => match sheet::parse_amount(cell)? {
             amount if amount.trim_matches(['0', '.']).is_empty() => return Err(zero()),
             amount => amount.into(),
@@ -139,6 +149,7 @@ mod tests {
             &Sheet { header: cells(header), rows: (2..).zip(rows.iter().map(|row| cells(row))).collect() },
             RowKind::User,
         )
+        .unwrap()
     }
 
     fn parse_user(header: &str, row: &str) -> Result<Value, String> {
@@ -176,6 +187,13 @@ mod tests {
             let error = parse_user(header, row).unwrap_err();
             assert!(error.starts_with(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn only_an_explicit_word_lifts_an_allowlist() {
+        let parse = |cell| parse_cell(ColumnType::Allowlist, cell);
+        assert_eq!([parse("eu, us;ch\nuk"), parse("Any")], [Ok(json!(["eu", "us", "ch", "uk"])), Ok(json!([]))]);
+        assert!(parse("none").is_err() && parse(", ;").is_err());
     }
 
     #[test]

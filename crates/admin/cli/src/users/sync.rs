@@ -9,11 +9,12 @@ use crate::describe::{format_value, label};
 use crate::failure::Failure;
 use crate::output::{table, text_cell};
 use admin_api::Patch;
-use admin_api::access::sync::{self, SyncChange, SyncRequest, SyncStep};
+use admin_api::access::sync::{self, SyncChange, SyncRequest, SyncResult, SyncStep};
 use base::format::plural;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -44,8 +45,8 @@ pub(crate) struct SyncArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct TeamSyncArgs {
-    /// CSV or spreadsheet file with a `name` column. Optional columns are `parent`, `tag`, `profile` and any limit,
-    /// e.g. `budget_usd`.
+    /// CSV or spreadsheet file with a `name` column. Optional columns are `parent`, `regions`, `member_models`,
+    /// `allowed_ips`, any limit such as `budget_usd`, and every other team setting.
     file: PathBuf,
     /// Name of the sheet to read. It is required if several visible sheets of a spreadsheet contain a matching table.
     #[arg(long, value_name = "NAME")]
@@ -62,7 +63,7 @@ impl From<TeamSyncArgs> for SyncArgs {
 }
 
 /// The output of `gateway user sync`.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct SyncReport {
     changes: Vec<SyncStep>,
     same: u64,
@@ -74,11 +75,14 @@ struct SyncReport {
     keys: Patch<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
+    /// The configuration version to roll back to in order to undo the sync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    previous_version: Option<u64>,
 }
 
 impl SyncArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let UserTable { users, mut errors, notes } =
+        let UserTable { users, mut errors, mut notes } =
             read_table(context, &self.file, self.sheet.as_deref(), self.kind).await?;
         let noun = self.kind.noun();
         let client = context.client.with_min_timeout(SYNC_TIMEOUT);
@@ -91,6 +95,8 @@ impl SyncArgs {
             sync::SYNC.with_body(&body)
         };
         let plan = client.call(request(true)).await?.into_inner();
+        add_notes(context, &mut notes, &plan)?;
+        let key_users = without_skipped(&users, &plan);
         let (rejected, changes): (Vec<_>, Vec<_>) = plan.steps.into_iter().partition(|step| step.did == "refuse");
         errors.extend(rejected.into_iter().map(|step| RowError {
             line: step.at.and_then(|index| users.get(index)).map(|user| user.line),
@@ -99,7 +105,7 @@ impl SyncArgs {
         }));
         errors.sort_by_key(|row| row.line);
         let change_count = changes.len() as u64;
-        let report = SyncReport { changes, same: plan.same, refused: errors, done: false, keys: Patch::Keep, notes };
+        let mut report = SyncReport { changes, same: plan.same, refused: errors, notes, ..SyncReport::default() };
         if self.dry_run || !report.refused.is_empty() || change_count == 0 && self.keys.is_none() {
             context.output.show(&report, |report| render_preview(report, noun))?;
             return match report.refused.len() {
@@ -111,7 +117,7 @@ impl SyncArgs {
             };
         }
         if let Some(path) = &self.keys {
-            key_file::check(context, path, &users, &report.changes).await?;
+            key_file::check(context, path, &key_users, &report.changes).await?;
         }
         if change_count > 0 {
             context.output.progress(&render_preview(&report, noun))?;
@@ -122,29 +128,46 @@ impl SyncArgs {
         if let Some(step) = result.steps.iter().find(|step| step.did == "refuse") {
             return Err(rejected_after_preview(step));
         }
+        add_notes(context, &mut report.notes, &result)?;
         let key_count = match &self.keys {
-            Some(path) => Some(key_file::create_keys(context, path, &users).await?),
+            Some(path) => Some(key_file::create_keys(context, path, &without_skipped(&users, &result)).await?),
             None => None,
         };
         let keys = key_count.map_or(Patch::Clear, Patch::Set);
-        context.output.show(&SyncReport { same: result.same, done: true, keys, ..report }, |_| {
-            if self.kind == RowKind::Team {
-                return format!(
-                    "Teams: {} created, {} updated, {} unchanged.",
-                    result.made, result.changed, result.same
-                );
-            }
-            let keys = self.keys.as_ref().zip(key_count).map(|(path, count)| describe_keys(path, count));
-            format!(
-                "Users: {} created, {} updated, {} suspended, {} unchanged.{}",
-                result.made,
-                result.changed,
-                result.suspended,
-                result.same,
-                keys.unwrap_or_default()
-            )
-        })
+        let report =
+            SyncReport { same: result.same, done: true, keys, previous_version: result.previous_version, ..report };
+        context.output.show(&report, |_| self.render_result(&result, key_count))
     }
+
+    fn render_result(&self, result: &SyncResult, key_count: Option<u64>) -> String {
+        let SyncResult { made, changed, suspended, same, .. } = result;
+        let counts = match self.kind {
+            RowKind::Team => format!("Teams: {made} created, {changed} updated, {same} unchanged."),
+            RowKind::User => {
+                format!("Users: {made} created, {changed} updated, {suspended} suspended, {same} unchanged.")
+            }
+        };
+        let keys = self.keys.as_ref().zip(key_count).map(|(path, count)| describe_keys(path, count));
+        let undo =
+            result.previous_version.map(|to| format!("\nTo undo these changes, run `gateway config rollback {to}`."));
+        [Some(counts), keys, undo].into_iter().flatten().collect()
+    }
+}
+
+/// Prints the skipped rows and the gateway's notes that are not in `notes` yet, and adds them.
+fn add_notes(context: &Context, notes: &mut Vec<String>, result: &SyncResult) -> Result<(), Failure> {
+    let describe = |step: &SyncStep| format!("Row \"{}\" is skipped. {}", step.name, text_cell(step.why.as_deref()));
+    let known: HashSet<&String> = notes.iter().collect();
+    let all = result.skipped.iter().map(describe).chain(result.notes.iter().cloned());
+    let new: Vec<String> = all.filter(|note| !known.contains(note)).collect();
+    notes.extend_from_slice(&new);
+    context.output.print_notes(&new)
+}
+
+/// Returns the rows that the sync does not skip. A skipped user does not exist, and so cannot get an API key.
+fn without_skipped(users: &[UserRow], result: &SyncResult) -> Vec<UserRow> {
+    let skipped: HashSet<usize> = result.skipped.iter().filter_map(|step| step.at).collect();
+    users.iter().enumerate().filter(|(at, _)| !skipped.contains(at)).map(|(_, user)| user.clone()).collect()
 }
 
 /// Returns the error for a row that became invalid between the preview and the confirmation.
@@ -185,8 +208,9 @@ fn render_step(step: &SyncStep) -> [String; 3] {
     let changes = step.changes.iter().filter(|change| change.field != "name" || !is_new);
     let changes = changes.map(|SyncChange { field, was, now }| {
         let format = |value: &Value| {
+            let is_zero_limit = *value == 0 && field != "member_priority";
             let is_unset =
-                value.is_null() || *value == 0 || *value == "" || value.as_array().is_some_and(Vec::is_empty);
+                value.is_null() || is_zero_limit || *value == "" || value.as_array().is_some_and(Vec::is_empty);
             if is_unset { "none".to_owned() } else { format_value(field, value) }
         };
         let name = label(&text_cell(field.as_str()));
