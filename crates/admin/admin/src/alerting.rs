@@ -11,5 +11,5 @@ mod settings;
 pub(crate) use dispatcher::{Alert, Dispatcher, alert_id};
 pub(crate) use open_alerts::{OpenAlerts, stored_open_alerts};
 pub(crate) use rule::{DEFAULT_PERCENTS, Event, Rule, normalize_rule};
-pub(crate) use secrets::{SecretCipher, start_reencryption};
+pub(crate) use secrets::{SecretCipher, StoredSecrets, start_reencryption};
 pub(crate) use settings::{ActiveSettings, SettingsCache};

@@ -7,6 +7,7 @@ mod connection;
 pub(crate) mod definition;
 pub(crate) mod entry;
 mod limits;
+pub(crate) mod references;
 pub(crate) mod registry;
 pub(crate) mod secrets;
 pub(crate) mod shared_value;

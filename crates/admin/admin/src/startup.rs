@@ -11,7 +11,6 @@ use crate::limits::time_rules::TimeRules;
 use crate::mcp::registry::Registry;
 use crate::oidc::Issuers;
 use crate::reports::replays::Replays;
-use crate::router::all_routes::router;
 use crate::shared_settings::SharedSettings;
 use crate::state::unpriced_search::LastSearch;
 use crate::telemetry::Telemetry;
@@ -73,7 +72,6 @@ impl Admin {
             capacity,
             prices,
             unpriced_search: LastSearch::default(),
-            build_router: router,
             settings,
             time_rules,
             alerts,
@@ -89,6 +87,7 @@ impl Admin {
         crate::background::price_corrections::start(&admin);
         dependents::start(&admin);
         plans::start(&admin);
+        crate::secret_rotation::start(&admin);
         monthly_report::start(&admin, config.monthly_report.clone(), &config.quotas);
         usage_feed::start(config, &admin.app, &admin.quotas.calendar);
         admin

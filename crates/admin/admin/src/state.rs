@@ -65,9 +65,6 @@ pub struct AdminState {
     /// The table of current model prices.
     pub(crate) prices: Arc<PriceBook>,
     pub(crate) unpriced_search: unpriced_search::LastSearch,
-    /// Builds the admin router, which configuration plans call in-process. The router also serves the plans, so they
-    /// cannot import it.
-    pub(crate) build_router: fn(Admin) -> axum::Router,
     pub(crate) settings: SharedSettings,
     pub(crate) time_rules: TimeRules,
     pub(crate) alerts: Dispatcher,

@@ -139,7 +139,8 @@ pub struct Config {
     pub provider: Provider,
     /// The model aliases, as `alias = "model"`.
     pub aliases: BTreeMap<String, String>,
-    /// Secrets that a model added at runtime can refer to as `secret:NAME`, defined as `NAME = "env:VARIABLE"`.
+    /// Secrets that models added at runtime, alert destinations and MCP servers can refer to as `secret:NAME`, defined
+    /// as `NAME = "env:VARIABLE"`.
     pub secrets: BTreeMap<String, Secret>,
     /// The keys that encrypt secrets on disk and in the database.
     pub seal: Encryption,

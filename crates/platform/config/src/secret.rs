@@ -159,8 +159,8 @@ impl Secret {
     /// Returns the secret of a setting that cannot use a `secret:NAME` reference, or the message for its problem.
     pub(super) fn reveal_direct(&self) -> Result<String, String> {
         if self.reference_name().is_some() {
-            let message = "cannot refer to `[secrets]`, which is for provider API keys; use `env:NAME`, `file:PATH` or \
-                           `command:PROGRAM`";
+            let message = "cannot refer to `[secrets]`, which is for settings made at runtime; use `env:NAME`, \
+                           `file:PATH` or `command:PROGRAM`";
             return Err(message.to_owned());
         }
         self.reveal().map_err(|error| error.to_string())

@@ -5,6 +5,9 @@ use crate::{Access, Endpoint, NoBody, NoQuery};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The endpoint of PagerDuty's EU service region.
+pub const PAGERDUTY_EU_URL: &str = "https://events.eu.pagerduty.com/v2/enqueue";
+
 /// `GET /alert-destinations`
 pub const LIST: Endpoint<NoQuery, NoBody, AlertDestinationList> = Endpoint::new(
     "get",
@@ -87,7 +90,7 @@ pub struct AlertDestinationSettings {
     pub kind: AlertDestinationType,
 }
 
-/// An alert destination with its secrets.
+/// An alert destination with its secrets. Either all or none of them are `secret:NAME` references to `[secrets]`.
 #[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SetAlertDestinationRequest {
     /// The settings that are not secret.

@@ -66,7 +66,8 @@ pub const ACCEPT: Endpoint<NoQuery, AcceptMcpChangesRequest, McpServerDetails> =
     "Accept an MCP server's new and changed tool definitions",
 );
 
-/// The secrets of an MCP server. An omitted secret keeps its value.
+/// The secrets of an MCP server. An omitted secret keeps its value. A secret, or the server's `url`, can be a
+/// `secret:NAME` reference to `[secrets]`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct McpSecrets {
     /// The values of static headers, by name. `null` removes a header.

@@ -6,13 +6,14 @@ use crate::access::keys::KeySettings;
 use crate::access::profiles::SetProfileRequest;
 use crate::access::teams::TeamSettings;
 use crate::access::users::{Role, UserSettings};
-use crate::diagnostics::alert_destinations::AlertDestinationSettings;
+use crate::diagnostics::alert_destinations::SetAlertDestinationRequest;
 use crate::diagnostics::alert_rules::AlertRuleSettings;
 use crate::guardrails::changes::GuardrailUpdate;
 use crate::limits::caches::SetCacheRequest;
 use crate::limits::pools::ModelLimitValues;
 use crate::limits::replicas::ReserveCapacityRequest;
 use crate::limits::schedules::SetScheduleRequest;
+use crate::mcp::servers::McpSecrets;
 use crate::mcp::settings::McpServerSettings;
 use crate::spend::builtin_prices::SetBuiltinPricesRequest;
 use crate::spend::prices::PriceInput;
@@ -27,14 +28,18 @@ pub const FORMAT: u8 = 2;
 /// The entries of one section, by name.
 pub type Entries<T> = BTreeMap<String, Row<T>>;
 
-/// All settings of a cluster, without secrets. Objects refer to each other by name. An omitted section stays unchanged,
-/// except for `models` and `aliases`.
+/// All settings of a cluster, without secrets. Objects refer to each other by name. An omitted entry stays unchanged,
+/// unless an apply prunes it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingsDocument {
     /// The document format. It must be `2`. A setting that an entry omits is reset to its default.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 2, max = 2))]
     pub format: Option<u8>,
+    /// The name under which the document owns its entries. An apply prunes only entries of the same owner.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub owner: Option<String>,
     /// The settings of each model that was created through the admin API, with the keys of a `[provider.local.NAME]`
     /// table in the configuration file.
     #[serde(default)]
@@ -69,13 +74,13 @@ pub struct SettingsDocument {
     /// The schedules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_rules: Option<Entries<SetScheduleRequest>>,
-    /// The alert destinations, without their URLs and keys.
+    /// The alert destinations. A URL or key must be a `secret:NAME` reference.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub alert_destinations: Option<Entries<AlertDestinationSettings>>,
+    pub alert_destinations: Option<Entries<SetAlertDestinationRequest>>,
     /// The alert rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alert_rules: Option<Entries<AlertRuleSettings>>,
-    /// The MCP servers and their grants, without secrets.
+    /// The MCP servers and their grants. A secret must be a `secret:NAME` reference.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mcp_servers: Option<Entries<McpServerEntry>>,
     /// The guardrails.
@@ -92,6 +97,9 @@ pub struct TeamEntry {
     /// The team's settings.
     #[serde(flatten)]
     pub settings: TeamSettings,
+    /// The other names by which identity providers refer to the team. An apply only adds names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_names: Vec<String>,
     /// The quotas and budgets that apply to specific models.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub model_quotas: Vec<ModelQuotaEntry>,
@@ -155,6 +163,9 @@ pub struct McpServerEntry {
     /// The server's settings.
     #[serde(flatten)]
     pub settings: McpServerSettings,
+    /// The references to the server's secrets.
+    #[serde(flatten)]
+    pub secrets: McpSecrets,
     /// The tools that each `key:NAME`, `user:NAME`, `team:NAME` or `profile:NAME` can use. `*` is the whole server.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub grants: BTreeMap<String, Vec<String>>,
@@ -175,6 +186,10 @@ pub struct CaptureEntry {
 /// The restrictions that follow from how an API key received its rights.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct KeyBounds {
+    /// The role that created the key, unless it was an admin. Such a key works only while its user is in its team. It
+    /// has no effect on an existing key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub creator: Option<Role>,
     /// The most privileged role that the key can act with.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,

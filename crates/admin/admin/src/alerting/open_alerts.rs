@@ -185,8 +185,9 @@ mod tests {
 
     async fn add_destination(node: &Dispatcher, name: &str, statuses: &[u16]) -> WebhookReceiver {
         let hook = WebhookReceiver::start(statuses).await.unwrap();
-        let secrets = DestinationSecrets { url: hook.url().to_owned(), ..Default::default() };
-        let secrets = node.settings().cipher().encrypt(name, &secrets);
+        let values = DestinationSecrets { url: hook.url().to_owned(), ..Default::default() };
+        let secrets =
+            node.settings().cipher().encrypt(name, &crate::alerting::StoredSecrets { values, references: None });
         let stored = StoredDestination { kind: "webhook".to_owned(), secrets, version: 1 };
         node.identity().database().set_alert_destination(name, &stored).await.unwrap();
         node.settings().refresh().await.unwrap();

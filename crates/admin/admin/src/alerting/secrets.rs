@@ -3,15 +3,26 @@
 //! Without `seal.key`, 0.3.0 can read only secrets whose key is derived from the admin key. That key is used until the
 //! upgrade is finalized, and the keyring retains it, so that the secrets survive a rotation of the admin key.
 
+use admin_api::diagnostics::alert_destinations::SetAlertDestinationRequest;
 use engine::observability::webhook::DestinationSecrets;
 use futures_util::future::BoxFuture;
 use gateway_config::encryption::{self, Cipher};
 use jobs::{Job, Jobs, Outcome};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 const SEAL_PREFIX: &str = "seal:";
 const ADMIN_KEY_PREFIX: &str = "admin-key:";
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+/// The secrets of an alert destination, as they are encrypted.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) struct StoredSecrets {
+    #[serde(flatten)]
+    pub(crate) values: DestinationSecrets,
+    /// The request that set the values, if it had only `secret:NAME` references. 0.3.0 ignores this field.
+    pub(crate) references: Option<SetAlertDestinationRequest>,
+}
 
 /// Encrypts and decrypts the secrets that are stored in the database.
 #[derive(Clone)]
@@ -34,7 +45,7 @@ impl SecretCipher {
     }
 
     /// Returns the stored form of the secrets of the destination `name`.
-    pub(crate) fn encrypt(&self, name: &str, secrets: &DestinationSecrets) -> String {
+    pub(crate) fn encrypt(&self, name: &str, secrets: &StoredSecrets) -> String {
         self.encrypt_text(&context(name), &serde_json::json!(secrets).to_string())
     }
 
@@ -48,7 +59,7 @@ impl SecretCipher {
     }
 
     /// Returns the secrets of the destination `name`, or `None` if this node lacks their key.
-    pub(crate) fn decrypt(&self, name: &str, stored: &str) -> Option<DestinationSecrets> {
+    pub(crate) fn decrypt(&self, name: &str, stored: &str) -> Option<StoredSecrets> {
         serde_json::from_slice(&self.decrypt_text(&context(name), stored)?).ok()
     }
 

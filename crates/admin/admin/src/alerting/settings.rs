@@ -160,6 +160,6 @@ impl SettingsCache {
         let secrets = self.cipher.decrypt(name, &stored.secrets);
         let secrets = secrets.ok_or("its URL or key was encrypted with a key that this node does not have")?;
         let client = self.client.get_or_try_init(|| jobs::blocking::run(DestinationClient::new)).await;
-        Ok(client.map_err(|error| error.to_string())?.webhook(format, secrets))
+        Ok(client.map_err(|error| error.to_string())?.webhook(format, secrets.values))
     }
 }

@@ -2,19 +2,24 @@
 
 use super::{check_name, delivery_view, stored_settings, test_id};
 use crate::alert_settings::{query, refresh};
-use crate::alerting::Rule;
+use crate::alerting::{Rule, StoredSecrets};
+use crate::auth::principal::AdminPrincipal;
+use crate::changes::{audit, authorize};
 use crate::error::AdminError;
 use crate::format::join_list;
 use crate::input::fields::PathName;
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{Input, Outcome, Reply};
+use crate::named_secrets::{self, is_reference};
 use crate::state::Admin;
 use admin_api::diagnostics::alert_destinations::{
-    AlertDeletion, AlertDestination, AlertDestinationList, AlertDestinationType, SetAlertDestinationRequest,
+    self, AlertDeletion, AlertDestination, AlertDestinationList, AlertDestinationType, PAGERDUTY_EU_URL,
+    SetAlertDestinationRequest,
 };
 use admin_api::diagnostics::alerts::AlertDelivery;
 use axum::extract::State;
 use base::clock::wall_us;
 use engine::observability::webhook::{DeliveryError, DestinationSecrets};
+use serde_json::json;
 use std::collections::BTreeMap;
 use store::alerts::{DeliveryStatus, StoredAlertSettings, StoredDestination};
 use store::format::rfc3339;
@@ -31,17 +36,18 @@ pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<AlertD
 }
 
 pub(crate) async fn set(
-    State(admin): State<Admin>,
-    PathName(name): PathName,
-    mut input: BodyInput<SetAlertDestinationRequest>,
-) -> Outcome<AlertDestination> {
-    check_name(&name)?;
-    let request = input.body().await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    name: &str,
+    request: SetAlertDestinationRequest,
+) -> Result<AlertDestination, AdminError> {
+    authorize(principal, &alert_destinations::SET.operation)?;
+    check_name(name)?;
     let kind = request.settings.kind.as_str();
-    let secrets = parse_secrets(request)?;
+    let secrets = resolve_secrets(admin, request).await?;
     admin.capacity.require_ledger_state()?;
-    let stored = stored_settings(&admin).await?.destinations;
-    let current = stored.get(&name);
+    let stored = stored_settings(admin).await?.destinations;
+    let current = stored.get(name);
     if current.is_none() && stored.len() >= DESTINATIONS_MAX {
         let problem = "The cluster already has 1,000 alert destinations, which is the maximum. Delete one first.";
         return Err(AdminError::Conflict { field: "name".to_owned(), problem: problem.to_owned() });
@@ -50,17 +56,37 @@ pub(crate) async fn set(
         return Err(AdminError::invalid("type", "cannot be changed without a new URL or routing key"));
     }
     if secrets.is_some() || current.is_none() {
-        let secrets = secrets.map(|secrets| admin.alerts.settings().cipher().encrypt(&name, &secrets));
+        let secrets = secrets.map(|secrets| admin.alerts.settings().cipher().encrypt(name, &secrets));
         let version = wall_us().max(current.map_or(0, |current| current.version + 1));
         let new = StoredDestination { kind: kind.to_owned(), secrets: secrets.unwrap_or_default(), version };
-        query(&admin, admin.identity.database().set_alert_destination(&name, &new)).await?;
+        query(admin, admin.identity.database().set_alert_destination(name, &new)).await?;
     }
-    let view = views(&admin).await?.into_iter().find(|view| view.name == name);
-    Ok(Reply::ok(&view.ok_or_else(|| AdminError::not_found(NOUN, &name))?))
+    audit(admin, principal, "alert_destination.set", "alert-destination", name, json!({})).await;
+    let view = views(admin).await?.into_iter().find(|view| view.name == name);
+    view.ok_or_else(|| AdminError::not_found(NOUN, name))
 }
 
-pub(crate) async fn remove(State(admin): State<Admin>, PathName(name): PathName, _: Input) -> Outcome<AlertDeletion> {
-    if let Some(rules) = rules_by_destination(&stored_settings(&admin).await?).remove(&name) {
+/// Stores the current values of a destination's named secrets, if they differ from the `stored` values.
+pub(crate) async fn rotate_secrets(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    name: &str,
+    stored: &StoredDestination,
+) -> Result<(), AdminError> {
+    let secrets = admin.alerts.settings().cipher().decrypt(name, &stored.secrets);
+    let Some(request) = secrets.as_ref().and_then(|secrets| secrets.references.clone()) else { return Ok(()) };
+    // An admin can replace the destination while a secret's command runs.
+    if resolve_secrets(admin, request.clone()).await? != secrets
+        && stored_settings(admin).await?.destinations.get(name) == Some(stored)
+    {
+        set(admin, principal, name, request).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn remove(admin: &Admin, principal: &AdminPrincipal, name: &str) -> Result<AlertDeletion, AdminError> {
+    authorize(principal, &alert_destinations::DELETE.operation)?;
+    if let Some(rules) = rules_by_destination(&stored_settings(admin).await?).remove(name) {
         let rules: Vec<String> = rules.iter().map(|rule| format!("\"{rule}\"")).collect();
         let problem = format!(
             "Cannot delete alert destination \"{name}\", because these alert rules use it: {}. Update or delete the \
@@ -69,11 +95,12 @@ pub(crate) async fn remove(State(admin): State<Admin>, PathName(name): PathName,
         );
         return Err(AdminError::Conflict { field: "name".to_owned(), problem });
     }
-    if !query(&admin, admin.identity.database().remove_alert_destination(&name)).await? {
-        return Err(AdminError::not_found(NOUN, &name));
+    if !query(admin, admin.identity.database().remove_alert_destination(name)).await? {
+        return Err(AdminError::not_found(NOUN, name));
     }
-    refresh(&admin).await;
-    Ok(Reply::ok(&AlertDeletion { name, removed: true }))
+    refresh(admin).await;
+    audit(admin, principal, "alert_destination.delete", "alert-destination", name, json!({})).await;
+    Ok(AlertDeletion { name: name.to_owned(), removed: true })
 }
 
 /// Sends one test alert from this node. This also works while the database is down.
@@ -128,6 +155,42 @@ fn rules_by_destination(stored: &StoredAlertSettings) -> BTreeMap<String, Vec<St
         }
     }
     all
+}
+
+/// Returns the secrets in a request, by field. PagerDuty's EU endpoint is not a secret.
+fn given_secrets(request: &mut SetAlertDestinationRequest) -> Vec<(&'static str, &mut String)> {
+    let SetAlertDestinationRequest { url, routing_key, signing_secret, .. } = request;
+    let url = url.as_mut().filter(|url| *url != PAGERDUTY_EU_URL);
+    let all = [("url", url), ("routing_key", routing_key.as_mut()), ("signing_secret", signing_secret.as_mut())];
+    all.into_iter().filter_map(|(field, text)| Some((field, text?))).collect()
+}
+
+/// Validates a request whose secrets must all be references, without reading them.
+pub(crate) fn check_references(admin: &Admin, mut request: SetAlertDestinationRequest) -> Result<(), AdminError> {
+    for (field, text) in given_secrets(&mut request) {
+        named_secrets::find(&admin.app, field, text)?;
+        *text = if field == "url" { PAGERDUTY_EU_URL.to_owned() } else { "0".repeat(ROUTING_KEY_CHARS) };
+    }
+    parse_secrets(request).map(drop)
+}
+
+/// Returns the secrets of a request, with the values of its references. Returns `None` if it contains no secrets.
+async fn resolve_secrets(
+    admin: &Admin,
+    mut request: SetAlertDestinationRequest,
+) -> Result<Option<StoredSecrets>, AdminError> {
+    let has_references = given_secrets(&mut request).iter().any(|(_, text)| is_reference(text));
+    let references = has_references.then(|| request.clone());
+    if has_references {
+        for (field, text) in given_secrets(&mut request) {
+            // An export could not describe the destination, and applying the export would delete this secret.
+            if !is_reference(text) {
+                return Err(AdminError::invalid(field, "must be `secret:NAME`, like the destination's other secret"));
+            }
+            *text = named_secrets::fetch(&admin.app, field, text).await?;
+        }
+    }
+    Ok(parse_secrets(request)?.map(|values| StoredSecrets { values, references }))
 }
 
 /// Validates the secrets in a request. Returns `None` if it contains none. An error never repeats a secret.

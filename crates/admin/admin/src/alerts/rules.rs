@@ -4,16 +4,18 @@ use super::{check_name, stored_settings};
 use crate::alert_settings::{delete_alert_rule, query, refresh};
 use crate::alerting::rule::MODEL_HEALTH_SOURCE;
 use crate::alerting::{Rule, normalize_rule, stored_open_alerts};
+use crate::auth::principal::AdminPrincipal;
+use crate::changes::{audit, authorize};
 use crate::dependents;
 use crate::error::AdminError;
-use crate::input::fields::PathName;
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{Input, Outcome, Reply};
 use crate::state::Admin;
 use crate::tenants;
 use admin_api::diagnostics::alert_destinations::AlertDeletion;
-use admin_api::diagnostics::alert_rules::{AlertRule, AlertRuleList, AlertRuleSettings, OpenModelAlert};
+use admin_api::diagnostics::alert_rules::{self, AlertRule, AlertRuleList, AlertRuleSettings, OpenModelAlert};
 use axum::extract::State;
 use ledger::model::Scope;
+use serde_json::json;
 use std::collections::BTreeMap;
 use store::error::StoreError;
 
@@ -25,37 +27,43 @@ pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<AlertR
 }
 
 pub(crate) async fn set(
-    State(admin): State<Admin>,
-    PathName(name): PathName,
-    mut input: BodyInput<AlertRuleSettings>,
-) -> Outcome<AlertRule> {
-    check_name(&name)?;
-    let mut rule = normalize_rule(input.body().await?)?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    name: &str,
+    request: AlertRuleSettings,
+) -> Result<AlertRule, AdminError> {
+    authorize(principal, &alert_rules::SET.operation)?;
+    check_name(name)?;
+    let detail = json!(request);
+    let mut rule = normalize_rule(request)?;
     if let Some(team) = &mut rule.team {
-        let id = tenants::team_id(&admin, team).await?;
-        dependents::reject_deleted(&admin, "team", id.scope()).await?;
+        let id = tenants::team_id(admin, team).await?;
+        dependents::reject_deleted(admin, "team", id.scope()).await?;
         *team = hex::encode(id);
     }
-    let stored = stored_settings(&admin).await?;
+    let stored = stored_settings(admin).await?;
     if let Some(missing) = rule.destinations.iter().find(|name| !stored.destinations.contains_key(*name)) {
         let problem = AdminError::not_found("alert destination", missing).to_string();
         return Err(AdminError::invalid("destinations", problem));
     }
-    if !stored.rules.contains_key(&name) && stored.rules.len() >= RULES_MAX {
+    if !stored.rules.contains_key(name) && stored.rules.len() >= RULES_MAX {
         let problem = "The cluster already has 1,000 alert rules, which is the maximum. Delete one first.";
         return Err(AdminError::Conflict { field: "name".to_owned(), problem: problem.to_owned() });
     }
-    let text = serde_json::json!(rule).to_string();
-    query(&admin, admin.identity.database().set_alert_rule(&name, &text)).await?;
-    refresh(&admin).await;
-    Ok(Reply::ok(&views(&admin, BTreeMap::from([(name, text)])).await?.pop().ok_or(AdminError::Internal)?))
+    let text = json!(rule).to_string();
+    query(admin, admin.identity.database().set_alert_rule(name, &text)).await?;
+    audit(admin, principal, "alert_rule.set", "alert-rule", name, detail).await;
+    refresh(admin).await;
+    views(admin, BTreeMap::from([(name.to_owned(), text)])).await?.pop().ok_or(AdminError::Internal)
 }
 
-pub(crate) async fn remove(State(admin): State<Admin>, PathName(name): PathName, _: Input) -> Outcome<AlertDeletion> {
-    if !delete_alert_rule(&admin, &name).await? {
-        return Err(AdminError::not_found(NOUN, &name));
+pub(crate) async fn remove(admin: &Admin, principal: &AdminPrincipal, name: &str) -> Result<AlertDeletion, AdminError> {
+    authorize(principal, &alert_rules::DELETE.operation)?;
+    if !delete_alert_rule(admin, name).await? {
+        return Err(AdminError::not_found(NOUN, name));
     }
-    Ok(Reply::ok(&AlertDeletion { name, removed: true }))
+    audit(admin, principal, "alert_rule.delete", "alert-rule", name, json!({})).await;
+    Ok(AlertDeletion { name: name.to_owned(), removed: true })
 }
 
 /// Converts stored rules to their API representation.

@@ -34,7 +34,7 @@ pub(crate) struct Definition {
 
 impl Definition {
     /// Returns the definition that results from an update. If `replace` is true, omitted settings are reset.
-    pub(crate) fn apply(&self, update: McpServerSettings, new: McpSecrets, replace: bool) -> Result<Self, AdminError> {
+    pub(super) fn apply(&self, update: McpServerSettings, new: McpSecrets, replace: bool) -> Result<Self, AdminError> {
         let url = update.url.as_deref().map(str::trim).map(str::to_owned);
         let base = if replace { McpServerSettings::default() } else { self.settings.clone() };
         let mut next = Self { settings: merge(base, update)?, secrets: self.secrets.clone() };
@@ -104,8 +104,8 @@ impl Definition {
     pub(crate) fn keeps_tokens(&self, previous: &Self) -> bool {
         let [new, old] = [self, previous].map(|it| it.settings.user_oauth().map(|own| (&own.client_id, &own.issuer)));
         // An OAuth token is issued for one URL.
-        let is_same_server =
-            if new.is_some() { self.url() == previous.url() } else { self.origin() == previous.origin() };
+        let [url, old_url] = [self, previous].map(|it| redact::url(it.secrets.url.as_deref().unwrap_or(it.url())));
+        let is_same_server = if new.is_some() { url == old_url } else { self.origin() == previous.origin() };
         is_same_server && self.settings.personal_token.value().is_some() && new == old
     }
 

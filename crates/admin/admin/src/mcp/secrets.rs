@@ -3,6 +3,7 @@
 //! Each ciphertext is bound to its server and to the origin of the server's URL, so it is never sent anywhere else.
 
 use crate::alerting::SecretCipher;
+use admin_api::mcp::servers::McpSecrets;
 use ledger::model::UserId;
 use mcp_client::UserTokens;
 use serde::de::DeserializeOwned;
@@ -13,11 +14,15 @@ use std::collections::BTreeMap;
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Secrets {
-    /// The complete URL, if its query can contain a credential.
+    /// The complete URL, if its query can contain a credential or if it is a named secret.
     pub(crate) url: Option<String>,
     /// The values of the static headers, by lowercase name.
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) client_secret: Option<String>,
+    /// The `secret:NAME` reference that `url` was read from.
+    pub(crate) url_reference: Option<String>,
+    /// The references that the other values were read from. 0.3.0 ignores both fields.
+    pub(crate) references: McpSecrets,
 }
 
 /// Encrypts and decrypts the secrets that belong to one server.

@@ -1,16 +1,17 @@
 //! The entries of model limit overrides, replica reservations and schedules.
 
+use super::author::{Author, ignore_missing};
 use super::entries::{Section, Settings, Step, compact, items, to_object};
-use super::local_api::{LocalApi, ignore_missing};
 use crate::error::AdminError;
 use crate::input::period::parse_instant;
 use crate::input::validation::{parse, request_schema};
 use crate::limits::model_limits::FileDeclarations;
 use crate::limits::quota_history::QUARTER_HOUR_US;
+use crate::routes::limits::{replicas, time_rules};
 use crate::state::Admin;
 use admin_api::limits::pools::ModelLimitValues;
-use admin_api::limits::replicas::{self, CapacityReservation, ReserveCapacityRequest};
-use admin_api::limits::schedules::{self, ScheduleDefinition, SetScheduleRequest};
+use admin_api::limits::replicas::{CapacityReservation, ReserveCapacityRequest};
+use admin_api::limits::schedules::{ScheduleDefinition, SetScheduleRequest};
 use admin_api::models::settings_document::ReservationsEntry;
 use admin_api::{JsonObject, Patch};
 use base::clock::wall_us;
@@ -24,12 +25,12 @@ pub(super) fn file_declarations(admin: &Admin) -> FileDeclarations {
     FileDeclarations::new(&configured.file, &configured.added)
 }
 
-pub(super) async fn read(api: &LocalApi, settings: &mut Settings) -> Result<(), AdminError> {
-    let admin = &api.admin;
+pub(super) async fn read(admin: &Admin, settings: &mut Settings) -> Result<(), AdminError> {
+    admin.capacity.require_ledger_state()?;
     for (pool, limits) in file_declarations(admin).overrides(admin.settings.models.limit_writer()) {
         settings.set(Section::ModelLimits, &pool, Some(limits));
     }
-    for model in api.call(&replicas::LIST, "", JsonObject::new()).await?.models {
+    for model in replicas::views(admin).await {
         let request = |CapacityReservation { team, percent, from, until, in_force: _, running: _ }| {
             ReserveCapacityRequest { team, percent: Some(percent), from, until }
         };
@@ -103,48 +104,52 @@ pub(super) fn normalize_schedule(admin: &Admin, fields: JsonObject) -> Result<Js
 }
 
 pub(super) async fn write_model_limits(
-    api: &LocalApi,
+    author: &Author,
     declared: &FileDeclarations,
     step: &Step,
 ) -> Result<(), AdminError> {
-    declared.write(api.admin.settings.models.limit_writer(), &step.name, step.after.as_ref()).await?;
-    api.audit("config.limits", "pool", &step.name, json!({ "override": step.after, "previous": step.before })).await;
+    declared.write(author.admin.settings.models.limit_writer(), &step.name, step.after.as_ref()).await?;
+    author.audit("config.limits", "pool", &step.name, json!({ "override": step.after, "previous": step.before })).await;
     Ok(())
 }
 
-pub(super) async fn write_reservations(api: &LocalApi, step: &Step) -> Result<(), AdminError> {
+pub(super) async fn write_reservations(author: &Author, step: &Step) -> Result<(), AdminError> {
+    let Author { admin, principal } = author;
     let old = items(step.old("teams"));
     let new = items(step.updated("teams"));
-    if new.is_empty() && api.admin.app.pools.find(&step.name).is_none_or(|found| found.pool.replicas.is_none()) {
-        return cancel_orphaned_reservations(api, step).await;
+    if new.is_empty() && admin.app.pools.find(&step.name).is_none_or(|found| found.pool.replicas.is_none()) {
+        return cancel_orphaned_reservations(author, step).await;
     }
     // Canceling first keeps the total at or below 100%.
     for reservation in old.iter().filter(|reservation| !new.contains(reservation)) {
         let body = json!({ "team": reservation["team"], "from": reservation["from"], "percent": 0 });
-        ignore_missing(api.send(replicas::RESERVE.operation, &step.name, to_object(&body)).await)?;
+        ignore_missing(replicas::reserve_capacity(admin, principal, &step.name, parse(to_object(&body))?).await)?;
     }
     for reservation in new.iter().filter(|reservation| !old.contains(reservation)) {
-        api.send(replicas::RESERVE.operation, &step.name, to_object(reservation)).await?;
+        replicas::reserve_capacity(admin, principal, &step.name, parse(to_object(reservation))?).await?;
     }
     Ok(())
 }
 
 /// Cancels the reservations of a model that no longer has replicas. They would otherwise return with the model.
-async fn cancel_orphaned_reservations(api: &LocalApi, step: &Step) -> Result<(), AdminError> {
-    let capacity = &api.admin.capacity;
+async fn cancel_orphaned_reservations(author: &Author, step: &Step) -> Result<(), AdminError> {
+    let capacity = &author.admin.capacity;
     let orphans = capacity.leader().with_state(|state| state.replica_set(&step.name).map(|set| set.guarantees.clone()));
     for orphan in orphans.into_iter().flatten() {
         let change = ReplicaChange::Guarantee(Guarantee { percent: 0, ..orphan });
         capacity.propose(Op::Replicas { pool: step.name.as_str().into(), change }).await?;
     }
-    api.audit("guarantee.set", "guarantee", &step.name, json!({ "percent": 0, "before": step.before })).await;
+    author.audit("guarantee.set", "guarantee", &step.name, json!({ "percent": 0, "before": step.before })).await;
     Ok(())
 }
 
-pub(super) async fn write_schedule(api: &LocalApi, step: &Step) -> Result<(), AdminError> {
-    let Some(mut body) = step.after.clone() else { return api.delete(schedules::DELETE.operation, &step.name).await };
+pub(super) async fn write_schedule(author: &Author, step: &Step) -> Result<(), AdminError> {
+    let Author { admin, principal } = author;
+    let Some(mut body) = step.after.clone() else {
+        return ignore_missing(time_rules::remove(admin, principal, &step.name).await);
+    };
     for list in ["days", "set"] {
         body.entry(list).or_insert(Value::Null);
     }
-    api.send(schedules::SET.operation, &step.name, body).await.map(drop)
+    time_rules::set(admin, principal, &step.name, parse(body)?).await.map(drop)
 }

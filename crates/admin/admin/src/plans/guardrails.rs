@@ -1,7 +1,7 @@
 //! The entries of guardrails and of their shared settings. In memory, they include word lists and URL secrets.
 
+use super::author::Author;
 use super::entries::{Section, Settings, Step, compact, entry_error, items};
-use super::local_api::LocalApi;
 use super::references::Directory;
 use crate::error::AdminError;
 use crate::input::validation::parse;
@@ -274,7 +274,7 @@ fn to_shared(admin: &Admin, step: &Step, fields: JsonObject) -> Result<RuleSet, 
 
 /// Runs all guardrail steps as one change. Requests never see a partial change, and the previous version of the
 /// guardrails keeps the secrets that undoing the change needs.
-pub(super) async fn write(api: &LocalApi, steps: &[Step], directory: &Directory) -> Result<(), AdminError> {
+pub(super) async fn write(author: &Author, steps: &[Step], directory: &Directory) -> Result<(), AdminError> {
     let mut rules = Vec::new();
     let mut shared = None;
     for step in steps {
@@ -282,10 +282,10 @@ pub(super) async fn write(api: &LocalApi, steps: &[Step], directory: &Directory)
         after.iter_mut().for_each(|fields| directory.use_ids(step.section, fields));
         let named = |error| entry_error(step.section, &step.name, error);
         if step.section == Section::Guardrails {
-            let rule = after.map(|fields| to_rule(&api.admin, step, fields)).transpose().map_err(named)?;
+            let rule = after.map(|fields| to_rule(&author.admin, step, fields)).transpose().map_err(named)?;
             rules.push((step.name.clone(), rule));
         } else {
-            shared = Some(to_shared(&api.admin, step, after.unwrap_or_default()).map_err(named)?);
+            shared = Some(to_shared(&author.admin, step, after.unwrap_or_default()).map_err(named)?);
         }
     }
     let edit = move |now: &BaseRules| {
@@ -300,10 +300,10 @@ pub(super) async fn write(api: &LocalApi, steps: &[Step], directory: &Directory)
         }
         Ok(set)
     };
-    let change = RuleChange { edit: Box::new(edit), version: None, by: api.principal.actor.to_string() };
-    let version = api.admin.settings.rules.change(change).await?.version;
+    let change = RuleChange { edit: Box::new(edit), version: None, by: author.principal.actor.to_string() };
+    let version = author.admin.settings.rules.change(change).await?.version;
     let names: Vec<&String> = steps.iter().map(|step| &step.name).collect();
-    api.audit("config.guardrails", "firewall", "all", json!({ "changed": names, "version": version })).await;
+    author.audit("config.guardrails", "firewall", "all", json!({ "changed": names, "version": version })).await;
     Ok(())
 }
 

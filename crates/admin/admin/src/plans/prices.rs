@@ -1,16 +1,17 @@
 //! The entries of model prices. An entry has the price that is in effect, and lists future prices in `later`.
 
+use super::author::{Author, ignore_missing};
 use super::entries::{Section, Settings, Step, to_object};
-use super::local_api::LocalApi;
 use crate::error::AdminError;
 use crate::input::period::parse_instant;
 use crate::input::validation::parse;
-use crate::routes::spend::{builtin_prices, price_fields};
+use crate::routes::spend::{builtin_prices, price_fields, prices};
 use crate::state::Admin;
 use admin_api::JsonObject;
 use admin_api::models::settings_document::{FuturePrice, PriceEntry};
-use admin_api::spend::prices::{self as endpoints, BuiltinPriceSetting, PriceInput};
+use admin_api::spend::prices::{BuiltinPriceSetting, PriceInput};
 use base::clock::wall_us;
+use futures_util::FutureExt;
 use gateway_config::prices::Price;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -118,19 +119,19 @@ pub(super) fn normalize(
 }
 
 /// Runs a step that changes a model's prices. `from` is the past time from which a changed current price applies.
-pub(super) async fn write(api: &LocalApi, step: &Step, from: Option<&Value>) -> Result<(), AdminError> {
-    let LocalApi { admin, principal, .. } = api;
+pub(super) async fn write(author: &Author, step: &Step, from: Option<&Value>) -> Result<(), AdminError> {
+    let Author { admin, principal } = author;
     let model = step.name.as_str();
     let mut old = Timeline::parse(admin, step.before.as_ref())?;
     let new = Timeline::parse(admin, step.after.as_ref())?;
     if new.current.is_none() && old.current.is_some() {
-        api.delete(endpoints::DELETE.operation, model).await?;
+        ignore_missing(prices::remove(admin, principal, model).await)?;
         old = Timeline::default();
     }
     let set = async |price: &Price, from: Value| {
         let mut body = to_object(&input(price));
         body.insert("from".to_owned(), from);
-        api.send(endpoints::SET.operation, model, body).await
+        prices::set(admin, principal, model, parse(body)?).boxed().await
     };
     for from in old.later.keys().filter(|from| !new.later.contains_key(from)) {
         admin.identity.remove_future_price(model, *from, &principal.actor).await?;

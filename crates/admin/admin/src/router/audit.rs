@@ -2,6 +2,7 @@
 //! entry in the same transaction as the change.
 
 use crate::auth::principal::AdminPrincipal;
+use crate::changes;
 use crate::error::AdminError;
 use crate::input::fields;
 use crate::state::Admin;
@@ -10,7 +11,6 @@ use axum::extract::{RawPathParams, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use serde_json::Value;
-use store::audit::ExternalChange;
 
 /// The settings with which `audit_middleware` records one route's changes in the audit log.
 #[derive(Clone, Debug)]
@@ -40,36 +40,16 @@ pub(crate) async fn audit_middleware(
         },
         false => (request, Value::Object(serde_json::Map::new())),
     };
-    let before = match audit.kind {
-        "pool" => limits_before(&audit.admin, &target, &detail).await,
-        "time-rule" => Some(rule_before(&audit.admin, &target).await),
-        _ => None,
-    };
+    let before = if audit.kind == "pool" { limits_before(&audit.admin, &target, &detail).await } else { None };
     let response = next.run(request).await;
     if response.status().is_success() {
         if let (Some(before), Value::Object(detail)) = (before, &mut detail) {
             detail.insert("before".to_owned(), before);
         }
         let AuditAction { admin, action, kind, .. } = audit;
-        admin
-            .identity
-            .record_audit(ExternalChange {
-                actor: principal.actor,
-                action,
-                target_kind: kind,
-                target_name: target,
-                detail,
-            })
-            .await;
+        changes::audit(&admin, &principal, &action, kind, &target, detail).await;
     }
     response
-}
-
-/// Returns the current definition of the schedule `name` as JSON, for the audit entry's `before` field. Returns null if
-/// the schedule does not exist.
-async fn rule_before(admin: &Admin, name: &str) -> Value {
-    let found = admin.time_rules.get(name).await.ok();
-    found.and_then(|view| serde_json::to_value(view.rule).ok()).unwrap_or_default()
 }
 
 /// Returns the limits of `model` before the change in `body`, for the audit entry's `before` field. A limit that the

@@ -90,6 +90,26 @@ where
     }
 }
 
+/// Returns the route that serves an endpoint with a function that plans also call, and that authorizes and audits the
+/// change. The function takes the admin state, the caller, the path parameter and, with `body`, the request.
+macro_rules! serve_change {
+    ($endpoint:expr, $function:path $(, $body:ident)?) => {{
+        use crate::auth::principal::AdminPrincipal;
+        use crate::input::{fields::PathName, handler::BodyInput, handler::Reply};
+        use axum::extract::State;
+        #[allow(unused_mut, unused_variables, reason = "an endpoint without a body does not read its input")]
+        let handler = |State(admin): State<crate::state::Admin>,
+                       principal: AdminPrincipal,
+                       PathName(name): PathName,
+                       mut input: BodyInput<_>| async move {
+            let response = $function(&admin, &principal, &name $(, input.$body().await?)?).await?;
+            Ok::<_, crate::error::AdminError>(Reply::ok(&response))
+        };
+        crate::router::route::serve($endpoint, handler).self_audited()
+    }};
+}
+pub(crate) use serve_change;
+
 fn method_router<Extractors>(method: &str, handler: BoxedHandler<Extractors>) -> MethodRouter<Admin>
 where
     Extractors: FromRequestParts<Admin> + Send + 'static,

@@ -5,14 +5,12 @@ use crate::failure::Failure;
 use crate::output::{list_cell, table, text_cell, time_text};
 use crate::target::read_secret;
 use admin_api::diagnostics::alert_destinations::{
-    self, AlertDestination, AlertDestinationSettings, AlertDestinationType, SetAlertDestinationRequest,
+    self, AlertDestination, AlertDestinationSettings, AlertDestinationType, PAGERDUTY_EU_URL,
+    SetAlertDestinationRequest,
 };
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
-
-/// The endpoint of PagerDuty's EU service region.
-const PAGERDUTY_EU_URL: &str = "https://events.eu.pagerduty.com/v2/enqueue";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DestinationCommand {

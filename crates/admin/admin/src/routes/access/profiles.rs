@@ -1,12 +1,15 @@
 //! `/api/v1/admin/profiles`: named sets of limits that keys, users and teams share.
 
 use crate::auth::principal::AdminPrincipal;
+use crate::changes::authorize;
 use crate::error::AdminError;
-use crate::input::fields::{PathName, parse_allowed_ips};
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::fields::parse_allowed_ips;
+use crate::input::handler::{Input, Outcome, Reply};
 use crate::routes::shared::limit_fields;
 use crate::state::Admin;
-use admin_api::access::profiles::{LimitProfile, ProfileAssignments, ProfileDeletion, ProfileList, SetProfileRequest};
+use admin_api::access::profiles::{
+    self, LimitProfile, ProfileAssignments, ProfileDeletion, ProfileList, SetProfileRequest,
+};
 use axum::extract::State;
 use store::identity::Profile;
 use tenants::profile::ProfileSettings;
@@ -16,33 +19,34 @@ pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<Profil
 }
 
 pub(crate) async fn set(
-    State(admin): State<Admin>,
-    principal: AdminPrincipal,
-    PathName(name): PathName,
-    mut input: BodyInput<SetProfileRequest>,
-) -> Outcome<LimitProfile> {
-    let SetProfileRequest { allowed_ips, limits } = input.body().await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    name: &str,
+    request: SetProfileRequest,
+) -> Result<LimitProfile, AdminError> {
+    authorize(principal, &profiles::SET.operation)?;
+    let SetProfileRequest { allowed_ips, limits } = request;
     let limits = limit_fields::parse(&limits)?;
     let allowed_ips = parse_allowed_ips(allowed_ips)?;
     if let Some(list) = &allowed_ips {
         let current = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name);
         if current.is_some_and(|profile| profile.settings.allowed_ips != *list) {
-            crate::auth::permissions::check_profile_access(&admin, &principal, &name).await?;
+            crate::auth::permissions::check_profile_access(admin, principal, name).await?;
         }
     }
-    admin.identity.set_profile(&name, &limits, allowed_ips.as_ref(), &principal.actor).await?;
+    admin.identity.set_profile(name, &limits, allowed_ips.as_ref(), &principal.actor).await?;
     let found = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name);
-    found.map(|profile| Reply::ok(&view(profile))).ok_or_else(|| AdminError::not_found("profile", &name))
+    found.map(view).ok_or_else(|| AdminError::not_found("profile", name))
 }
 
 pub(crate) async fn remove(
-    State(admin): State<Admin>,
-    principal: AdminPrincipal,
-    PathName(name): PathName,
-    _: Input,
-) -> Outcome<ProfileDeletion> {
-    admin.identity.remove_profile(&name, &principal.actor).await.map_err(AdminError::from_lookup(&name))?;
-    Ok(Reply::ok(&ProfileDeletion { name, removed: true }))
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    name: &str,
+) -> Result<ProfileDeletion, AdminError> {
+    authorize(principal, &profiles::DELETE.operation)?;
+    admin.identity.remove_profile(name, &principal.actor).await.map_err(AdminError::from_lookup(name))?;
+    Ok(ProfileDeletion { name: name.to_owned(), removed: true })
 }
 
 fn view(profile: Profile) -> LimitProfile {

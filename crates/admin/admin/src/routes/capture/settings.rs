@@ -1,19 +1,21 @@
 //! Manages which keys and teams are recorded, and who can read the recordings.
 
+use crate::auth::principal::AdminPrincipal;
 use crate::capture_settings::{active_policies, query, readers};
+use crate::changes::{audit, authorize};
 use crate::cluster::capture_sync;
 use crate::dependents;
 use crate::error::AdminError;
-use crate::input::fields::PathName;
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{Input, Outcome, Reply};
 use crate::input::relative_time;
 use crate::state::Admin;
 use crate::tenants::find_tenant;
-use admin_api::capture::{CapturePolicy, CaptureStatus, CaptureSubject, SetCapturePolicyRequest};
+use admin_api::capture::{self, CapturePolicy, CaptureStatus, CaptureSubject, SetCapturePolicyRequest};
 use axum::extract::State;
 use base::clock::cluster_wall_us;
 use gateway_config::encryption;
 use ledger::model::{KeyId, Scope, ScopeKind};
+use serde_json::json;
 use std::collections::BTreeSet;
 use store::capture::CapturePolicy as StoredPolicy;
 use store::format::{self, rfc3339};
@@ -37,16 +39,19 @@ pub(crate) async fn status(State(admin): State<Admin>, _: Input) -> Outcome<Capt
 }
 
 pub(crate) async fn set_policy(
-    State(admin): State<Admin>,
-    PathName(scope): PathName,
-    mut input: BodyInput<SetCapturePolicyRequest>,
-) -> Outcome<CapturePolicy> {
-    let SetCapturePolicyRequest { sample_percent, duration_s, until } = input.body().await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    target: &str,
+    request: SetCapturePolicyRequest,
+) -> Result<CapturePolicy, AdminError> {
+    authorize(principal, &capture::SET_POLICY.operation)?;
+    let detail = json!(request);
+    let SetCapturePolicyRequest { sample_percent, duration_s, until } = request;
     admin.capacity.require_ledger_state()?;
-    let (scope, name) = find(&admin, &scope, ScopeKind::Team).await?;
-    dependents::reject_deleted(&admin, "scope", scope).await?;
+    let (scope, name) = find(admin, target, ScopeKind::Team).await?;
+    dependents::reject_deleted(admin, "scope", scope).await?;
     let now_us = cluster_wall_us();
-    let until = match (relative_time::read_future(&admin, until.as_deref(), "until", now_us)?, duration_s) {
+    let until = match (relative_time::read_future(admin, until.as_deref(), "until", now_us)?, duration_s) {
         (Some(_), Some(_)) => return Err(AdminError::invalid("until", "cannot be combined with `duration_s`")),
         (Some(until), None) if until <= now_us => return Err(AdminError::invalid("until", "must be in the future")),
         (until, duration_s) => until.or(duration_s.map(|seconds| now_us + seconds * 1_000_000)),
@@ -57,23 +62,26 @@ pub(crate) async fn set_policy(
         return Err(AdminError::Conflict { field: "seal.key".to_owned(), problem: problem.to_owned() });
     }
     let policy = StoredPolicy { scope, sample_percent: sample_percent.unwrap_or(100), until };
-    query(&admin, admin.identity.database().set_capture_policy(policy)).await?;
-    let mut view = describe(&admin, &policy, name);
+    query(admin, admin.identity.database().set_capture_policy(policy)).await?;
+    audit(admin, principal, "capture.on", "capture", target, detail).await;
+    let mut view = describe(admin, &policy, name);
     view.subject.notes = capture_sync::broadcast_change(&admin.app, admin.capacity.leader()).await;
-    Ok(Reply::ok(&view))
+    Ok(view)
 }
 
 pub(crate) async fn delete_policy(
-    State(admin): State<Admin>,
-    PathName(scope): PathName,
-    _: Input,
-) -> Outcome<CaptureSubject> {
-    let (scope, name) = find(&admin, &scope, ScopeKind::Team).await?;
-    if !query(&admin, admin.identity.database().delete_capture_policy(scope)).await? {
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    target: &str,
+) -> Result<CaptureSubject, AdminError> {
+    authorize(principal, &capture::DELETE_POLICY.operation)?;
+    let (scope, name) = find(admin, target, ScopeKind::Team).await?;
+    if !query(admin, admin.identity.database().delete_capture_policy(scope)).await? {
         return Err(AdminError::NotFoundWithMessage(format!(
             "\"{name}\" has no capture policy. Run `gateway capture status` to see all policies."
         )));
     }
+    audit(admin, principal, "capture.off", "capture", target, json!({})).await;
     let mut notes = capture_sync::broadcast_change(&admin.app, admin.capacity.leader()).await;
     if scope.kind == ScopeKind::Key
         && let Some(team) = admin.identity.key(&KeyRef::Id(KeyId(scope.id))).await?.caller.team()
@@ -81,12 +89,17 @@ pub(crate) async fn delete_policy(
     {
         notes.push("This key's requests are still recorded, because its team has a capture policy.".to_owned());
     }
-    Ok(Reply::ok(&CaptureSubject { notes, ..subject(scope, name) }))
+    Ok(CaptureSubject { notes, ..subject(scope, name) })
 }
 
-pub(crate) async fn grant(State(admin): State<Admin>, PathName(scope): PathName, _: Input) -> Outcome<CaptureSubject> {
-    let (scope, name) = find(&admin, &scope, ScopeKind::User).await?;
-    dependents::reject_deleted(&admin, "scope", scope).await?;
+pub(crate) async fn grant(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    target: &str,
+) -> Result<CaptureSubject, AdminError> {
+    authorize(principal, &capture::GRANT.operation)?;
+    let (scope, name) = find(admin, target, ScopeKind::User).await?;
+    dependents::reject_deleted(admin, "scope", scope).await?;
     let mut notes = Vec::new();
     let role = if scope.kind == ScopeKind::Key {
         let key = admin.identity.key(&KeyRef::Id(KeyId(scope.id))).await?;
@@ -105,18 +118,25 @@ pub(crate) async fn grant(State(admin): State<Admin>, PathName(scope): PathName,
              team_lead, and an API key needs the scope `admin`."
         ));
     }
-    query(&admin, admin.identity.database().add_capture_reader(scope)).await?;
-    Ok(Reply::ok(&CaptureSubject { notes, ..subject(scope, name) }))
+    query(admin, admin.identity.database().add_capture_reader(scope)).await?;
+    audit(admin, principal, "capture.grant", "capture", target, json!({})).await;
+    Ok(CaptureSubject { notes, ..subject(scope, name) })
 }
 
-pub(crate) async fn revoke(State(admin): State<Admin>, PathName(scope): PathName, _: Input) -> Outcome<CaptureSubject> {
-    let (scope, name) = find(&admin, &scope, ScopeKind::User).await?;
-    if !query(&admin, admin.identity.database().delete_capture_reader(scope)).await? {
+pub(crate) async fn revoke(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    target: &str,
+) -> Result<CaptureSubject, AdminError> {
+    authorize(principal, &capture::REVOKE.operation)?;
+    let (scope, name) = find(admin, target, ScopeKind::User).await?;
+    if !query(admin, admin.identity.database().delete_capture_reader(scope)).await? {
         return Err(AdminError::NotFoundWithMessage(format!(
             "\"{name}\" has no permission to read captured content. Run `gateway capture status` to see all readers."
         )));
     }
-    Ok(Reply::ok(&subject(scope, name)))
+    audit(admin, principal, "capture.revoke", "capture", target, json!({})).await;
+    Ok(subject(scope, name))
 }
 
 /// Returns the policies that a caller must be notified of: the policies of its key and of all teams that it or its user

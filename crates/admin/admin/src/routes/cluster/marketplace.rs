@@ -2,6 +2,7 @@
 //! marketplace spend.
 
 use crate::auth::principal::AdminPrincipal;
+use crate::changes::{audit, authorize};
 use crate::dependents;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
@@ -11,7 +12,7 @@ use crate::state::Admin;
 use crate::tenants::find_tenant;
 use admin_api::Dollars;
 use admin_api::cluster::marketplace::{
-    CreateMarketplaceAccountRequest, MarketplaceSignUp, MarketplaceStatus, PublishMarketplaceModelRequest,
+    self, CreateMarketplaceAccountRequest, MarketplaceSignUp, MarketplaceStatus, PublishMarketplaceModelRequest,
     SetMarketplaceAccessRequest, SetMarketplaceAgreementRequest,
 };
 use admin_api::cluster::marketplace_trades::{MarketplaceSpend, MarketplaceSupplierList};
@@ -146,25 +147,28 @@ pub(crate) async fn rotate_key(
 
 /// Sets the suppliers that a key or team can use. An empty list revokes the access.
 pub(crate) async fn set_access(
-    State(admin): State<Admin>,
-    PathName(scope): PathName,
-    mut input: BodyInput<SetMarketplaceAccessRequest>,
-) -> Outcome<MarketplaceStatus> {
-    let SetMarketplaceAccessRequest { external_suppliers } = input.body().await?;
-    let suppliers: BTreeSet<String> = external_suppliers.into_iter().collect();
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    scope: &str,
+    request: SetMarketplaceAccessRequest,
+) -> Result<MarketplaceStatus, AdminError> {
+    authorize(principal, &marketplace::SET_ACCESS.operation)?;
+    let detail = serde_json::json!(request);
+    let suppliers: BTreeSet<String> = request.external_suppliers.into_iter().collect();
     if !scope.starts_with("key:") && !scope.starts_with("team:") {
         return Err(AdminError::invalid("scope", "must be `key:NAME` or `team:NAME`"));
     }
-    let tenant = find_tenant(&admin, &scope, None).await?.scope;
+    let tenant = find_tenant(admin, scope, None).await?.scope;
     if !suppliers.is_empty() {
-        dependents::reject_deleted(&admin, "scope", tenant).await?;
+        dependents::reject_deleted(admin, "scope", tenant).await?;
     }
-    let scope = format::scope(tenant);
-    update_agreement(&admin, |agreement| {
-        agreement.allowed.insert(scope.clone(), suppliers.clone());
+    let edit = |agreement: &mut Agreement| {
+        agreement.allowed.insert(format::scope(tenant), suppliers.clone());
         agreement.allowed.retain(|_, suppliers| !suppliers.is_empty());
-    })
-    .await
+    };
+    admin.app.marketplace.update_agreement(edit).await?;
+    audit(admin, principal, "marketplace.allow", "marketplace", scope, detail).await;
+    current_status(admin)
 }
 
 pub(crate) async fn publish(

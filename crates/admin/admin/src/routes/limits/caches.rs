@@ -1,16 +1,19 @@
 //! `/api/v1/admin/caches`: the response caches of keys and teams.
 
+use crate::auth::principal::AdminPrincipal;
+use crate::changes::{audit, authorize};
 use crate::cluster::cache_sync;
 use crate::dependents;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{Input, Outcome, Reply};
 use crate::state::Admin;
 use crate::tenants::find_tenant;
-use admin_api::limits::caches::{CacheDeletion, CacheList, ResponseCache, SetCacheRequest};
+use admin_api::limits::caches::{self, CacheDeletion, CacheList, ResponseCache, SetCacheRequest};
 use axum::extract::State;
 use base::clock::wall_us;
 use ledger::model::{Scope, ScopeKind};
+use serde_json::json;
 use store::cache_settings::TenantCacheSettings;
 use store::error::StoreError;
 use store::format::{self, rfc3339};
@@ -35,14 +38,17 @@ pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<CacheL
 
 /// Enables response caching for a key or team, or updates its cache settings. In both cases, the cache starts empty.
 pub(crate) async fn set(
-    State(admin): State<Admin>,
-    PathName(scope): PathName,
-    mut input: BodyInput<SetCacheRequest>,
-) -> Outcome<ResponseCache> {
-    let SetCacheRequest { ttl_s, price_percent, models } = input.body().await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    target: &str,
+    request: SetCacheRequest,
+) -> Result<ResponseCache, AdminError> {
+    authorize(principal, &caches::SET.operation)?;
+    let detail = json!(request);
+    let SetCacheRequest { ttl_s, price_percent, models } = request;
     let models = models.into_value_or_empty().map(ModelPatterns::new);
-    let (scope, name, before) = lookup(&admin, &scope).await?;
-    dependents::reject_deleted(&admin, "scope", scope).await?;
+    let (scope, name, before) = lookup(admin, target).await?;
+    dependents::reject_deleted(admin, "scope", scope).await?;
     let ttl_max_s = admin.app.response_store.store().map_or(DEFAULT_TTL_S, |store| store.retention_s());
     let ttl_s = ttl_s.or(before.as_ref().map(|before| before.ttl_s)).unwrap_or(DEFAULT_TTL_S.min(ttl_max_s));
     if !(1..=ttl_max_s).contains(&ttl_s) {
@@ -60,16 +66,23 @@ pub(crate) async fn set(
         reset_at: before.as_ref().map_or(0, |before| before.reset_at),
         models: models.or(before.map(|before| before.models)).unwrap_or_default(),
     };
-    save_and_clear(&admin, settings, &name).await
+    let cache = save_and_clear(admin, settings, &name).await?;
+    audit(admin, principal, "cache.set", "cache", target, detail).await;
+    Ok(cache)
 }
 
 pub(crate) async fn clear(State(admin): State<Admin>, PathName(scope): PathName, _: Input) -> Outcome<ResponseCache> {
     let (_, name, settings) = lookup(&admin, &scope).await?;
-    save_and_clear(&admin, settings.ok_or_else(|| not_enabled_error(&name))?, &name).await
+    Ok(Reply::ok(&save_and_clear(&admin, settings.ok_or_else(|| not_enabled_error(&name))?, &name).await?))
 }
 
-pub(crate) async fn remove(State(admin): State<Admin>, PathName(scope): PathName, _: Input) -> Outcome<CacheDeletion> {
-    let (scope, name, settings) = lookup(&admin, &scope).await?;
+pub(crate) async fn remove(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    target: &str,
+) -> Result<CacheDeletion, AdminError> {
+    authorize(principal, &caches::DELETE.operation)?;
+    let (scope, name, settings) = lookup(admin, target).await?;
     settings.ok_or_else(|| not_enabled_error(&name))?;
     admin
         .identity
@@ -77,12 +90,13 @@ pub(crate) async fn remove(State(admin): State<Admin>, PathName(scope): PathName
         .await
         .map_err(StoreError::from)?;
     cache_sync::broadcast_change(&admin.app, admin.capacity.leader(), scope).await;
-    Ok(Reply::ok(&CacheDeletion { scope: format::scope(scope), name, removed: true }))
+    audit(admin, principal, "cache.remove", "cache", target, json!({})).await;
+    Ok(CacheDeletion { scope: format::scope(scope), name, removed: true })
 }
 
 /// Saves a response cache's settings and empties the cache by advancing its `reset_at` time. That time is part of every
 /// cache key, so the existing entries are no longer found.
-async fn save_and_clear(admin: &Admin, settings: TenantCacheSettings, name: &str) -> Outcome<ResponseCache> {
+async fn save_and_clear(admin: &Admin, settings: TenantCacheSettings, name: &str) -> Result<ResponseCache, AdminError> {
     let settings = TenantCacheSettings { reset_at: wall_us().max(settings.reset_at + 1), ..settings };
     admin
         .identity
@@ -90,7 +104,7 @@ async fn save_and_clear(admin: &Admin, settings: TenantCacheSettings, name: &str
         .await
         .map_err(StoreError::from)?;
     cache_sync::broadcast_change(&admin.app, admin.capacity.leader(), settings.scope).await;
-    Ok(Reply::ok(&empty_cache(&settings, name)))
+    Ok(empty_cache(&settings, name))
 }
 
 async fn load_all(admin: &Admin) -> Result<Vec<TenantCacheSettings>, AdminError> {

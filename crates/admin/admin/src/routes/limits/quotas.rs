@@ -5,6 +5,7 @@
 
 use super::time_rules;
 use crate::auth::principal::AdminPrincipal;
+use crate::changes::{audit, authorize};
 use crate::error::AdminError;
 use crate::input::fields::{PathName as Path, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
@@ -14,13 +15,12 @@ use crate::routes::shared::{limit_fields, new_quotas, unpriced};
 use crate::state::Admin;
 use crate::tenants::{Tenant, find_tenant, parse_scope_kind};
 use admin_api::limits::quotas::{
-    AdjustQuotaRequest, ListQuotasQuery, QuotaExtra, QuotaList, QuotaListEntry, QuotaStatus, ScopeQuotas,
+    self, AdjustQuotaRequest, ListQuotasQuery, QuotaExtra, QuotaList, QuotaListEntry, QuotaStatus, ScopeQuotas,
     SetQuotasRequest,
 };
 use axum::extract::State;
 use base::clock::wall_us;
 use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind, TenantLimits};
-use store::audit::ExternalChange;
 use store::format::{self, parse_id, rfc3339};
 use store::identity::{
     IdempotentRequest, KeyPatch, KeyRef, LIMIT_MAX, ModelQuotas, OwnerPatch, OwnerRef, parse_quota, quota_name,
@@ -92,17 +92,17 @@ pub(crate) async fn show(
 ) -> Outcome<ScopeQuotas> {
     let tenant = find_tenant(&admin, &scope, None).await?;
     principal.require_view(tenant.team)?;
-    respond_with_notes(&admin, &tenant, None).await
+    Ok(Reply::ok(&with_notes(&admin, &tenant, None).await))
 }
 
 /// Builds the response that shows the quotas of a key, user or team. Adds a warning to `notes` if a budget covers
 /// models that have no price.
-async fn respond_with_notes(admin: &Admin, tenant: &Tenant, mut notes: Option<Vec<String>>) -> Outcome<ScopeQuotas> {
+async fn with_notes(admin: &Admin, tenant: &Tenant, mut notes: Option<Vec<String>>) -> ScopeQuotas {
     let quotas = scope_quotas(admin, tenant).await;
     if let Some(note) = unpriced::note_for_owner(admin, tenant.scope).await {
         notes.get_or_insert_default().push(note);
     }
-    Ok(Reply::ok(&ScopeQuotas { notes, ..quotas }))
+    ScopeQuotas { notes, ..quotas }
 }
 
 pub(crate) async fn set(
@@ -114,10 +114,22 @@ pub(crate) async fn set(
     // The body is received first, so that a slow client cannot delay the change after the permission check.
     let request = input.unvalidated_body().await?;
     let tenant = find_tenant(&admin, &scope, Some(&principal)).await?;
-    let SetQuotasRequest { limits, models, version, keep } = request.validate()?;
+    let mut request = request.validate()?;
+    request.version = expected_version(request.version, &input.head.headers)?;
+    Ok(Reply::ok(&set_quotas(&admin, &principal, &tenant, request).await?))
+}
+
+/// Sets the quotas of `tenant`, which must have been looked up with the caller's permissions.
+pub(crate) async fn set_quotas(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    tenant: &Tenant,
+    request: SetQuotasRequest,
+) -> Result<ScopeQuotas, AdminError> {
+    authorize(principal, &quotas::SET.operation)?;
+    let SetQuotasRequest { limits, models, version, keep } = request;
     let limits = limit_fields::parse(&limits)?;
-    let version = expected_version(version, &input.head.headers)?;
-    time_rules::check_keep(&principal, keep)?;
+    time_rules::check_keep(principal, keep)?;
     if !limits.has_only_quotas() {
         return Err(AdminError::invalid(
             "body",
@@ -134,9 +146,9 @@ pub(crate) async fn set(
         if keep {
             notes.push("`keep` has no effect with `models`, because schedules never change per-model quotas.".into());
         }
-        let updated = find_tenant(&admin, &scope, None).await?;
+        let updated = find_tenant(admin, &format::scope(tenant.scope), None).await?;
         notes.extend(new_quotas::note_for_models(&tenant.model_quotas, &updated.model_quotas));
-        return respond_with_notes(&admin, &updated, Some(notes)).await;
+        return Ok(with_notes(admin, &updated, Some(notes)).await);
     }
     let id = tenant.scope.id;
     match tenant.scope.kind {
@@ -150,10 +162,10 @@ pub(crate) async fn set(
         }
         ScopeKind::Session => {}
     }
-    time_rules::pin_limits(&admin, tenant.scope, &limits, false, keep, &principal).await?;
-    let updated = find_tenant(&admin, &scope, None).await?;
+    time_rules::pin_limits(admin, tenant.scope, &limits, false, keep, principal).await?;
+    let updated = find_tenant(admin, &format::scope(tenant.scope), None).await?;
     let note = new_quotas::note((tenant.scope, &tenant.name), &tenant.limits, &updated.limits);
-    respond_with_notes(&admin, &updated, note.map(|note| vec![note])).await
+    Ok(with_notes(admin, &updated, note.map(|note| vec![note])).await)
 }
 
 /// Increases or decreases a quota's usage in the current window.
@@ -178,13 +190,8 @@ pub(crate) async fn adjust(
         Some(idempotency) => adjust_once(&admin, &principal, &idempotency, limits, kind, delta).await?,
     };
     if is_done {
-        let action = "quota.adjust".to_owned();
         let detail = serde_json::json!({ "quota": quota, "delta": delta });
-        let target_name = format::scope(tenant.scope);
-        admin
-            .identity
-            .record_audit(ExternalChange { actor: principal.actor, action, target_kind: "quota", target_name, detail })
-            .await;
+        audit(&admin, &principal, "quota.adjust", "quota", &format::scope(tenant.scope), detail).await;
     }
     Ok(Reply::ok(&scope_quotas(&admin, &tenant).await))
 }

@@ -1,15 +1,19 @@
 //! `/api/v1/admin/replicas` and `/api/v1/admin/guarantees`: the model replicas in the ledger, and the shares of a model
 //! that are reserved for teams.
 
+use crate::auth::principal::AdminPrincipal;
+use crate::changes::{audit, authorize};
 use crate::dependents;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{Input, Outcome, Reply};
 use crate::input::relative_time;
 use crate::limits::quota_history::QUARTER_HOUR_US;
 use crate::state::Admin;
 use crate::tenants::find_tenant;
-use admin_api::limits::replicas::{CapacityReservation, ModelReplicas, Replica, ReplicaList, ReserveCapacityRequest};
+use admin_api::limits::replicas::{
+    self, CapacityReservation, ModelReplicas, Replica, ReplicaList, ReserveCapacityRequest,
+};
 use axum::extract::State;
 use base::clock::wall_us;
 use ledger::entry::{Guarantee, Op, Outcome as LedgerOutcome, ReplicaChange};
@@ -19,14 +23,19 @@ use std::sync::Arc;
 use store::format::{self, rfc3339};
 
 pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ReplicaList> {
+    Ok(Reply::ok(&ReplicaList { models: views(&admin).await }))
+}
+
+/// Returns the replicas and reservations of all models that have replicas.
+pub(crate) async fn views(admin: &Admin) -> Vec<ModelReplicas> {
     let mut labels: Vec<_> =
         admin.app.pools.all().iter().filter(|pool| pool.replicas.is_some()).map(|pool| pool.label.clone()).collect();
     labels.sort();
     let mut models = Vec::new();
     for label in labels {
-        models.push(view(&admin, &label).await);
+        models.push(view(admin, &label).await);
     }
-    Ok(Reply::ok(&ReplicaList { models }))
+    models
 }
 
 pub(crate) async fn show(State(admin): State<Admin>, PathName(model): PathName, _: Input) -> Outcome<ModelReplicas> {
@@ -36,14 +45,17 @@ pub(crate) async fn show(State(admin): State<Admin>, PathName(model): PathName, 
 /// Reserves a percentage of a self-hosted model's capacity for a team, either permanently or for a limited time. A
 /// percentage of 0 cancels the reservation.
 pub(crate) async fn reserve_capacity(
-    State(admin): State<Admin>,
-    PathName(model): PathName,
-    mut input: BodyInput<ReserveCapacityRequest>,
-) -> Outcome<ModelReplicas> {
-    let ReserveCapacityRequest { team, percent, from, until } = input.body().await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    model: &str,
+    request: ReserveCapacityRequest,
+) -> Result<ModelReplicas, AdminError> {
+    authorize(principal, &replicas::RESERVE.operation)?;
+    let detail = serde_json::json!(request);
+    let ReserveCapacityRequest { team, percent, from, until } = request;
     let now_us = wall_us();
-    let from = relative_time::read_future(&admin, from.as_deref(), "from", now_us)?;
-    let until = relative_time::read_future(&admin, until.as_deref(), "until", from.unwrap_or(now_us))?;
+    let from = relative_time::read_future(admin, from.as_deref(), "from", now_us)?;
+    let until = relative_time::read_future(admin, until.as_deref(), "until", from.unwrap_or(now_us))?;
     let percent = percent.ok_or_else(|| {
         AdminError::invalid(
             "percent",
@@ -51,7 +63,7 @@ pub(crate) async fn reserve_capacity(
              from 1 to 100. To cancel the reservation, use 0.",
         )
     })?;
-    let pool = replica_pool_name(&admin, &model)?;
+    let pool = replica_pool_name(admin, model)?;
     let (from_quarter, until_quarter) = match (from, until) {
         (None, None) => (0, u64::MAX),
         (Some(from), _) if percent == 0 => (from / QUARTER_HOUR_US, u64::MAX),
@@ -66,14 +78,17 @@ pub(crate) async fn reserve_capacity(
             ));
         }
     };
-    let team = self::find_team(&admin, &pool, &team).await?;
+    let team = self::find_team(admin, &pool, &team).await?;
     if percent > 0 {
-        dependents::reject_deleted(&admin, "team", team).await?;
+        dependents::reject_deleted(admin, "team", team).await?;
     }
     let wanted = Guarantee { team, percent, from_quarter, until_quarter };
     match admin.capacity.propose(Op::Replicas { pool: pool.clone(), change: ReplicaChange::Guarantee(wanted) }).await? {
-        Some(LedgerOutcome::Done) => Ok(Reply::ok(&view(&admin, &pool).await)),
-        Some(LedgerOutcome::Short) => Err(guarantee_error(&admin, &pool, &wanted)),
+        Some(LedgerOutcome::Done) => {
+            audit(admin, principal, "guarantee.set", "guarantee", model, detail).await;
+            Ok(view(admin, &pool).await)
+        }
+        Some(LedgerOutcome::Short) => Err(guarantee_error(admin, &pool, &wanted)),
         _ => Err(AdminError::NotFoundWithMessage(format!(
             "The team has no matching share or booking for model \"{pool}\". Run `gateway model replica list` to see \
              all shares and bookings."

@@ -1,14 +1,16 @@
 //! `/api/v1/admin/time-rules`: schedules, which set limits for certain hours. Schedules are stored in the ledger.
 
 use crate::auth::principal::{Action, AdminPrincipal};
+use crate::changes::{audit, authorize};
 use crate::error::AdminError;
 use crate::input::fields::PathName;
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{Input, Outcome, Reply};
 use crate::limits::time_rule_views::ManualLimits;
 use crate::state::Admin;
-use admin_api::limits::schedules::{Schedule, ScheduleList, SetScheduleRequest};
+use admin_api::limits::schedules::{self, Schedule, ScheduleList, SetScheduleRequest};
 use axum::extract::State;
 use ledger::model::{Scope, TimedKind};
+use serde_json::{Value, json};
 use store::identity::LimitsChange;
 
 pub(crate) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ScheduleList> {
@@ -20,26 +22,32 @@ pub(crate) async fn show(State(admin): State<Admin>, PathName(rule): PathName, _
 }
 
 pub(crate) async fn set(
-    State(admin): State<Admin>,
-    PathName(rule): PathName,
-    principal: AdminPrincipal,
-    mut input: BodyInput<SetScheduleRequest>,
-) -> Outcome<Schedule> {
-    let edit = input.body().await?;
-    let view = admin.time_rules.set(&rule, edit, &principal.actor.to_string()).await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    rule: &str,
+    request: SetScheduleRequest,
+) -> Result<Schedule, AdminError> {
+    authorize(principal, &schedules::SET.operation)?;
+    let mut detail = json!(request);
+    detail["before"] = definition(admin, rule).await;
+    let view = admin.time_rules.set(rule, request, &principal.actor.to_string()).await?;
     tracing::info!(rule = view.name, by = %principal.actor, "saved a schedule");
-    Ok(Reply::ok(&view))
+    audit(admin, principal, "time_rule.set", "time-rule", rule, detail).await;
+    Ok(view)
 }
 
-pub(crate) async fn remove(
-    State(admin): State<Admin>,
-    PathName(rule): PathName,
-    principal: AdminPrincipal,
-    _: Input,
-) -> Outcome<Schedule> {
-    let view = admin.time_rules.remove(&rule, &principal.actor.to_string()).await?;
+pub(crate) async fn remove(admin: &Admin, principal: &AdminPrincipal, rule: &str) -> Result<Schedule, AdminError> {
+    authorize(principal, &schedules::DELETE.operation)?;
+    let detail = json!({ "before": definition(admin, rule).await });
+    let view = admin.time_rules.remove(rule, &principal.actor.to_string()).await?;
     tracing::info!(rule = view.name, by = %principal.actor, "deleted a schedule");
-    Ok(Reply::ok(&view))
+    audit(admin, principal, "time_rule.remove", "time-rule", rule, detail).await;
+    Ok(view)
+}
+
+/// Returns the definition of the schedule `name` for the audit log, or null if the schedule does not exist.
+async fn definition(admin: &Admin, name: &str) -> Value {
+    json!(admin.time_rules.get(name).await.ok().map(|view| view.rule))
 }
 
 /// Returns an error if the request sets `keep`, which protects limits from being changed by schedules, but the caller

@@ -2,17 +2,15 @@
 
 use super::{find, view};
 use crate::auth::principal::AdminPrincipal;
+use crate::changes::authorize;
 use crate::dependents;
 use crate::error::AdminError;
-use crate::input::fields::PathName;
-use crate::input::handler::{BodyInput, Outcome, Reply};
 use crate::mcp::definition::check_tool_name;
 use crate::mcp::entry::ServerEntry;
 use crate::state::Admin;
 use crate::tenants::find_tenant;
-use admin_api::mcp::grants::{GrantMcpAccessRequest, RevokeMcpAccessRequest, WHOLE_SERVER};
+use admin_api::mcp::grants::{self, GrantMcpAccessRequest, RevokeMcpAccessRequest, WHOLE_SERVER};
 use admin_api::mcp::servers::McpServerDetails;
-use axum::extract::State;
 use ledger::model::{KeyId, ScopeKind};
 use std::collections::BTreeSet;
 use store::format;
@@ -24,38 +22,40 @@ use store::mcp_subject::McpSubject;
 const KINDS: [&str; 4] = ["key", "user", "team", "profile"];
 
 pub(crate) async fn grant(
-    State(admin): State<Admin>,
-    principal: AdminPrincipal,
-    PathName(name): PathName,
-    mut input: BodyInput<GrantMcpAccessRequest>,
-) -> Outcome<McpServerDetails> {
-    let GrantMcpAccessRequest { subject, tools, replace } = input.body().await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    name: &str,
+    request: GrantMcpAccessRequest,
+) -> Result<McpServerDetails, AdminError> {
+    authorize(principal, &grants::GRANT.operation)?;
+    let GrantMcpAccessRequest { subject, tools, replace } = request;
     let requested = normalize_tools(tools)?;
-    let entry = find(&admin, &name).await?;
-    let (subject, label) = find_subject(&admin, &subject).await?;
-    check_recipient(&admin, &subject).await?;
+    let entry = find(admin, name).await?;
+    let (subject, label) = find_subject(admin, &subject).await?;
+    check_recipient(admin, &subject).await?;
     let before = entry.server.grants.tools(&subject).cloned().unwrap_or_default();
     let after = normalize_tools(requested.iter().chain(before.iter().filter(|_| !replace)).cloned().collect())?;
     let change = GrantChange { subject: &subject, label: &label, verb: "grant", before: &before, after: &after };
-    let mut notes = apply(&admin, &principal, &entry, change).await?;
+    let mut notes = apply(admin, principal, &entry, change).await?;
     if after.contains(WHOLE_SERVER) && !requested.contains(WHOLE_SERVER) {
         notes.push(format!(
             "{label} already has access to the whole server. To limit it to these tools, use --replace."
         ));
     }
-    Ok(Reply::ok(&view::details(&admin, &name, notes).await?))
+    view::details(admin, name, notes).await
 }
 
 pub(crate) async fn revoke(
-    State(admin): State<Admin>,
-    principal: AdminPrincipal,
-    PathName(name): PathName,
-    mut input: BodyInput<RevokeMcpAccessRequest>,
-) -> Outcome<McpServerDetails> {
-    let RevokeMcpAccessRequest { subject, tools } = input.body().await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    name: &str,
+    request: RevokeMcpAccessRequest,
+) -> Result<McpServerDetails, AdminError> {
+    authorize(principal, &grants::REVOKE.operation)?;
+    let RevokeMcpAccessRequest { subject, tools } = request;
     let revoked = normalize_tools(tools)?;
-    let entry = find(&admin, &name).await?;
-    let (subject, label) = find_subject(&admin, &subject).await?;
+    let entry = find(admin, name).await?;
+    let (subject, label) = find_subject(admin, &subject).await?;
     let not_found = |what: &str| {
         AdminError::NotFoundWithMessage(format!(
             "{label} has no grant for {what}MCP server \"{name}\". Run `gateway mcp show {name}` to see all grants."
@@ -76,8 +76,8 @@ pub(crate) async fn revoke(
         before - &revoked
     };
     let change = GrantChange { subject: &subject, label: &label, verb: "revoke", before, after: &after };
-    let notes = apply(&admin, &principal, &entry, change).await?;
-    Ok(Reply::ok(&view::details(&admin, &name, notes).await?))
+    let notes = apply(admin, principal, &entry, change).await?;
+    view::details(admin, name, notes).await
 }
 
 async fn apply(

@@ -2,19 +2,22 @@
 
 use super::{find, view};
 use crate::auth::principal::AdminPrincipal;
+use crate::changes::authorize;
 use crate::error::AdminError;
 use crate::input::fields::PathName;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::mcp::catalog::{Catalog, ToolStatus};
 use crate::mcp::checks::{self, CHECK_TIMEOUT};
 use crate::mcp::definition::{Definition, check_name, invalid_connection};
+use crate::mcp::entry::ServerEntry;
 use crate::mcp::secrets::ServerCipher;
 use crate::state::Admin;
 use admin_api::Patch;
 use admin_api::mcp::servers::{
-    AcceptMcpChangesRequest, CreateMcpServerRequest, McpServerDeletion, McpServerDetails, McpServerList,
+    self, AcceptMcpChangesRequest, CreateMcpServerRequest, McpServerDeletion, McpServerDetails, McpServerList,
     UpdateMcpServerRequest,
 };
+use admin_api::mcp::settings::McpServerSettings;
 use axum::extract::State;
 use base::clock::wall_us;
 use base::format::plural;
@@ -40,9 +43,18 @@ pub(crate) async fn create(
     principal: AdminPrincipal,
     mut input: BodyInput<CreateMcpServerRequest>,
 ) -> Outcome<McpServerDetails> {
-    let CreateMcpServerRequest { name, settings, secrets, skip_test } = input.body().await?;
+    Ok(Reply::with_status(StatusCode::CREATED, &create_server(&admin, &principal, input.body().await?).await?))
+}
+
+pub(crate) async fn create_server(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    request: CreateMcpServerRequest,
+) -> Result<McpServerDetails, AdminError> {
+    authorize(principal, &servers::CREATE.operation)?;
+    let CreateMcpServerRequest { name, settings, secrets, skip_test } = request;
     check_name(&name)?;
-    let mut definition = Definition::default().apply(settings, secrets, true)?;
+    let mut definition = Definition::default().resolve(&admin.app, settings, secrets, true).await?;
     admin.capacity.require_ledger_state()?;
     let entries = admin.settings.mcp.reload().await?;
     if entries.contains_key(&name) {
@@ -51,35 +63,73 @@ pub(crate) async fn create(
     if entries.len() >= SERVERS_MAX {
         return Err(conflict("name", "The cluster has 1,000 MCP servers, which is the maximum. Delete one first."));
     }
-    let catalog = test_connection(&admin, &name, &mut definition, skip_test).await?;
+    let catalog = test_connection(admin, &name, &mut definition, skip_test).await?;
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|_| AdminError::Internal)?;
-    let stored = encode(&admin, &McpDefinition { id, name: name.clone(), ..McpDefinition::default() }, &definition);
+    let stored = encode(admin, &McpDefinition { id, name: name.clone(), ..McpDefinition::default() }, &definition);
     admin.identity.create_mcp_server(&stored, &principal.actor, &json!(definition.settings)).await?;
-    let notes = publish(&admin, &stored, catalog).await?;
-    Ok(Reply::with_status(StatusCode::CREATED, &view::details(&admin, &name, notes).await?))
+    let notes = publish(admin, &stored, catalog).await?;
+    view::details(admin, &name, notes).await
 }
 
 pub(crate) async fn update(
-    State(admin): State<Admin>,
-    principal: AdminPrincipal,
-    PathName(name): PathName,
-    mut input: BodyInput<UpdateMcpServerRequest>,
-) -> Outcome<McpServerDetails> {
-    let UpdateMcpServerRequest { settings, secrets, replace, skip_test } = input.body().await?;
-    let entry = find(&admin, &name).await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    name: &str,
+    request: UpdateMcpServerRequest,
+) -> Result<McpServerDetails, AdminError> {
+    authorize(principal, &servers::UPDATE.operation)?;
+    let UpdateMcpServerRequest { settings, secrets, replace, skip_test } = request;
+    let entry = find(admin, name).await?;
     let current = &entry.definition;
     // The response must not depend on whether a guessed secret equals the stored one.
     let has_secrets = secrets != Default::default() || settings.url.as_ref().is_some_and(|url| url != current.url());
-    let mut definition = current.apply(settings, secrets, replace)?;
+    let require_root =
+        || principal.require_root("Only a root_admin can change an MCP server's URL, networks or credentials.");
+    // Any other caller could send a named secret to their own host.
+    if has_secrets {
+        require_root()?;
+    }
+    let mut definition = current.resolve(&admin.app, settings, secrets, replace).await?;
     let is_reconnected = has_secrets || !definition.has_same_connection(current);
     let mut catalog = None;
     if is_reconnected {
-        principal.require_root("Only a root_admin can change an MCP server's URL, networks or credentials.")?;
-        catalog = test_connection(&admin, &name, &mut definition, skip_test).await?;
+        require_root()?;
+        catalog = test_connection(admin, name, &mut definition, skip_test).await?;
     }
+    let notes = save(admin, principal, &entry, &definition, is_reconnected, catalog).await?;
+    view::details(admin, name, notes).await
+}
+
+/// Stores the current values of a server's named secrets, if they differ from the stored values.
+pub(crate) async fn rotate_secrets(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    entry: &ServerEntry,
+) -> Result<(), AdminError> {
+    let current = &entry.definition.secrets;
+    if current.url_reference.is_some() || current.references != Default::default() {
+        let settings = McpServerSettings { url: current.url_reference.clone(), ..McpServerSettings::default() };
+        let definition = entry.definition.resolve(&admin.app, settings, current.references.clone(), false).await?;
+        if definition.secrets != *current {
+            save(admin, principal, entry, &definition, true, None).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the definition of `entry` unless the server has changed since, and returns the notes for the caller.
+async fn save(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    entry: &ServerEntry,
+    definition: &Definition,
+    is_reconnected: bool,
+    catalog: Option<Catalog>,
+) -> Result<Vec<String>, AdminError> {
+    let current = &entry.definition;
     let old = &entry.stored.definition;
-    let mut stored = encode(&admin, old, &definition);
+    let mut stored = encode(admin, old, definition);
     if !is_reconnected {
         // This node may be unable to decrypt the secrets.
         stored.secrets.clone_from(&old.secrets);
@@ -89,25 +139,25 @@ pub(crate) async fn update(
     detail["before"] = json!(current.settings);
     detail["secrets_changed"] = (definition.secrets != current.secrets).into();
     admin.identity.update_mcp_server([old, &stored], keeps_tokens, &principal.actor, &detail).await?;
-    let mut notes = publish(&admin, &stored, catalog).await?;
+    let mut notes = publish(admin, &stored, catalog).await?;
     if !keeps_tokens && !entry.stored.tokens.is_empty() {
         notes.push(format!("Deleted {}.", plural(entry.stored.tokens.len() as u64, "personal token")));
     }
-    Ok(Reply::ok(&view::details(&admin, &name, notes).await?))
+    Ok(notes)
 }
 
 pub(crate) async fn remove(
-    State(admin): State<Admin>,
-    principal: AdminPrincipal,
-    PathName(name): PathName,
-    _: Input,
-) -> Outcome<McpServerDeletion> {
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    name: &str,
+) -> Result<McpServerDeletion, AdminError> {
+    authorize(principal, &servers::DELETE.operation)?;
     // A server that this release cannot parse can be deleted too.
-    let stored = admin.identity.mcp_server(&name).await?.ok_or_else(|| AdminError::not_found(super::NOUN, &name))?;
+    let stored = admin.identity.mcp_server(name).await?.ok_or_else(|| AdminError::not_found(super::NOUN, name))?;
     admin.identity.remove_mcp_server(&stored.definition, &principal.actor).await?;
     let notes = admin.settings.mcp.announce().await;
-    admin.app.admission.remove_tool_pool(&name).await;
-    Ok(Reply::ok(&McpServerDeletion { name, removed: true, notes }))
+    admin.app.admission.remove_tool_pool(name).await;
+    Ok(McpServerDeletion { name: name.to_owned(), removed: true, notes })
 }
 
 pub(crate) async fn test(State(admin): State<Admin>, PathName(name): PathName, _: Input) -> Outcome<McpServerDetails> {

@@ -3,11 +3,12 @@
 use super::price_fields::view;
 use super::reload_prices;
 use crate::auth::principal::AdminPrincipal;
+use crate::changes::authorize;
 use crate::error::AdminError;
 use crate::input::handler::{BodyInput, Input, Outcome, Reply};
 use crate::routes::shared::unpriced::covered_models;
 use crate::state::Admin;
-use admin_api::spend::builtin_prices::{BuiltinPrices, SetBuiltinPricesRequest};
+use admin_api::spend::builtin_prices::{self, BuiltinPrices, SetBuiltinPricesRequest};
 use admin_api::spend::prices::{BuiltinPriceSetting, ModelPrice};
 use axum::extract::State;
 use gateway_config::catalog::Catalog;
@@ -65,7 +66,17 @@ pub(crate) async fn set(
     principal: AdminPrincipal,
     mut input: BodyInput<SetBuiltinPricesRequest>,
 ) -> Outcome<BuiltinPrices> {
-    let SetBuiltinPricesRequest { enabled, fallback } = input.body().await?;
+    apply(&admin, &principal, input.body().await?).await?;
+    status(&admin).await
+}
+
+pub(crate) async fn apply(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    request: SetBuiltinPricesRequest,
+) -> Result<(), AdminError> {
+    authorize(principal, &builtin_prices::SET.operation)?;
+    let SetBuiltinPricesRequest { enabled, fallback } = request;
     if enabled.or(fallback).is_none() {
         return Err(AdminError::invalid("enabled", "is required"));
     }
@@ -73,6 +84,6 @@ pub(crate) async fn set(
         let Some(is_enabled) = is_enabled else { continue };
         admin.identity.set_price_setting(switch, is_enabled, &principal.actor).await?;
     }
-    reload_prices(&admin).await;
-    status(&admin).await
+    reload_prices(admin).await;
+    Ok(())
 }

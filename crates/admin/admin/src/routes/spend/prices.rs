@@ -3,12 +3,12 @@
 use super::price_fields::{parse, view};
 use super::{builtin_prices, corrections, reload_prices};
 use crate::auth::principal::AdminPrincipal;
+use crate::changes::authorize;
 use crate::error::AdminError;
-use crate::input::fields::PathName;
-use crate::input::handler::{BodyInput, Input, Outcome, Reply};
+use crate::input::handler::{Input, Outcome, Reply};
 use crate::state::Admin;
 use admin_api::spend::prices::{
-    ModelPrice, PriceDeletion, PriceList, PriceLookup, PriceLookupUpstream, SetPriceRequest, SetPriceResult,
+    self, ModelPrice, PriceDeletion, PriceList, PriceLookup, PriceLookupUpstream, SetPriceRequest, SetPriceResult,
 };
 use axum::extract::State;
 use base::clock::wall_us;
@@ -43,32 +43,34 @@ fn price_lookup(ServedModel { model, upstreams, .. }: ServedModel) -> PriceLooku
 }
 
 pub(crate) async fn set(
-    State(admin): State<Admin>,
-    principal: AdminPrincipal,
-    PathName(model): PathName,
-    mut input: BodyInput<SetPriceRequest>,
-) -> Outcome<SetPriceResult> {
-    let SetPriceRequest { price, from, dry_run } = input.body().await?;
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    model: &str,
+    request: SetPriceRequest,
+) -> Result<SetPriceResult, AdminError> {
+    authorize(principal, &prices::SET.operation)?;
+    let SetPriceRequest { price, from, dry_run } = request;
     let from = crate::input::period::parse_instant(from.as_deref(), "from", admin.calendar())?;
     let is_past = from.is_some_and(|from| from < wall_us());
     let is_for_model =
-        admin.app.pools.find(&model).is_some_and(|found| !found.via_alias && !found.pool.label.contains('*'));
+        admin.app.pools.find(model).is_some_and(|found| !found.via_alias && !found.pool.label.contains('*'));
     let valid_from = from.unwrap_or_else(wall_us);
-    let new = StoredPrice { model, price: parse(price)?, valid_from, is_imported: false, is_for_model };
-    let history = corrections::load_price_history(&admin).await?;
+    let new =
+        StoredPrice { model: model.to_owned(), price: parse(price)?, valid_from, is_imported: false, is_for_model };
+    let history = corrections::load_price_history(admin).await?;
     let price = view(&new.model, &new.price, Some(new.valid_from));
-    let mut notes: Vec<String> = unserved_warning(&admin, &new.model).into_iter().collect();
+    let mut notes: Vec<String> = unserved_warning(admin, &new.model).into_iter().collect();
     if is_past {
-        notes.extend(corrections::repricing_warnings(&admin, &history, &new).await?);
+        notes.extend(corrections::repricing_warnings(admin, &history, &new).await?);
     }
     if dry_run {
-        let preview = Some(corrections::preview(&admin, history, new).await?);
-        return Ok(Reply::ok(&SetPriceResult { price, preview, correction: None, notes }));
+        let preview = Some(corrections::preview(admin, history, new).await?);
+        return Ok(SetPriceResult { price, preview, correction: None, notes });
     }
     let before = history.price_at(&new.model, false, new.valid_from);
     let correction = admin.identity.replace_price(&new, before, is_past, &principal.actor).await?;
-    reload_prices(&admin).await;
-    Ok(Reply::ok(&SetPriceResult { price, preview: None, correction, notes }))
+    reload_prices(admin).await;
+    Ok(SetPriceResult { price, preview: None, correction, notes })
 }
 
 /// Returns a warning if `model`, the name that a price is set for, matches no served model, upstream model name or
@@ -80,12 +82,12 @@ fn unserved_warning(admin: &Admin, model: &str) -> Option<String> {
 }
 
 pub(crate) async fn remove(
-    State(admin): State<Admin>,
-    principal: AdminPrincipal,
-    PathName(model): PathName,
-    _: Input,
-) -> Outcome<PriceDeletion> {
-    admin.identity.remove_price(&model, &principal.actor).await.map_err(AdminError::from_lookup(&model))?;
-    reload_prices(&admin).await;
-    Ok(Reply::ok(&PriceDeletion { model, removed: true }))
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    model: &str,
+) -> Result<PriceDeletion, AdminError> {
+    authorize(principal, &prices::DELETE.operation)?;
+    admin.identity.remove_price(model, &principal.actor).await.map_err(AdminError::from_lookup(model))?;
+    reload_prices(admin).await;
+    Ok(PriceDeletion { model: model.to_owned(), removed: true })
 }
