@@ -94,7 +94,7 @@ impl Node {
         let effects = replica.effects();
         let settings = disk.instrument(Settings { jobs: jobs.clone(), ..Settings::from(&raft) });
         let group = start_raft_member(settings, replica, is_first_start && !raft.cluster.join, &identity).await?;
-        let issuers = trust_issuers(&api, &identity)?;
+        let issuers = trust_issuers(&api, &identity, &jobs)?;
         raft::metrics::register(metrics.registry(), &group)?;
         let duplicates = watch_for_duplicates(&data, &identity, &group);
         let start_count = raft::incarnation::next(data.path()).context("failed to update the node's start counter")?;
@@ -366,10 +366,11 @@ fn open_journal(usage: &Usage, node: NodeId, data: &DataDir) -> anyhow::Result<J
 
 /// Configures the identity service to accept tokens from the OIDC issuers in the configuration, and returns those
 /// issuers.
-fn trust_issuers(api: &gateway_config::Config, identity: &Identity) -> anyhow::Result<Issuers> {
+fn trust_issuers(api: &gateway_config::Config, identity: &Identity, jobs: &Jobs) -> anyhow::Result<Issuers> {
     let issuers = Issuers::from_config(&api.issuers).map_err(anyhow::Error::msg)?;
     if !issuers.is_empty() {
         identity.set_token_verifier(Arc::new(issuers.clone()));
+        issuers.start_sync(jobs, identity.clone());
     }
     Ok(issuers)
 }

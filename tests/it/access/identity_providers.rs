@@ -85,7 +85,7 @@ async fn a_service_account_keeps_its_settings_when_its_team_is_deleted() {
 
 #[tokio::test]
 async fn keycloak_group_paths_name_teams_and_roles() {
-    let settings = "domains = ['example.com']\nteam = 'groups'\nrole = 'groups'\nteams = { '/eng/search' = 'blue' }\nroles = { platform = 'gateway_admin' }";
+    let settings = "domains = ['example.com']\nteam = 'groups'\nrole = 'groups'\nteams = { red = 'red', '/eng/search' = 'blue' }\nroles = { platform = 'gateway_admin' }";
     let company = Company::start_with(settings, |app| app).await;
     let user = |groups: &[&str]| json!({ "typ": "ID", "azp": CLIENT_ID, "sub": "f3a1", "email": "ann@example.com", "email_verified": true, "groups": groups });
     let me = company.sign_in_with(&user(&["/red", "/eng/search", "/platform"])).await.get("/me").await;

@@ -1,12 +1,14 @@
 //! A user is identified by issuer and subject. An email address links the user to an identity only once, and linking
 //! grants no rights to existing keys.
 
-use super::company::{Company, GROUPS, assert_rejected, employee};
+use super::company::{Caller, Company, GROUPS, assert_rejected, employee};
 use super::issuer::{Issuer, merged, now_s};
 use crate::command::cli_json;
+use crate::mcp::setup::{add_server, grant};
 use crate::rig::wait_until;
 use crate::stores::Stores;
 use serde_json::{Value, json};
+use support::mcp::Generation;
 
 const BLUE: [(&str, &str); 1] = [("x-tokligence-team", "blue")];
 
@@ -26,14 +28,16 @@ async fn a_link_gives_no_role_or_team_to_keys_that_others_created() {
     assert_eq!((&me["user"], &me["role"], &me["team"]), (&json!("olga"), &json!("auditor"), &Value::Null), "{me}");
     assert_eq!([prepared.status("GET ~/cluster/backup").await, prepared.chat("small", &BLUE).await], [403; 2]);
 
-    // An address that a lead entered links a member of her team, and nobody else.
+    // An address that a lead entered links the same account, but the lead's keys stay in her team.
     for name in ["nina", "rita"] {
         lea.send_ok("POST ~/users", json!({ "name": name, "email": format!("{name}@example.com") })).await;
     }
-    lea.send_ok("PATCH ~/users/nina", json!({ "suspended": true })).await;
+    lea.send_ok("POST ~/users", json!({ "name": "guest", "email": "guest@elsewhere.org" })).await;
+    let guest = merged(employee("guest", &["red"]), &json!({ "email": "guest@elsewhere.org" }));
+    assert_rejected(&company.try_sign_in(&guest).await, 403, "`domains`");
     let for_rita = lea.key("POST ~/keys", json!({ "name": "for-rita", "user": "rita" })).await;
     let nina = company.sign_in("nina", &["blue"]).await.get("/me").await;
-    assert_eq!((&nina["user"], &nina["team"]), (&json!("nina@example.com"), &json!("blue")));
+    assert_eq!((&nina["user"], &nina["team"]), (&json!("nina"), &json!("blue")));
     assert_eq!(company.sign_in("rita", &["blue", "red"]).await.get("/me").await["user"], "rita");
     assert_eq!([for_rita.chat("small", &[]).await, for_rita.chat("small", &BLUE).await], [200, 403]);
 
@@ -198,4 +202,19 @@ async fn users_keep_their_link_when_the_subject_claim_is_changed() {
         company.sign_in_with(&merged(claims, &json!({ "sub": "other-app" }))).await.get("/me").await["user"],
         "ann"
     );
+}
+
+#[tokio::test]
+async fn the_next_subject_of_an_unlinked_user_gets_no_mcp_account() {
+    let company = Company::start().await;
+    add_server(&company.root.0, "wiki", Generation::Legacy, json!({ "personal_token": {} })).await;
+    grant(&company.root.0, "wiki", "team:red", &["echo"]).await;
+    let status =
+        async |caller: &Caller| caller.get("/api/v1/me/mcp-servers").await["servers"][0]["token_status"].take();
+    let ann = company.sign_in("ann", &["red"]).await;
+    ann.send_ok("PUT /api/v1/me/mcp-servers/wiki/token", json!({ "token": "t" })).await;
+    assert_eq!(status(&ann).await, "stored");
+    company.root.send_ok("POST ~/users/ann/unlink", json!({})).await;
+    let successor = company.sign_in_with(&merged(employee("ann", &["red"]), &json!({ "sub": "another" }))).await;
+    wait_until(async || status(&successor).await == "missing").await;
 }

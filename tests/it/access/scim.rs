@@ -4,7 +4,10 @@ mod accounts;
 mod busy_database;
 mod database_restore;
 mod deactivation;
+mod groups;
+mod orders;
 mod request_forms;
+mod upgrade;
 
 use super::company::{Caller, Company};
 use crate::command::{gateway, output_text};
@@ -14,7 +17,7 @@ pub(super) const TOKEN: &str = "scim-token-0123456789abcdef0123456789";
 
 /// The issuer's settings. Its tokens have no teams or roles, so the directory's groups assign both.
 const SETTINGS: &str = "domains = ['example.com']\nscim_token = 'scim-token-0123456789abcdef0123456789'\n\
-    teams = { Engineering = 'red', 'object-id-7' = 'blue' }\n\
+    teams = { red = 'red', blue = 'blue', Engineering = 'red', 'object-id-7' = 'blue' }\n\
     roles = { owners = 'root_admin', platform = 'gateway_admin', leads = 'team_lead' }";
 
 /// A client with the SCIM token. Its paths are relative to `/scim/v2`.
@@ -55,6 +58,15 @@ impl Directory {
         self.expect(200, &format!("PATCH {path}"), patch_body(&operations)).await
     }
 
+    async fn set_member(&self, group: &str, user: &str, is_member: bool) {
+        let operation = if is_member { "add" } else { "remove" };
+        self.patch(group, json!([{ "op": operation, "path": "members", "value": members(&[user]) }])).await;
+    }
+
+    async fn rename(&self, group: &str, name: &str) {
+        self.patch(group, json!([{ "op": "replace", "path": "displayName", "value": name }])).await;
+    }
+
     async fn set_active(&self, user: &str, is_active: bool) {
         self.patch(user, json!([{ "op": "replace", "path": "active", "value": is_active }])).await;
     }
@@ -76,6 +88,19 @@ pub(super) fn members(users: &[&str]) -> Value {
 /// Returns the SCIM user for the claims of `company::employee`.
 pub(super) fn person(name: &str) -> Value {
     json!({ "userName": format!("{name}@example.com"), "externalId": format!("id-{name}"), "displayName": name })
+}
+
+async fn team_and_role(company: &Company, name: &str) -> Value {
+    let user = company.root.get(&format!("~/users/{name}")).await;
+    json!([user["team"], user["role"]])
+}
+
+/// Restarts the gateway with other settings for its issuer.
+async fn restart_with(company: &mut Company, settings: &str) {
+    let config = company.app.gateway.config().unwrap().clone();
+    company.app.gateway.set_config(config.set("issuers.company", company.issuer.table(settings)));
+    company.app.restart().await.unwrap();
+    company.root.0 = company.app.client.with_key(company.app.client.admin_key());
 }
 
 pub(super) async fn start() -> (Company, Directory) {

@@ -15,11 +15,13 @@ pub use sign_in::{SignInError, SignedInUser};
 use base::clock::cluster_wall_us;
 use discovery::DiscoveryCache;
 use futures_util::future::BoxFuture;
+use jobs::{Job, Jobs, Schedule};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use store::identity::{FederatedIdentity, KeyHash, LookupError};
+use std::time::Duration;
+use store::identity::{FederatedIdentity, Identity, KeyHash, LookupError};
 
 /// The allowed difference between the clocks of a token issuer and this node, in seconds.
 const CLOCK_SKEW_S: u64 = 90;
@@ -63,6 +65,26 @@ impl Issuers {
             })
         });
         issuers.collect::<Result<_, IssuerConfigError>>().map(|issuers| Self(Arc::new(issuers)))
+    }
+
+    /// Starts the job that applies the issuers' mappings to all users once, because they can change with a restart.
+    pub fn start_sync(&self, jobs: &Jobs, identity: Identity) {
+        let job = Job::new("directory-sync").needs_database();
+        jobs.schedule(
+            job,
+            Schedule::until_success(Duration::from_secs(5)),
+            (self.clone(), identity),
+            |(issuers, identity)| {
+                Box::pin(async move {
+                    let directories: Vec<_> =
+                        issuers.scim_clients().into_iter().map(|client| &*client.directory).collect();
+                    let with_claim = issuers.0.iter().filter(|issuer| !issuer.config.team.is_empty());
+                    let mappings: Vec<_> =
+                        with_claim.map(|issuer| (issuer.name.as_str(), &issuer.config.teams)).collect();
+                    Ok(identity.sync_directories(&directories, &mappings).await?)
+                })
+            },
+        );
     }
 
     /// Returns whether no issuers are configured.

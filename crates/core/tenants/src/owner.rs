@@ -341,18 +341,17 @@ fn normalize_regions(regions: &[String]) -> Result<Vec<String>, SettingsError> {
     }
 }
 
-fn normalize_email(email: &str) -> Result<String, SettingsError> {
+/// Validates an email address, and returns it in lowercase.
+///
+/// # Errors
+/// Returns [`SettingsError::Invalid`] for an invalid address, and for the quoted form, which allows any character.
+pub fn normalize_email(email: &str) -> Result<String, SettingsError> {
+    let options = email_address::Options::default().without_display_text().without_domain_literal();
     let is_valid = email.chars().count() <= EMAIL_CHARS_MAX
-        && !email.chars().any(|c| c.is_whitespace() || c.is_control() || ",;:<>()[]\\\"'".contains(c));
-    match email.split_once('@') {
-        Some((local, domain)) if is_valid && !local.is_empty() && is_domain(domain) => Ok(email.to_lowercase()),
-        _ => Err(SettingsError::invalid("email", "The email address is invalid. Use the format name@example.com.")),
-    }
-}
-
-fn is_domain(domain: &str) -> bool {
-    let label = |label: &str| !label.is_empty() && label.chars().all(|c| c.is_alphanumeric() || c == '-');
-    !domain.is_empty() && domain.split('.').all(label)
+        && !email.chars().any(|c| c.is_whitespace() || c.is_control() || c == '"')
+        && email_address::EmailAddress::parse_with_options(email, options).is_ok();
+    let invalid = || SettingsError::invalid("email", "The email address is invalid. Use the format name@example.com.");
+    is_valid.then(|| email.to_lowercase()).ok_or_else(invalid)
 }
 
 #[cfg(test)]
@@ -362,7 +361,23 @@ mod tests {
     #[test]
     fn an_email_address_is_lowercased_and_an_invalid_one_is_rejected() {
         assert_eq!(normalize_email("Ann.Lee+x@Example.COM").unwrap(), "ann.lee+x@example.com");
-        for wrong in ["", "a", "@b.c", "a@", "a b@c.d", "a@b..c", "a@b@c", "a@b.c,d@e.f", "a\n@b.c", "'a'@b.c"] {
+        for valid in ["o'neil@example.com", "zoë@bücher.example", "root@localhost"] {
+            assert_eq!(normalize_email(valid).unwrap(), valid);
+        }
+        for wrong in [
+            "",
+            "a",
+            "@b.c",
+            "a@",
+            "a b@c.d",
+            "a@b..c",
+            "a@b@c",
+            "a@b.c,d@e.f",
+            "a\n@b.c",
+            "'a@b.c'",
+            "\"a\"@b.c",
+            "A <a@b.c>",
+        ] {
             assert!(matches!(normalize_email(wrong), Err(SettingsError::Invalid { field: "email", .. })), "{wrong:?}");
         }
         assert!(normalize_email(&format!("{}@b.c", "x".repeat(251))).is_err());

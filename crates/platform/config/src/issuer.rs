@@ -45,13 +45,15 @@ pub struct Issuer {
     pub name: String,
     /// The name of the token claim that contains the user's team or teams. Dots in the name select nested fields.
     pub team: String,
-    /// The mapping from the issuer's team names to this gateway's team names, for names that differ.
+    /// The mapping from the issuer's team names to this gateway's team names. If it has entries, other names give no
+    /// team.
     pub teams: BTreeMap<String, String>,
     /// Whether unknown teams are created automatically.
     pub new_teams: bool,
     /// The name of the token claim that contains the user's role or groups.
     pub role: String,
-    /// The mapping from values of the role claim to this gateway's roles.
+    /// The mapping from values of the role claim to this gateway's roles. A lead's role can specify its team, as in
+    /// `team_lead:search`.
     pub roles: BTreeMap<String, String>,
     /// The name of the token claim that contains the caller's scheduling priority.
     pub priority: String,
@@ -91,6 +93,14 @@ impl ClaimValues {
             Self::One(value) => std::slice::from_ref(value),
             Self::Any(values) => values,
         }
+    }
+}
+
+impl Issuer {
+    /// Splits a value of `roles` into the role and the team that a lead's role specifies.
+    pub fn split_role(value: &str) -> (&str, Option<&str>) {
+        let team = value.strip_prefix("team_lead:").map(str::trim).filter(|team| !team.is_empty());
+        (if team.is_some() { "team_lead" } else { value }, team)
     }
 }
 
@@ -164,10 +174,10 @@ pub(super) fn check(issuers: &BTreeMap<String, Issuer>, found: &mut Vec<Problem>
         if issuer.sign_in_hours == 0 {
             report("sign_in_hours", "must be at least 1");
         }
-        let unknown = |role: &&String| !ROLES.contains(&role.as_str());
+        let unknown = |role: &&String| !ROLES.contains(&Issuer::split_role(role).0);
         if let Some(role) = issuer.roles.values().find(unknown) {
             let names = ROLES.join(", ");
-            report("roles", &format!("`{role}` is not a valid role; valid roles are {names}"));
+            report("roles", &format!("`{role}` is not a valid role; valid roles are {names} and team_lead:TEAM"));
         }
     }
 }

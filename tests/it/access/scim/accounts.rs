@@ -1,14 +1,9 @@
 //! Tests the links from SCIM users to gateway users and SSO subjects, and the teams and roles that groups assign.
 
-use super::{Directory, TOKEN, members, patch_body, person, start};
+use super::{Directory, TOKEN, members, patch_body, person, start, team_and_role};
 use crate::access::company::{Company, GROUPS, employee};
 use crate::access::issuer::merged;
 use serde_json::{Value, json};
-
-async fn team_and_role(company: &Company, name: &str) -> Value {
-    let user = company.root.get(&format!("~/users/{name}")).await;
-    json!([user["team"], user["role"]])
-}
 
 #[tokio::test]
 async fn users_are_linked_by_their_stable_id_in_either_order() {
@@ -19,8 +14,9 @@ async fn users_are_linked_by_their_stable_id_in_either_order() {
     let bob_session = company.sign_in("bob", &[]).await;
     let bob = directory.create("/Users", merged(person("bob"), &json!({ "userName": "robert" }))).await;
     assert_eq!(company.root.get("~/users").await["users"].as_array().unwrap().len(), 2);
+    directory.create_group("red", &[&ann, &bob]).await;
     for (user, session) in [(&ann, &ann_session), (&bob, &bob_session)] {
-        assert_eq!(session.chat("small", &[]).await, 200);
+        crate::rig::wait_until(async || session.chat("small", &[]).await == 200).await;
         directory.set_active(user, false).await;
         assert_eq!(session.chat("small", &[]).await, 401);
     }
@@ -41,20 +37,41 @@ async fn a_subject_cannot_change_after_its_first_sign_in() {
 }
 
 #[tokio::test]
-async fn an_address_links_an_admins_user_but_never_a_leads() {
+async fn an_address_links_a_leads_user_and_gives_the_lead_none_of_its_later_rights() {
     let (company, directory) = start().await;
     let lea = directory.create("/Users", person("lea")).await;
     directory.create_group("red", &[&lea]).await;
     directory.create_group("leads", &[&lea]).await;
     let lead = company.sign_in("lea", &[]).await;
     lead.send_ok("POST ~/users", json!({ "name": "decoy", "email": "ann@example.com" })).await;
+    let key = lead.key("POST ~/keys", json!({ "name": "kept", "user": "decoy" })).await;
     company.root.send_ok("POST ~/users", json!({ "name": "robert", "email": "bob@example.com" })).await;
     let ann = directory.create("/Users", person("ann")).await;
     let bob = directory.create("/Users", person("bob")).await;
     directory.create_group("platform", &[&ann, &bob]).await;
-    for (name, role) in [("decoy", "gateway_user"), ("ann", "gateway_admin"), ("robert", "gateway_admin")] {
-        assert_eq!(team_and_role(&company, name).await[1], role, "{name}");
+    directory.create_group("blue", &[&ann, &bob]).await;
+    for name in ["decoy", "robert"] {
+        assert_eq!(team_and_role(&company, name).await, json!(["blue", "gateway_admin"]), "{name}");
     }
+    assert_eq!(company.sign_in("ann", &[]).await.get("/me").await["teams"], json!(["blue", "red"]));
+    let me = key.get("/me").await;
+    assert_eq!((&me["team"], &me["role"]), (&json!("red"), &json!("gateway_user")));
+    assert_eq!(key.chat("small", &[("x-tokligence-team", "blue")]).await, 403);
+    assert_eq!(lead.send("POST ~/keys", &json!({ "name": "later", "user": "decoy" }), &[]).await.status / 100, 4);
+}
+
+#[tokio::test]
+async fn an_invited_user_whose_role_no_group_assigns_can_be_deactivated() {
+    let (company, directory) = start().await;
+    let auditor = json!({ "name": "aud", "email": "o'neil@example.com", "role": "auditor", "team": "red" });
+    company.root.send_ok("POST ~/users", auditor).await;
+    let user = directory.create("/Users", person("o'neil")).await;
+    let other_address = merged(employee("o'neil", &[]), &json!({ "email": "eve@example.com", "sub": "id-eve" }));
+    assert_ne!(company.sign_in_with(&other_address).await.get("/me").await["user"], "aud");
+    let session = company.sign_in("o'neil", &[]).await;
+    assert_eq!(session.get("/me").await["user"], "aud");
+    directory.set_active(&user, false).await;
+    assert_eq!(session.chat("small", &[]).await, 401);
 }
 
 #[tokio::test]
@@ -75,7 +92,7 @@ async fn groups_assign_existing_teams_and_mapped_roles() {
     assert_eq!(team_and_role(&company, "ann").await, json!(["blue", "team_lead"]));
     crate::rig::wait_until(async || session.chat("small", &[("x-tokligence-team", "red")]).await == 403).await;
     directory.expect(204, &format!("DELETE {blue}"), Value::Null).await;
-    assert_eq!(team_and_role(&company, "ann").await, json!(["blue", "gateway_user"]));
+    assert_eq!(team_and_role(&company, "ann").await, json!([null, "gateway_user"]));
 }
 
 #[tokio::test]

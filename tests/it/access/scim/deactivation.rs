@@ -73,9 +73,12 @@ async fn reactivating_does_not_undo_a_suspension_by_an_admin_or_a_lead() {
         caller.send_ok("PATCH ~/users/ann", resume.clone()).await;
     }
 
-    directory.expect(204, &format!("DELETE {ann}"), Value::Null).await;
+    directory.set_active(&ann, false).await;
     lead.expect_rejection("PATCH ~/users/ann", resume.clone(), 403, "SCIM directory").await;
     assert_eq!(lead.status("DELETE ~/users/ann").await, 403);
+    directory.set_active(&ann, true).await;
+    directory.expect(204, &format!("DELETE {ann}"), Value::Null).await;
+    company.root.expect_rejection("PATCH ~/users/ann", resume.clone(), 403, "SCIM directory").await;
     assert_eq!(company.try_sign_in(&employee("ann", &[])).await.status, 403);
     let ann = directory.create("/Users", person("ann")).await;
     assert!(!is_suspended(&company).await);

@@ -203,6 +203,8 @@ async fn an_invalid_request_gets_a_scim_error_and_changes_nothing() {
         assert_eq!(directory.expect(400, &format!("PATCH {ann}"), body).await["scimType"], scim_type);
     }
     assert_eq!(directory.expect(200, &format!("GET {ann}"), Value::Null).await["displayName"], "ann");
+    let by_manager = format!(r#"id eq "{}" and manager eq "7""#, id(&ann));
+    assert!(directory.find("/Users", &by_manager).await.is_empty());
     for filter in ["title+pr".to_owned(), format!("userName+eq+{}", "x".repeat(2_000))] {
         let error = directory.expect(400, &format!("GET /Users?filter={filter}"), Value::Null).await;
         assert!(error["scimType"] == "invalidFilter" && error["status"] == "400");

@@ -3,7 +3,7 @@
 use super::vendors;
 use gateway_config::{Issuer, KUBERNETES};
 use serde_json::Value;
-use store::identity::FederatedIdentity;
+use store::identity::{FederatedIdentity, map_group, team_for_group};
 use store::model_patterns::ModelPatterns;
 use store::role::Role;
 
@@ -35,11 +35,11 @@ pub(super) fn to_identity(issuer: &str, config: &Issuer, claims: &Value) -> Resu
     let name = text(&config.name).or_else(|| email.clone()).unwrap_or_else(|| sub.to_owned());
     let is_kubernetes = config.issuer == KUBERNETES || claims.get("kubernetes.io").is_some();
     let team_claim = if is_kubernetes && config.team.is_empty() { NAMESPACE } else { &config.team };
-    let takes_unmapped = vendors::allows_unmapped_teams(config, claims)?;
-    let teams = claim_strings(claims, team_claim).into_iter();
-    let teams = teams.filter_map(|team| map_group(&config.teams, &team).cloned().or(takes_unmapped.then_some(team)));
-    let groups = claim_strings(claims, &config.role);
-    let roles = groups.iter().filter_map(|name| Role::parse(map_group(&config.roles, name)?));
+    vendors::check_github_owner(config, claims)?;
+    let groups = claim_strings(claims, team_claim);
+    let with_team = |group: &String| Some((group.clone(), team_for_group(&config.teams, group)?.to_owned()));
+    let role_groups = claim_strings(claims, &config.role);
+    let roles = role_groups.iter().filter_map(|name| map_group(&config.roles, name)).map(Issuer::split_role);
     let iss =
         if vendors::is_google(config) { &config.issuer } else { claims["iss"].as_str().unwrap_or(&config.issuer) };
     Ok(FederatedIdentity {
@@ -51,15 +51,18 @@ pub(super) fn to_identity(issuer: &str, config: &Issuer, claims: &Value) -> Resu
         name: name.strip_prefix("system:serviceaccount:").unwrap_or(&name).trim().chars().take(64).collect(),
         is_email_verified: verification.unwrap_or(config.trust_email),
         is_other_issuers_domain: false,
+        has_domains: !config.domains.is_empty(),
         may_be_new: email.as_deref().is_some_and(|email| has_domain(config, email)),
         email,
         is_person: claimed_email.is_some() || okta_user.is_some(),
         names_teams: !team_claim.is_empty(),
         user_profile: config.user_profile.clone(),
         team_profile: config.team_profile.clone(),
-        teams: teams.collect(),
+        has_groups: !groups.is_empty(),
+        groups: groups.iter().filter_map(with_team).collect(),
+        lead_teams: roles.clone().filter_map(|(_, team)| team.map(str::to_owned)).collect(),
         new_teams: config.new_teams,
-        role: (!config.role.is_empty()).then(|| highest_role(roles).as_str()),
+        role: (!config.role.is_empty()).then(|| highest_role(roles.filter_map(|(role, _)| Role::parse(role))).as_str()),
         priority: text(&config.priority).and_then(|level| level.parse().ok()).filter(|level| *level <= 9),
     })
 }
@@ -91,12 +94,6 @@ fn email_verification(config: &Issuer, claims: &Value, email: &str) -> Option<bo
         return Some(false);
     }
     claims["email"].as_str().is_some_and(|standard| standard.trim().eq_ignore_ascii_case(email)).then_some(true)
-}
-
-/// Returns the team or role name that `names` maps an identity provider's group to. The group is also looked up without
-/// a leading slash, because Keycloak sends the group `core` as the path `/core`.
-fn map_group<'a>(names: &'a std::collections::BTreeMap<String, String>, group: &str) -> Option<&'a String> {
-    names.get(group).or_else(|| names.get(group.strip_prefix('/')?))
 }
 
 /// Returns the most privileged role in `roles`, or `GatewayUser` if there are none.
@@ -154,8 +151,8 @@ mod tests {
         assert_eq!((ann.id.as_str(), ann.name.as_str()), ("https://login 17", "Ann Lee"));
         assert_eq!((ann.email.as_deref(), ann.may_be_new), (Some("ann@example.com"), true));
         assert_eq!(
-            (ann.teams, ann.role),
-            (vec!["research".into(), "llm-admins".into(), "ops".into()], Some("gateway_admin"))
+            (ann.groups, ann.role),
+            ([("ml-engineers".into(), "research".into())].into(), Some("gateway_admin"))
         );
         let unseen = json!({ "sub": "17", "email": "ann@example.com", "email_verified": false });
         let unseen = to_identity("company", &config, &unseen).unwrap();
@@ -204,7 +201,7 @@ mod tests {
         let by_owner = Issuer { team: "repository_owner".into(), ..github };
         assert!(to_identity("github", &by_owner, &claims).unwrap_err().contains("required_claims"));
         let mapped = Issuer { teams: [("ours".to_owned(), "ci".to_owned())].into(), ..by_owner };
-        assert!(to_identity("github", &mapped, &claims).unwrap().teams.is_empty());
+        assert!(to_identity("github", &mapped, &claims).unwrap().groups.is_empty());
     }
 
     #[test]
@@ -215,6 +212,6 @@ mod tests {
             "kubernetes.io": { "namespace": "shop", "serviceaccount": { "name": "checkout" } },
         });
         let pod = to_identity("cluster", &config, &claims).unwrap();
-        assert_eq!((pod.name.as_str(), pod.email, pod.teams), ("shop:checkout", None, vec!["shop".to_owned()]));
+        assert_eq!((pod.name.as_str(), pod.email, pod.groups["shop"].as_str()), ("shop:checkout", None, "shop"));
     }
 }

@@ -8,7 +8,7 @@ use http::uri::Authority;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use store::identity::{KeyHash, ScimDirectory};
+use store::identity::{KeyHash, RoleMapping, ScimDirectory};
 
 /// The minimum length of a token, so that it cannot be guessed.
 const TOKEN_CHARS_MIN: usize = 32;
@@ -38,8 +38,14 @@ impl ScimClient {
         let domains = issuers.values().flat_map(|issuer| &issuer.domains);
         let is_own = |domain: &String| config.domains.iter().any(|own| own.eq_ignore_ascii_case(domain));
         let roles = ROLE_ORDER.into_iter().rev().flat_map(|role| {
-            let groups = config.roles.iter().filter(move |(_, name)| *name == role.as_str());
-            groups.map(move |(group, _)| (group.clone(), role))
+            config.roles.iter().filter_map(move |(group, value)| {
+                let (name, team) = Issuer::split_role(value);
+                (name == role.as_str()).then(|| RoleMapping {
+                    group: group.clone(),
+                    role,
+                    team: team.map(str::to_owned),
+                })
+            })
         });
         // Teams and roles each have one source, so that sign-ins and the directory do not undo each other's changes.
         let directory = ScimDirectory {

@@ -39,26 +39,20 @@ pub(super) fn okta_user_id(claims: &Value) -> Option<&str> {
     claims["uid"].as_str().filter(|uid| is_okta && !uid.is_empty())
 }
 
-/// Returns whether a group from the token may be used directly as a team name when the issuer's `teams` setting has no
-/// mapping for the group.
-///
-/// Fails for a GitHub Actions token unless the configuration restricts the GitHub organization. All repositories on
+/// Rejects a GitHub Actions token unless the configuration restricts the GitHub organization. All repositories on
 /// github.com share one issuer and each workflow chooses its audience, so any organization could otherwise get a valid
 /// token.
-pub(super) fn allows_unmapped_teams(config: &Issuer, claims: &Value) -> Result<bool, &'static str> {
+pub(super) fn check_github_owner(config: &Issuer, claims: &Value) -> Result<(), &'static str> {
     let is_owner_claim = |claim: &str| GITHUB_OWNER_CLAIMS.contains(&claim);
-    if claims["repository_owner"].is_null() || config.required_claims.keys().any(|claim| is_owner_claim(claim)) {
-        return Ok(true);
-    }
-    if is_owner_claim(&config.team) && !config.teams.is_empty() {
-        return Ok(false);
-    }
-    if config.issuer.trim_end_matches('/') == GITHUB_ACTIONS {
+    let is_restricted = config.required_claims.keys().any(|claim| is_owner_claim(claim))
+        || is_owner_claim(&config.team) && !config.teams.is_empty();
+    if !is_restricted && !claims["repository_owner"].is_null() && config.issuer.trim_end_matches('/') == GITHUB_ACTIONS
+    {
         return Err(
             "any GitHub organization can get a token from this issuer. Ask an admin to set `repository_owner_id` in the issuer's `required_claims`",
         );
     }
-    Ok(true)
+    Ok(())
 }
 
 /// Returns whether Microsoft Entra ID left the `groups` claim out of the token because the user has too many groups,

@@ -1,7 +1,7 @@
 //! The query parameters of SCIM requests: the filter, the page and the attributes to return.
 
 use super::path::{Path, take_equality, take_prefix};
-use super::schema::PAGE_MAX;
+use super::schema::{self, PAGE_MAX};
 use crate::error::AdminError;
 use axum::extract::Query;
 use http::Uri;
@@ -78,6 +78,11 @@ fn take_condition(kind: ScimKind, filter: &mut &str) -> Option<ScimCondition> {
         (Some(selector), None) => (Some(selector.attribute), selector.value),
         (_, part) => (part, take_equality(filter)?),
     };
+    let is_generated = ["id", "meta"].iter().any(|name| name.eq_ignore_ascii_case(path.attribute));
+    if !is_generated && schema::find(schema::attributes(kind), path.attribute).is_none() {
+        // Entra ID filters by `manager` before it updates that attribute, which is not stored.
+        return Some(ScimCondition::Id([0; 16]));
+    }
     if part.is_some_and(|part| !part.eq_ignore_ascii_case("value")) {
         return None;
     }

@@ -51,7 +51,8 @@ const TABLES: [(&str, &str); 27] = [
     ("outbox", "id"),
 ];
 /// The tables that 0.3.0 does not restore, so they cannot be in [`TABLES`].
-const NEWER_TABLES: [&str; 2] = ["budget_requests", "state_owners"];
+const NEWER_TABLES: [&str; 6] =
+    ["budget_requests", "directory_groups", "directory_members", "directory_users", "split_accounts", "state_owners"];
 /// The columns that the database fills. `summed` exists only in SQLite, where it tells a trigger to skip a record.
 const GENERATED_COLUMNS: [(&str, &str); 2] = [("outbox", "id"), ("usage_entries", "summed")];
 

@@ -16,6 +16,7 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use serde::Serialize;
 use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::sync::{Arc, OnceLock};
 
@@ -60,17 +61,23 @@ pub struct FederatedIdentity {
     pub is_email_verified: bool,
     /// Whether the domain of the email address is listed in the `domains` setting of a different issuer.
     pub is_other_issuers_domain: bool,
+    /// Whether the issuer has a `domains` setting.
+    pub has_domains: bool,
     /// Whether the subject is a human user, which is assumed if the claims include an email address. A subject without
     /// one is treated as a service.
     pub is_person: bool,
-    /// Whether the issuer's tokens specify team memberships. If so, `teams` lists them.
+    /// Whether the issuer's tokens specify team memberships. If so, `groups` lists them.
     pub names_teams: bool,
+    /// Whether the token lists any group, even one that gives no team.
+    pub has_groups: bool,
     /// The name of the limits profile for a newly created user. An empty string means no profile.
     pub user_profile: String,
     /// The name of the limits profile for a newly created team. An empty string means no profile.
     pub team_profile: String,
-    /// The subject's teams, by their names on this gateway.
-    pub teams: Vec<String>,
+    /// The subject's groups, each with the name of its team on this gateway.
+    pub groups: BTreeMap<String, String>,
+    /// The teams that the subject's lead roles specify.
+    pub lead_teams: BTreeSet<String>,
     /// Whether unknown teams are created automatically.
     pub new_teams: bool,
     /// The role, if the issuer assigns roles.
@@ -109,6 +116,12 @@ impl FederatedIdentity {
         serde_json::to_string(self).expect("it is plain data")
     }
 
+    /// Returns the ID under which a group of this issuer's tokens is stored.
+    pub(super) fn group_id(&self, group: &str) -> [u8; 16] {
+        let hash = KeyHash::from_secret(&format!("group {:?} {group}", self.issuer));
+        std::array::from_fn(|at| hash.0[at])
+    }
+
     pub(super) fn role(&self) -> Option<Role> {
         self.role.and_then(Role::parse)
     }
@@ -120,6 +133,17 @@ impl FederatedIdentity {
     pub(super) fn actor(&self) -> Actor {
         Actor::user("sign-in", &self.issuer)
     }
+}
+
+/// Returns the team or role name that `mapping` has for a token's group. The group is also looked up without a leading
+/// slash, because Keycloak sends the group `core` as the path `/core`.
+pub fn map_group<'a>(mapping: &'a BTreeMap<String, String>, group: &str) -> Option<&'a str> {
+    mapping.get(group).or_else(|| mapping.get(group.strip_prefix('/')?)).map(String::as_str)
+}
+
+/// Returns the team name for a token's group. An issuer that has a `mapping` is confined to it.
+pub fn team_for_group<'a>(mapping: &'a BTreeMap<String, String>, group: &'a str) -> Option<&'a str> {
+    if mapping.is_empty() { Some(group) } else { map_group(mapping, group) }
 }
 
 /// Returns the hash that identifies a subject, given its ID as `ISSUER SUBJECT`.
@@ -265,13 +289,16 @@ mod tests {
             is_interactive: true,
             is_email_verified: true,
             is_other_issuers_domain: false,
+            has_domains: true,
             name: "Ann".to_owned(),
             email: Some("ann@example.com".to_owned()),
             is_person: true,
             names_teams: false,
             user_profile: String::new(),
             team_profile: String::new(),
-            teams: Vec::new(),
+            has_groups: false,
+            groups: BTreeMap::new(),
+            lead_teams: BTreeSet::new(),
             new_teams: false,
             role: None,
             priority: None,

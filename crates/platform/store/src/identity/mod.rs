@@ -30,16 +30,16 @@ mod source;
 pub(crate) mod store;
 
 pub use access::{ConsoleSession, SignInSecret, UserMemberships};
-pub use federated::{FederatedIdentity, TokenVerifier};
+pub use federated::{FederatedIdentity, TokenVerifier, map_group, team_for_group};
 pub use lookup_counts::LookupCounts;
 pub use lookup_layers::LedgerView;
 pub use money::Dollars;
 pub use money::parse_nano_usd;
 pub use payers::{PayerError, TEAM_HEADER};
+pub use scim::{RoleMapping, ScimQuery, ScimRejection, ScimResource};
 pub use scim::{ScimActivity, ScimCondition, ScimDirectory, ScimEdit, ScimKind, ScimPage};
-pub use scim::{ScimQuery, ScimRejection, ScimResource};
 pub use secret::{KeyHash, Secret};
-pub use store::{IdempotentRequest, ImportEntry, ImportedKey, ImportedOwner, ListPage, PAGE_SIZE};
+pub use store::{DirectoryUsers, IdempotentRequest, ImportEntry, ListPage, PAGE_SIZE};
 pub use tenants::admin_settings::AdminSettings;
 pub use tenants::caller::{Caller, CallerDetails};
 pub use tenants::delegation::Delegation;
@@ -66,7 +66,7 @@ pub use store::{AccessToken, GrantRef, Invitation, Invitee, IssuedTokens, Refres
 pub use store::{AuditPosition, LostChanges, Repair, TenantList, TenantState};
 pub use store::{BudgetRequest, BudgetRequestFilter, BudgetRequestStatus};
 pub use store::{ConnectedClient, McpClient, McpConsent};
-pub use store::{DailyUsage, LedgerChange, ModelQuotaOwner, OutboxRow, QuotaIncrease};
+pub use store::{DailyUsage, DirectoryGaps, LedgerChange, ModelQuotaOwner, OutboxRow, QuotaIncrease};
 pub use tenants::tag::{InvalidTag, TAG_CHARS_MAX, read_tag};
 
 use crate::db::{Database, DatabaseError, Schema};

@@ -20,10 +20,21 @@ pub struct ScimDirectory {
     pub user_profile: String,
     /// The email domains that belong only to other issuers.
     pub foreign_domains: Vec<String>,
-    /// The team names by group, or `None` if groups do not assign teams.
+    /// The team names by group, or `None` if groups do not assign teams. Without entries, groups match by name.
     pub teams: Option<BTreeMap<String, String>>,
     /// The groups that assign a role, starting with the most privileged role.
-    pub roles: Vec<(String, Role)>,
+    pub roles: Vec<RoleMapping>,
+}
+
+/// An entry in an issuer's `roles`.
+#[derive(Clone, Debug)]
+pub struct RoleMapping {
+    /// The group's name or `externalId`.
+    pub group: String,
+    /// The role of the group's members.
+    pub role: Role,
+    /// The team that a lead's role specifies.
+    pub team: Option<String>,
 }
 
 impl ScimDirectory {
@@ -33,7 +44,7 @@ impl ScimDirectory {
 
     /// Returns whether the directory can give a user this role. Only then can it decide who signs in as such a user.
     pub(super) fn can_grant(&self, role: Role) -> bool {
-        role == Role::GatewayUser || role != Role::RootAdmin && self.roles.iter().any(|(_, mapped)| *mapped == role)
+        role == Role::GatewayUser || role != Role::RootAdmin && self.roles.iter().any(|mapped| mapped.role == role)
     }
 
     /// Returns the email address for the gateway user of `resource`, unless it is invalid or belongs to another issuer.

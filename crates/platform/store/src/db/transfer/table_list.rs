@@ -3,7 +3,7 @@
 /// The tables that a database move copies in one transaction, in dependency order so that a table references only
 /// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
 /// records and rejections are copied separately.
-pub(super) const TABLES: [&str; 76] = [
+pub(super) const TABLES: [&str; 81] = [
     "teams",
     "users",
     "more_teams",
@@ -13,10 +13,15 @@ pub(super) const TABLES: [&str; 76] = [
     "invitations",
     "oauth_grants",
     "oauth_access_tokens",
+    "oauth_refreshes",
     "budget_requests",
     "scim_resources",
     "scim_members",
     "scim_activity",
+    "directory_groups",
+    "directory_members",
+    "directory_users",
+    "split_accounts",
     "api_keys",
     "token_metadata",
     "earlier_secrets",

@@ -73,6 +73,9 @@ async fn anonymize_user(tx: &mut DbTransaction, owner: &Owner) -> Result<BTreeSe
     tx.run(clients.bind(hex::encode(user).as_str())).await?;
     anonymize_keys(tx, user, &replacement).await?;
     rename_tags(tx, user, &held, &replacement).await?;
+    if !owner.scope.is_end_user() {
+        crate::db::import_baselines::record_erasure(tx, &names).await?;
+    }
     Ok(names)
 }
 

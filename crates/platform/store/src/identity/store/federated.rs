@@ -3,8 +3,9 @@
 
 use super::keys::{insert_key, lock_row, replace_hash, update_key};
 use super::linking::{KnownUser, bind_subject, find_or_link, linked_user, retire_key};
-use super::owners::{conflicting_field, insert, update};
-use super::{KEY_TEAM, Store, commit, new_id, outbox, rows, team_names};
+use super::owners::{conflicting_field, insert};
+use super::placement::{Report, Teams, place};
+use super::{KEY_TEAM, Store, commit, group_links, new_id, rows, team_names};
 use crate::audit::Actor;
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, dynamic_sql, sql};
@@ -14,11 +15,10 @@ use crate::identity::secret::KeyHash;
 use crate::role::Role;
 use ledger::model::{KeyId, Priority, ScopeKind, TeamId, UserId};
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
 use tenants::delegation::Delegation;
 use tenants::fields::{NAME_CHARS_MAX, sanitize_name};
 use tenants::key::{KeyPatch, KeyRef, KeySettings};
-use tenants::owner::{MemberKeys, OwnerPatch, OwnerRef, OwnerSettings};
+use tenants::owner::{MemberKeys, OwnerSettings};
 use tenants::scopes::{RouteGroup, Scopes};
 use tenants::tier::Tier;
 
@@ -28,8 +28,8 @@ pub(super) enum ClaimsOutcome {
     Current(UserId),
     /// The claims are older than the last change to the user with this ID, so the user was not changed.
     Outdated(UserId),
-    /// The claims list no team that exists on the gateway, so the sign-in must be rejected. The user has been demoted
-    /// to `GatewayUser` in the transaction, which the caller must still commit.
+    /// The claims list no team that exists on the gateway, so the sign-in must be rejected. The user has lost
+    /// their teams and role in the transaction, which the caller must still commit.
     NoTeam,
 }
 
@@ -77,7 +77,7 @@ impl Store {
                     "team",
                     format!(
                         "None of the token's teams {:?} exists on this gateway. Ask an admin to create one of them.",
-                        claims.teams
+                        claims.groups.values().collect::<Vec<_>>()
                     ),
                 )
             };
@@ -200,45 +200,33 @@ pub(super) fn scopes_where(has: impl Fn(RouteGroup) -> bool) -> Result<Scopes, S
     Ok(Scopes::parse(RouteGroup::ALL.into_iter().filter(|group| has(*group)).map(RouteGroup::as_str))?)
 }
 
-/// Returns the IDs of the teams named in an identity provider's `claims`, in order and without duplicates. A team that
-/// does not exist is created if the claims allow it, and skipped otherwise.
+/// Returns the teams named in an identity provider's `claims`, without their ancestors and with the oldest first. A team
+/// that does not exist is created if the claims allow it, and skipped otherwise.
 pub(super) async fn resolve_teams(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
     actor: &Actor,
 ) -> Result<Vec<TeamId>, StoreError> {
     let mut found = Vec::new();
-    for name in &claims.teams {
-        // Keycloak sends the group `core` as the path `/core`. Earlier releases created the team `_core` for it.
-        let literal = sanitize_name(name, NAME_CHARS_MAX);
-        let name = sanitize_name(name.strip_prefix('/').unwrap_or(name), NAME_CHARS_MAX);
-        let mut known = team_names::find(tx, &literal).await?;
-        if known.is_none() && name != literal {
-            known = team_names::find(tx, &name).await?;
-        }
-        let id = match known {
-            Some(row) if row.optional_unsigned("disabled_at")?.is_none() => row.id("id")?,
-            None if claims.new_teams => {
-                let id = new_id()?;
-                let new = OwnerSettings {
-                    profile: claims.team_profile.clone(),
-                    ..OwnerSettings::named(ScopeKind::Team, &name)
-                };
-                insert(tx, id, &new.validate()?, actor).await?;
-                TeamId(id)
-            }
-            // A removed team is never recreated automatically.
-            _ => continue,
-        };
-        if !found.contains(&id) {
-            found.push(id);
+    for (group, name) in &claims.groups {
+        let link = group_links::link_claimed(tx, &claims.issuer, claims.group_id(group), group, Some(name)).await?;
+        found.extend(link);
+        // A removed team is never recreated automatically.
+        if link.is_none() && claims.new_teams && team_names::find(tx, name).await?.is_none() {
+            let id = new_id()?;
+            let new = OwnerSettings {
+                profile: claims.team_profile.clone(),
+                ..OwnerSettings::named(ScopeKind::Team, &team_names::normalize(name))
+            };
+            insert(tx, id, &new.validate()?, actor).await?;
+            found.push(TeamId(id));
         }
     }
-    Ok(found)
+    Ok(Teams::load(tx, found).await?.lowest)
 }
 
 /// Finds or creates the user for an identity provider's claims, linking an existing user to the subject if needed. Then
-/// updates the user's role and teams to match the claims.
+/// updates the user's role and teams to match the claims. `teams` is the result of [`resolve_teams`].
 pub(super) async fn resolve_user(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
@@ -251,53 +239,42 @@ pub(super) async fn resolve_user(
         return Ok(ClaimsOutcome::Outdated(user.id));
     }
     let had_role = known.as_ref().map_or(Role::GatewayUser, |user| user.role);
-    let needs_team = matches!(claims.role().unwrap_or(had_role), Role::GatewayUser | Role::TeamLead);
-    if claims.names_teams && teams.is_empty() && needs_team {
-        // An access token without the groups claim provides no information about the user's role.
-        let is_complete = claims.is_interactive || !claims.teams.is_empty();
-        let user = known.filter(|user| is_complete && !user.is_newly_linked).ok_or(SignInRejection::NoTeam)?;
-        if had_role != Role::GatewayUser {
-            let demotion = OwnerPatch { role: Some(Role::GatewayUser), ..OwnerPatch::default() };
-            update(tx, ScopeKind::User, &OwnerRef::Id(user.id.0), &demotion, actor).await?;
-        }
-        set_teams(tx, user.id, teams).await?;
-        record_claims_time(tx, user.id, claims).await?;
-        return Ok(ClaimsOutcome::NoTeam);
+    let needs_team =
+        claims.names_teams && matches!(claims.role().unwrap_or(had_role), Role::GatewayUser | Role::TeamLead);
+    // An access token without the groups claim provides no information about the user's teams.
+    let is_complete = claims.is_interactive || claims.has_groups;
+    if needs_team && (!is_complete || known.is_none() && teams.is_empty()) {
+        return Err(SignInRejection::NoTeam.into());
     }
-    let id = match known {
-        Some(user) => {
-            update_user(tx, claims, &user, teams, age, actor).await?;
-            user.id
-        }
+    let id = match &known {
+        Some(user) => user.id,
         None => create_user(tx, claims, teams, actor).await?,
     };
-    if claims.names_teams {
-        set_teams(tx, id, teams).await?;
+    let groups = claims.groups.keys().map(|group| claims.group_id(group));
+    let report = Report {
+        groups: (claims.names_teams && is_complete).then(|| groups.collect()),
+        role: reported_role(claims, known.as_ref(), age),
+        lead_teams: claims.lead_teams.clone(),
+        is_repeated: false,
+    };
+    let mut has_team = true;
+    if report.groups.is_some() || report.role.is_some() {
+        let team = place(tx, id, &report, actor).await?.and_then(|placed| placed.team);
+        has_team = !teams.is_empty() || !Teams::load(tx, team.into_iter().collect()).await?.lowest.is_empty();
     }
     record_claims_time(tx, id, claims).await?;
-    Ok(ClaimsOutcome::Current(id))
+    match known {
+        _ if has_team || !needs_team => Ok(ClaimsOutcome::Current(id)),
+        Some(user) if !user.is_newly_linked => Ok(ClaimsOutcome::NoTeam),
+        _ => Err(SignInRejection::NoTeam.into()),
+    }
 }
 
-async fn update_user(
-    tx: &mut DbTransaction,
-    claims: &FederatedIdentity,
-    user: &KnownUser,
-    teams: &[TeamId],
-    age: Ordering,
-    actor: &Actor,
-) -> Result<(), StoreError> {
-    let moves = !teams.is_empty() && user.team.is_none_or(|team| !teams.contains(&team));
-    // A user whom an admin appointed to lead one team does not become the lead of their next team.
-    let role = claims.role().or((moves && user.role == Role::TeamLead).then_some(Role::GatewayUser));
-    // Claims that cannot be ordered against the last change can lower a role, but cannot raise it.
-    let is_unordered = age == Ordering::Equal && !user.is_newly_linked;
-    let role = role.map(|role| if is_unordered { role.intersect(user.role) } else { role });
-    let role = role.filter(|role| *role != user.role);
-    if role.is_some() || moves {
-        let requested = OwnerPatch { role, team: moves.then(|| teams.first().copied()), ..OwnerPatch::default() };
-        update(tx, ScopeKind::User, &OwnerRef::Id(user.id.0), &requested, actor).await?;
-    }
-    Ok(())
+/// Returns the role that `claims` give. Claims that cannot be ordered against the last change can only lower a role.
+fn reported_role(claims: &FederatedIdentity, user: Option<&KnownUser>, age: Ordering) -> Option<Role> {
+    let role = claims.role()?;
+    let Some(user) = user.filter(|user| age == Ordering::Equal && !user.is_newly_linked) else { return Some(role) };
+    Some(role.intersect(user.role)).filter(|lowered| *lowered == role || *lowered != user.role)
 }
 
 async fn create_user(
@@ -308,7 +285,8 @@ async fn create_user(
 ) -> Result<UserId, StoreError> {
     let new = OwnerSettings {
         email: claims.email.clone(),
-        role: claims.role().unwrap_or(Role::GatewayUser),
+        // A lead's role depends on the user's teams.
+        role: claims.role().filter(|role| *role != Role::TeamLead).unwrap_or(Role::GatewayUser),
         team: teams.first().copied(),
         profile: claims.user_profile.clone(),
         ..OwnerSettings::named(ScopeKind::User, &claims.name)
@@ -346,20 +324,6 @@ async fn record_claims_time(
 ) -> Result<(), StoreError> {
     let advance = sql("UPDATE users SET claims_after = $2 WHERE id = $1 AND coalesce(claims_after, 0) < $2");
     tx.run(advance.bind(user).bind(claims.issued_at_s.unwrap_or(0))).await?;
-    Ok(())
-}
-
-pub(super) async fn set_teams(tx: &mut DbTransaction, user: UserId, teams: &[TeamId]) -> Result<(), StoreError> {
-    let previous_teams =
-        tx.fetch_all(sql("DELETE FROM more_teams WHERE user_id = $1 RETURNING team_id").bind(user)).await?;
-    let previous_teams: BTreeSet<TeamId> =
-        previous_teams.iter().map(|row| row.id("team_id")).collect::<Result<_, _>>()?;
-    for team in teams {
-        tx.run(sql("INSERT INTO more_teams (user_id, team_id) VALUES ($1, $2)").bind(user).bind(*team)).await?;
-    }
-    if previous_teams != teams.iter().copied().collect() {
-        outbox::increment_version(tx, user.scope()).await?;
-    }
     Ok(())
 }
 

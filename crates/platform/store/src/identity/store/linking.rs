@@ -3,7 +3,7 @@
 
 use super::key_query::{self, keys_where};
 use super::keys::replace_hash;
-use super::owners::{load, update};
+use super::owners::load;
 use super::{Store, commit, outbox, rows};
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
@@ -15,7 +15,7 @@ use crate::role::Role;
 use base::clock::cluster_wall_us;
 use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use serde_json::json;
-use tenants::owner::{Owner, OwnerPatch, OwnerRef};
+use tenants::owner::Owner;
 
 /// The stored state of the user that a sign-in belongs to.
 pub(super) struct KnownUser {
@@ -103,24 +103,13 @@ pub(super) async fn find_or_link(
     if !claims.may_be_new && (user.role != Role::GatewayUser || claims.is_other_issuers_domain) {
         return Err(SignInRejection::OutsideDomains.into());
     }
-    let has_other_role = claims.role().is_some_and(|role| role != user.role);
-    if rows::optional_role(&row, "email_set_by")? == Some(Role::TeamLead) {
-        if was_removed {
-            return Err(unknown.into());
-        }
-        let is_outside_team = claims.names_teams && user.team.is_none_or(|team| !teams.contains(&team));
-        if has_other_role || is_outside_team {
-            // A lead can enter any address, so the address links only a regular member of the lead's team. Anyone else
-            // gets a separate user.
-            if !claims.may_be_new {
-                return Err(unknown.into());
-            }
-            let release = OwnerPatch { email: Some(None), ..OwnerPatch::default() };
-            update(tx, ScopeKind::User, &OwnerRef::Id(user.id.0), &release, actor).await?;
-            return Ok(None);
-        }
+    // A lead can enter any address, and must not admit an outsider or bring a deleted user back.
+    let is_leads_address = rows::optional_role(&row, "email_set_by")? == Some(Role::TeamLead);
+    if is_leads_address && (was_removed || claims.has_domains && !claims.may_be_new) {
+        return Err(unknown.into());
     }
-    let gains_rights = has_other_role || teams.iter().any(|team| Some(*team) != user.team);
+    let has_other_role = claims.role().is_some_and(|role| role != user.role);
+    let gains_rights = is_leads_address || has_other_role || teams.iter().any(|team| Some(*team) != user.team);
     pin_existing_keys(tx, user.id, user.role, gains_rights, actor).await?;
     bind_subject(tx, user.id, &claims.hash()).await?;
     let id = hex::encode(user.id);
@@ -201,6 +190,8 @@ impl Store {
         let release = sql("UPDATE users SET admin_settings = $2 WHERE id = $1");
         tx.run(release.bind(id).bind(settings.encode().as_str())).await?;
         tx.run(sql("DELETE FROM device_sign_ins WHERE user_id = $1").bind(id)).await?;
+        // The next subject can be another person.
+        crate::mcp_cleanup::remove_user_tokens(&mut tx, UserId(id)).await?;
         let mut hashes = Vec::new();
         for row in tx.fetch_all(sql(SIGN_IN_KEYS).bind(id)).await? {
             hashes.push(KeyHash(row.bytes("key_hash")?));

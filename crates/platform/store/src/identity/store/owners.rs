@@ -6,6 +6,7 @@ use super::{
     IdempotentRequest, ListPage, PAGE_SIZE, Store, check_version, commit, idempotency, name_filter, new_id, outbox,
     page_cursor, parents, profiles, team_filter,
 };
+use super::{group_links, placement};
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, dynamic_sql, insert_sql, sql, sql_with_list};
@@ -181,13 +182,21 @@ impl Store {
         if tx.run(sql(query).bind(scope.id).bind(wall_us())).await? > 0 {
             if let Some(team) = scope.team() {
                 parents::detach(&mut tx, team).await?;
+                group_links::team_moved(&mut tx, team, actor).await?;
             }
             // The key that represents an issuer's tokens is not revoked, because the next token can name another team.
             let revoke = sql("UPDATE api_keys SET revoked_at = $2 WHERE (user_id = $1 OR team_id = $1) \
                               AND revoked_at IS NULL AND coalesce(origin, '') NOT LIKE 'issuer:%'");
             tx.run(revoke.bind(scope.id).bind(cluster_wall_us())).await?;
             crate::mcp_cleanup::remove_user_tokens(&mut tx, UserId(scope.id)).await?;
-            for table in ["invitations", "device_sign_ins", "oauth_grants", "scim_resources"] {
+            for table in [
+                "invitations",
+                "device_sign_ins",
+                "oauth_grants",
+                "scim_resources",
+                "directory_members",
+                "directory_users",
+            ] {
                 tx.run(dynamic_sql(format!("DELETE FROM {table} WHERE user_id = $1")).bind(scope.id)).await?;
             }
             tx.run(sql("DELETE FROM budget_requests WHERE requester_id = $1 OR scope_id = $1").bind(scope.id)).await?;
@@ -232,6 +241,7 @@ pub(super) async fn insert(
     tx.run(insert).await.map_err(|error| StoreError::for_write(error, new.kind, &new.name))?;
     if new.kind == ScopeKind::Team {
         super::team_names::record(tx, id, None, &new.name).await?;
+        group_links::team_named(tx, &new.name, actor).await?;
     }
     set_limits(tx, scope, &limits, 1).await?;
     record_audit(tx, actor, "create", scope, &new.name, &json!(new)).await
@@ -252,7 +262,10 @@ pub(super) async fn update(
     new.limits =
         profiles::apply_profile(tx, [non_empty(&old.profile), profile.as_deref()], &requested.limits, old.limits)
             .await?;
-    let new = new.validate()?;
+    // An address that an earlier release accepted must not block other changes.
+    let stored_email = new.email.take_if(|email| Some(&*email) == old.email.as_ref());
+    let mut new = new.validate()?;
+    new.email = new.email.or(stored_email);
     // A temporary quota increase must expire even if the user's team has been deleted.
     if !requested.limits.beyond_profile {
         check_team_exists(tx, new.team).await?;
@@ -282,15 +295,38 @@ pub(super) async fn update(
     if new.parent != old.parent {
         parents::set_parent(tx, TeamId(old.scope.id), new.parent, wall_us()).await?;
     }
-    if requested.team.is_some() && new.team != old.team && !requested.keeps_teams {
-        tx.run(sql("DELETE FROM more_teams WHERE user_id = $1").bind(old.scope.id)).await?;
-    }
+    super::moves::move_keys(tx, &old, new.team, actor).await?;
     set_limits(tx, old.scope, &new.limits, old.version + 1).await?;
+    if !requested.keeps_teams {
+        update_memberships(tx, &old, &new, actor).await?;
+    }
     if !requested.limits.beyond_profile {
         let change = Change { old: old.settings, new };
         record_audit(tx, actor, "update", old.scope, &change.new.name, &change.audit_detail()).await?;
     }
     Ok(old.scope.id)
+}
+
+/// Updates the teams and roles that directories assign, after the change of a user or team from `old` to `new`.
+async fn update_memberships(
+    tx: &mut DbTransaction,
+    old: &Owner,
+    new: &OwnerSettings,
+    actor: &Actor,
+) -> Result<(), StoreError> {
+    if new.team != old.team {
+        tx.run(sql("DELETE FROM more_teams WHERE user_id = $1").bind(old.scope.id)).await?;
+    }
+    if new.team != old.team || new.role != old.role {
+        placement::user_changed(tx, UserId(old.scope.id), [old.team, new.team], actor).await?;
+    }
+    if new.kind == ScopeKind::Team && new.name != old.name {
+        group_links::team_named(tx, &new.name, actor).await?;
+    }
+    if new.parent != old.parent {
+        group_links::team_moved(tx, TeamId(old.scope.id), actor).await?;
+    }
+    Ok(())
 }
 
 /// Records who set the user's restrictions and email address in this update. If an admin changed the user's role or
@@ -390,7 +426,7 @@ async fn release_name(tx: &mut DbTransaction, kind: ScopeKind, name: &str) -> Re
     Ok(())
 }
 
-fn select_sql(kind: ScopeKind) -> &'static str {
+pub(super) fn select_sql(kind: ScopeKind) -> &'static str {
     if kind == ScopeKind::Team { &TEAMS } else { &USERS }
 }
 

@@ -9,6 +9,10 @@ use ledger::model::{KeyId, Scope, ScopeKind};
 use serde_json::Value;
 use tenants::owner::{Owner, OwnerRef, origin_key};
 
+/// Selects the earlier account of the user `$1` that 0.3.0 split off, unless an admin has given it to another person.
+pub(super) const SPLIT_ACCOUNT: &str = "SELECT id, disabled_at FROM users WHERE email IS NULL AND sign_in IS NULL \
+    AND role <> 'root_admin' AND id = (SELECT user_id FROM split_accounts WHERE successor_id = $1)";
+
 /// Derives the hash and the scope that identify the end user `name` of the API key `key`.
 pub(in crate::identity) fn end_user_identity(key: KeyId, name: &str) -> (KeyHash, Scope) {
     let hash = KeyHash::from_secret(&format!("person {} {name}", hex::encode(key)));
@@ -32,6 +36,14 @@ impl Store {
             let mut others = self.deleted_users_with_email(&address).await?;
             others.extend(self.end_users_with_email(&address).await?);
             accounts.extend(others.into_iter().filter(|user| Some(user.scope) != named));
+        }
+        for scope in accounts.iter().map(|user| user.scope).collect::<Vec<_>>() {
+            for row in self.fetch_all(sql(SPLIT_ACCOUNT).bind(scope.id)).await? {
+                let earlier = self.owner(ScopeKind::User, &OwnerRef::Id(row.bytes("id")?)).await?;
+                if accounts.iter().all(|user| user.scope != earlier.scope) {
+                    accounts.push(earlier);
+                }
+            }
         }
         if accounts.is_empty() { Err(StoreError::NotFound("user")) } else { Ok(accounts) }
     }

@@ -5,6 +5,8 @@ mod activity;
 mod memberships;
 mod user_row;
 
+pub(super) use accounts::record_split;
+
 use super::{Store, commit, new_id};
 use crate::audit::{self, Target};
 use crate::db::sql::{Query, Row, Value, dynamic_sql, sql};
@@ -98,9 +100,10 @@ impl Store {
         }
         tx.run(sql("DELETE FROM scim_members WHERE group_id = $1 OR member_id = $1").bind(id)).await?;
         for member in old.members.iter().chain(old.user.is_some().then_some(&id)) {
-            memberships::apply_groups(&mut tx, directory, *member).await?;
+            memberships::apply_groups(&mut tx, directory, *member, false).await?;
         }
         tx.run(sql("DELETE FROM scim_resources WHERE id = $1").bind(id)).await?;
+        tx.run(sql("DELETE FROM directory_groups WHERE id = $1").bind(id)).await?;
         record_audit(&mut tx, directory, "remove", &old).await?;
         commit(tx).await?;
         Ok(old)
@@ -127,6 +130,19 @@ impl Store {
         let mut tx = self.database.with_lane(Lane::Directory).begin().await?;
         activity::lock_directory(&mut tx, &directory.issuer).await?;
         Ok(tx)
+    }
+}
+
+/// Applies the directory's current settings to the stored group or user `id`.
+pub(super) async fn sync(
+    tx: &mut DbTransaction,
+    directory: &ScimDirectory,
+    id: [u8; 16],
+    is_group: bool,
+) -> Result<(), StoreError> {
+    match is_group {
+        true => memberships::link_group(tx, directory, id).await.map(drop),
+        false => memberships::apply_groups(tx, directory, id, true).await,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Finds or creates the gateway user of a SCIM user, links it to its SSO subject, and suspends or resumes it.
 
 use super::user_row;
+use crate::audit::Actor;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
@@ -9,6 +10,8 @@ use crate::identity::scim::{ScimDirectory, ScimResource};
 use crate::identity::secret::KeyHash;
 use crate::identity::store::federated::insert_user;
 use crate::identity::store::linking::{bind_subject, pin_existing_keys};
+use crate::identity::store::owners;
+use crate::identity::store::personal_accounts::SPLIT_ACCOUNT;
 use crate::role::Role;
 use base::clock::wall_us;
 use ledger::model::{ScopeKind, UserId};
@@ -94,7 +97,7 @@ async fn find_or_create(
     insert_user(tx, new, &directory.actor()).await
 }
 
-/// Returns the user whom an admin created with this address, and who has not been linked to an SSO subject.
+/// Returns the user who was created or invited with this address, and who has not been linked to an SSO subject.
 async fn find_by_email(
     tx: &mut DbTransaction,
     directory: &ScimDirectory,
@@ -103,17 +106,12 @@ async fn find_by_email(
     let Some(id) = email_holder(tx, email).await? else { return Ok(None) };
     let user = user_row::lock(tx, id).await?;
     if user.is_linked {
-        let problem = "has the same email address, but another SSO subject. Send the subject as `externalId`.";
+        let problem = "has the same email address, but another SSO subject. Send that subject as `externalId`. If the \
+                       subject has changed, ask a root admin to run `gateway user unlink` and to resume the user.";
         return Err(conflict(&user.name, problem));
     }
-    if !directory.can_grant(user.role) {
+    if user.role.is_admin() && !directory.can_grant(user.role) {
         return Err(conflict(&user.name, "has a role that no group assigns, and must sign in with SSO first."));
-    }
-    if user.email_set_by == Some(Role::TeamLead) {
-        // A lead can enter any address and hold the account's keys, so the directory's user gets a separate account.
-        let settings = OwnerSettings { email: None, ..user.settings.clone() };
-        user_row::save(tx, directory, &user, &Owner { settings, ..user.clone() }).await?;
-        return Ok(None);
     }
     Ok(Some(id))
 }
@@ -137,12 +135,14 @@ async fn link(
         let problem = "has signed in with another SSO subject. Ask a root admin to run `gateway user unlink`.";
         return Err(conflict(&user.name, problem));
     }
-    if !directory.can_grant(user.role) || user.email_set_by == Some(Role::TeamLead) {
+    let can_bind = directory.can_grant(user.role);
+    if !can_bind && (user.is_linked || user.role.is_admin()) {
         return Err(conflict(&user.name, "must sign in with SSO before the directory can set `externalId`."));
     }
-    // Groups can give the user a role or a team at any time.
+    // Groups can give the user a role or a team at any time, and an inviter can have the user's earlier keys.
     pin_existing_keys(tx, id, user.role, true, &directory.actor()).await?;
-    bind_subject(tx, id, subject).await
+    // The directory does not decide who gets a role that it cannot assign. The first sign-in links such a user.
+    if can_bind { bind_subject(tx, id, subject).await } else { Ok(()) }
 }
 
 /// Sets a user's email address, unless another user has it. A conflict must not block a deactivation.
@@ -164,13 +164,46 @@ async fn set_email(
     }
     let email_set_by = user.email_set_by.or(Some(Role::GatewayUser));
     let settings = OwnerSettings { email: Some(email), ..user.settings.clone() };
-    user_row::save(tx, directory, &user, &Owner { settings, email_set_by, ..user.clone() }).await
+    user_row::save(tx, &directory.actor(), &user, &Owner { settings, email_set_by, ..user.clone() }).await
 }
 
 /// Adds or lifts the directory's suspension of a user. A suspension by an admin or a team lead remains.
 pub(super) async fn set_active(
     tx: &mut DbTransaction,
     directory: &ScimDirectory,
+    id: UserId,
+    is_active: bool,
+) -> Result<(), StoreError> {
+    set_account_active(tx, &directory.actor(), id, is_active).await?;
+    match tx.fetch_optional(sql(SPLIT_ACCOUNT).bind(id)).await? {
+        Some(row) if row.optional_unsigned("disabled_at")?.is_none() => {
+            set_account_active(tx, &directory.actor(), row.id("id")?, is_active).await
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Records that 0.3.0 moved the address of `user` to `successor`, and suspends `user` if the person has already left.
+pub(in crate::identity::store) async fn record_split(
+    tx: &mut DbTransaction,
+    user: UserId,
+    successor: UserId,
+) -> Result<(), StoreError> {
+    let insert = sql("INSERT INTO split_accounts (successor_id, user_id) VALUES ($1, $2) ON CONFLICT DO NOTHING");
+    let is_new = tx.run(insert.bind(successor).bind(user)).await? > 0;
+    let account = tx.fetch_optional(sql(SPLIT_ACCOUNT).bind(successor)).await?;
+    let Some(account) = account.filter(|_| is_new) else { return Ok(()) };
+    let person = owners::load(tx, ScopeKind::User, successor.0).await?;
+    let has_left = person.removed_at.is_some() || person.admin_settings.has_directory_suspension();
+    if has_left && account.optional_unsigned("disabled_at")?.is_none() {
+        set_account_active(tx, &Actor::node(), user, false).await?;
+    }
+    Ok(())
+}
+
+async fn set_account_active(
+    tx: &mut DbTransaction,
+    actor: &Actor,
     id: UserId,
     is_active: bool,
 ) -> Result<(), StoreError> {
@@ -186,5 +219,5 @@ pub(super) async fn set_active(
     } else if new.admin_settings.remove_directory_suspension() {
         new.suspended_at = None;
     }
-    user_row::save(tx, directory, &old, &new).await
+    user_row::save(tx, actor, &old, &new).await
 }

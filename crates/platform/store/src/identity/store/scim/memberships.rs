@@ -1,4 +1,4 @@
-//! Stores the members of SCIM groups, and derives each member's teams and role from its groups.
+//! Stores the members of SCIM groups, links the groups to teams, and reports each member's groups and role.
 
 use super::user_row;
 use crate::db::DbTransaction;
@@ -6,26 +6,20 @@ use crate::db::sql::sql;
 use crate::error::StoreError;
 use crate::format::parse_id;
 use crate::identity::scim::{ScimDirectory, ScimResource};
-use crate::identity::store::federated::set_teams;
+use crate::identity::store::group_links::Link;
+use crate::identity::store::placement::{Report, place};
 use crate::identity::store::team_names;
 use crate::role::Role;
-use ledger::model::{TeamId, UserId};
+use base::clock::cluster_wall_us;
+use ledger::model::UserId;
 use serde_json::Value;
-use tenants::owner::Owner;
+use std::collections::BTreeSet;
 
-/// A group that a user belongs to.
-struct Group {
-    name: String,
-    external_id: Option<String>,
-}
-
-impl Group {
-    /// Returns the values by which the issuer's `teams` and `roles` settings can refer to the group.
-    fn keys(&self) -> impl Iterator<Item = &String> {
-        // A group's owner can rename it to the object ID of another group, and must not get that group's role.
-        let imitates_id = self.external_id.is_some() && parse_id(&self.name.replace('-', "")).is_some();
-        self.external_id.iter().chain((!imitates_id).then_some(&self.name))
-    }
+/// Returns the values by which the issuer's `teams` and `roles` settings can refer to a group.
+fn keys<'a>(external_id: Option<&'a str>, name: &'a str) -> impl Iterator<Item = &'a str> {
+    // A group's owner can rename it to the object ID of another group, and must not get that group's role.
+    let imitates_id = external_id.is_some() && parse_id(&name.replace('-', "")).is_some();
+    external_id.into_iter().chain((!imitates_id).then_some(name))
 }
 
 /// Stores a resource's change of members, and updates the users whom the change affects. Members that are not users of
@@ -38,7 +32,7 @@ pub(super) async fn update(
 ) -> Result<(), StoreError> {
     if new.user.is_some() {
         let is_relinked = old.user.is_some() && old.text("externalId").is_some() != new.text("externalId").is_some();
-        return if is_relinked { apply_groups(tx, directory, new.id).await } else { Ok(()) };
+        return if is_relinked { apply_groups(tx, directory, new.id, false).await } else { Ok(()) };
     }
     for member in &old.members - &new.members {
         tx.run(sql("DELETE FROM scim_members WHERE group_id = $1 AND member_id = $2").bind(new.id).bind(member))
@@ -57,18 +51,56 @@ pub(super) async fn update(
             new.members.remove(&member);
         }
     }
+    let link = link_group(tx, directory, new.id).await?;
     let is_renamed = old.attributes != new.attributes;
-    for member in if is_renamed { &old.members | &new.members } else { &old.members ^ &new.members } {
-        apply_groups(tx, directory, member).await?;
+    // An export has only names, so a new cluster needs the group's current name to find the team.
+    if let Some(team) = link.team.filter(|_| is_renamed && directory.teams.as_ref().is_some_and(|map| map.is_empty())) {
+        let [before, after] = [old, new].map(|group| group.text("displayName").filter(|name| *name != link.name));
+        team_names::replace_alias(tx, team, before, after).await?;
+    }
+    let changed = &old.members ^ &new.members;
+    for member in if is_renamed { &old.members | &new.members } else { changed.clone() } {
+        apply_groups(tx, directory, member, !changed.contains(&member)).await?;
     }
     Ok(())
 }
 
-/// Sets the teams and the role of the SCIM user `member` from its groups.
+/// Links the group `id` to its team. A group keeps the name under which it matches a team or a role.
+pub(super) async fn link_group(
+    tx: &mut DbTransaction,
+    directory: &ScimDirectory,
+    id: [u8; 16],
+) -> Result<Link, StoreError> {
+    let row = tx.fetch_optional(sql("SELECT attributes FROM scim_resources WHERE id = $1").bind(id)).await?;
+    let attributes = row.ok_or(StoreError::NotFound("resource"))?.text("attributes")?;
+    let attributes: Value = serde_json::from_str(&attributes).unwrap_or_default();
+    let external_id = attributes["externalId"].as_str().filter(|id| !id.trim().is_empty());
+    let current_name = attributes["displayName"].as_str().unwrap_or_default();
+    let stored = Link::load(tx, id).await?;
+    let mut name = stored.as_ref().map_or(current_name, |link| link.name.as_str());
+    loop {
+        let team_name = directory.teams.as_ref().and_then(|mapping| {
+            let mapped = keys(external_id, name).find_map(|key| mapping.get(key).map(String::as_str));
+            mapped.or(mapping.is_empty().then_some(name))
+        });
+        let has_role = keys(external_id, name).any(|key| directory.roles.iter().any(|role| role.group == key));
+        let mut link = Link::resolve(tx, stored.as_ref(), name, team_name).await?;
+        if link.team.is_some() || has_role || name == current_name {
+            link.needs_team = directory.teams.is_some() && !has_role;
+            link.save(tx, id, stored.as_ref(), &directory.issuer, &directory.actor()).await?;
+            return Ok(link);
+        }
+        name = current_name;
+    }
+}
+
+/// Sets the teams and the role of the SCIM user `member` from its groups. `is_repeated` means that the directory has not
+/// changed the user's groups.
 pub(super) async fn apply_groups(
     tx: &mut DbTransaction,
     directory: &ScimDirectory,
     member: [u8; 16],
+    is_repeated: bool,
 ) -> Result<(), StoreError> {
     let query = sql("SELECT user_id, external_id FROM scim_resources WHERE id = $1").bind(member);
     let Some(row) = tx.fetch_optional(query).await? else { return Ok(()) };
@@ -77,57 +109,41 @@ pub(super) async fn apply_groups(
     if user.role == Role::RootAdmin {
         return Ok(());
     }
-    let mut groups = groups(tx, member).await?;
+    let query = sql("SELECT r.id, r.external_id, g.name FROM scim_resources AS r LEFT JOIN directory_groups AS g \
+                     ON g.id = r.id WHERE r.id IN (SELECT group_id FROM scim_members WHERE member_id = $1)");
+    let mut rows = tx.fetch_all(query.bind(member)).await?;
     // Without `externalId`, an email address decides who signs in as the user, and a team lead may have entered it.
-    if row.optional_text("external_id")?.is_none() && !groups.is_empty() {
+    if row.optional_text("external_id")?.is_none() && !rows.is_empty() {
         tracing::warn!(user = hex::encode(id), "ignored a SCIM user's groups; send the SSO subject as `externalId`");
-        groups.clear();
+        rows.clear();
     }
-    let teams = teams(tx, directory, &groups).await?;
-    // A user without a team has no team limits, so the last team is kept.
-    let team = user.team.filter(|team| teams.contains(team)).or(teams.first().copied()).or(user.team);
-    let role = match mapped_role(directory, &groups, user.role) {
-        Some(Role::TeamLead) if directory.teams.is_some() && teams.is_empty() => Role::GatewayUser,
-        Some(role) => role,
-        // A user whom an admin appointed to lead one team does not become the lead of their next team.
-        None if user.role == Role::TeamLead && team != user.team => Role::GatewayUser,
-        None => user.role,
+    let mut groups = BTreeSet::new();
+    let mut own_keys = BTreeSet::new();
+    for row in rows {
+        let group = row.bytes("id")?;
+        let name = match row.optional_text("name")? {
+            Some(name) => name,
+            None => link_group(tx, directory, group).await?.name,
+        };
+        groups.insert(group);
+        own_keys.extend(keys(row.optional_text("external_id")?.as_deref(), &name).map(str::to_owned));
+    }
+    let roles = directory.roles.iter().filter(|it| directory.can_grant(it.role) && own_keys.contains(&it.group));
+    // Only an admin can change a role that no group assigns.
+    let sets_role = !directory.roles.is_empty() && directory.can_grant(user.role);
+    let report = Report {
+        groups: directory.teams.is_some().then_some(groups),
+        role: sets_role.then(|| roles.clone().next().map_or(Role::GatewayUser, |highest| highest.role)),
+        lead_teams: roles.filter_map(|role| role.team.clone()).collect(),
+        is_repeated,
     };
-    let settings = tenants::owner::OwnerSettings { role, team, ..user.settings.clone() };
-    user_row::save(tx, directory, &user, &Owner { settings, ..user.clone() }).await?;
-    if directory.teams.is_some() { set_teams(tx, id, &teams).await } else { Ok(()) }
-}
-
-/// Returns the role that `groups` assign, or `None` if the `current` role is one that only an admin can change.
-fn mapped_role(directory: &ScimDirectory, groups: &[Group], current: Role) -> Option<Role> {
-    let is_member = |key: &String| groups.iter().flat_map(Group::keys).any(|own| own == key);
-    let highest = directory.roles.iter().find(|(key, role)| directory.can_grant(*role) && is_member(key));
-    directory.can_grant(current).then(|| highest.map_or(Role::GatewayUser, |(_, role)| *role))
-}
-
-async fn groups(tx: &mut DbTransaction, member: [u8; 16]) -> Result<Vec<Group>, StoreError> {
-    let query = sql("SELECT attributes, external_id FROM scim_resources \
-                     WHERE id IN (SELECT group_id FROM scim_members WHERE member_id = $1) ORDER BY lowercase_name");
-    let mut groups = Vec::new();
-    for row in tx.fetch_all(query.bind(member)).await? {
-        let attributes: Value = serde_json::from_str(&row.text("attributes")?).unwrap_or_default();
-        let name = attributes["displayName"].as_str().unwrap_or_default().to_owned();
-        groups.push(Group { name, external_id: row.optional_text("external_id")? });
+    if place(tx, id, &report, &directory.actor())
+        .await?
+        .is_some_and(|new| (new.team, new.role) != (user.team, user.role))
+    {
+        // Tokens that were issued earlier must not undo the change.
+        let cutoff = sql("UPDATE users SET claims_after = $2 WHERE id = $1").bind(id);
+        tx.run(cutoff.bind(cluster_wall_us() / 1_000_000 + 1)).await?;
     }
-    Ok(groups)
-}
-
-/// Returns the existing teams that `groups` map to, without duplicates.
-async fn teams(tx: &mut DbTransaction, directory: &ScimDirectory, groups: &[Group]) -> Result<Vec<TeamId>, StoreError> {
-    let mut teams = Vec::new();
-    let Some(names) = &directory.teams else { return Ok(teams) };
-    for group in groups {
-        let name = group.keys().find_map(|key| names.get(key)).unwrap_or(&group.name);
-        let Some(row) = team_names::find(tx, name).await? else { continue };
-        let team = row.id("id")?;
-        if row.optional_unsigned("disabled_at")?.is_none() && !teams.contains(&team) {
-            teams.push(team);
-        }
-    }
-    Ok(teams)
+    Ok(())
 }

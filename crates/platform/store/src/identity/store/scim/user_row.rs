@@ -2,14 +2,13 @@
 //!
 //! An admin's update validates the whole user. It would reject the deactivation of a user whose team was deleted.
 
-use crate::audit::{self, Target};
+use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
-use crate::identity::scim::ScimDirectory;
 use crate::identity::store::{outbox, owners};
 use crate::role::Role;
-use base::clock::{cluster_wall_us, wall_us};
+use base::clock::wall_us;
 use ledger::model::{ScopeKind, UserId};
 use serde_json::json;
 use tenants::owner::Owner;
@@ -23,28 +22,18 @@ pub(super) async fn lock(tx: &mut DbTransaction, user: UserId) -> Result<Owner, 
 }
 
 /// Stores and audits the differences between a locked user's `old` and `new` state.
-pub(super) async fn save(
-    tx: &mut DbTransaction,
-    directory: &ScimDirectory,
-    old: &Owner,
-    new: &Owner,
-) -> Result<(), StoreError> {
+pub(super) async fn save(tx: &mut DbTransaction, actor: &Actor, old: &Owner, new: &Owner) -> Result<(), StoreError> {
     if old == new {
         return Ok(());
     }
-    // Tokens that were issued earlier must not undo the change.
-    let claims_after = (new.role != old.role || new.team != old.team).then(|| cluster_wall_us() / 1_000_000 + 1);
-    let update = sql("UPDATE users SET email = $2, email_set_by = $3, role = $4, team_id = $5, suspended_at = $6, \
-         admin_settings = $7, updated_at = $8, claims_after = coalesce($9, claims_after) WHERE id = $1")
+    let update = sql("UPDATE users SET email = $2, email_set_by = $3, suspended_at = $4, admin_settings = $5, \
+                      updated_at = $6 WHERE id = $1")
     .bind(new.scope.id)
     .bind(new.email.as_deref())
     .bind(new.email_set_by.map(Role::as_str))
-    .bind(new.role.as_str())
-    .bind(new.team)
     .bind(new.suspended_at)
     .bind(new.admin_settings.encode().as_str())
-    .bind(wall_us())
-    .bind(claims_after);
+    .bind(wall_us());
     tx.run(update).await?;
     outbox::increment_version(tx, new.scope).await?;
     let fields = |user: &Owner| {
@@ -53,5 +42,5 @@ pub(super) async fn save(
     };
     let target = Target { kind: "user", id: &hex::encode(new.scope.id), name: &new.name };
     let detail = audit::with_before(fields(new), &fields(old));
-    audit::record_event(tx, &directory.actor(), "user.update", target, &detail).await
+    audit::record_event(tx, actor, "user.update", target, &detail).await
 }
