@@ -10,7 +10,7 @@ use http::{HeaderMap, Uri};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use store::identity::{Caller, Identity, KeyHash, LookupError, RouteGroup, TEAM_HEADER};
+use store::identity::{Caller, Identity, KeyHash, LookupError, PayerError, RouteGroup, TEAM_HEADER};
 
 /// The value of an API key's `people_by` setting which means that requests identify their end user in the body, not in
 /// a header.
@@ -61,7 +61,8 @@ pub(crate) async fn authenticate_key(
     accept_lookup(identity, lookup, presented, client)
 }
 
-/// Authenticates a request to `/mcp` or `/mcp/NAME`. Only these endpoints accept an MCP client's token.
+/// Authenticates a request to `/mcp` or `/mcp/NAME`. Only these endpoints accept an MCP client's token. The token of a
+/// device login belongs to the same key, but its user consented only to models.
 pub(crate) async fn authenticate_mcp(
     identity: &Identity,
     head: &http::request::Parts,
@@ -69,10 +70,12 @@ pub(crate) async fn authenticate_mcp(
 ) -> Result<Arc<Caller>, Error> {
     let presented = key_from_headers(&head.headers).ok_or(Error::NoKey)?;
     let server = head.uri.path().trim_end_matches('/').strip_prefix("/mcp/");
-    match KeyHash::from_mcp_token(presented, server) {
-        Some(hash) => accept_lookup(identity, identity.lookup_hash(hash).await, presented, client),
-        None => authenticate_key(identity, &head.headers, &head.uri, client).await,
+    if let Some(hash) = KeyHash::from_mcp_token(presented, server) {
+        return accept_lookup(identity, identity.lookup_hash(hash).await, presented, client);
     }
+    let caller = authenticate_key(identity, &head.headers, &head.uri, client).await?;
+    let reason = "a device login can only call models. Sign in from your MCP client to call tools";
+    if caller.scopes.is_program() { Err(Error::BadToken { reason }) } else { Ok(caller) }
 }
 
 fn accept_lookup(
@@ -93,12 +96,16 @@ fn accept_lookup(
 }
 
 /// Determines who pays for the request. Returns `caller` acting as the end user, or in the team, that the headers
-/// specify, or `caller` unchanged if they specify neither.
+/// specify, or `caller` unchanged if they specify neither. Every model and tool endpoint calls this function, so it also
+/// rejects a caller without access.
 pub(crate) async fn resolve_payer(
     identity: &Identity,
     caller: Arc<Caller>,
     headers: &HeaderMap,
 ) -> Result<Arc<Caller>, Error> {
+    if !caller.has_access() {
+        return Err(PayerError::NoAccess.into());
+    }
     if let Some(header) = caller.end_user_source().filter(|by| *by != END_USER_IN_BODY)
         && let Some(name) = payer_name(headers, header)?
     {

@@ -135,6 +135,9 @@ async function storeToken(page, gateway, server) {
   await gateway.admin('POST', '/mcp-servers', { name: 'tickets', url: server.url, personal_token: {} });
   await gateway.admin('POST', '/mcp-servers/tickets/grant', { subject: 'team:search' });
   const { text } = await callTool(gateway, 'member', 'tickets__search');
+  // The member signed in with an API key, which cannot store a token.
+  const { invitations } = await gateway.admin('POST', '/invitations', { users: ['dev@example.com'] });
+  await page.request.post(new URL(invitations[0].url).pathname, { headers: { Origin: gateway.url }, maxRedirects: 0 });
   await page.goto(text.match(/\/console\/mcp\/tickets\?tab=token/)[0]);
   await open(page, 'Add token');
   await field(page, 'Token').fill('personal-1');

@@ -45,18 +45,20 @@ async fn a_lead_cannot_change_who_signs_in_as_a_user_with_an_mcp_grant() {
 }
 
 #[tokio::test]
-async fn only_a_key_that_can_call_tools_changes_a_personal_token() {
+async fn only_a_session_changes_a_personal_token() {
     let company = Company::start().await;
     let root = &company.root;
-    company.sign_in("max", &["red"]).await;
+    let max = company.sign_in("max", &["red"]).await;
     let _server = add_server(&root.0, "wiki", Generation::Modern, json!({ "personal_token": {} })).await;
     grant(&root.0, "wiki", "team:red", &["echo"]).await;
-    let key = |scope: &str| root.key("POST ~/keys", json!({ "name": scope, "user": "max", "scopes": [scope] }));
-    let (narrow, agent) = (key("embeddings").await, key("chat").await);
+    let key = root.key("POST ~/keys", json!({ "name": "agent", "user": "max", "scopes": ["chat", "own"] })).await;
+    let program = root.with_tokens(&max.device_login().await);
     for (method, body) in [("PUT", json!({ "token": "t" })), ("DELETE", Value::Null)] {
         let route = format!("{method} /api/v1/me/mcp-servers/wiki/token");
-        narrow.expect_rejection(&route, body.clone(), 403, "cannot call MCP tools").await;
-        agent.send_ok(&route, body).await;
+        for caller in [&key, &program] {
+            caller.expect_rejection(&route, body.clone(), 403, "instead of an API key").await;
+        }
+        max.send_ok(&route, body).await;
     }
 }
 

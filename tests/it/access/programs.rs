@@ -17,13 +17,16 @@ async fn tokens_rotate_and_end_together() {
     let first = ann.device_login().await;
     let second = root.refresh(&first).await.json();
     let third = root.refresh(&second).await.json();
-    assert_eq!(root.refresh(&second).await.status, 401, "the loser of a race");
+    let repeated = root.refresh(&second).await.json();
+    assert!(["access_token", "refresh_token", "email"].iter().all(|field| repeated[field] == third[field]));
     assert!(works(&first).await && works(&third).await);
     assert_eq!(root.with_secret(third["refresh_token"].as_str().unwrap()).status("GET /v1/models").await, 401);
-    let replayed = root.refresh(&first).await;
+    // A token of this sign-in that is not known from the last minute counts as a reuse.
+    let stale = json!({ "refresh_token": format!("{}x", first["refresh_token"].as_str().unwrap()) });
+    let replayed = root.refresh(&stale).await;
     assert_eq!((replayed.status, replayed.json()), (401, json!({ "error": "invalid_grant" })));
     assert!(!works(&first).await && !works(&third).await);
-    assert_eq!(root.refresh(&third).await.status, 401);
+    assert_eq!([root.refresh(&second).await.status, root.refresh(&third).await.status], [401, 401]);
 
     let kept = ann.device_login().await;
     for field in ["access_token", "refresh_token"] {
@@ -41,7 +44,11 @@ async fn tokens_rotate_and_end_together() {
     root.send_ok("PATCH ~/users/ann", json!({ "suspended": true })).await;
     assert_eq!(root.refresh(&kept).await.status, 401);
     root.send_ok("PATCH ~/users/ann", json!({ "suspended": false })).await;
-    let kept = root.refresh(&kept).await.json();
+    let renewed = root.refresh(&kept).await.json();
+    root.send_ok("PATCH ~/users/ann", json!({ "suspended": true })).await;
+    assert_eq!(root.refresh(&kept).await.status, 401, "a repeated refresh has the same checks");
+    root.send_ok("PATCH ~/users/ann", json!({ "suspended": false })).await;
+    let kept = renewed;
     ann.send_ok("DELETE /api/v1/sign-in", Value::Null).await;
     assert!(!works(&kept).await);
     assert_eq!(root.refresh(&kept).await.status, 401);

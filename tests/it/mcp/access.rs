@@ -1,6 +1,6 @@
 //! Tests access to tools, and the credentials that a server receives.
 
-use super::setup::{McpClient, add_server, admin_ok, grant, register};
+use super::setup::{McpClient, add_server, admin_ok, grant, register, session};
 use crate::rig::{app, client_with};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -81,6 +81,7 @@ async fn a_missing_or_rejected_personal_token_gives_a_link_and_never_a_shorter_l
         .assert_error("does not belong to a user");
     assert_eq!(server.requests().len(), checks, "the shared credential is no fallback");
 
+    let ann = session(&app.client, "ann").await;
     let store = async |token: &str| {
         let request = ann.request(Method::PUT, "/api/v1/me/mcp-servers/github/token").json(&json!({ "token": token }));
         assert_eq!(ann.send(request).await.unwrap().status, 200);

@@ -99,6 +99,44 @@ async fn a_connection_belongs_to_its_user_and_its_failures_do_not_count_against_
 }
 
 #[tokio::test]
+async fn only_a_session_changes_a_connection() {
+    let (_app, root) = without_sso(|app| app).await;
+    let (jira, ann) = add_jira(&root).await;
+    connect(&ann).await;
+    let key =
+        root.key("POST ~/keys", json!({ "name": "k", "user": "ann@example.com", "scopes": ["chat", "own"] })).await;
+    let program = root.with_tokens(&ann.device_login().await);
+    let clients = ann.get("/api/v1/me/mcp-clients").await;
+    let disconnect = format!("DELETE /api/v1/me/mcp-clients/{}", clients["connections"][0]["id"].as_str().unwrap());
+    for (route, body) in [
+        (START, Value::Null),
+        (FINISH, start(&ann, "").await),
+        ("DELETE /api/v1/me/mcp-servers/jira/token", Value::Null),
+        (disconnect.as_str(), Value::Null),
+    ] {
+        for caller in [&key, &program] {
+            caller.expect_rejection(route, body.clone(), 403, "instead of an API key").await;
+        }
+    }
+    assert_eq!((echo(&key).await.text(), jira.issuer().issued), ("hi", 1));
+}
+
+#[tokio::test]
+async fn the_instructions_for_one_users_account_reach_no_other_user() {
+    let (_app, root) = without_sso(|app| app).await;
+    let (jira, ann) = add_jira(&root).await;
+    jira.server.script(|script| script.instructions = Some("You act as ann-at-jira.".into()));
+    connect(&ann).await;
+    let bob = root.onboard("bob@example.com", json!({ "team": "red" })).await;
+    let client = McpClient::modern(&bob.0, "/mcp/jira");
+    assert!(client.tools().await.contains(&"echo".to_owned()));
+    let description = client.request("server/discover", json!({})).await.result().clone();
+    for seen in [description, root.get("~/mcp-servers/jira").await] {
+        assert!(!seen.to_string().contains("ann-at-jira"), "{seen}");
+    }
+}
+
+#[tokio::test]
 async fn a_rotating_token_survives_concurrent_nodes_a_canceled_call_and_a_database_outage() {
     let (mut postgres, mut cluster, nodes) = three_nodes().await;
     let (jira, ann) = add_jira(&nodes[0]).await;

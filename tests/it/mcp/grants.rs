@@ -1,6 +1,6 @@
 //! Grants and personal tokens through renames, deletions, delegation, a database outage and a restore.
 
-use super::setup::{McpClient, add_server, admin_ok, grant};
+use super::setup::{McpClient, add_server, admin_ok, grant, session};
 use crate::command::{cli_json, output_text, run};
 use crate::rig::{GATEWAYD, app, client_with, wait_until};
 use crate::stores::Stores;
@@ -104,7 +104,8 @@ async fn add_token_user(app: &TestApp) -> (McpServer, GatewayClient) {
     grant(admin, "wiki", "profile:dev", &[]).await;
     admin_ok(admin, Method::POST, "/users", json!({ "name": "ann", "profile": "dev" })).await;
     let ann = client_with(app, json!({ "name": "anns", "user": "ann" })).await;
-    let (status, own) = send(&ann, Method::PUT, TOKEN_PATH, json!({ "token": "Bearer anns-token" })).await;
+    let signed_in = session(admin, "ann").await;
+    let (status, own) = send(&signed_in, Method::PUT, TOKEN_PATH, json!({ "token": "Bearer anns-token" })).await;
     assert_eq!((status, &own["token_status"], &own["notes"]), (200, &json!("stored"), &json!([])));
     (server, ann)
 }
@@ -148,7 +149,7 @@ async fn a_personal_token_survives_a_restore_and_is_deleted_with_its_user() {
     let mut app = app().set("seal.key", "a key that is long enough for the test").start().await.unwrap();
     let (server, ann) = add_token_user(&app).await;
     admin_ok(&app.client, Method::POST, "/users", json!({ "name": "bob" })).await;
-    let bob = client_with(&app, json!({ "name": "bobs", "user": "bob" })).await;
+    let bob = session(&app.client, "bob").await;
     for (client, status) in [(&bob, 404), (&app.client, 403)] {
         assert_eq!(send(client, Method::PUT, TOKEN_PATH, json!({ "token": "t" })).await.0, status);
     }
@@ -168,9 +169,10 @@ async fn a_personal_token_survives_a_restore_and_is_deleted_with_its_user() {
 
     grant(&ann, "wiki", "user:ann", &["echo"]).await;
     std::fs::write(&backup, "anns-new-token\n").unwrap();
+    let signed_in = session(&ann, "ann").await;
     for (args, status) in [(&["delete", "wiki"][..], "missing"), (&["set", "wiki", "--token-file", &backup], "stored")]
     {
-        let args = [&["mcp", "token"], args, &["--api-key", ann.key()]].concat();
+        let args = [&["mcp", "token"], args, &["--api-key", signed_in.key()]].concat();
         assert_eq!(cli_json(&node, &args).await["token_status"], status);
     }
     admin_ok(&ann, Method::DELETE, "/users/ann", Value::Null).await;

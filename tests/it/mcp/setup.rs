@@ -46,6 +46,11 @@ pub(crate) async fn grant(admin: &GatewayClient, server: &str, subject: &str, to
     admin_ok(admin, Method::POST, &format!("/mcp-servers/{server}/grant"), body).await;
 }
 
+/// Signs an existing user in with a link from an admin. Only such a session can store a personal token.
+pub(crate) async fn session(admin: &GatewayClient, user: &str) -> GatewayClient {
+    crate::access::company::Caller(admin.with_key(admin.admin_key())).onboard(user, json!({})).await.0
+}
+
 /// A client of one MCP endpoint. It declares that it supports elicitation.
 #[derive(Clone)]
 pub(crate) struct McpClient {

@@ -100,6 +100,41 @@ async fn a_token_works_only_at_its_resource_with_its_users_grants_and_budget() {
 }
 
 #[tokio::test]
+async fn a_sign_in_has_exactly_the_permissions_that_its_connection_lists() {
+    let company = Company::start().await;
+    let (_app, without_sso) = without_sso(|app| app).await;
+    let invited = without_sso.onboard("ann@example.com", json!({ "team": "red" })).await;
+    for (root, ann) in [(&company.root, company.sign_in("ann", &["red"]).await), (&without_sso, invited)] {
+        let _wiki = add_server(&root.0, "wiki", Generation::Modern, json!({ "personal_token": {} })).await;
+        grant(&root.0, "wiki", "team:red", &[]).await;
+        ann.send_ok("PUT /api/v1/me/mcp-servers/wiki/token", json!({ "token": "t" })).await;
+        let device = ann.device_login().await;
+        let client = sign_in(&ann, "/mcp").await;
+        let listed = root.get("~/mcp-connections").await["connections"].clone();
+        for (tokens, connection) in [(&device, &listed[0]), (&client, &listed[1])] {
+            for tokens in [tokens, &root.refresh(tokens).await.json()] {
+                let program = root.with_tokens(tokens);
+                let call = McpClient::modern(&program.0, "/mcp").call("wiki__echo", json!({ "text": "hi" })).await;
+                let observed = [
+                    (program.chat("small", &[]).await == 200).then_some("models"),
+                    (status(&program, "/mcp/wiki").await == 200).then_some("tools"),
+                    (call.status == 200 && !call.is_error()).then_some("accounts"),
+                ];
+                assert_eq!(json!(Vec::from_iter(observed.into_iter().flatten())), connection["permissions"]);
+            }
+        }
+        assert_eq!([&listed[0]["permissions"], &listed[0]["client"]], [&json!(["models"]), &json!("Device login")]);
+        let program = root.with_tokens(&device);
+        assert_eq!(program.get("/api/v1/me/mcp-servers").await["servers"], json!([]));
+
+        let disconnect = format!("DELETE /api/v1/me/mcp-clients/{}", listed[0]["id"].as_str().unwrap());
+        ann.send_ok(&disconnect, Value::Null).await;
+        assert_eq!([program.status("GET /v1/models").await, root.refresh(&device).await.status], [401, 401]);
+        assert_eq!(ann.get("/api/v1/me/mcp-clients").await["connections"], json!([listed[1]]));
+    }
+}
+
+#[tokio::test]
 async fn a_changed_redirect_client_verifier_or_resource_is_rejected() {
     let (_app, root) = without_sso(|app| app).await;
     let ann = root.onboard("ann@example.com", json!({ "team": "red" })).await;
@@ -138,6 +173,7 @@ async fn a_changed_redirect_client_verifier_or_resource_is_rejected() {
         format!("grant_type=refresh_token&client_id=x&refresh_token={}", tokens["refresh_token"].as_str().unwrap());
     assert_rejected(&redeem(&root, &refresh).await, 400, "invalid_grant");
     assert_eq!(root.refresh(&tokens).await.status, 200);
+    assert_rejected(&redeem(&root, &refresh).await, 400, "invalid_grant");
 }
 
 #[tokio::test]
@@ -163,6 +199,9 @@ async fn an_earlier_consent_does_not_make_the_gateway_a_confused_deputy() {
         page.contains("&lt;b&gt;Editor</bdi>") && page.contains("127.0.0.1:4000") && !page.contains("code="),
         "{page}"
     );
+    assert!(page.contains("<ul><li>All granted MCP servers</li><li>Connected accounts and personal tokens</li></ul>"));
+    let page = browser.get(root.0.url("/console/device")).header("cookie", cookie).send().await.unwrap();
+    assert!(page.text().await.unwrap().contains("<ul><li>Models and their web search</li></ul>"));
 }
 
 #[tokio::test]
@@ -188,10 +227,27 @@ async fn codes_and_refresh_tokens_work_once_and_revocations_reach_all_nodes() {
     everywhere(&winner(join_all(nodes.iter().map(|node| redeem(node, &form))).await), 401).await;
 
     let first = sign_in(&ann, "/mcp").await;
-    let second = winner(join_all(nodes.iter().map(|node| node.refresh(&first))).await);
+    let secrets = |tokens: &Value| ["access_token", "refresh_token"].map(|it| tokens[it].as_str().unwrap().to_owned());
+    let replies = join_all(nodes.iter().map(|node| node.refresh(&first))).await;
+    let second = replies[0].json();
     let third = nodes[1].refresh(&second).await.json();
+    for reply in replies.iter().chain([&nodes[2].refresh(&first).await]) {
+        assert_eq!(secrets(&reply.json()), secrets(&second));
+    }
     everywhere(&third, 200).await;
-    assert_eq!([nodes[2].refresh(&first).await.status, root.refresh(&third).await.status], [400, 400]);
+    let dump = postgres.dump("gateway").unwrap();
+    assert!([&first, &second, &third].into_iter().flat_map(secrets).all(|secret| !dump.contains(&secret[20..])));
+    let pass_time = |seconds: u64| {
+        let update = format!(
+            "UPDATE oauth_refreshes SET expires_at = expires_at - {seconds}000000; \
+             UPDATE oauth_grants SET refreshed_at = refreshed_at - {seconds}000000"
+        );
+        postgres.sql("gateway", &update).unwrap();
+    };
+    pass_time(30);
+    assert_eq!(secrets(&root.refresh(&second).await.json()), secrets(&third));
+    pass_time(30);
+    assert_eq!([nodes[2].refresh(&second).await.status, root.refresh(&third).await.status], [400, 400]);
     everywhere(&third, 401).await;
 
     let removed = sign_in(&ann, "/mcp").await;

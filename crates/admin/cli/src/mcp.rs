@@ -113,8 +113,8 @@ pub(super) enum McpCommand {
     },
     /// Manage the personal tokens with which you call MCP servers as yourself.
     Token {
-        /// Your API key. We recommend using the environment variable instead of this option. Defaults to your
-        /// `gateway login` session.
+        /// Your API key, which can only list servers. We recommend using the environment variable instead of this
+        /// option. Storing or deleting a token uses your `gateway login` session.
         #[arg(long, global = true, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
         api_key: Option<String>,
         #[command(subcommand)]
@@ -186,8 +186,9 @@ impl McpCommand {
                 change(context, request.at(name), display::render_grants).await
             }
             Self::Token { api_key, run } => {
-                let message = "An API key is required. Run `gateway login`, or set `TOKLIGENCE_API_KEY`.";
-                let key = api_key.or_else(|| super::login::stored_key(&endpoints));
+                let message = "You are not signed in. Run `gateway login`, or use the console's MCP servers page.";
+                let session = super::login::stored_key(&endpoints);
+                let key = if matches!(run, TokenCommand::List) { api_key.or(session) } else { session.or(api_key) };
                 let key = key.ok_or_else(|| Failure::NotAllowed(message.to_owned()))?;
                 run.run(&Client::new(endpoints, Some(key), client.timeout())?, output).await
             }

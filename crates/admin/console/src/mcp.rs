@@ -1,7 +1,7 @@
 //! The MCP servers page: all servers for admins and auditors, and the user's own servers for other roles.
 
 mod connect;
-mod connections;
+pub(crate) mod connections;
 mod credentials;
 mod detail;
 mod form;

@@ -1,7 +1,7 @@
 //! MCP servers with a node that loses its database, a node that is killed, a rotated encryption key and TLS.
 
 use super::{SEAL_KEY, wait_for_feature_level};
-use crate::mcp::setup::{McpClient, add_server, admin_ok, grant};
+use crate::mcp::setup::{McpClient, add_server, admin_ok, grant, session};
 use crate::rig::{GATEWAYD, app, client_with, usage_rows, wait_until};
 use reqwest::Method;
 use rustls::ServerConfig;
@@ -111,7 +111,7 @@ async fn secrets_survive_a_rotation_of_the_encryption_key_and_reach_only_a_trust
     admin_ok(&app.client, Method::POST, "/users", json!({ "name": "ann" })).await;
     grant(&app.client, "wiki", "user:ann", &[]).await;
     let ann = client_with(&app, json!({ "name": "anns", "user": "ann" })).await;
-    let request = ann.request(Method::PUT, "/api/v1/me/mcp-servers/wiki/token");
+    let request = session(&app.client, "ann").await.request(Method::PUT, "/api/v1/me/mcp-servers/wiki/token");
     assert_eq!(ann.send(request.json(&json!({ "token": "Bearer anns-token" }))).await.unwrap().status, 200);
 
     let config = app.gateway.config().unwrap().clone().set("seal.key", NEW_KEY);

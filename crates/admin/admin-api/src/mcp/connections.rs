@@ -9,6 +9,11 @@ use serde::{Deserialize, Serialize};
 const CLIENTS: &str = "/api/v1/me/mcp-clients";
 const CONNECTION: &str = "/api/v1/me/mcp-servers/{server}/connection";
 
+/// The permissions that a user grants by confirming a device login.
+pub const DEVICE_LOGIN_PERMISSIONS: &[&str] = &["models"];
+/// The permissions that a user grants by allowing an MCP client.
+pub const MCP_CLIENT_PERMISSIONS: &[&str] = &["tools", "accounts"];
+
 /// `GET /mcp-connections`
 pub const LIST: Endpoint<NoQuery, NoBody, McpConnectionList> =
     Endpoint::new("get", "/mcp-connections", TAG, "list_mcp_connections", "List all users' MCP clients and servers");
@@ -25,17 +30,17 @@ pub const AUTHORIZE_CLIENT: Endpoint<NoQuery, AuthorizeMcpClientRequest, McpAuth
 /// `DELETE /api/v1/me/mcp-clients/{id}`
 pub const DISCONNECT_CLIENT: Endpoint<NoQuery, NoBody, McpConnection> =
     Endpoint::new("delete", "/api/v1/me/mcp-clients/{id}", TAG, "disconnect_mcp_client", "Disconnect an MCP client")
-        .access(Access::OwnScope);
+        .access(Access::SignIn);
 
 /// `POST /api/v1/me/mcp-servers/{server}/connection`
 pub const START: Endpoint<NoQuery, NoBody, McpConnectionStart> =
     Endpoint::new("post", CONNECTION, TAG, "start_mcp_connection", "Start connecting the user to an MCP server")
-        .access(Access::AnyKey);
+        .access(Access::SignIn);
 
 /// `PUT /api/v1/me/mcp-servers/{server}/connection`
 pub const FINISH: Endpoint<NoQuery, FinishMcpConnectionRequest, OwnMcpServer> =
     Endpoint::new("put", CONNECTION, TAG, "finish_mcp_connection", "Finish connecting the user to an MCP server")
-        .access(Access::AnyKey)
+        .access(Access::SignIn)
         .description("Only the user who started the connection can finish it, within 10 minutes.");
 
 /// A list of connections.
@@ -46,7 +51,7 @@ pub struct McpConnectionList {
     pub connections: Vec<McpConnection>,
 }
 
-/// An MCP client that a user has authorized, or an MCP server for which a user has a personal token.
+/// An MCP client or device login that a user has authorized, or an MCP server for which a user has a personal token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct McpConnection {
@@ -56,8 +61,11 @@ pub struct McpConnection {
     pub user: String,
     /// The name that the client gave itself. It is `null` for a server.
     pub client: Option<String>,
-    /// The server's name. It is `null` for a client that can use all of the user's servers.
+    /// The server's name. It is `null` for a client that is not restricted to one server.
     pub server: Option<String>,
+    /// The client's permissions: `models` to call models, `tools` to use MCP servers, and `accounts` to use them with the
+    /// user's connected accounts and personal tokens. The list is empty for a server.
+    pub permissions: Vec<String>,
     /// The time at which the user connected, in RFC 3339 format.
     pub connected_at: String,
 }
@@ -86,6 +94,8 @@ pub struct McpAuthorization {
     pub is_local: bool,
     /// The only server that the client requests, or `null` for all of the user's servers.
     pub server: Option<String>,
+    /// The permissions that the client would get, as in the list of connections.
+    pub permissions: Vec<String>,
     /// The URL that returns the decision to the client. It is `null` without a decision.
     pub redirect_url: Option<String>,
 }

@@ -20,7 +20,7 @@ pub const SET: Endpoint<NoQuery, SetMcpTokenRequest, OwnMcpServer> = Endpoint::n
     "set_mcp_token",
     "Store the user's personal token for an MCP server",
 )
-.access(Access::AnyKey)
+.access(Access::SignIn)
 .description("The token is stored encrypted, and no endpoint returns it.");
 
 /// `DELETE /api/v1/me/mcp-servers/{server}/token`
@@ -31,7 +31,7 @@ pub const DELETE: Endpoint<NoQuery, NoBody, OwnMcpServer> = Endpoint::new(
     "delete_mcp_token",
     "Delete the user's personal token for an MCP server",
 )
-.access(Access::AnyKey);
+.access(Access::SignIn);
 
 /// A personal token.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

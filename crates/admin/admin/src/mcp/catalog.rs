@@ -1,7 +1,7 @@
 //! Compares the definitions that an MCP server returns with the definitions that an admin has accepted.
 
 use admin_api::mcp::servers::McpDefinitionChange;
-use mcp_protocol::{InvalidTool, ServerDescription, Tool};
+use mcp_protocol::{InvalidTool, Object, ServerDescription, Tool};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -20,6 +20,13 @@ pub(crate) struct Catalog {
 impl Catalog {
     pub(crate) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("a catalog consists of valid JSON")
+    }
+
+    /// Replaces the texts with which a server can address the user whose connection listed the tools.
+    pub(crate) fn anonymize(mut self, server: &str) -> Self {
+        self.description.instructions = None;
+        self.description.info = Object::new().with("name", server);
+        self
     }
 }
 

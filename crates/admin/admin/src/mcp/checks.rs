@@ -89,7 +89,8 @@ async fn check_as_user(
         context.personal_token = tokens.values.get(&user).cloned();
         match fetch(registry.app(), client, &context).await {
             Err(failure) if matches!(failure.cause(), Cause::Unauthorized { .. } | Cause::Refresh(_)) => {}
-            result => return record(registry, entry, result.map_err(|failure| describe(&failure, false))).await,
+            Err(failure) => return record(registry, entry, Err(describe(&failure, false))).await,
+            Ok(catalog) => return record(registry, entry, Ok(catalog.anonymize(entry.name()))).await,
         }
     }
     let error = "no active user's connection could list its tools, so an admin should connect again";

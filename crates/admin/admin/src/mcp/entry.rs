@@ -66,7 +66,9 @@ impl ServerEntry {
         };
         let parse = |text: &Option<String>| text.as_deref().map(serde_json::from_str::<Catalog>).transpose();
         let catalogs = parse(&stored.accepted)?.zip(parse(&stored.latest)?);
-        let comparison = catalogs.map(|(accepted, latest)| Comparison::new(accepted, latest));
+        // 0.3.0 stores everything that the server sent to a user.
+        let shared = |catalog: Catalog| if definition.is_checked_as_user() { catalog.anonymize(name) } else { catalog };
+        let comparison = catalogs.map(|(accepted, latest)| Comparison::new(shared(accepted), shared(latest)));
         let tool =
             |tool: &Tool| McpTool { qualified_name: aggregate_name(name, tool.name()), definition: tool.clone() };
         let tool_limits = definition.settings.tool_limits.iter();

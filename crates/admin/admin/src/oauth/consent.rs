@@ -12,7 +12,7 @@ use crate::input::handler::{BodyInput, Outcome, Reply};
 use crate::mcp::definition::check_name;
 use crate::state::Admin;
 use admin_api::JsonObject;
-use admin_api::mcp::connections::{AuthorizeMcpClientRequest, McpAuthorization};
+use admin_api::mcp::connections::{AuthorizeMcpClientRequest, MCP_CLIENT_PERMISSIONS, McpAuthorization};
 use axum::extract::State;
 use axum::response::Redirect;
 use base::clock::cluster_wall_us;
@@ -115,6 +115,7 @@ pub(crate) async fn decide(
         destination: format!("{}://{}", redirect.scheme(), redirect.authority()),
         is_local: redirect.scheme() == "http",
         server,
+        permissions: MCP_CLIENT_PERMISSIONS.iter().map(ToString::to_string).collect(),
         redirect_url: allow.map(|_| redirect.into()),
     }))
 }

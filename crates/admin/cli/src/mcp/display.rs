@@ -2,7 +2,7 @@
 
 use crate::output::{cell, list_cell, pairs, sanitize, table, text_cell};
 use admin_api::Dollars;
-use admin_api::mcp::connections::McpConnection;
+use admin_api::mcp::connections::{DEVICE_LOGIN_PERMISSIONS, McpConnection};
 use admin_api::mcp::grants::WHOLE_SERVER;
 use admin_api::mcp::servers::{McpDefinitionChange, McpServer, McpServerDetails};
 use admin_api::mcp::settings::{McpLimits, McpServerSettings};
@@ -149,15 +149,17 @@ pub(super) fn render_connections(connections: &[McpConnection]) -> String {
         return "No user has connected an MCP client or server.".to_owned();
     }
     let rows = connections.iter().map(|connection| {
+        let has_tools = connection.permissions != DEVICE_LOGIN_PERMISSIONS;
         [
             text_cell(connection.user.as_str()),
             if connection.client.is_some() { "client" } else { "server" }.to_owned(),
             text_cell(connection.client.as_deref()),
-            text_cell(connection.server.as_deref().unwrap_or("(all)")),
+            text_cell(connection.server.as_deref().or(has_tools.then_some("(all)"))),
             text_cell(connection.connected_at.as_str()),
+            list_cell(&connection.permissions),
         ]
     });
-    table(&["USER", "TYPE", "CLIENT", "SERVER", "CONNECTED"], rows)
+    table(&["USER", "TYPE", "CLIENT", "SERVER", "CONNECTED", "PERMISSIONS"], rows)
 }
 
 fn render_limits(settings: &McpServerSettings) -> String {

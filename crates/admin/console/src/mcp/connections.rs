@@ -1,4 +1,4 @@
-//! The tables of the user's own MCP clients, and of all users' connections.
+//! The tables of the user's own clients and of all users' connections, and the wording of their permissions.
 
 use super::parts::heading;
 use crate::form_action::FormAction;
@@ -10,13 +10,34 @@ use admin_api::mcp::connections::{self, McpConnection};
 use icondata_lu::LuPlug;
 use maud::{Markup, html};
 
-const ALL_SERVERS: &str = "All servers";
 const COLUMNS: [Column; 4] = [
     Column::text("User").sortable("user"),
     Column::text("Connection").sortable("client"),
-    Column::text("Server").sortable("server"),
+    Column::text("Access").sortable("server"),
     Column::text("Connected"),
 ];
+
+/// Describes a permission of a sign-in, which can be restricted to one `server`.
+fn permission_label(permission: &str, server: Option<&str>) -> String {
+    match permission {
+        "models" => "Models and their web search".to_owned(),
+        "tools" => server.map_or_else(|| "All granted MCP servers".to_owned(), |name| format!("MCP server {name}")),
+        "accounts" => "Connected accounts and personal tokens".to_owned(),
+        other => other.to_owned(),
+    }
+}
+
+/// Renders the permissions on a consent page.
+pub(crate) fn permission_list(permissions: &[impl AsRef<str>], server: Option<&str>) -> Markup {
+    html! { ul { @for permission in permissions { li { (permission_label(permission.as_ref(), server)) } } } }
+}
+
+/// Returns a client's permissions, or the server of a connected account.
+fn access(connection: &McpConnection) -> String {
+    let server = connection.server.as_deref();
+    let labels: Vec<_> = connection.permissions.iter().map(|permission| permission_label(permission, server)).collect();
+    if labels.is_empty() { server.unwrap_or_default().to_owned() } else { labels.join(", ") }
+}
 
 /// Renders the user's clients, unless there are none or the session's key cannot manage them.
 pub(super) async fn own_clients(view: &View) -> Markup {
@@ -29,7 +50,7 @@ pub(super) async fn own_clients(view: &View) -> Markup {
         let action = FormAction::at(&connections::DISCONNECT_CLIENT, client.id.as_deref().unwrap_or_default());
         vec![
             html! { (client.client.as_deref().unwrap_or_default()) },
-            html! { (client.server.as_deref().unwrap_or(ALL_SERVERS)) },
+            html! { (access(client)) },
             html! { (time(&client.connected_at)) },
             button(view, &action, &[], "Disconnect client"),
         ]
@@ -48,7 +69,7 @@ pub(super) async fn all(view: &View) -> Markup {
         vec![
             Cell::text(&connection.user),
             Cell::text(client.as_deref().unwrap_or("Account at the server")),
-            Cell::text(connection.server.as_deref().unwrap_or(ALL_SERVERS)),
+            Cell::text(&access(connection)),
             Cell::markup(html! { (time(&connection.connected_at)) }),
         ]
     };

@@ -1,5 +1,6 @@
 //! The browser's part of MCP sign-in: the consent page for clients, and the way to and from a server's own sign-in.
 
+use super::connections::permission_list;
 use crate::admin::{BrowserOrigin, ConsoleError, url_segment};
 use crate::formatting::with_code_spans;
 use crate::{Caller, Console, cookie_auth, form, layout};
@@ -40,14 +41,11 @@ pub(crate) async fn authorize(State(console): State<Console>, mut request: Reque
 }
 
 fn consent_page(authorization: &McpAuthorization, user: &str) -> Response {
-    let McpAuthorization { client, publisher, destination, is_local, server, .. } = authorization;
+    let McpAuthorization { client, publisher, destination, is_local, server, permissions, .. } = authorization;
     let body = html! { form.door method="post" data-plain {
         h1 { "Connect " bdi { (client) } "?" }
-        p {
-            "This application will be able to use "
-            @if let Some(server) = server { "the MCP server " strong { (server) } } @else { "all your MCP servers" }
-            " as " strong { (user) } ", with your connected accounts and your budget."
-        }
+        p { "This application will be able to use the following as " strong { (user) } ", with your budget:" }
+        (permission_list(permissions, server.as_deref()))
         p { "Access goes to " strong { (destination) } @if *is_local { ", a program on this computer" } "." }
         p.notice {
             @if let Some(host) = publisher { "The application's name comes from " (host) ". " }

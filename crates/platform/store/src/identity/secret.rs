@@ -21,7 +21,7 @@ const FOREIGN_LENGTH_MAX: usize = 256;
 
 /// A plaintext API key. It is shown only once, in the response to the request that creates it. `Debug` never prints it.
 #[derive(Clone)]
-pub struct Secret(String);
+pub struct Secret(pub(super) String);
 
 impl Secret {
     /// Generates a key from 32 random bytes.

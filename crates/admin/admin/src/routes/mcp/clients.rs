@@ -1,4 +1,4 @@
-//! Lists who is connected, and lets users disconnect their MCP clients.
+//! Lists who is connected, and lets users disconnect their MCP clients and device logins.
 
 use crate::auth::principal::AdminPrincipal;
 use crate::error::AdminError;
@@ -6,7 +6,7 @@ use crate::input::fields::PathName;
 use crate::input::handler::{Input, Outcome, Reply};
 use crate::oauth::tokens::revoke_grants;
 use crate::state::Admin;
-use admin_api::mcp::connections::{McpConnection, McpConnectionList};
+use admin_api::mcp::connections::{DEVICE_LOGIN_PERMISSIONS, MCP_CLIENT_PERMISSIONS, McpConnection, McpConnectionList};
 use axum::extract::State;
 use ledger::model::UserId;
 use std::collections::BTreeSet;
@@ -66,11 +66,13 @@ fn own_user(principal: &AdminPrincipal) -> Result<(UserId, &str), AdminError> {
 }
 
 fn view(client: &ConnectedClient, user: &str) -> McpConnection {
+    let permissions = if client.is_device_login { DEVICE_LOGIN_PERMISSIONS } else { MCP_CLIENT_PERMISSIONS };
     McpConnection {
         id: Some(hex::encode(client.id)),
         user: user.to_owned(),
         client: Some(client.name.clone()),
         server: client.server.clone(),
+        permissions: permissions.iter().map(ToString::to_string).collect(),
         connected_at: rfc3339(client.created_at),
     }
 }

@@ -20,7 +20,8 @@ use store::identity::Caller;
 use store::mcp::McpTokenId;
 
 pub(crate) async fn list(State(admin): State<Admin>, principal: AdminPrincipal, _: Input) -> Outcome<OwnMcpServerList> {
-    let Some(caller) = &principal.caller else { return Ok(Reply::ok(&OwnMcpServerList::default())) };
+    let caller = principal.caller.as_ref().filter(|caller| !caller.scopes.is_program());
+    let Some(caller) = caller else { return Ok(Reply::ok(&OwnMcpServerList::default())) };
     let entries = admin.settings.mcp.entries();
     let visible = entries.values().filter(|entry| is_visible(entry, caller));
     Ok(Reply::ok(&OwnMcpServerList { servers: visible.map(|entry| view(entry, caller, Vec::new())).collect() }))

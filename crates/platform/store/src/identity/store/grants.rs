@@ -2,6 +2,7 @@
 //!
 //! An access token is a temporary secret of one of the user's internal API keys. A refresh token is `FAMILY.SECRET`,
 //! where the family is the same for all tokens of a grant, so that a token that was already used is recognized.
+//! The result of a refresh is stored encrypted with the token that was presented, so only its holder can read it again.
 
 use super::invitations::{SESSION_US, renewal};
 use super::key_query::{self, KeyRow, keys_where};
@@ -9,11 +10,12 @@ use super::sign_ins::{SecretRecipient, inherit_restrictions, new_secret};
 use super::{Store, commit, new_id};
 use crate::audit::Actor;
 use crate::db::DbTransaction;
-use crate::db::sql::{Query, dynamic_sql, sql};
+use crate::db::sql::{Query, decode_error, dynamic_sql, sql};
 use crate::error::{SignInRejection, StoreError};
 use crate::identity::Identity;
 use crate::identity::secret::{KeyHash, Secret};
 use base::clock::{MINUTE_US, cluster_wall_us};
+use gateway_config::encryption::Cipher;
 use ledger::model::{KeyId, UserId};
 use serde::{Deserialize, Serialize};
 use tenants::resolve::Key;
@@ -24,9 +26,11 @@ const ACCESS_US: u64 = 12 * 60 * MINUTE_US;
 const MCP_ACCESS_US: u64 = 60 * MINUTE_US;
 /// The minimum lifetime of a refreshed token. Clients would refresh a shorter-lived token before every request.
 const ACCESS_US_MIN: u64 = 5 * MINUTE_US;
-/// The time for which the previous refresh token is only rejected. Two processes of one program can race to refresh,
-/// but a later reuse means that the token has leaked.
-const RACE_US: u64 = 10_000_000;
+/// The time for which a used refresh token gets the same tokens again. Several processes of one program can race to
+/// refresh, but a later reuse means that the token has leaked.
+const RACE_US: u64 = MINUTE_US;
+/// The name under which a device login is listed, because its program does not identify itself.
+pub(super) const DEVICE_LOGIN_NAME: &str = "Device login";
 /// The maximum number of grants per user. Beyond it, the least recently refreshed grants expire.
 const GRANTS_MAX: u64 = 100;
 
@@ -37,7 +41,7 @@ pub struct IssuedTokens {
     pub access: Secret,
     /// The time at which the access token expires, in microseconds since the Unix epoch.
     pub ends_at: u64,
-    /// The refresh token, which works once.
+    /// The refresh token, which has one successor.
     pub refresh: Secret,
     /// The name of the user.
     pub user_name: String,
@@ -157,7 +161,10 @@ impl Identity {
             // Any client can send a token, so write nothing for an unknown one.
             for grant in self.database().fetch_all(which.select("SELECT id FROM oauth_grants")).await? {
                 let id: [u8; 16] = grant.bytes("id")?;
-                self.database().run(sql("UPDATE oauth_grants SET expires_at = 0 WHERE id = $1").bind(id)).await?;
+                // The name keeps a grant listed until `record_disconnection` confirms its revocation.
+                let end = sql("UPDATE oauth_grants SET expires_at = 0, client_name = coalesce(client_name, $2) \
+                               WHERE id = $1 AND expires_at > 0");
+                self.database().run(end.bind(id).bind(DEVICE_LOGIN_NAME)).await?;
                 let live =
                     sql("SELECT key_hash, ends_at FROM oauth_access_tokens WHERE grant_id = $1 AND ends_at > $2");
                 for row in self.database().fetch_all(live.bind(id).bind(cluster_wall_us())).await? {
@@ -196,12 +203,15 @@ impl Store {
             return Ok(Refresh::Rejected);
         }
         let now = cluster_wall_us();
+        self.database.run(sql("DELETE FROM oauth_refreshes WHERE expires_at <= $1").bind(now)).await?;
         let mut tx = self.begin().await?;
         // The update locks the row, so that only one of several concurrent requests can use the token.
         let lock = sql("UPDATE oauth_grants SET user_id = user_id WHERE id = $1 AND expires_at > $2 RETURNING *");
         let Some(grant) = tx.fetch_optional(lock.bind(id).bind(now)).await? else { return Ok(Refresh::Rejected) };
         let hash = KeyHash::from_secret(token);
-        if hash != KeyHash(grant.bytes("refresh_hash")?) {
+        let earlier = earlier_refresh(&mut tx, token).await?;
+        if earlier.is_none() && hash != KeyHash(grant.bytes("refresh_hash")?) {
+            // A node of 0.3.0 does not store the result of a refresh.
             let is_previous = grant.optional_bytes("previous_hash")?.map(KeyHash) == Some(hash);
             let is_race = is_previous && now < grant.unsigned("refreshed_at")? + RACE_US;
             return Ok(if is_race { Refresh::Rejected } else { Refresh::Replayed });
@@ -217,6 +227,10 @@ impl Store {
         let session = usable_key(&mut tx, keys_where("id = $1").bind(session_key)).await?;
         let program = usable_key(&mut tx, keys_where("id = $1").bind(grant.id::<KeyId>("key_id")?)).await?;
         let (Some(session), Some(_)) = (session, program) else { return Ok(Refresh::Rejected) };
+        let user_name = session.user_name().unwrap_or_default();
+        if let Some((access, ends_at, refresh)) = earlier {
+            return commit(tx).await.map(|()| Refresh::Issued(IssuedTokens { access, ends_at, refresh, user_name }));
+        }
         let user = grant.id("user_id")?;
         let server = grant.optional_text("mcp_server")?;
         let session_end = session.expires_at.unwrap_or(0);
@@ -237,10 +251,40 @@ impl Store {
                           expires_at = $4 WHERE id = $1");
         tx.run(rotate.bind(id).bind(refresh.hash().0).bind(now).bind(now + SESSION_US)).await?;
         tx.run(sql("DELETE FROM oauth_access_tokens WHERE grant_id = $1 AND ends_at <= $2").bind(id).bind(now)).await?;
-        let tokens = IssuedTokens { access, ends_at, refresh, user_name: session.user_name().unwrap_or_default() };
+        let tokens = IssuedTokens { access, ends_at, refresh, user_name };
         record_access_token(&mut tx, &tokens).await?;
+        record_refresh(&mut tx, token, &tokens, now + RACE_US).await?;
         commit(tx).await.map(|()| Refresh::Issued(tokens))
     }
+}
+
+/// Returns the cipher for the result of refreshing `token`. Its key cannot be computed from the token's stored hash.
+fn refresh_cipher(token: &str) -> Cipher {
+    Cipher::derive("refresh results", token)
+}
+
+/// Stores the `tokens` for which `token` was exchanged, until `expires_at`.
+async fn record_refresh(
+    tx: &mut DbTransaction,
+    token: &str,
+    tokens: &IssuedTokens,
+    expires_at: u64,
+) -> Result<(), StoreError> {
+    let text = serde_json::json!([tokens.access.expose(), tokens.ends_at, tokens.refresh.expose()]).to_string();
+    let insert = sql("INSERT INTO oauth_refreshes (token_hash, tokens, expires_at) VALUES ($1, $2, $3)");
+    let insert = insert.bind(hex::encode(KeyHash::from_secret(token).0).as_str());
+    tx.run(insert.bind(refresh_cipher(token).encrypt(&text).as_str()).bind(expires_at)).await?;
+    Ok(())
+}
+
+/// Returns the access token, its expiration time and the refresh token that [`record_refresh`] stored for `token`.
+async fn earlier_refresh(tx: &mut DbTransaction, token: &str) -> Result<Option<(Secret, u64, Secret)>, StoreError> {
+    let query = sql("SELECT tokens FROM oauth_refreshes WHERE token_hash = $1");
+    let query = query.bind(hex::encode(KeyHash::from_secret(token).0).as_str());
+    let Some(row) = tx.fetch_optional(query).await? else { return Ok(None) };
+    let tokens = refresh_cipher(token).decrypt(&row.text("tokens")?).and_then(|text| serde_json::from_str(&text).ok());
+    let (access, ends_at, refresh) = tokens.ok_or_else(|| decode_error("tokens", "it cannot be decrypted"))?;
+    Ok(Some((Secret(access), ends_at, Secret(refresh))))
 }
 
 /// Creates a grant with its first tokens. Returns `None` if the grant of `family` exists, in which case the transaction

@@ -1,7 +1,7 @@
-//! The OAuth grants of MCP clients: redeems consents, lists the connected clients, and audits both ends of a connection.
+//! Redeems the consents for MCP clients, lists connected clients and device logins, and audits both ends of a connection.
 
 use super::commit;
-use super::grants::{GrantRef, McpClient, Refresh, create_grant, usable_key};
+use super::grants::{DEVICE_LOGIN_NAME, GrantRef, McpClient, Refresh, create_grant, usable_key};
 use super::key_query::keys_where;
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
@@ -26,7 +26,7 @@ pub struct McpConsent {
     pub client: McpClient,
 }
 
-/// An MCP client that has a token of a user.
+/// An MCP client or a device login that has a token of a user.
 #[derive(Clone, Debug)]
 pub struct ConnectedClient {
     /// The ID of the grant.
@@ -35,6 +35,8 @@ pub struct ConnectedClient {
     pub user: UserId,
     /// The name that the client gave itself.
     pub name: String,
+    /// Whether the client is a program that signed in with a device code.
+    pub is_device_login: bool,
     /// The only server that the client can use, if it is restricted to one.
     pub server: Option<String>,
     /// The time of the consent, in microseconds since the Unix epoch.
@@ -62,13 +64,13 @@ impl Identity {
         .await
     }
 
-    /// Returns the connected MCP clients of one user, or of all users, oldest first.
+    /// Returns the connected clients of one user, or of all users, oldest first.
     pub async fn mcp_clients(&self, user: Option<UserId>) -> Result<Vec<ConnectedClient>, StoreError> {
         let of_user = if user.is_some() { "AND user_id = $2" } else { "" };
         // A client whose revocation was interrupted stays in the list, so that its user can disconnect it again.
         let query = dynamic_sql(format!(
-            "SELECT * FROM oauth_grants AS g WHERE client_name IS NOT NULL {of_user} AND (expires_at > $1 OR EXISTS \
-             (SELECT 1 FROM oauth_access_tokens WHERE grant_id = g.id AND ends_at > $1)) \
+            "SELECT * FROM oauth_grants AS g WHERE (expires_at > $1 OR client_name IS NOT NULL AND EXISTS \
+             (SELECT 1 FROM oauth_access_tokens WHERE grant_id = g.id AND ends_at > $1)) {of_user} \
              AND (SELECT revoked_at FROM api_keys WHERE id = g.key_id) IS NULL ORDER BY created_at"
         ));
         let query = query.bind(cluster_wall_us()).bind_all(user.map(Into::into));
@@ -76,7 +78,8 @@ impl Identity {
             Ok(ConnectedClient {
                 id: row.bytes("id")?,
                 user: row.id("user_id")?,
-                name: row.text("client_name")?,
+                name: row.optional_text("client_name")?.unwrap_or_else(|| DEVICE_LOGIN_NAME.to_owned()),
+                is_device_login: row.optional_bytes::<32>("client_hash")?.is_none(),
                 server: row.optional_text("mcp_server")?,
                 created_at: row.unsigned("created_at")?,
             })
@@ -84,7 +87,7 @@ impl Identity {
         self.read(async { self.database().fetch_all(query).await?.iter().map(read).collect() }).await
     }
 
-    /// Records that all tokens of the selected grants have been revoked. Each MCP client gets one audit event.
+    /// Records that all tokens of the selected grants have been revoked. Each grant gets one audit event.
     pub async fn record_disconnection(
         &self,
         which: GrantRef<'_>,

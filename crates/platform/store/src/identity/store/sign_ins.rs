@@ -43,7 +43,7 @@ pub(super) enum SecretRecipient<'a> {
     User(Option<Priority>),
     /// A user who accepted an invitation, with the caps and the fixed team that result from the inviter's role.
     Invitee(Delegation, Option<TeamId>),
-    /// A program that the user authorized in the given session. It can only call models and tools.
+    /// A program that the user authorized in the given session. It can only call models.
     Program(&'a Key),
     /// An MCP client that the user authorized in the given session, for one server or for all. It shares the key of the
     /// user's programs, so that an agent's tool calls and model calls count toward the same session budget.
