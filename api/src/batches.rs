@@ -49,7 +49,8 @@ pub fn authenticate_mcp<'a>(
 ) -> BoxFuture<'a, Result<Arc<Caller>, Error>> {
     Box::pin(async move {
         let caller = credential::authenticate_mcp(&app.identity, head, client).await?;
-        credential::check_address(credential::resolve_payer(&app.identity, caller, &head.headers).await?, client)
+        let caller = credential::resolve_payer(&app.identity, caller, &head.headers).await?;
+        credential::check_address(app.identity.with_shared_end_user(caller).await?, client)
     })
 }
 

@@ -1,6 +1,7 @@
 """Rolls a gateway out from an empty node, in Chromium and with the real Claude Code, Codex and Gemini CLI: an invited
 lead, an invited developer, the setups copied from Connect, an exhausted budget, a request, an approval and a continued
-run. It runs once without SSO and once with it. Usage: rollout.py BINARIES NODE_MODULES_PARENT"""
+run. It runs once without SSO and once with it. A third company adds SSO and SCIM after its lead has invited everyone.
+Usage: rollout.py BINARIES NODE_MODULES_PARENT"""
 
 from __future__ import annotations
 
@@ -19,13 +20,14 @@ from pathlib import Path
 import pexpect
 import pyte
 from agents import MODELS, PATIENCE_S, PROMPT
-from harness import nodes, ports
+from harness import client, nodes, ports
 from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
 from standins import LAST_WORDS, StandIn
 
 SERVED = ("claude-sonnet-5-5", "gpt", "gemini-3.5-pro")
 DOLLAR = 1_000_000_000
 DEVELOPER = "ann@example.com"
+SCIM_TOKEN = "scim-token-0123456789abcdef0123456789"
 ENTER, UP = "\r", "\x1b[A"
 # The arguments that make each agent run one task without asking questions.
 ONE_TASK = {
@@ -114,8 +116,8 @@ def press(place: Page | Locator, name: str) -> None:
     place.locator(":is(a, button):visible").filter(has_text=re.compile(rf"^\s*{name}\s*$")).first.click()
 
 
-def invite(page: Page, address: str, fields: dict[str, str], role: str | None = None) -> str:
-    page.goto("/console/users")
+def invite(page: Page, address: str, fields: dict[str, str], role: str | None = None, start: str = "users") -> str:
+    page.goto(f"/console/{start}")
     press(page, "Invite users")
     dialog = page.get_by_role("dialog")
     for label, value in {"Email addresses": address, **fields}.items():
@@ -128,15 +130,19 @@ def invite(page: Page, address: str, fields: dict[str, str], role: str | None = 
     return link
 
 
+def sign_in_with_sso(page: Page, name: str) -> None:
+    press(page, "Sign in with company")
+    page.locator("[name=login]").fill(name)
+    page.locator("[name=password]").fill("any")
+    press(page, "Sign-in")
+    press(page, "Continue")
+
+
 def join(browser: Browser, node: nodes.Node, link: str, sso_name: str | None) -> Page:
     page = browser.new_context(base_url=node.url).new_page()
     page.goto(link)
     if sso_name:
-        press(page, "Sign in with company")
-        page.locator("[name=login]").fill(sso_name)
-        page.locator("[name=password]").fill("any")
-        press(page, "Sign-in")
-        press(page, "Continue")
+        sign_in_with_sso(page, sso_name)
     else:
         press(page, "Accept invitation")
     expect(page.locator(".account")).to_be_visible()
@@ -166,20 +172,24 @@ def sign_in_claude(laptop: Laptop, page: Page) -> Terminal:
     return terminal
 
 
-def connect_with_key(laptop: Laptop, page: Page) -> dict[str, str]:
-    """Creates a key and pastes each setup. Returns the commands, by client or purpose."""
+def create_key(page: Page, name: str) -> Locator:
     page.goto("/console/me")
     press(page, "Create key")
-    page.get_by_role("dialog").get_by_label("Name").fill("laptop")
+    page.get_by_role("dialog").get_by_label("Name").fill(name)
     press(page.get_by_role("dialog"), "Create key")
-    setup = page.locator(".new-key")
+    return page.locator(".new-key")
+
+
+def connect_with_key(laptop: Laptop, page: Page) -> dict[str, str]:
+    """Creates a key and pastes each setup. Returns the commands, by client or purpose."""
+    setup = create_key(page, "laptop")
     laptop.save(setup, "key settings")
     assert "Added" in (added := laptop.run(copied(setup, "MCP command"))), added
     commands = {"Claude Code": copied(setup, "start command") + ONE_TASK["Claude Code"]}
-    for client in ("Codex", "Gemini CLI"):
-        press(setup, client)
-        laptop.save(setup, f"{client} settings")
-        commands[client] = copied(setup, "start command") + ONE_TASK[client]
+    for agent in ("Codex", "Gemini CLI"):
+        press(setup, agent)
+        laptop.save(setup, f"{agent} settings")
+        commands[agent] = copied(setup, "start command") + ONE_TASK[agent]
     commands["status"] = copied(setup, "status line")
     press(setup, "curl")
     assert LAST_WORDS in (answer := laptop.run(copied(setup, "curl sample"))), answer
@@ -254,8 +264,8 @@ def roll_out(browser: Browser, node: nodes.Node, folder: Path, programs: Path, u
     terminal.child.terminate(force=True)
 
     commands = connect_with_key(with_key, developer)
-    for client in ONE_TASK:
-        with_key.finishes_task(commands[client])
+    for agent in ONE_TASK:
+        with_key.finishes_task(commands[agent])
     assert "Request more: http" in (line := with_key.run(commands["status"])), line
     spend(node, 20)
     assert "dialog=budget:user:" in (rejection := with_key.run(commands["Codex"])), rejection
@@ -263,6 +273,97 @@ def roll_out(browser: Browser, node: nodes.Node, folder: Path, programs: Path, u
     signed_in.finishes_task("claude" + ONE_TASK["Claude Code"])
     with_key.finishes_task(commands["Codex"])
     refresh_and_sign_out(signed_in, node, developer)
+
+
+def chat(node: nodes.Node, key: str) -> int:
+    body = {"model": "gpt", "messages": [{"role": "user", "content": "Say hello."}], "max_tokens": 16}
+    return client.send(node.address, "POST", "/v1/chat/completions", key, body).status
+
+
+def start_move(page: Page, address: str, team: str) -> None:
+    page.goto(f"/console/users/{address}?tab=settings&dialog=edit")
+    page.get_by_role("dialog").get_by_label("Team").fill(team)
+    press(page.get_by_role("dialog"), "Save")
+
+
+def invite_everyone(browser: Browser, node: nodes.Node) -> dict[str, str]:
+    """A department's lead invites into a subteam, moves Bo, and cancels a mistake. Returns the keys of Ann and Bo."""
+    for name, parent in (("engineering", None), ("search", "engineering"), ("ads", "engineering"), ("sales", None)):
+        node.admin("POST", "/teams", {"name": name, "parent": parent, "member_keys": 3})
+    admin = browser.new_context(base_url=node.url).new_page()
+    admin.goto("/console/users")
+    admin.get_by_label("Key").fill(nodes.ADMIN_KEY)
+    press(admin, "Sign in")
+    expect(admin.locator(".account")).to_be_visible()
+    lead = join(browser, node, invite(admin, "lena@example.com", {"Team": "engineering"}, "Team lead"), None)
+    links = {
+        name: invite(lead, f"{name}@example.com", {"Monthly budget": "100"}, start="teams/search?tab=members")
+        for name in ("ann", "bo", "cy", "typo")
+    }
+    keys = {name: copied(create_key(join(browser, node, links[name], None), name), "API key") for name in ("ann", "bo")}
+
+    lead.goto("/console/users")
+    pending = lead.get_by_label("Pending invitations").get_by_role("row")
+    press(pending.filter(has_text="typo@"), "Cancel invitation")
+    press(lead.locator(".confirmation"), "Cancel invitation")
+    expect(pending.filter(has_text="@example.com")).to_have_text([re.compile("cy@example.com.*search")])
+    start_move(lead, "bo@example.com", "ads")
+    expect(lead.locator(".access-facts")).to_contain_text("ads")
+    assert [chat(node, key) for key in keys.values()] == [200, 200]
+    start_move(admin, "bo@example.com", "sales")
+    expect(admin.locator(".confirmation li")).to_contain_text(["signed in", "bo"])
+    return keys
+
+
+def add_directory(browser: Browser, node: nodes.Node, keys: dict[str, str]) -> None:
+    """The directory provisions the invited users and one more. Everyone signs in with SSO, and then Ann leaves."""
+
+    def scim(method: str, path: str, body: dict[str, object]) -> str:
+        return str(json.loads(client.call(node.address, method, f"/scim/v2{path}", SCIM_TOKEN, body) or "{}").get("id"))
+
+    teams = {"lena": "engineering", "ann": "search", "bo": "ads", "cy": "search", "di": None}
+    invited = {user["email"]: user["id"] for user in node.admin("GET", "/users")["users"]}
+    ids = {}
+    for name in teams:
+        emails = [{"value": f"{name}@example.com", "primary": True}]
+        user = {"userName": f"{name}@example.com", "externalId": name, "emails": emails, "active": True}
+        ids[name] = scim("POST", "/Users", {"schemas": ["urn:ietf:params:scim:schemas:core:2.0:User"], **user})
+    for group, members in (("engineering", "lena ann bo cy"), ("search", "ann cy"), ("ads", "bo")):
+        body = {"displayName": group, "members": [{"value": ids[name]} for name in members.split()]}
+        scim("POST", "/Groups", {"schemas": ["urn:ietf:params:scim:schemas:core:2.0:Group"], **body})
+
+    pages = {name: browser.new_context(base_url=node.url).new_page() for name in teams}
+    for name, page in pages.items():
+        page.goto("/console/me")
+        sign_in_with_sso(page, name)
+        expect(page.locator(".account")).to_be_visible()
+        page.goto("/console/me")
+        expect(page.locator("main")).to_contain_text(f"team {teams[name]}" if teams[name] else "Ask a gateway admin")
+    expect(pages["lena"].locator(".account")).to_contain_text("Team lead")
+    expect(pages["cy"].locator("main")).to_contain_text("$100.00")
+    users = {user["email"]: user["id"] for user in node.admin("GET", "/users")["users"]}
+    assert users.pop("di@example.com") and users == invited, (users, invited)
+    assert node.admin("GET", "/invitations")["invitations"] == []
+    assert [chat(node, key) for key in keys.values()] == [200, 200]
+
+    leave = {"Operations": [{"op": "replace", "path": "active", "value": False}]}
+    scim("PATCH", f"/Users/{ids['ann']}", {"schemas": ["urn:ietf:params:scim:api:messages:2.0:PatchOp"], **leave})
+    node.wait_for(lambda: chat(node, keys["ann"]) == 401, 5)
+    assert chat(node, keys["bo"]) == 200
+
+
+def add_sso_later(browser: Browser, binaries: Path, tables: str, issuer: str) -> None:
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+        with nodes.serve(binaries, Path(folder), tables) as node:
+            set_prices(node)
+            keys = invite_everyone(browser, node)
+        with nodes.serve(binaries, Path(folder), f'{tables}{issuer}scim_token = "{SCIM_TOKEN}"\n') as node:
+            add_directory(browser, node, keys)
+
+
+def set_prices(node: nodes.Node) -> None:
+    for model in SERVED:
+        node.admin("PUT", f"/prices/{model}", {"input_nano_usd_per_1k": 10_000, "output_nano_usd_per_1k": 50_000})
 
 
 @contextlib.contextmanager
@@ -274,8 +375,8 @@ def identity_provider(packages: Path) -> Iterator[str]:
         try:
             assert provider.stdout and provider.stdout.readline().strip() == "ready"
             secret = json.dumps("a secret: with / signs+")
-            client = f'client_id = "tokligence"\nclient_secret = {secret}\ndomains = ["example.com"]\n'
-            yield f'[issuers.company]\nissuer = "http://127.0.0.1:{port}"\n{client}'
+            settings = f'client_id = "tokligence"\nclient_secret = {secret}\ndomains = ["example.com"]\n'
+            yield f'[issuers.company]\nissuer = "http://127.0.0.1:{port}"\n{settings}'
         finally:
             provider.kill()
 
@@ -296,12 +397,11 @@ def main() -> None:
                 tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder,
                 nodes.serve(binaries, Path(folder), tables + sso) as node,
             ):
-                for model in SERVED:
-                    node.admin(
-                        "PUT", f"/prices/{model}", {"input_nano_usd_per_1k": 10_000, "output_nano_usd_per_1k": 50_000}
-                    )
+                set_prices(node)
                 roll_out(browser, node, Path(folder), packages / "node_modules" / ".bin", uses_sso=bool(sso))
             print(f"ok   rollout {name}", flush=True)
+        add_sso_later(browser, binaries, tables, issuer)
+        print("ok   rollout with SSO and SCIM added later", flush=True)
 
 
 if __name__ == "__main__":

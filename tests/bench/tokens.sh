@@ -20,6 +20,9 @@ printf '[issuers.company]\nissuer = "http://127.0.0.1:%d"\naudiences = ["gateway
 start_gateway one
 declare -A SECRET CPU
 SECRET[token]=$(curl -fsS "http://127.0.0.1:$port/sign" -d '{"claims": {"sub": "ann", "name": "ann", "email": "ann@example.com"}}')
+curl -fsS "http://$GATEWAY/me" -H "Authorization: Bearer ${SECRET[token]}" >/dev/null
+curl -fsS "http://$GATEWAY/api/v1/admin/teams" -H "Authorization: Bearer $ADMIN_KEY" --json '{"name": "search"}' >/dev/null
+curl -fsS -X PATCH "http://$GATEWAY/api/v1/admin/users/ann" -H "Authorization: Bearer $ADMIN_KEY" --json '{"team": "search"}' >/dev/null
 KEY=${SECRET[token]} load "$GATEWAY" "$DIR/out.json" --model bench -c 1 -n 100
 SECRET[key]=$(curl -fsS "http://$GATEWAY/api/v1/admin/keys" -H "Authorization: Bearer $ADMIN_KEY" --json '{"name": "own", "user": "ann"}' |
     grep -o 'tok_[A-Za-z0-9_-]\{20,\}')

@@ -15,6 +15,8 @@ mod lead_changes;
 mod linking;
 mod mcp_tokens;
 mod moved_history;
+mod moves;
+mod no_access;
 mod parents;
 mod programs;
 mod random_policies;

@@ -45,7 +45,8 @@ fn read_user_id(body: &[u8]) -> Option<String> {
 }
 
 /// Removes the end user's name from the request's headers and body, and returns it. If the API key takes its end user
-/// from the body, `caller` is replaced by a caller that acts as that user.
+/// from the body, `caller` is replaced by a caller that acts as that user. A request without a name is billed to the
+/// key's shared end user.
 pub(crate) async fn take_end_user(
     app: &App,
     caller: &mut Arc<Caller>,
@@ -58,10 +59,13 @@ pub(crate) async fn take_end_user(
     // Remove the header even if a target forwards client headers.
     let in_header = headers.remove(by).filter(|_| !is_in_body);
     let in_header = in_header.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-    let Some((name, without)) = off_reactor(body, strip_end_user).await? else { return Ok(in_header) };
-    *body = without.into();
-    let Some(name) = name.filter(|_| is_in_body) else { return Ok(in_header) };
-    *caller = app.identity.caller_for_end_user(caller, &name).await?;
+    let mut in_body = None;
+    if let Some((name, without)) = off_reactor(body, strip_end_user).await? {
+        *body = without.into();
+        in_body = name.filter(|_| is_in_body);
+    }
+    let named = app.identity.caller_for_end_user(caller, in_body.as_deref().unwrap_or_default()).await?;
+    *caller = app.identity.with_shared_end_user(named).await?;
     context.caller = Some(caller.clone());
-    Ok(Some(name))
+    Ok(in_body.or(in_header))
 }

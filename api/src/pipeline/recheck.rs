@@ -138,7 +138,10 @@ async fn current_caller(app: &App, request: &ParsedRequest, context: &RequestCon
     match (found, end_user) {
         // `fail_open` gives a key that cannot be checked another ID.
         (Ok(caller), _) if caller.key_id() != request.caller.key_id() => Ok(request.caller.clone()),
-        (Ok(caller), Some(name)) => Ok(app.identity.caller_for_end_user(&caller, name).await?),
+        (Ok(caller), name) => {
+            let named = app.identity.caller_for_end_user(&caller, name.as_deref().unwrap_or_default()).await?;
+            Ok(app.identity.with_shared_end_user(named).await?)
+        }
         (Err(Error::KeysUnavailable), _) => Ok(request.caller.clone()),
         (found, _) => found,
     }

@@ -13,7 +13,7 @@ use engine::resources::memory::{BodyMemory, MemoryReservation};
 use engine::storage::encrypted_conversations::{END_USER_FIELD, EncryptedConversations};
 use ledger::model::KeyId;
 use store::conversations::{Selection, StoredResponse};
-use store::identity::Caller;
+use store::identity::{Caller, Identity};
 
 const FIELD_END: &str = r#"","#;
 
@@ -78,7 +78,7 @@ impl OwnResponses {
     /// Creates a view of the stored responses that `caller` may access, for a request that has a body.
     pub(crate) fn new(app: &App, caller: &Caller) -> Self {
         let access = match caller.end_user_source() {
-            Some(_) => Access::EndUser(caller.user().map(hex::encode).unwrap_or_default()),
+            Some(_) => Access::EndUser(Identity::named_end_user(caller).map(hex::encode).unwrap_or_default()),
             None => Access::Key,
         };
         Self {

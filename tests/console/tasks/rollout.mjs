@@ -10,12 +10,13 @@ async function requestBudget(gateway) {
 
 async function invite(page) {
   await page.getByLabel('Email addresses').fill('kim@example.com\nlou@example.com');
+  await page.getByLabel('Monthly budget').fill('20');
   await page.getByRole('button', { name: 'Create links' }).click();
   await page.getByRole('heading', { name: '2 links' }).waitFor();
 }
 
 async function openInvitation(page, { admin }) {
-  const { invitations } = await admin('POST', '/invitations', { users: ['mia@example.com'] });
+  const { invitations } = await admin('POST', '/invitations', { users: ['mia@example.com'], budget_usd: 20 });
   await page.goto(invitations[0].url);
 }
 

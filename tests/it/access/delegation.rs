@@ -107,7 +107,7 @@ async fn a_members_keys_follow_the_team_and_its_models_bind_an_admins_keys_too()
     root.send_ok("PATCH ~/keys/laptop", json!({ "models": ["large", "small"] })).await;
     assert_eq!([laptop.chat("large", &[]).await, laptop.chat("small", &[]).await], [403, 200]);
     root.send_ok("PATCH ~/users/max", json!({ "team": null })).await;
-    assert_eq!(laptop.chat("large", &[]).await, 401, "a personal key needs a team");
+    assert_eq!(laptop.chat("small", &[]).await, 403, "a personal key needs a team");
 
     // A lead's key stops leading when she moves, and a gateway_admin's key never becomes a root admin's.
     let adam = company.sign_in("adam", &["platform"]).await;
@@ -190,7 +190,10 @@ async fn a_recreated_key_keeps_its_usage_and_an_outage_does_not_restore_a_role()
     }
     assert_eq!(served, [200, 200, 200, 200, 200, 429, 429, 429]);
 
-    let adam = root.key("POST /api/v1/sign-in", issuer.sign_in_body("company", &employee("adam", &["platform"]))).await;
+    root.send_ok("POST ~/teams", json!({ "name": "blue" })).await;
+    let adam = root
+        .key("POST /api/v1/sign-in", issuer.sign_in_body("company", &employee("adam", &["platform", "blue"])))
+        .await;
     assert_eq!(at(1, &adam).status("GET ~/circuits").await, 200);
     root.send_ok("PATCH ~/users/adam", json!({ "role": "gateway_user" })).await;
     wait_until(async || stores.postgres.sql("gateway", "SELECT count(*) FROM outbox").unwrap().trim() == "0").await;

@@ -63,7 +63,7 @@ async fn a_link_gives_exactly_its_role_and_nobody_invites_beyond_their_rights() 
 async fn a_list_is_invited_completely_or_not_at_all() {
     let (app, root) = without_sso(|app| app.set("http.public_url", "https://llm.example.com/")).await;
     let mut people: Vec<String> = (0..500).map(|number| format!("dev{number}@example.com")).collect();
-    let with_title = json!({ "users": ([&people[..], &["Email".to_owned()]].concat()) });
+    let with_title = json!({ "users": ([&people[..], &["Email".to_owned()]].concat()), "team": "red" });
     root.expect_rejection("POST ~/invitations", with_title, 400, "Email").await;
     assert_eq!(root.get("~/users").await["users"], json!([]));
     let mut arguments = vec!["--endpoint".to_owned(), app.gateway.base_url()];
@@ -86,6 +86,7 @@ async fn a_link_works_once_across_nodes_and_removal_ends_everything() {
     let cluster =
         cluster.set("identity.database_url", postgres.create_database("gateway").unwrap()).start().await.unwrap();
     let nodes: Vec<Caller> = cluster.clients.iter().map(|client| Caller(client.with_key(client.admin_key()))).collect();
+    nodes[0].send_ok("POST ~/teams", json!({ "name": "red" })).await;
     let route = accept(&nodes[0].invite("ann@example.com", json!({})).await);
     let replies = join_all(nodes.iter().chain(&nodes).map(|node| node.send(&route, &Value::Null, &[]))).await;
     let sessions: Vec<Value> = replies.iter().filter(|reply| reply.status != 404).map(|reply| reply.json()).collect();
@@ -93,9 +94,8 @@ async fn a_link_works_once_across_nodes_and_removal_ends_everything() {
     let ann = nodes[1].with_secret(sessions[0]["key"].as_str().unwrap());
     let tokens = ann.device_login().await;
     let refreshes = join_all(nodes.iter().map(|node| node.refresh(&tokens))).await;
-    let refreshed: Vec<Value> =
-        refreshes.iter().filter(|reply| reply.status != 401).map(|reply| reply.json()).collect();
-    assert_eq!(refreshed.len(), 1, "{refreshed:?}");
+    let refreshed: Vec<Value> = refreshes.iter().map(|reply| reply.json()).collect();
+    assert!(refreshed.iter().all(|it| it["refresh_token"] == refreshed[0]["refresh_token"]), "{refreshed:?}");
     assert_eq!(nodes[2].with_tokens(&refreshed[0]).chat("small", &[]).await, 200);
 
     let unused = nodes[0].invite("ann@example.com", json!({})).await;
@@ -111,10 +111,10 @@ async fn a_link_works_once_across_nodes_and_removal_ends_everything() {
 async fn a_link_lasts_a_week_and_a_session_30_days_from_its_last_use() {
     let clock = WallClock::new().unwrap();
     let (mut app, root) = without_sso(|app| app).await;
-    let late = root.invite("late@example.com", json!({})).await;
+    let late = root.invite("late@example.com", json!({ "team": "red" })).await;
     let mut sessions = Vec::new();
     for person in ["console@example.com", "agent@example.com", "away@example.com"] {
-        sessions.push(root.onboard(person, json!({})).await.0.key().to_owned());
+        sessions.push(root.onboard(person, json!({ "team": "red" })).await.0.key().to_owned());
     }
     let tokens = root.with_secret(&sessions[1]).device_login().await;
     clock.env().iter().for_each(|(name, value)| app.gateway.set_env(name, value));

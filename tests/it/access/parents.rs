@@ -93,6 +93,7 @@ async fn an_ancestors_rules_bind_admin_keys_and_requests_that_choose_a_team() {
     root.send_ok("POST ~/teams", json!({ "name": "free" })).await;
     root.send_ok("PATCH ~/keys/red", json!({ "models": ["small", "large"], "priority": 0 })).await;
     let ann = company.sign_in("ann", &["free", "red"]).await;
+    ann.send_ok("POST /api/v1/me/team", json!({ "team": "free" })).await;
     let statuses = async || [red.chat("small", &[]).await, ann.chat("small", &[("x-tokligence-team", "red")]).await];
     for (field, narrow, wide) in [
         ("member_models", json!(["large"]), json!(["sm*"])),

@@ -22,8 +22,9 @@ async fn signing_out_revokes_on_all_nodes() {
     let mut cluster =
         cluster.set("identity.database_url", postgres.create_database("gateway").unwrap()).start().await.unwrap();
     let root = Caller(cluster.clients[0].with_key(cluster.clients[0].admin_key()));
+    root.send_ok("POST ~/teams", json!({ "name": "red" })).await;
     let sign_in = async || {
-        root.key("POST /api/v1/sign-in", issuer.sign_in_body("company", &employee("adam", &["platform"]))).await
+        root.key("POST /api/v1/sign-in", issuer.sign_in_body("company", &employee("adam", &["platform", "red"]))).await
     };
     let [laptop, desktop, phone] = [sign_in().await, sign_in().await, sign_in().await];
     let [laptop_program, desktop_program] = [approve_device(&laptop).await, approve_device(&desktop).await];

@@ -138,6 +138,9 @@ fn render(me: &Me) -> String {
         }
         None => "You are using the admin key, which has no limits.".to_owned(),
     };
+    if let Some(reason) = &me.no_access {
+        return format!("{identity}\n\n{}", text_cell(reason.as_str()));
+    }
     let limits = match me.limits.is_empty() {
         true => "No key, user or team limits apply.".to_owned(),
         false => {

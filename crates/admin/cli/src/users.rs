@@ -36,6 +36,13 @@ pub(super) enum UserCommand {
                             gateway user invite lena@example.com --team search --role team_lead\n  \
                             gateway user invite ann@example.com bo@example.com --team search --profile developer")]
     Invite(invite::InviteArgs),
+    /// List the invitations that have not been accepted.
+    Invitations,
+    /// Cancel an invitation. An invited user who has no keys and has never signed in is deleted.
+    CancelInvitation {
+        /// User name, ID or email address.
+        user: String,
+    },
     /// Create users from a CSV or spreadsheet file. If any row is invalid, no users are created.
     #[command(after_help = "Examples:\n  \
                             gateway user import users.csv")]
@@ -241,6 +248,8 @@ impl UserCommand {
         match self {
             UserCommand::Create(args) => show(context, users::CREATE.with_body(&args.into_request())).await,
             UserCommand::Invite(args) => args.run(context).await,
+            UserCommand::Invitations => invite::list(context).await,
+            UserCommand::CancelInvitation { user } => invite::cancel(context, &user).await,
             UserCommand::Import { file, sheet } => import::run(context, &file, sheet.as_deref()).await,
             UserCommand::Sync(args) => args.run(context).await,
             UserCommand::Suspend { user } => suspend(context, &user, true).await,

@@ -6,7 +6,7 @@ use crate::form::Fields;
 use crate::form_action::FormCall;
 use crate::formatting::{count, money, or_dash, plural, text};
 use crate::{layout, preview, tenant};
-use admin_api::access::{me, profiles, users};
+use admin_api::access::{invitations, me, profiles, teams, users};
 use admin_api::cluster::members;
 use admin_api::limits::pools::{self, ModelLimitsQuery};
 use admin_api::limits::{quotas, schedules};
@@ -78,6 +78,15 @@ pub(crate) async fn for_request(admin: &Admin, call: &FormCall, body: &Body) -> 
     if let Some(id) = call.parameter(&users::FORGET) {
         return Some(for_erasure(admin, &id).await);
     }
+    if let Some(id) = call.parameter(&invitations::CANCEL) {
+        let user = admin.fetch(users::GET.request().at(&id)).await.map_or(id, |user| user.name);
+        let details =
+            sentence("The link will stop working. A user who has no keys and has never signed in will be deleted.");
+        return Some(Confirmation::new("Cancel invitation", &format!("of {user}"), details).destructive());
+    }
+    if let Some(confirmation) = for_move(admin, call, body).await {
+        return Some(confirmation);
+    }
     if call.is(&corrections::CLOSE_MONTH) {
         let details = sentence(
             "This permanently closes the month and all earlier months. Later corrections will be recorded in the \
@@ -102,6 +111,33 @@ pub(crate) async fn for_request(admin: &Admin, call: &FormCall, body: &Body) -> 
         return Some(Confirmation::new("Drain node", &node, details));
     }
     for_limit_change(admin, call, body).await
+}
+
+/// Returns the confirmation for a user's move to another department, if the move stops any keys.
+async fn for_move(admin: &Admin, call: &FormCall, body: &Body) -> Option<Confirmation> {
+    let team = body.get("team")?.as_str();
+    let user = admin.fetch(users::GET.request().at(call.parameter(&users::UPDATE)?)).await.ok()?;
+    let keys = Some(user.effective?.team_bound_keys).filter(|keys| !keys.is_empty())?;
+    let department = async |mut next: Option<String>| {
+        let mut top = None;
+        // A lead cannot read the teams above their own.
+        while let Some(name) = next
+            && let Ok(team) = admin.fetch(teams::GET.request().at(name)).await
+        {
+            next = team.parent_id;
+            top = Some(team.id);
+        }
+        top
+    };
+    if department(user.team_id).await == department(team.map(str::to_owned)).await {
+        return None;
+    }
+    let details = html! {
+        p { "These keys and sessions will stop, because a lead of the former team can know their secrets:" }
+        ul { @for key in &keys { li { (key) } } }
+        p { "The user can create new keys after signing in again. Without SSO, create a sign-in link after the move." }
+    };
+    Some(Confirmation::new("Move user", &user.name, details).destructive())
 }
 
 /// Returns the confirmation for a request that can change limits, with a preview of its effect if there is one.

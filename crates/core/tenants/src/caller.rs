@@ -74,6 +74,8 @@ pub struct CallerDetails {
     pub(crate) mcp_profiles: Vec<String>,
     /// Whether a team lead can know the key's secret.
     pub(crate) is_secret_shared: bool,
+    /// See [`Policy::lacks_access`].
+    pub(crate) lacks_access: bool,
 }
 
 impl CallerDetails {
@@ -87,6 +89,11 @@ impl Caller {
     /// Returns the ID of the API key.
     pub fn key_id(&self) -> KeyId {
         self.owners.key()
+    }
+
+    /// Returns whether the caller can call models and tools at all.
+    pub fn has_access(&self) -> bool {
+        !self.details.lacks_access
     }
 
     /// Returns the user who owns the key.

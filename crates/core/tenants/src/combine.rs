@@ -35,6 +35,7 @@ impl Policy {
                 model_quotas: self.model_quota_limits(wall_us),
                 mcp_profiles: self.mcp_profiles(),
                 is_secret_shared: self.is_secret_shared,
+                lacks_access: self.lacks_access,
                 regions: (!regions.is_empty()).then(|| regions.into()),
                 allowed_ips: self.allowed_ips.iter().chain(team_ips).cloned().collect(),
                 policy: (self.user.is_some() || self.end_users.is_some()).then(|| Arc::new(self.clone())),

@@ -10,6 +10,7 @@ use crate::fields::{NAME_CHARS_MAX, PRIORITY_MAX, check_models, check_name, non_
 use crate::limits::{Limits, LimitsChange};
 use crate::model_quotas::ModelQuotas;
 use crate::profile::ProfileRules;
+use crate::role::Role;
 use crate::scopes::Scopes;
 use crate::source::Source;
 use crate::tag::check_tag;
@@ -324,6 +325,12 @@ impl StoredKey {
             revoked_at: None,
             source: None,
         }
+    }
+
+    /// Returns whether a team lead or a member created the key, so that it works only while its user is in its team.
+    pub fn needs_membership(&self) -> bool {
+        let creator = self.delegation.creator;
+        creator == Some(Role::TeamLead) || creator == Some(Role::GatewayUser) && !self.is_sign_in()
     }
 
     /// Returns whether this is the internal key that represents the tokens of an identity provider.

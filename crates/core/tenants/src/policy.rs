@@ -45,6 +45,8 @@ pub struct Policy {
     /// The time at which the secret that was used to look up this policy stops working, in microseconds since the Unix
     /// epoch. It is per secret, because a rotated key's old and new secrets expire at different times.
     pub expires_at: Option<u64>,
+    /// Whether the key cannot call models or tools, because nothing would limit its requests.
+    pub lacks_access: bool,
     /// The key's own per-model quotas.
     pub model_quotas: Vec<ModelQuotas>,
     /// The key's end-user settings, if it identifies end users.

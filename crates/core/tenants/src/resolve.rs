@@ -3,10 +3,10 @@
 use crate::allowed_ips::AllowedIps;
 use crate::caller::Caller;
 use crate::key::{KeySettings, StoredKey};
-use crate::owner::Owner;
+use crate::owner::{Owner, OwnerSettings};
 use crate::policy::{EndUserSettings, OwnerPolicy, Policy};
 use crate::role::Role;
-use ledger::model::{ANCESTORS_MAX, KeyId, Priority, Scope, TeamId};
+use ledger::model::{ANCESTORS_MAX, KeyId, Priority, QuotaKind, Scope, TeamId};
 use std::sync::Arc;
 
 /// The user and the teams that a key belongs to.
@@ -66,6 +66,8 @@ pub enum Stop<'a> {
     SignInLapsed,
     /// A team lead or member created the key, and its user is not in its team.
     NotInTeam,
+    /// Nothing would limit the key's requests. Unlike the other reasons, this one still lets the user sign in.
+    NoAccess,
 }
 
 /// A stored key with its owners and its effective rules.
@@ -135,7 +137,9 @@ impl Key {
     /// Returns the reason why the key cannot make requests at `wall_us`, if there is one.
     pub fn stop(&self, wall_us: u64) -> Option<Stop<'_>> {
         let permanent = self.revoked_at.map(|_| Stop::Revoked).or(self.is_disabled().then_some(Stop::OwnerDeleted));
-        permanent.or_else(|| stops(self, &self.owners).find(|(since, _)| *since <= wall_us).map(|(_, stop)| stop))
+        permanent
+            .or_else(|| stops(self, &self.owners).find(|(since, _)| *since <= wall_us).map(|(_, stop)| stop))
+            .or((!self.caller.has_access()).then_some(Stop::NoAccess))
     }
 
     /// Returns the key's `[default priority, highest priority that a request can specify]`, after applying any cap from
@@ -173,10 +177,14 @@ pub fn resolve(key: &StoredKey, owners: &Owners) -> Policy {
         team,
         ancestors,
         role: user.map(|user| role(key, user.role, owners)),
-        scopes: key.scopes,
+        scopes: match key.source.as_ref().map(|source| source.origin.as_str()) {
+            Some("sign-in:program" | "sign-in:link:program") => key.scopes.for_program(),
+            _ => key.scopes,
+        },
         models: key.models.clone(),
         models_bounded: key.delegation.models_bounded,
         expires_at: stops(key, owners).map(|(since, _)| since).min(),
+        lacks_access: lacks_access(key, owners),
         model_quotas: key.model_quotas.clone(),
         mcp_profile: key.profile_rules.has_mcp_grant.then(|| key.profile.clone()),
         // A shared secret matters only for a key that can act as a user.
@@ -217,14 +225,27 @@ pub fn is_disabled(owners: &Owners) -> bool {
     owners.is_incomplete || owners.iter().any(|owner| owner.removed_at.is_some())
 }
 
+/// Returns whether `user` can call models and tools after signing in. That needs a team, a profile or a hard budget.
+pub fn has_access(user: &OwnerSettings) -> bool {
+    user.team.is_some() || has_own_limits(user)
+}
+
+fn has_own_limits(user: &OwnerSettings) -> bool {
+    let is_hard_budget =
+        |kind: QuotaKind| kind.is_budget() && user.limits.quota(kind) > 0 && !user.limits.soft_quotas.has(kind);
+    !user.profile.trim().is_empty() || QuotaKind::ALL.into_iter().any(is_hard_budget)
+}
+
+/// Only an admin can create a key that has no team. The profile of a sign-in's own key does not count, because it can
+/// remain from a former team.
+fn lacks_access(key: &StoredKey, owners: &Owners) -> bool {
+    let is_unlimited_person = || key.is_sign_in() && owners.user.as_ref().is_some_and(|user| !has_own_limits(user));
+    owners.team().is_none() && (key.needs_membership() || is_unlimited_person())
+}
+
 /// Returns everything that stops the key until someone changes it, each with the time from which it applies.
 fn stops<'a>(key: &'a StoredKey, owners: &'a Owners) -> impl Iterator<Item = (u64, Stop<'a>)> {
-    let has_rights = match key.delegation.creator {
-        Some(Role::TeamLead) => is_member(key, owners),
-        // Without a team, nothing would limit a key that a member created.
-        Some(Role::GatewayUser) => key.is_sign_in() || owners.team().is_some() && is_member(key, owners),
-        _ => true,
-    };
+    let has_rights = !key.needs_membership() || owners.team().is_none() || is_member(key, owners);
     // A token counts as a sign-in.
     let signed_in_until = owners.user.as_ref().and_then(|user| user.signed_in_until).filter(|_| !key.is_token());
     let suspended = owners.iter().map(|owner| (owner.suspended_at, Stop::Suspended(Some(owner))));

@@ -4,11 +4,13 @@ use crate::allowed_ips::AllowedIps;
 use crate::caller::Caller;
 use crate::delegation::Delegation;
 use crate::key::{KeySettings, StoredKey};
+use crate::limits::soft_quotas::SoftQuotas;
 use crate::narrowing::widened_rule;
 use crate::owner::{Owner, OwnerSettings};
-use crate::resolve::{Key, Owners, Stop};
+use crate::resolve::{Key, Owners, Stop, has_access};
 use crate::role::Role;
-use ledger::model::{KeyId, Priority, Scope, ScopeKind, TeamId, UserId};
+use crate::source::Source;
+use ledger::model::{KeyId, Priority, QuotaWindow, Scope, ScopeKind, TeamId, UserId};
 use std::sync::Arc;
 
 fn list(text: &str) -> Vec<String> {
@@ -137,5 +139,36 @@ fn a_change_is_judged_by_the_effective_rules() {
     ] {
         let [old, new] = [before, after].map(|teams| key(teams, |_| {}));
         assert_eq!(widened_rule(&old.caller, &new.caller, allows), expected, "{before} to {after}");
+    }
+}
+
+#[test]
+fn without_a_team_a_sign_in_needs_a_profile_or_a_hard_budget_and_only_an_admins_key_needs_nothing() {
+    let budget = QuotaWindow::Day.budget();
+    for (setting, is_limited) in
+        [("none", false), ("rpm", false), ("soft budget", false), ("budget", true), ("profile", true)]
+    {
+        let user = owner(ScopeKind::User, 9, |user| {
+            user.limits.rpm = u64::from(setting == "rpm");
+            user.limits = user.limits.with_quota(budget, u64::from(setting.ends_with("budget")));
+            user.limits.soft_quotas = SoftQuotas::from_kinds((setting == "soft budget").then_some(budget));
+            user.profile = if setting == "profile" { "developer".into() } else { String::new() };
+        });
+        assert_eq!(has_access(&user), is_limited, "{setting}");
+        for (origin, creator, expected) in [
+            ("sign-in", Role::GatewayUser, is_limited),
+            ("sign-in:link:program", Role::RootAdmin, is_limited),
+            ("issuer:company", Role::GatewayUser, is_limited),
+            ("", Role::GatewayUser, false),
+            ("", Role::GatewayAdmin, true),
+        ] {
+            let mut stored = StoredKey::new(KeyId([8; 16]), KeySettings::named("key"));
+            stored.settings.delegation.creator = Some(creator);
+            stored.settings.profile = "from a former team".into();
+            stored.source = Some(Source { origin: origin.into(), imported_json: String::new() });
+            let key = Key::new(stored, Owners { user: Some(user.clone()), ..Owners::default() }, 0);
+            let stop = (!expected).then_some(Stop::NoAccess);
+            assert_eq!((key.stop(50), key.caller.expires_at), (stop, None), "{setting}, {origin}, {creator:?}");
+        }
     }
 }

@@ -205,7 +205,7 @@ fn action_for_error(error: &Error) -> NextAction {
             | Rejection::Tenant { dimension: Dimension::Quota(_), .. }
             | Rejection::NeverFits { dimension: Dimension::Quota(_), .. },
         )
-        | Error::Payer(PayerError::EndUserRejected | PayerError::NotMember)
+        | Error::Payer(PayerError::EndUserRejected | PayerError::NotMember | PayerError::NoAccess)
         | Error::BatchesUnavailable { .. }
         | Error::UpstreamKey
         | Error::UpstreamOutOfCredit => NextAction::Pause(error.to_string()),

@@ -215,10 +215,7 @@ impl Rights {
         let teams: Vec<&str> = TEAMS.into_iter().filter(|team| groups.contains(team)).collect();
         self.models.iter().find_map(|(payer, models)| {
             let allowed = payer.map_or_else(|| teams.clone(), |team| vec![team]);
-            // A user without a team has no model restriction.
-            let is_allowed = |model: &&String| {
-                teams.is_empty() || allowed.iter().any(|team| team_models(team).contains(&model.as_str()))
-            };
+            let is_allowed = |model: &&String| allowed.iter().any(|team| team_models(team).contains(&model.as_str()));
             match payer.filter(|team| !teams.contains(team)) {
                 Some(team) => Some(format!("can spend for {team}")),
                 None => {

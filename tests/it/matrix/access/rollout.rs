@@ -109,7 +109,7 @@ async fn oversized_invitations_and_budget_requests_are_rejected() {
     let root = &company.root;
     let many: Vec<String> = (0..1_001).map(|number| format!("dev{number}@example.com")).collect();
     for users in [many, vec![format!("{}@example.com", "x".repeat(5_000))]] {
-        assert_eq!(root.send("POST ~/invitations", &json!({ "users": users }), &[]).await.status, 400);
+        assert_eq!(root.send("POST ~/invitations", &json!({ "users": users, "team": "red" }), &[]).await.status, 400);
     }
     let key = budgeted_key(root, "app").await;
     for (field, value) in [("reason", json!("x".repeat(501))), ("amount_nano_usd", json!(u64::MAX))] {

@@ -24,6 +24,10 @@ pub struct EffectiveRules {
     pub rules: Vec<InheritedRule>,
     /// The limits of each level that has any. A request counts toward all of them.
     pub limits: Vec<InheritedLimits>,
+    /// The names of a user's keys and sessions that will stop if the user moves to another department. A department is a
+    /// team without a parent, together with its subteams.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub team_bound_keys: Vec<String>,
 }
 
 /// One rule with its source.

@@ -13,6 +13,17 @@ pub const CREATE: Endpoint<NoQuery, InviteRequest, InvitationList> =
         "Creates the users that do not exist, and returns a link for each user. A link works once and expires \
              after 7 days. If any entry is invalid, nobody is invited.",
     );
+/// `GET /invitations`
+pub const LIST: Endpoint<NoQuery, NoBody, InvitationList> =
+    Endpoint::new("get", "/invitations", TAG, "list_invitations", "List pending invitations")
+        .access(Access::AdminOrLead);
+/// `DELETE /invitations/{user}`
+pub const CANCEL: Endpoint<NoQuery, NoBody, InvitationList> =
+    Endpoint::new("delete", "/invitations/{user}", TAG, "cancel_invitation", "Cancel an invitation")
+        .access(Access::AdminOrLead)
+        .description(
+            "Also deletes an invited user who has no keys and has never signed in, who could otherwise join with SSO.",
+        );
 /// `GET /api/v1/invitations/{token}`
 pub const GET: Endpoint<NoQuery, NoBody, Invitation> =
     Endpoint::new("get", "/api/v1/invitations/{token}", TAG, "get_invitation", "Show an invitation")
@@ -32,7 +43,8 @@ pub struct InviteRequest {
     /// The role of the new users. The default is `gateway_user`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
-    /// The name or ID of the new users' team. For a team lead, the default is the lead's team.
+    /// The name or ID of the new users' team. The default is a team lead's own team, or else the only team. Members and
+    /// team leads need a team, a profile or a budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub team: Option<String>,
     /// The tag, limit profile and limits of each new user.
@@ -40,11 +52,11 @@ pub struct InviteRequest {
     pub owner: OwnerSettings,
 }
 
-/// New invitations.
+/// A list of invitations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct InvitationList {
-    /// The invitations, in the order of the request.
+    /// The invitations. New ones are in the order of the request.
     pub invitations: Vec<Invitation>,
     /// The warnings about settings that are valid but may be a mistake.
     pub notes: Vec<String>,
@@ -56,6 +68,8 @@ pub struct InvitationList {
 pub struct Invitation {
     /// The user's name.
     pub user: String,
+    /// The user's ID.
+    pub user_id: String,
     /// The user's email address.
     pub email: Option<String>,
     /// The user's role.

@@ -85,6 +85,9 @@ pub struct Me {
     pub limits: Vec<CallerLimit>,
     /// The models that the caller can use.
     pub models: Vec<CallerModel>,
+    /// The reason why the caller cannot call models or tools, and whom to ask. It is omitted if the caller has access.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub no_access: Option<String>,
     /// The policies under which the caller's prompts and responses are recorded. The field is omitted if there are
     /// none. A caller who can manage personal keys also gets the policies of those keys.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -35,7 +35,7 @@ pub(crate) async fn check_key_change(admin: &Admin, principal: &AdminPrincipal, 
 }
 
 /// Requires the `root_admin` role for a change that could lock out an admin, i.e. a change to the parent, the suspension
-/// or the allowed IPs of a team that contains an admin.
+/// or the allowed IPs of a team that contains an admin. Likewise, a team lead cannot lock out an auditor or finance user.
 pub(crate) async fn check_team_access(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -53,10 +53,13 @@ pub(crate) async fn check_team_access(
         changes_access |=
             profile.map(|profile| profile.settings.allowed_ips).unwrap_or_default() != team.profile_rules.allowed_ips;
     }
-    if changes_access && admin.identity.team_has_admin(TeamId(team.scope.id)).await? {
+    let roles = if changes_access { admin.identity.team_roles(TeamId(team.scope.id)).await? } else { Vec::new() };
+    if roles.iter().any(|role| role.is_admin()) {
         return principal.require_root(ADMINS_AFFECTED);
     }
-    Ok(())
+    let has_reader = roles.iter().any(|role| matches!(role, Role::Auditor | Role::Finance));
+    let setting = "the allowed IPs of a team in which a user has the auditor or finance role";
+    principal.authorize(Action::ChangeAdminsSetting(has_reader.then_some(setting)))
 }
 
 /// Checks that the caller is allowed to change a profile's IP allow-list. Only a `root_admin` can do so if the profile

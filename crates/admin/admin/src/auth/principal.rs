@@ -66,8 +66,8 @@ pub(crate) enum Action<'a> {
     MoveUser(&'a Owner, Option<TeamId>),
     /// Remove a user.
     RemoveUser(&'a Owner),
-    /// Create a sign-in link for an existing user. The flag is true if a team lead invited the user, and nobody has used
-    /// the account since.
+    /// Create a sign-in link for an existing user. The flag is true if a team lead created the user, and the account
+    /// has not been used.
     InviteAgain(&'a Owner, bool),
     /// Approve or decline a budget request. The caller must also be allowed to change the budget's key, user or team.
     DecideBudgetRequest(&'a BudgetRequest),
@@ -137,9 +137,11 @@ impl AdminPrincipal {
                 !is_lead || user.role == Role::GatewayUser || user.team == team,
                 "Only an admin can move a user who has a role.",
             ),
+            // The lead could create the user again, without the admin's restrictions.
             Action::RemoveUser(user) => require(
-                !is_lead || !user.admin_settings.has_suspension(),
-                "An admin suspended this user. Ask an admin to delete the user.",
+                !is_lead || user.admin_settings.is_empty(),
+                "An admin set limits or a suspension on this user. Suspend the user instead, or ask an admin to delete \
+                 the user.",
             ),
             Action::InviteAgain(user, is_unused) => self.check_invitation(user, is_unused),
             Action::DecideBudgetRequest(request) => self.check_decision(request),
@@ -197,7 +199,10 @@ impl AdminPrincipal {
 
     fn check_reissue(&self, key: &Key, default_priority: Priority) -> Result<(), AdminError> {
         let acts_as_user = key.caller.scopes.allows(RouteGroup::SelfService);
-        let is_within_team = key.owner_is_member() && !acts_as_user && !key.exceeds_team(default_priority);
+        // A key that a move has stopped can be assigned to its user's new team.
+        let has_own_user = key.owner_is_member()
+            || key.needs_membership() && self.manages(key.owners.user.as_ref().and_then(|user| user.team))?;
+        let is_within_team = has_own_user && !acts_as_user && !key.exceeds_team(default_priority);
         let message = "This key has access that you are not allowed to grant (its priority, scopes or user). \
                        Ask an admin to rotate or reassign it.";
         require(self.role != Role::TeamLead || is_within_team, message)
@@ -224,18 +229,8 @@ impl AdminPrincipal {
     }
 
     fn check_mcp_user(&self) -> Result<(), AdminError> {
-        let has_scope = |group| self.caller.as_ref().is_some_and(|key| key.scopes.allows(group));
-        match self.caller.as_deref().map_or(Err(CredentialError::NoUser), CredentialError::check_user) {
-            Ok(_) => require(
-                has_scope(RouteGroup::Chat) || has_scope(RouteGroup::SelfService),
-                "This API key cannot call MCP tools, so it cannot change your tokens. Sign in, or use a key with the \
-                 scope `chat`.",
-            ),
-            Err(CredentialError::NoUser) => {
-                require(false, "A personal token belongs to a user. Sign in, or use an API key that has a user.")
-            }
-            Err(error) => require(false, &error.to_string()),
-        }
+        let user = CredentialError::check_user(&self.own_key()?.caller);
+        user.map(drop).map_err(|error| AdminError::Forbidden(error.to_string()))
     }
 
     fn check_route(&self, access: &AccessRule) -> Result<(), AdminError> {

@@ -1,8 +1,8 @@
-//! `gateway user invite`: creates users and their sign-in links.
+//! The commands of `gateway user` that create, list and cancel invitations.
 
 use crate::Context;
 use crate::failure::Failure;
-use crate::output::text_cell;
+use crate::output::{table, text_cell};
 use crate::users::Role;
 use admin_api::Patch;
 use admin_api::access::invitations::{self, InvitationList, InviteRequest};
@@ -18,7 +18,7 @@ pub(crate) struct InviteArgs {
     /// Role of the new users.
     #[arg(long, value_enum)]
     role: Option<Role>,
-    /// Name or ID of the new users' team.
+    /// Name or ID of the new users' team. The default is a team lead's own team, or else the only team.
     #[arg(long)]
     team: Option<String>,
     /// Limit profile (a reusable set of limits) for each new user.
@@ -37,6 +37,23 @@ impl InviteArgs {
         context.output.progress(&format!("Send each link only to its person. It works once, until {expiry}."))?;
         context.output.print_notes(&list.notes)
     }
+}
+
+pub(super) async fn list(context: &Context) -> Result<(), Failure> {
+    let list = context.client.call(invitations::LIST.request()).await?;
+    context.output.show(&list, |list| {
+        let rows = list
+            .invitations
+            .iter()
+            .map(|it| [Some(&*it.user), Some(&*it.role), it.team.as_deref(), Some(&*it.expires_at)].map(text_cell));
+        table(&["USER", "ROLE", "TEAM", "EXPIRES"], rows)
+    })
+}
+
+pub(super) async fn cancel(context: &Context, user: &str) -> Result<(), Failure> {
+    let list = context.client.call(invitations::CANCEL.request().at(user)).await?;
+    context.output.show(&list, |_| format!("Canceled the invitation of {}.", text_cell(user)))?;
+    context.output.print_notes(&list.notes)
 }
 
 /// A table would wrap the links in a narrow terminal.

@@ -1,13 +1,14 @@
-//! Invitations: the dialog that invites people, the page with their links, and the page that a link opens.
+//! Invitations: the dialog that invites people, their links, the pending list, and the page that a link opens.
 
 use super::dialogs::role_field;
 use super::fields;
+use super::parts::{date, section_heading};
 use crate::admin::{Admin, ConsoleError};
 use crate::cookie_auth::{self, SessionLength};
 use crate::form_action::FormAction;
 use crate::formatting::{time, with_code_spans};
 use crate::shell::role_title;
-use crate::ui::{Dialog, Field, code_block};
+use crate::ui::{Cell, Column, Dialog, Field, Table, code_block};
 use crate::view::{Account, View};
 use crate::{Caller, Console, layout};
 use admin_api::access::invitations::{self as api, Invitation, InvitationList};
@@ -16,7 +17,7 @@ use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Response};
 use http::{HeaderMap, StatusCode};
 use ledger::model::TenantKind;
-use maud::html;
+use maud::{Markup, html};
 use store::role::Role;
 
 /// Returns the dialog that invites people, by default to `team`.
@@ -24,10 +25,10 @@ pub(super) async fn dialog<'a>(view: &'a View, team: Option<&str>) -> Dialog<'a>
     let (teams, profiles) = tokio::join!(fields::owner(view, TenantKind::Team), fields::profile_names(view));
     let fields = html! {
         (Field::text_area("Email addresses", "users:lines").required().hint("Paste up to 1,000 addresses."))
-        @if !view.is_lead() { div.field-row {
-            (teams.initial(team.unwrap_or_default()))
-            (role_field().initial(Role::GatewayUser.as_str()))
-        } }
+        div.field-row {
+            (teams.initial(team.unwrap_or_default()).placeholder(if view.is_lead() { "Your team" } else { "Select a team" }))
+            @if !view.is_lead() { (role_field().initial(Role::GatewayUser.as_str())) }
+        }
         div.field-row {
             (fields::limit("budget_nano_usd", None))
             (fields::profile("Limit profile", "profile", &profiles, None))
@@ -36,6 +37,36 @@ pub(super) async fn dialog<'a>(view: &'a View, team: Option<&str>) -> Dialog<'a>
     Dialog::new(view, "Invite users", &FormAction::new(&api::CREATE), fields)
         .description("You get a link to send to each person. The limits apply to each person separately.")
         .submit_label("Create links")
+}
+
+/// Renders the invitations that have not been accepted, if there are any.
+pub(super) async fn pending(view: &View) -> Markup {
+    const COLUMNS: [Column; 5] = [
+        Column::text("User"),
+        Column::text("Team"),
+        Column::text("Role"),
+        Column::text("Expires"),
+        Column::number("Actions"),
+    ];
+    // The finance role can open the page, but cannot read the list.
+    let list = view.admin.fetch(api::LIST.request()).await.unwrap_or_default();
+    let row = |invitation: &Invitation| {
+        let cancel = FormAction::at(&api::CANCEL, &invitation.user_id);
+        vec![
+            Cell::text(&invitation.user),
+            Cell::optional(invitation.team.as_deref()),
+            Cell::text(role_title(&invitation.role)),
+            Cell::text(&date(view, &invitation.expires_at)),
+            Cell::markup(
+                html! { @if !view.is_read_only() { (layout::button(view, &cancel, &[], "Cancel invitation")) } },
+            ),
+        ]
+    };
+    let rows = list.invitations.iter().map(row).collect();
+    html! { @if !list.invitations.is_empty() {
+        (section_heading("Pending invitations", &html! {}))
+        (Table::new(view, "Pending invitations", &COLUMNS, Some(rows)).prefix("invited_"))
+    } }
 }
 
 /// Renders the new links, which are never shown again.

@@ -52,7 +52,7 @@ pub(crate) async fn page(view: &View, kind: TenantKind) -> Page {
     } else {
         html! {}
     };
-    Page::new(title, html! { (scim) (table) })
+    Page::new(title, html! { (scim) (table) @if kind == TenantKind::User { (invitations::pending(view).await) } })
         .with_description(description)
         .with_actions(html! {
             @if can_create && kind == TenantKind::User {

@@ -76,6 +76,7 @@ pub(crate) async fn page(view: &View, request_table: my_requests::RequestTable) 
     };
     let me = me.unwrap_or_default();
     let connect = html! {
+        @if let Some(reason) = &me.no_access { p.notice { (reason) } }
         (section_heading("Connect", &create_key_action(view, keys.as_ref())))
         div.access-card.connect { (code_samples::render_with_agents(&view.base_url, &me.models, None)) }
     };

@@ -38,6 +38,7 @@ pub(super) fn action(action: &str) -> String {
         ("budget-request", "approve") => "Budget request approved",
         ("budget-request", "decline") => "Budget request declined",
         ("user", "invite") => "User invited",
+        ("user", "cancel_invitation") => "Invitation canceled",
         ("user", "join") => "Invitation accepted",
         ("user", "connect_mcp_client") => "MCP client connected",
         ("user", "disconnect_mcp_client") => "MCP client disconnected",

@@ -3,6 +3,7 @@
 use super::{Identity, Key, KeyHash, Owner};
 use crate::audit::Actor;
 use crate::error::StoreError;
+use crate::role::Role;
 use ledger::model::{KeyId, ScopeKind, TeamId, UserId};
 use std::collections::{BTreeSet, HashSet};
 
@@ -52,9 +53,10 @@ impl Identity {
         self.read(self.store().user_ties(user)).await
     }
 
-    /// Returns whether an admin is a member of this team or of one of its subteams, or has a key there.
-    pub async fn team_has_admin(&self, team: TeamId) -> Result<bool, StoreError> {
-        self.read(self.store().team_has_admin(team)).await
+    /// Returns the roles, other than `GatewayUser`, of the users who are members of this team or of one of its subteams,
+    /// or have a key there.
+    pub async fn team_roles(&self, team: TeamId) -> Result<Vec<Role>, StoreError> {
+        self.read(self.store().team_roles(team)).await
     }
 
     /// Returns whether the named limits profile is assigned to an admin, an admin's key or an admin's team.

@@ -10,7 +10,7 @@ use super::store::end_user_identity;
 use super::{Caller, Identity, Owner};
 use crate::error::StoreError;
 use base::clock::boot_us;
-use ledger::model::{Priority, Scope, ScopeKind, TeamId};
+use ledger::model::{Priority, Scope, ScopeKind, TeamId, UserId};
 use lru::LruCache;
 use parking_lot::Mutex;
 use std::num::NonZeroUsize;
@@ -33,9 +33,12 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The cache TTL in microseconds for a lookup of an end user or team that found nothing or failed.
 const NEGATIVE_TTL_US: u64 = 1_000_000;
 
-/// The reason why a request cannot be served for the end user or team that it specifies.
+/// The reason why no user or team can be billed for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayerError {
+    /// The caller has no team, and no other limits that an admin chose.
+    #[error("You cannot call models or tools, because you are not in a team. Ask a gateway admin to add you to one.")]
+    NoAccess,
     /// The end user is suspended or was removed.
     #[error("Your access to this service is suspended. Contact your administrator.")]
     EndUserRejected,
@@ -116,14 +119,32 @@ impl Identity {
     /// # Errors
     /// Returns a [`PayerError`] if the name is too long, or the end user is suspended or was removed.
     pub async fn caller_for_end_user(&self, caller: &Arc<Caller>, name: &str) -> Result<Arc<Caller>, PayerError> {
-        let record = caller.policy();
         let name = name.trim();
+        if name.is_empty() { Ok(caller.clone()) } else { self.bill_end_user(caller, name).await }
+    }
+
+    /// Bills the key's shared end user if the key identifies end users, but `caller` has none. Omitting the identifier
+    /// would otherwise escape the limits of end users.
+    ///
+    /// # Errors
+    /// Returns [`PayerError::EndUserRejected`] if the shared end user is suspended or was removed.
+    pub async fn with_shared_end_user(&self, caller: Arc<Caller>) -> Result<Arc<Caller>, PayerError> {
+        let is_unidentified = caller.end_user_source().is_some() && caller.user().is_none();
+        if is_unidentified { Box::pin(self.bill_end_user(&caller, "")).await } else { Ok(caller) }
+    }
+
+    /// Returns the end user who owns what `caller` stores. The shared end user has only limits, and owns nothing.
+    pub fn named_end_user(caller: &Caller) -> Option<UserId> {
+        let user = caller.end_user_source().and(caller.user())?;
+        (user.scope() != end_user_identity(caller.key_id(), "").1).then_some(user)
+    }
+
+    /// The empty `name` stands for the shared end user.
+    async fn bill_end_user(&self, caller: &Arc<Caller>, name: &str) -> Result<Arc<Caller>, PayerError> {
+        let record = caller.policy();
         let Some((record, end_users)) = record.and_then(|record| Some((record, record.end_users.as_ref()?))) else {
             return Ok(caller.clone());
         };
-        if name.is_empty() {
-            return Ok(caller.clone());
-        }
         if name.len() > NAME_BYTES_MAX {
             return Err(PayerError::NameTooLong);
         }
@@ -139,7 +160,8 @@ impl Identity {
             // ledger takes precedence over these limits.
             None => OwnerPolicy { id: scope.id, limits: end_users.limits, ..OwnerPolicy::default() },
         };
-        let record = Policy { user: Some(user), ..record.clone() };
+        let mcp_profile = user.mcp_profile.filter(|_| !name.is_empty());
+        let record = Policy { user: Some(OwnerPolicy { mcp_profile, ..user }), ..record.clone() };
         self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::EndUserRejected)
     }
 

@@ -27,9 +27,10 @@ const ZONE_INDEX: usize = 29;
 /// The prefix of a list entry that 0.3.0 must not match. No model name contains it.
 const HIDDEN: char = '\0';
 
-/// Encodes the fields that MCP grants depend on.
+/// Encodes the flags, and the fields that MCP grants depend on. 0.3.0 reads any flag as a shared secret, which only
+/// removes rights.
 fn encode_mcp(record: &Policy, out: &mut Vec<u8>) {
-    out.push(u8::from(record.is_secret_shared));
+    out.push(u8::from(record.is_secret_shared) | u8::from(record.lacks_access) << 1);
     let owners = record.user.iter().chain(&record.team).map(|owner| &owner.mcp_profile);
     for profile in owners.chain([&record.mcp_profile]) {
         put_text(out, profile.as_deref().unwrap_or_default());
@@ -37,7 +38,9 @@ fn encode_mcp(record: &Policy, out: &mut Vec<u8>) {
 }
 
 fn decode_mcp(record: &mut Policy, fields: &mut FieldReader<'_>) -> Option<()> {
-    record.is_secret_shared = fields.byte()? > 0;
+    let flags = fields.byte()?;
+    record.is_secret_shared = flags & 1 > 0;
+    record.lacks_access = flags & 2 > 0;
     let owners = record.user.iter_mut().chain(&mut record.team).map(|owner| &mut owner.mcp_profile);
     for profile in owners.chain([&mut record.mcp_profile]) {
         *profile = Some(fields.text()?).filter(|name| !name.is_empty());
@@ -143,6 +146,7 @@ pub(super) fn decode(hash: &KeyHash, bytes: &[u8]) -> Option<Policy> {
         models_bounded: !hidden.is_empty(),
         models: if hidden.is_empty() { models } else { hidden },
         expires_at,
+        lacks_access: false,
         model_quotas: Vec::new(),
         end_users: None,
         mcp_profile: None,
@@ -341,6 +345,7 @@ mod tests {
             models: vec!["gpt-*".into(), String::new()],
             models_bounded: false,
             expires_at: Some(u64::MAX),
+            lacks_access: false,
             model_quotas: Vec::new(),
             end_users: None,
             mcp_profile: None,
@@ -354,6 +359,7 @@ mod tests {
         let owner = OwnerPolicy { mcp_profile: Some("dev".into()), ..OwnerPolicy::default() };
         for record in [
             Policy { is_secret_shared: true, ..record() },
+            Policy { lacks_access: true, ..record() },
             Policy { mcp_profile: Some("dev".into()), ..record() },
             Policy { user: Some(owner.clone()), ..record() },
             Policy { user: None, team: Some(owner), ..record() },

@@ -162,6 +162,7 @@ mod tests {
             end_users: None,
             mcp_profile: None,
             is_secret_shared: false,
+            lacks_access: false,
             allowed_ips: Vec::new(),
             id: KeyId([1; 16]),
             name: name.into(),

@@ -148,6 +148,12 @@ pub const ERROR_CODES: &[ErrorCode] = &[
         action: "Do not retry. Use another model.",
     },
     ErrorCode {
+        code: "no_access",
+        status: 403,
+        meaning: "The user has no team, profile or budget.",
+        action: "Do not retry. Ask an administrator to add you to a team.",
+    },
+    ErrorCode {
         code: "team_not_allowed",
         status: 403,
         meaning: "The API key cannot use the team in `X-Tokligence-Team`.",

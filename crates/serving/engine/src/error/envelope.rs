@@ -203,6 +203,7 @@ fn classify(error: &Error) -> ErrorClass {
         Error::Payer(PayerError::NameTooLong) => (StatusCode::BAD_REQUEST, invalid, None),
         Error::Payer(PayerError::EndUserRejected) => (StatusCode::FORBIDDEN, invalid, Some("user_suspended")),
         Error::Payer(PayerError::NotMember) => (StatusCode::FORBIDDEN, invalid, Some("team_not_allowed")),
+        Error::Payer(PayerError::NoAccess) => (StatusCode::FORBIDDEN, invalid, Some("no_access")),
         Error::ModelNotAllowed { .. } => (StatusCode::FORBIDDEN, invalid, Some("model_not_allowed")),
         Error::OutsideRegions { .. } => (StatusCode::FORBIDDEN, invalid, Some("region_not_allowed")),
         Error::RouteNotAllowed { .. } => (StatusCode::FORBIDDEN, invalid, Some("route_not_allowed")),

@@ -318,7 +318,22 @@ async fn every_change_is_audited_once_with_its_actor() {
             "mcp_server.revoke",
         ),
         ("delete /mcp-servers/{server}", "/mcp-servers/a", Value::Null, "mcp_server.delete"),
+        (
+            "put /alert-destinations/{destination}",
+            "/alert-destinations/a",
+            json!({ "type": "slack" }),
+            "alert_destination.set",
+        ),
+        (
+            "put /alert-rules/{rule}",
+            "/alert-rules/a",
+            json!({ "events": ["finding"], "destinations": ["a"] }),
+            "alert_rule.set",
+        ),
+        ("delete /alert-rules/{rule}", "/alert-rules/a", Value::Null, "alert_rule.delete"),
+        ("delete /alert-destinations/{destination}", "/alert-destinations/a", Value::Null, "alert_destination.delete"),
         ("post /invitations", "/invitations", json!({ "users": ["user"] }), "user.invite"),
+        ("delete /invitations/{user}", "/invitations/user", Value::Null, "user.cancel_invitation"),
         ("delete /keys/{key}", "/keys/key", Value::Null, "key.revoke"),
         ("post /users/{user}/unlink", "/users/user/unlink", Value::Null, "user.unlink"),
         ("delete /users/{user}", "/users/user", Value::Null, "user.remove"),
@@ -364,6 +379,10 @@ async fn every_change_is_audited_once_with_its_actor() {
     let own = own.filter(|route| route.path != "/providers/discover");
     // Accepting tool definitions needs an MCP server, so `tests/it/mcp/management.rs` covers it.
     let own = own.filter(|route| route.path != "/mcp-servers/{server}/accept");
+    // These routes need a running node, so `tests/it/audited_changes.rs` covers them.
+    let sections =
+        ["/caches/", "/capture/policies/", "/capture/readers/", "/guarantees/", "/marketplace/access/", "/time-rules/"];
+    let own = own.filter(|route| !sections.iter().any(|section| route.path.starts_with(section)));
     // A decision needs a request from another user, so `tests/it/access/budget_requests.rs` covers it.
     let own = own.filter(|route| !route.path.starts_with("/budget-requests/"));
     for route in own.filter(|route| !["/price-updates", "/damage"].contains(&route.path)) {

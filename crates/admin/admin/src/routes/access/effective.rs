@@ -10,10 +10,10 @@ use base::clock::cluster_wall_us;
 use firewall::rules::{RuleScope, RuleSubject};
 use ledger::model::Scope;
 use std::sync::Arc;
-use store::format;
-use store::identity::{Key, Limits, Owner, Owners, quota_name};
+use store::format::{self, shell_quote};
+use store::identity::{Key, Limits, ListPage, Owner, Owners, quota_name};
 use tenants::allowed_ips::AllowedIps;
-use tenants::resolve::Stop;
+use tenants::resolve::{Stop, has_access};
 
 /// The settings of a key or of one of its owners.
 struct Level<'a> {
@@ -33,7 +33,38 @@ pub(crate) async fn for_owner(admin: &Admin, owner: &Owner) -> Result<EffectiveR
     let teams = team_with_ancestors(admin, owner.scope.team().or(owner.team)).await?;
     let user = owner.scope.user().map(|_| Arc::new(owner.clone()));
     let owners = Owners { user, teams, is_incomplete: false };
-    Ok(for_key(admin, &member_key(admin, owners)))
+    let mut rules = for_key(admin, &member_key(admin, owners));
+    let Some(user) = owner.scope.user() else { return Ok(rules) };
+    // A user who never signs in has only keys from admins, which need no team.
+    if !has_access(owner) && (owner.is_linked || !admin.identity.sign_in_keys(user).await?.is_empty()) {
+        rules.can_make_requests = false;
+        rules.reason = Some(describe(Stop::NoAccess));
+        rules.models.clear();
+    }
+    rules.team_bound_keys = team_bound_keys(admin, owner, None).await?;
+    Ok(rules)
+}
+
+/// Returns the names of the user's keys that work only in the user's team, and whose current state is `stop`.
+async fn team_bound_keys(admin: &Admin, user: &Owner, stop: Option<Stop<'_>>) -> Result<Vec<String>, AdminError> {
+    let keys = admin.identity.list_keys(false, ListPage { user: user.scope.user(), ..ListPage::default() }).await?;
+    let is_bound = |key: &&Key| key.team.is_some() && key.team == user.team && key.needs_membership();
+    let bound = keys.iter().filter(is_bound).filter(|key| key.stop(cluster_wall_us()) == stop);
+    Ok(bound.map(|key| key.name.clone()).collect())
+}
+
+/// Returns a note about the keys that have stopped because a user changed from `before` to `after`.
+pub(crate) async fn stopped_keys_note(admin: &Admin, before: &Owner, after: &Owner) -> Option<String> {
+    if before.team == after.team {
+        return None;
+    }
+    let names = team_bound_keys(admin, before, Some(Stop::NotInTeam)).await.ok().filter(|names| !names.is_empty())?;
+    Some(format!(
+        "These keys and sessions have stopped, because a lead of the former team can know their secrets: {}. The user \
+         can create new keys after signing in again. Without SSO, run `gateway user invite {}`.",
+        names.join(", "),
+        shell_quote(&after.name)
+    ))
 }
 
 /// Returns the rules of `key`. They come from the same caller and the same check of destinations as a request's.
@@ -54,6 +85,7 @@ pub(crate) fn for_key(admin: &Admin, key: &Key) -> EffectiveRules {
         priority_ceiling: key.caller.ceiling.0,
         rules: levels.iter().flat_map(lists).chain([priority(key)]).chain(guardrails(admin, key, &levels)).collect(),
         limits: limited.map(limits).collect(),
+        team_bound_keys: Vec::new(),
     }
 }
 
@@ -136,7 +168,8 @@ fn usable_models(admin: &Admin, key: &Key) -> Vec<String> {
     let pools = &admin.app.pools;
     let configured = pools.all().into_iter().map(|pool| pool.label.to_string());
     let names = configured.chain(key.caller.model_lists().flat_map(|list| list.iter()).map(str::to_owned));
-    let usable = names.filter_map(|name| pools.find(&name)).filter(|found| admin.app.can_use_model(&key.caller, found));
+    let usable = names.filter_map(|name| pools.find(&name));
+    let usable = usable.filter(|found| key.caller.has_access() && admin.app.can_use_model(&key.caller, found));
     Vec::from_iter(usable.map(|found| found.model.to_string()).collect::<std::collections::BTreeSet<_>>())
 }
 
@@ -164,6 +197,7 @@ fn describe(stop: Stop<'_>) -> String {
         Stop::Expired => "The key has expired. Extend it with `gateway key update --expires`, or create a new key.",
         Stop::SignInLapsed => "The user has not signed in with SSO for too long, and must sign in again.",
         Stop::NotInTeam => "The key's user is not in the key's team. Add the user to the team, or create a new key.",
+        Stop::NoAccess => "The user is not in a team. Assign one with `gateway user update --team`.",
     };
     text.to_owned()
 }

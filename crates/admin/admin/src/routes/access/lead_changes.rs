@@ -102,7 +102,7 @@ pub(crate) async fn check_user_move(
         let keys = admin.identity.list_keys(false, page.clone()).await?;
         let Some(last) = keys.last() else { return Ok(()) };
         page.after = Some(last.id.0);
-        for key in keys.iter().filter(|key| !key.has_fixed_team()) {
+        for key in keys.iter().filter(|key| !key.has_fixed_team() || key.team == user.team && key.needs_membership()) {
             let owners = Owners { teams: teams.clone(), ..key.owners.clone() };
             check_key(admin, principal, key, &Key::new(key.stored.clone(), owners, wall_us()))?;
         }

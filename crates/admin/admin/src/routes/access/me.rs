@@ -84,7 +84,8 @@ pub(crate) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
         used: or_null(used),
         limits,
         capture: settings::notices(&admin, &caller).await?,
-        models: allowed_models(&admin, |found| admin.app.can_use_model(&caller, found)),
+        models: allowed_models(&admin, |found| caller.has_access() && admin.app.can_use_model(&caller, found)),
+        no_access: (!caller.has_access()).then(|| PayerError::NoAccess.to_string()),
     }))
 }
 

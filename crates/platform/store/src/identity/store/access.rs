@@ -1,11 +1,12 @@
 //! Queries for authorization decisions and security findings.
 
-use super::Store;
 use super::key_query::keys_where;
+use super::{Store, rows};
 use crate::db::sql::{dynamic_sql, sql};
 use crate::error::StoreError;
 use crate::identity::access::UserMemberships;
 use crate::identity::source::hashed_origin;
+use crate::role::Role;
 use ledger::model::{KeyId, Priority, ScopeKind, TeamId, UserId};
 use std::collections::HashSet;
 use tenants::resolve::Key;
@@ -43,12 +44,13 @@ impl Store {
         })
     }
 
-    pub(in crate::identity) async fn team_has_admin(&self, team: TeamId) -> Result<bool, StoreError> {
+    pub(in crate::identity) async fn team_roles(&self, team: TeamId) -> Result<Vec<Role>, StoreError> {
         let query = dynamic_sql(format!(
-            "SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND $1 IN ({}) LIMIT 1",
+            "SELECT DISTINCT u.role FROM users AS u WHERE u.role <> 'gateway_user' AND u.disabled_at IS NULL AND $1 IN ({})",
             ruling_teams_sql()
         ));
-        Ok(self.database.fetch_optional(query.bind(team)).await?.is_some())
+        let found = self.fetch_all(query.bind(team)).await?;
+        found.iter().filter_map(|row| rows::optional_role(row, "role").transpose()).collect()
     }
 
     pub(in crate::identity) async fn profile_has_admin(&self, profile: &str) -> Result<bool, StoreError> {
@@ -87,6 +89,7 @@ impl Store {
 
     pub(in crate::identity) async fn removed_origins(&self, kind: ScopeKind) -> Result<HashSet<String>, StoreError> {
         let query = sql(match kind {
+            ScopeKind::Key => "SELECT origin FROM api_keys WHERE revoked_at IS NOT NULL AND origin IS NOT NULL",
             ScopeKind::Team => "SELECT origin FROM teams WHERE disabled_at IS NOT NULL AND origin IS NOT NULL",
             _ => "SELECT origin FROM users WHERE disabled_at IS NOT NULL AND origin IS NOT NULL",
         });

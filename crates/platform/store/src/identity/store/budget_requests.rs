@@ -10,7 +10,7 @@ use crate::error::StoreError;
 use crate::format;
 use crate::identity::{Identity, parse_quota, quota_name};
 use crate::role::Role;
-use crate::team_tree::with_subteams_sql;
+use crate::team_tree::{KEY_TEAM, with_subteams_sql};
 use base::clock::cluster_wall_us;
 use ledger::model::{QuotaKind, Scope, TeamId};
 use serde_json::json;
@@ -59,7 +59,7 @@ pub struct BudgetRequest {
     pub reason: String,
     /// The user who made the request, or the key if it has no user.
     pub requester: Scope,
-    /// The team of `scope`.
+    /// The team of `scope`. It follows a move while the request is pending.
     pub team: Option<TeamId>,
     /// Whether a team lead lacks the right to grant the increase.
     pub needs_admin: bool,
@@ -95,7 +95,7 @@ impl Identity {
 
     /// Returns the pending requests and then the latest other requests, up to 200 in total.
     pub async fn budget_requests(&self, filter: BudgetRequestFilter) -> Result<Vec<BudgetRequest>, StoreError> {
-        let in_team = format!("team_id IN ({})", with_subteams_sql("$3"));
+        let in_team = format!("current_team IN ({})", with_subteams_sql("$3"));
         let (condition, id) = match filter {
             BudgetRequestFilter::All => ("id <> $3", [0; 16]),
             BudgetRequestFilter::Id(id) => ("id = $3", id),
@@ -103,7 +103,10 @@ impl Identity {
             BudgetRequestFilter::Requester(requester) => ("requester_id = $3", requester.id),
         };
         let query = dynamic_sql(format!(
-            "SELECT * FROM budget_requests WHERE {condition} \
+            "SELECT * FROM (SELECT r.*, CASE WHEN status <> 'pending' OR expires_at <= $1 OR scope_kind = 'team' THEN team_id \
+             WHEN scope_kind = 'user' THEN (SELECT team_id FROM users WHERE id = r.scope_id) \
+             ELSE (SELECT {KEY_TEAM} FROM api_keys AS k WHERE k.id = r.scope_id) END AS current_team \
+             FROM budget_requests AS r) AS requests WHERE {condition} \
              ORDER BY status = 'pending' AND expires_at > $1 DESC, created_at DESC LIMIT $2"
         ));
         let query = query.bind(cluster_wall_us()).bind(LISTED_MAX).bind(id);
@@ -122,9 +125,10 @@ impl Identity {
     ) -> Result<bool, StoreError> {
         self.write(async {
             let mut tx = self.store().begin().await?;
-            let decide =
-                "UPDATE budget_requests SET status = $2 WHERE id = $1 AND status = 'pending' AND expires_at > $3";
-            if tx.run(sql(decide).bind(request.id).bind(status.as_str()).bind(cluster_wall_us())).await? == 0 {
+            let decide = sql("UPDATE budget_requests SET status = $2, team_id = $4 \
+                              WHERE id = $1 AND status = 'pending' AND expires_at > $3");
+            let decide = decide.bind(request.id).bind(status.as_str()).bind(cluster_wall_us()).bind(request.team);
+            if tx.run(decide).await? == 0 {
                 return Ok(false);
             }
             let is_approved = status == BudgetRequestStatus::Approved;
@@ -201,6 +205,7 @@ fn read(row: &Row) -> Result<BudgetRequest, StoreError> {
         "declined" => BudgetRequestStatus::Declined,
         _ => BudgetRequestStatus::Expired,
     };
+    let team = row.optional_id("current_team")?;
     Ok(BudgetRequest {
         id: row.bytes("id")?,
         scope: scope("scope_kind", "scope_id")?,
@@ -208,8 +213,8 @@ fn read(row: &Row) -> Result<BudgetRequest, StoreError> {
         amount: row.unsigned("amount")?,
         reason: row.text("reason")?,
         requester: scope("requester_kind", "requester_id")?,
-        team: row.optional_id("team_id")?,
-        needs_admin: row.unsigned("needs_admin")? > 0,
+        team,
+        needs_admin: row.unsigned("needs_admin")? > 0 || team.is_none(),
         status,
         created_at: row.unsigned("created_at")?,
         expires_at,

@@ -3,6 +3,7 @@
 //! The inviter sees the link and could accept it. The session therefore never has more rights than the inviter, just
 //! like an API key that the inviter creates.
 
+use super::invitation_rules::{INVITATIONS, IS_VALID, LINK_US};
 use super::linking::retire_key;
 use super::sign_ins::{SecretRecipient, new_secret};
 use super::{Store, commit, new_id, owners, rows};
@@ -13,30 +14,22 @@ use crate::error::StoreError;
 use crate::identity::Identity;
 use crate::identity::secret::{KeyHash, Secret};
 use crate::role::Role;
+use crate::team_tree::with_subteams_sql;
 use base::clock::{HOUR_US, cluster_wall_us};
-use ledger::model::{KeyId, UserId};
+use ledger::model::{KeyId, TeamId, UserId};
 use serde_json::json;
 use tenants::delegation::Delegation;
 use tenants::fields::{NAME_CHARS_MAX, sanitize_name};
 use tenants::owner::{Owner, OwnerSettings};
 use tenants::tier::Tier;
 
-/// The time within which an invitation must be accepted.
-const LINK_US: u64 = 7 * 24 * HOUR_US;
 /// The time for which a session lasts after its last use, in microseconds.
 pub const SESSION_US: u64 = 30 * 24 * HOUR_US;
 
-/// Selects the invitations that can be accepted, apart from their expiry. An invitation is void once the role of the
-/// user or of the inviter has changed. A lead's invitation is also void once the user has changed teams, or has a
-/// credential that the lead could not have created.
-const VALID_INVITATIONS: &str = "SELECT i.*, u.name, u.email, t.name AS team_name FROM invitations AS i \
-    JOIN users AS u ON u.id = i.user_id LEFT JOIN teams AS t ON t.id = u.team_id LEFT JOIN users AS v ON v.id = i.inviter_id \
-    WHERE u.disabled_at IS NULL AND u.role = i.role \
-    AND (i.inviter_id IS NULL OR v.disabled_at IS NULL AND v.suspended_at IS NULL AND v.role = i.inviter_role) \
-    AND (i.inviter_role <> 'team_lead' OR u.team_id = i.team_id AND u.sign_in IS NULL \
-    AND (v.team_id = i.team_id \
-    OR v.team_id IN (SELECT ancestor_id FROM team_ancestors WHERE team_id = i.team_id AND ended_at IS NULL)) \
-         AND NOT EXISTS (SELECT 1 FROM api_keys WHERE user_id = u.id AND coalesce(creator_role, '') <> 'team_lead'))";
+/// Selects the keys that the user `$1` created with a session from a team lead's link.
+const KEYS_FROM_LEADS_LINK: &str = "SELECT id, name FROM api_keys WHERE user_id = $1 AND revoked_at IS NULL \
+    AND creator_role = 'gateway_user' AND secret_private IS NULL AND created_at >= (SELECT min(created_at) \
+    FROM api_keys WHERE user_id = $1 AND origin = 'sign-in:link' AND creator_role = 'team_lead') ORDER BY name";
 
 /// A person to invite.
 #[derive(Clone, Debug)]
@@ -50,6 +43,11 @@ pub enum Invitee {
 /// An invitation that can be accepted.
 #[derive(Clone, Debug)]
 pub struct Invitation {
+    /// The user's ID.
+    pub user: UserId,
+    /// Whether the invitation is all that the user has: the account is named after its address, and has never had a
+    /// key, an SSO identity or a directory entry.
+    pub is_unused_account: bool,
     /// The user's name.
     pub name: String,
     /// The user's email address.
@@ -82,10 +80,47 @@ impl Identity {
         .await
     }
 
-    /// Returns whether a team lead invited `user`, and nobody has used the account since.
+    /// Returns whether a team lead created `user`, the user has never signed in, and no admin has given the account a
+    /// role, a key or a link.
     pub async fn awaits_leads_invitation(&self, user: UserId) -> Result<bool, StoreError> {
-        let query = dynamic_sql(format!("{VALID_INVITATIONS} AND i.user_id = $1 AND i.inviter_role = 'team_lead'"));
+        let query = sql("SELECT id FROM users WHERE id = $1 AND creator_role = 'team_lead' AND role = 'gateway_user' \
+            AND sign_in IS NULL AND NOT EXISTS (SELECT 1 FROM invitations WHERE user_id = $1 AND inviter_role <> 'team_lead') \
+            AND NOT EXISTS (SELECT 1 FROM api_keys WHERE user_id = $1 \
+            AND (coalesce(creator_role, '') <> 'team_lead' OR origin LIKE 'sign-in%'))");
         Ok(!self.read(self.store().fetch_all(query.bind(user))).await?.is_empty())
+    }
+
+    /// Returns the names of the keys that are revoked when `user` accepts a link.
+    pub async fn keys_from_leads_link(&self, user: UserId) -> Result<Vec<String>, StoreError> {
+        let rows = self.read(self.store().fetch_all(sql(KEYS_FROM_LEADS_LINK).bind(user))).await?;
+        Ok(rows.iter().map(|row| row.text("name")).collect::<Result<_, _>>()?)
+    }
+
+    /// Returns the invitations that can be accepted, newest first. A `team` includes its subteams.
+    pub async fn pending_invitations(&self, team: Option<TeamId>) -> Result<Vec<Invitation>, StoreError> {
+        let order = "ORDER BY i.expires_at DESC, u.name";
+        let query = match team {
+            Some(team) => pending(&format!("AND u.team_id IN ({}) {order}", with_subteams_sql("$2"))).bind(team),
+            None => pending(order),
+        };
+        self.read(self.store().fetch_all(query)).await?.iter().map(read).collect()
+    }
+
+    /// Returns the invitation of `user`, or `None` if there is none that can be accepted.
+    pub async fn pending_invitation(&self, user: UserId) -> Result<Option<Invitation>, StoreError> {
+        self.read(self.store().fetch_all(pending("AND u.id = $2").bind(user))).await?.first().map(read).transpose()
+    }
+
+    /// Deletes the link of `invitation`.
+    pub async fn cancel_invitation(&self, invitation: &Invitation, actor: &Actor) -> Result<(), StoreError> {
+        self.write(async {
+            let mut tx = self.store().begin().await?;
+            tx.run(sql("DELETE FROM invitations WHERE user_id = $1").bind(invitation.user)).await?;
+            let target = Target { kind: "user", id: &hex::encode(invitation.user), name: &invitation.name };
+            audit::record_event(&mut tx, actor, "user.cancel_invitation", target, &json!({})).await?;
+            commit(tx).await
+        })
+        .await
     }
 
     /// Returns the invitation with this token, or `None` if it cannot be accepted.
@@ -133,7 +168,7 @@ impl Store {
             return Ok(None);
         }
         let invitation = read(&row)?;
-        let user: UserId = row.id("user_id")?;
+        let user = invitation.user;
         let inviter = rows::optional_role(&row, "inviter_role")?.unwrap_or(Role::TeamLead);
         let caps = Delegation { creator: Some(inviter), ..Delegation::default() }
             .restricted_to(inviter, Tier::Standard.priority())
@@ -141,6 +176,10 @@ impl Store {
         let team = row.optional_id("team_id")?.filter(|_| caps.team_fixed);
         let actor = Actor::user("sign-in", "invitation");
         end_session(&mut tx, user, &actor).await?;
+        // The lead could have accepted that link.
+        for key in tx.fetch_all(sql(KEYS_FROM_LEADS_LINK).bind(user)).await? {
+            retire_key(&mut tx, key.id("id")?, &actor).await?;
+        }
         let ends_at = cluster_wall_us() + SESSION_US + HOUR_US;
         let (_, secret) = new_secret(&mut tx, user, SecretRecipient::Invitee(caps, team), ends_at, &actor).await?;
         let target = Target { kind: "user", id: &hex::encode(user), name: &invitation.name };
@@ -184,15 +223,31 @@ async fn invite(
     Ok((read(&row)?, token))
 }
 
+/// Selects the invitations that can be accepted. The parameters in `rest` start at `$2`.
+fn pending(rest: &str) -> Query {
+    let select = format!(
+        "SELECT i.user_id, i.role, i.inviter_role, i.expires_at, u.name, u.email, u.team_id, t.name AS team_name, \
+         (SELECT count(*) FROM api_keys WHERE user_id = u.id) AS key_count, u.sign_in, \
+         (SELECT count(*) FROM scim_resources WHERE user_id = u.id) AS directory_count \
+         FROM {INVITATIONS} LEFT JOIN teams AS t ON t.id = u.team_id WHERE {IS_VALID} AND i.expires_at > $1 {rest}"
+    );
+    dynamic_sql(select).bind(cluster_wall_us())
+}
+
 fn by_token(token: &str) -> Query {
-    let query = dynamic_sql(format!("{VALID_INVITATIONS} AND i.token_hash = $1 AND i.expires_at > $2"));
-    query.bind(KeyHash::from_secret(token).0).bind(cluster_wall_us())
+    pending("AND i.token_hash = $2").bind(KeyHash::from_secret(token).0)
 }
 
 fn read(row: &Row) -> Result<Invitation, StoreError> {
+    let name = row.text("name")?;
+    let email = row.optional_text("email")?;
     Ok(Invitation {
-        name: row.text("name")?,
-        email: row.optional_text("email")?,
+        user: row.id("user_id")?,
+        is_unused_account: email.as_ref().is_some_and(|email| sanitize_name(email, NAME_CHARS_MAX) == name)
+            && row.unsigned("key_count")? + row.unsigned("directory_count")? == 0
+            && row.optional_text("sign_in")?.is_none(),
+        name,
+        email,
         role: rows::optional_role(row, "role")?.unwrap_or(Role::GatewayUser),
         team_name: row.optional_text("team_name")?,
         expires_at: row.unsigned("expires_at")?,

@@ -4,8 +4,8 @@ use super::admin_settings::{self, Update};
 use super::key_query::{self, KeyRow, keys_in, keys_where};
 use super::rows::{self, LIMIT_COLUMNS};
 use super::{
-    IdempotentRequest, ListPage, PAGE_SIZE, Store, check_version, commit, idempotency, key_rows, name_filter, new_id,
-    outbox, owner_filter, page_cursor, profiles, team_filter,
+    IdempotentRequest, ListPage, PAGE_SIZE, Store, check_version, commit, idempotency, invitation_rules, key_rows,
+    name_filter, new_id, outbox, owner_filter, page_cursor, profiles, team_filter,
 };
 use crate::audit::{self, Actor, Target};
 use crate::db::DbTransaction;
@@ -261,6 +261,9 @@ impl Store {
         if tx.run(update.bind(id).bind(cluster_wall_us())).await? > 0 {
             let row = single_row(tx.fetch_all(sql("SELECT name FROM api_keys WHERE id = $1").bind(id)).await?)?;
             record_audit(&mut tx, actor, "key.revoke", id, &row.text("name")?, &json!({})).await?;
+            invitation_rules::delete_from_key(&mut tx, id).await?;
+            let decline = "UPDATE budget_requests SET status = 'declined' WHERE scope_id = $1 AND status = 'pending'";
+            tx.run(sql(decline).bind(id)).await?;
         }
         commit(tx).await?;
         self.get_key(&KeyRef::Id(id)).await

@@ -1,7 +1,7 @@
 //! The transactional outbox for changes that must be delivered to the ledger (the replicated cluster state). An entry
 //! is written in the same transaction as each change, and the leader deletes it once the ledger has the change.
 
-use super::Store;
+use super::{Store, invitation_rules};
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
@@ -43,6 +43,8 @@ pub(super) async fn enqueue_limits_change(
         // A new tenant has no older limits that could be cached.
         return Ok(());
     }
+    // Every change of a user or team passes here, whether it comes from a route, a sign-in or a directory.
+    invitation_rules::delete_void(tx, scope).await?;
     let insert =
         sql("INSERT INTO outbox (kind, scope_kind, scope_id, version, created_at) VALUES ('limits', $1, $2, $3, $4)")
             .bind(format::kind(scope.kind))

@@ -37,6 +37,7 @@ impl Store {
         let of_key = sql("SELECT name, key_prefix, team_id, people_profile FROM api_keys WHERE id = $1").bind(key);
         let row = tx.fetch_optional(of_key).await?.ok_or(StoreError::NotFound("key"))?;
         let key_name = row.text("name")?;
+        let name = if name.is_empty() { "unidentified" } else { name };
         // Include the key in the name, so that a request cannot take the name of a regular user.
         let with = |end: &str| format!("{} ({end})", sanitize_name(name, NAME_CHARS_MAX - 3 - end.chars().count()));
         let mut new = OwnerSettings {

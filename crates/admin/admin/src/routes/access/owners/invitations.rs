@@ -1,7 +1,8 @@
-//! Invites users, and accepts invitations on a gateway without SSO.
+//! Creates, lists and cancels invitations, and accepts them on a gateway without SSO.
 
-use super::new_owner;
 use super::settings::parse_user_settings;
+use super::{find, new_owner, remove_owner};
+use crate::auth::permissions;
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use crate::input::fields::PathName;
@@ -21,8 +22,9 @@ use ledger::model::{ScopeKind, UserId};
 use std::collections::BTreeSet;
 use store::error::StoreError;
 use store::format::{rfc3339, shell_quote};
-use store::identity::{Invitation, Invitee, Owner, OwnerPatch, OwnerRef, OwnerSettings, SESSION_US};
+use store::identity::{Invitation, Invitee, ListPage, Owner, OwnerPatch, OwnerRef, OwnerSettings, SESSION_US};
 use store::role::Role;
+use tenants::resolve::has_access;
 
 /// The maximum number of people in one request, which is one database transaction.
 const PEOPLE_MAX: usize = 1_000;
@@ -35,7 +37,15 @@ pub(crate) async fn create(
     let InviteRequest { users, role, team, owner } = input.body().await?;
     let settings = UserSettings { email: Patch::Keep, role, team: Patch::set_if_some(team), owner };
     let change = parse_user_settings(&admin, settings).await?;
-    let template = new_owner(&principal, ScopeKind::User, "", &change)?;
+    let mut template = new_owner(&principal, ScopeKind::User, "", &change)?;
+    // The other roles have a purpose without access to models.
+    let needs_access = matches!(template.role, Role::GatewayUser | Role::TeamLead);
+    if needs_access
+        && template.team.is_none()
+        && let [only] = &admin.identity.owners(ScopeKind::Team, ListPage::default()).await?[..]
+    {
+        template.team = only.scope.team();
+    }
     mcp_delegation::check_profile(&admin, &principal, None, Some(&template.profile)).await?;
     let mut invitees = Vec::new();
     for person in parse_people(&users)? {
@@ -43,6 +53,10 @@ pub(crate) async fn create(
             Some(user) => {
                 check_existing(&admin, &principal, &user, &change).await.map_err(|error| name_in(error, &person))?;
                 Invitee::Existing(user.into())
+            }
+            None if needs_access && !has_access(&template) => {
+                let problem = "New users need a team or a limit profile. Choose one, e.g. with `--team NAME`.";
+                return Err(AdminError::invalid("team", problem));
             }
             None => {
                 Invitee::New(OwnerSettings { name: person.clone(), email: Some(person), ..template.clone() }.into())
@@ -56,6 +70,35 @@ pub(crate) async fn create(
     let with_link = |(invitation, token)| view(invitation, Some(format!("{address}/console/join/{token}")));
     let invitations = issued.into_iter().map(with_link).collect();
     Ok(Reply::with_status(StatusCode::CREATED, &InvitationList { invitations, notes }))
+}
+
+pub(crate) async fn list(State(admin): State<Admin>, principal: AdminPrincipal, _: Input) -> Outcome<InvitationList> {
+    let pending = admin.identity.pending_invitations(principal.restricted_team()?).await?;
+    let invitations = pending.into_iter().map(|invitation| view(invitation, None)).collect();
+    Ok(Reply::ok(&InvitationList { invitations, notes: Vec::new() }))
+}
+
+pub(crate) async fn cancel(
+    State(admin): State<Admin>,
+    principal: AdminPrincipal,
+    PathName(reference): PathName,
+    _: Input,
+) -> Outcome<InvitationList> {
+    let user = find(&admin, ScopeKind::User, &reference).await?;
+    permissions::check_owner_change(&admin, &principal, &user).await?;
+    let invitation = admin.identity.pending_invitation(UserId(user.scope.id)).await?.ok_or_else(|| {
+        let message = format!("User \"{}\" has no pending invitation. Run `gateway user invitations`.", user.name);
+        AdminError::NotFoundWithMessage(message)
+    })?;
+    let mut notes = Vec::new();
+    if invitation.is_unused_account {
+        // With SSO, the account would admit the person without the link.
+        (_, notes) = remove_owner(&admin, &principal, ScopeKind::User, &hex::encode(user.scope.id)).await?;
+        notes.push(format!("User \"{}\" had never signed in, and was deleted.", user.name));
+    } else {
+        admin.identity.cancel_invitation(&invitation, &principal.actor).await?;
+    }
+    Ok(Reply::ok(&InvitationList { invitations: vec![view(invitation, None)], notes }))
 }
 
 /// Returns each email address in `entries` once, however a mail program or a spreadsheet separated them. An entry
@@ -133,6 +176,13 @@ async fn notes(admin: &Admin, invitees: &[Invitee], template: &OwnerSettings) ->
         let users = plural(existing as u64, "existing user");
         notes.push(format!("The links for {users} replace earlier links. No settings were changed."));
     }
+    for invitee in invitees.iter().filter(|_| !admin.issuers.has_sso()) {
+        let Invitee::Existing(user) = invitee else { continue };
+        let keys = admin.identity.keys_from_leads_link(UserId(user.scope.id)).await?.join(", ");
+        notes.extend((!keys.is_empty()).then(|| {
+            format!("When {} accepts, these keys from a team lead's invitation will be revoked: {keys}.", user.name)
+        }));
+    }
     if existing < invitees.len() && matches!(template.role, Role::GatewayUser | Role::TeamLead) {
         notes.extend(match effective_team(admin, template.team, None).await? {
             None => Some("The new users have no team, so they cannot create API keys.".to_owned()),
@@ -167,13 +217,15 @@ pub(crate) async fn accept(State(admin): State<Admin>, PathName(token): PathName
 }
 
 fn invalid_link() -> AdminError {
-    let message = "This link has expired, was replaced or has already been used. Ask an admin for a new link.";
+    let message =
+        "This link has expired, was canceled or replaced, or has already been used. Ask an admin for a new link.";
     AdminError::NotFoundWithMessage(message.to_owned())
 }
 
 fn view(invitation: Invitation, url: Option<String>) -> api::Invitation {
     api::Invitation {
         user: invitation.name,
+        user_id: hex::encode(invitation.user),
         email: invitation.email,
         role: invitation.role.as_str().to_owned(),
         team: invitation.team_name,
