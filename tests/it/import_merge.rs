@@ -1,5 +1,8 @@
 //! Tests that the LiteLLM importer accounts for every input and keeps local changes.
 
+mod plans;
+mod restrictions;
+
 use crate::command::{cli_json, command, gateway, output_text};
 use crate::migrations::proxy_database;
 use crate::rig::{TEST_TIMEOUT, app, sized_body, wait_until};
@@ -10,6 +13,7 @@ use support::{PostgresServer, TestApp};
 use tokio::io::AsyncBufReadExt;
 
 const CHAT: &str = "model_list:\n- { model_name: chat, litellm_params: { model: openai/a, api_base: UPSTREAM } }\n";
+const OTHER: &str = "- { model_name: other, litellm_params: { model: openai/b, api_base: UPSTREAM } }\n";
 const KEYS: &str = "\"LiteLLM_VerificationToken\"";
 const TEAMS: &str = "\"LiteLLM_TeamTable\"";
 const USD: u64 = 1_000_000_000;
@@ -78,8 +82,11 @@ model_list:
     { model: openai/a, api_base: UPSTREAM, rpm: os.environ/RPM, max_parallel_requests: "7", timeout: os.environ/ABSENT,
       max_tokens: many, input_cost_per_token: 1e-6, input_cost_per_pixel: 0.1, invented: false }
   model_info: { max_input_tokens: 8000 }
-- { model_name: two, litellm_params: { model: openai/a, api_base: UPSTREAM, weight: 0.75, rpm: 0 } }
+- { model_name: two, litellm_params: { model: openai/a, api_base: UPSTREAM, weight: 0.75, timeout: 0 } }
 - { model_name: two, litellm_params: { model: openai/b, api_base: UPSTREAM, weight: 0.25 } }
+- { model_name: closed, litellm_params: { model: openai/a, api_base: UPSTREAM, rpm: 0 } }
+- { model_name: guarded, litellm_params: { model: openai/a, api_base: UPSTREAM, guardrails: [pii] } }
+- { model_name: unreadable, litellm_params: { model: openai/a, api_base: UPSTREAM, tpm: os.environ/ABSENT } }
 litellm_settings: { num_retries: 3, cache: yes, timezone: Mars/Olympus }
 router_settings: { fallbacks: [{ "*": [two, absent] }], default_litellm_params: { invented: 1 } }
 general_settings: { master_key: sk-secret-master, database_url: "" }
@@ -96,7 +103,10 @@ invented_section: { a: 1 }
             "by_hand model one: input_cost_per_pixel",
             "left_out model one: invented",
             "left_out model one: max_input_tokens",
-            "by_hand model two: rpm",
+            "by_hand model two: timeout",
+            "by_hand model closed: rpm",
+            "by_hand model guarded: guardrails",
+            "by_hand model unreadable: tpm",
             "near model two: price",
             "left_out the proxy: num_retries",
             "left_out the proxy: cache",
@@ -110,6 +120,7 @@ invented_section: { a: 1 }
         ],
     );
     assert!(!result.to_string().contains("sk-secret"), "{result}");
+    assert_eq!(result["models"]["changes"].as_array().unwrap().len(), 2, "a model never loses a restriction");
     let [one, two] = [0, 1].map(|at| &result["models"]["changes"][at]["after"]);
     let limits = ["max_rpm", "max_tokens_per_min", "max_concurrent", "fallback"].map(|name| &one[name]);
     assert_eq!(json!(limits), json!([240, 1_000_000, 7, ["two"]]));
@@ -188,11 +199,7 @@ async fn database_rows_keep_their_access_limits_and_spend() {
         "INSERT INTO \"LiteLLM_UserTable\" (user_id, teams) VALUES ('member', '{all}');".to_owned(),
         "INSERT INTO \"LiteLLM_TeamMembership\" VALUES ('member', 'all', 19, 'tier-small');".to_owned(),
         "INSERT INTO \"LiteLLM_DailyUserSpend\" (date, api_requests) VALUES ('2026-11-05', -1);".to_owned(),
-        insert_key(
-            "open",
-            "team_id, models, invented, metadata",
-            "'all', '{all-team-models}', 'x', '{\"guardrails\": [1]}'",
-        ),
+        insert_key("open", "team_id, models, invented, metadata", "'all', '{all-team-models}', 'x', '{\"owner\": 1}'"),
         insert_key("wider", "team_id, models", "'t-1', '{chat,other}'"),
         insert_key("zero", "rpm_limit", "0"),
         insert_key("ended", budget, "5, 5, '1d', '2026-01-01'"),
@@ -200,15 +207,14 @@ async fn database_rows_keep_their_access_limits_and_spend() {
         insert_key("shared", "budget_id, spend", "'tier-small', 6"),
     ];
     server.sql("litellm", &rows.concat()).unwrap();
-    let other = "- { model_name: other, litellm_params: { model: openai/b, api_base: UPSTREAM } }";
     let result =
-        import(&app, &format!("{CHAT}{other}\nlitellm_settings: {{ timezone: Asia/Tokyo }}"), &["--database", &url])
+        import(&app, &format!("{CHAT}{OTHER}litellm_settings: {{ timezone: Asia/Tokyo }}"), &["--database", &url])
             .await;
     assert_verdicts(
         &result,
         &[
             "left_out key open: invented",
-            "by_hand key open: metadata.guardrails",
+            "left_out key open: metadata.owner",
             "by_hand the proxy: LiteLLM_ProjectTable",
             "near the proxy: timezone",
             "near key zero: rpm_limit",
@@ -300,7 +306,9 @@ async fn one_bad_row_does_not_stop_following_the_spend() {
     // The new key's name is taken, so the sync is rejected.
     app.client.create_key(&json!({ "name": "taken" })).await.unwrap();
     server.sql("litellm", &insert_key("taken", "max_budget, spend", "5, 1")).unwrap();
-    let rejected = import_command(&app, CHAT, &["--database", &url]).output().await.unwrap();
+    let more = format!("{CHAT}{OTHER}");
+    let rejected = import_command(&app, &more, &["--database", &url]).output().await.unwrap();
+    assert_eq!(admin(&app, Method::GET, "/config", None).await["models"]["other"], Value::Null);
     let text = output_text(&rejected);
     assert!(rejected.status.code() == Some(1) && text.contains("1 record failed validation"), "{text}");
     assert!(!text.contains("now work with this gateway"), "{text}");
@@ -337,8 +345,9 @@ async fn organizations_become_parent_teams() {
         insert_key("direct", "organization_id", "'o-2'")
     );
     server.sql("litellm", &rows).unwrap();
-    let result = import(&app, CHAT, &database).await;
-    assert_verdicts(&result, &["by_hand organization labs: models"]);
+    let result = import(&app, &format!("{CHAT}{OTHER}"), &database).await;
+    assert_verdicts(&result, &["exact organization labs: models"]);
+    assert_eq!([status(&app, "sk-direct", "chat").await, status(&app, "sk-direct", "other").await], [200, 403]);
     let team = async |name: &str| cli_json(&app.gateway, &["team", "show", name]).await;
     let organization = team("Closed (organization)").await;
     assert_eq!(json!([organization["budget_nano_usd"], organization["rpm"]]), json!([900 * USD, 1_200]));
@@ -352,7 +361,8 @@ async fn organizations_become_parent_teams() {
     // One team moves, one leaves its organization, and a new team takes the name of its organization.
     let changes = format!(
         "UPDATE {TEAMS} SET organization_id = CASE team_id WHEN 't-1' THEN 'o-2' END; \
-         INSERT INTO {TEAMS} (team_id, team_alias, organization_id) VALUES ('t-3', 'labs', 'o-2')"
+         INSERT INTO {TEAMS} (team_id, team_alias, organization_id) VALUES ('t-3', 'labs', 'o-2'); {}",
+        insert_key("below", "team_id", "'t-3'")
     );
     server.sql("litellm", &changes).unwrap();
     import(&app, CHAT, &database).await;
@@ -360,6 +370,7 @@ async fn organizations_become_parent_teams() {
         assert_eq!(team(name).await["parent"], "labs (organization)", "{name}");
     }
     assert_eq!(team("Closed").await["parent"], Value::Null);
+    assert_eq!([status(&app, "sk-below", "chat").await, status(&app, "sk-below", "other").await], [200, 403]);
     let again = import(&app, CHAT, &database).await;
     assert_eq!(json!([again["people"]["made"], again["people"]["changed"]]), json!([0, 0]));
 }

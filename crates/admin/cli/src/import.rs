@@ -1,16 +1,14 @@
 //! `gateway import`: imports the configuration and data of another gateway.
 
-mod apply;
-mod baseline;
 mod bedrock;
 mod deployments;
 mod input;
 mod limits;
-mod merge;
 mod model_access;
 mod models;
 mod providers;
 mod report;
+mod request;
 mod secrets;
 mod source;
 mod spend;
@@ -24,13 +22,13 @@ use super::client::Client;
 use super::duration;
 use super::failure::Failure;
 use super::output::{sanitize, table, text_cell};
-use admin_api::access::sync::{SyncResult, SyncStep};
+use admin_api::access::sync::SyncStep;
 use admin_api::spend::external_usage::{self, ImportUsageRequest};
-use apply::{Import, ImportResult};
 use base::format::plural;
 use clap::{Args, Subcommand};
 use models::Models;
 use report::ImportReport;
+use request::ImportResult;
 use serde_json::json;
 use source::Source;
 use spend::SpendOutcome;
@@ -45,6 +43,8 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
 /// The name under which the gateway records the origin of imported data.
 const ORIGIN: &str = "litellm";
+/// The subject under which the settings of the whole proxy are reported.
+const PROXY: &str = "the proxy";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ImportCommand {
@@ -94,45 +94,43 @@ impl LitellmArgs {
             source.read_database(url, self.salt_key.clone()).await?;
         }
         let client = context.client.with_min_timeout(IMPORT_TIMEOUT);
-        let mut import = Import::start(&client, self.dry_run).await?;
-        let time_zone = import.time_zone();
-        let mut models = Models::read(&source, &mut import.report);
-        let tenants = Tenants::read(&source, &time_zone, &mut models, &mut import.report);
-        let usage =
-            ImportUsageRequest { from: ORIGIN.to_owned(), rows: spend::daily_usage(&source, &mut import.report) };
-        source.report_unused(&mut import.report);
+        let time_zone = client.call(external_usage::GET_BASELINE.request().at(ORIGIN)).await?.into_inner().time_zone;
+        let mut report = ImportReport::default();
+        let mut models = Models::read(&source, &mut report);
+        let mut tenants = Tenants::read(&source, &time_zone, &mut models, &mut report);
+        let usage = ImportUsageRequest { from: ORIGIN.to_owned(), rows: spend::daily_usage(&source, &mut report) };
+        source.report_unused(&mut report);
+        tenants.suspend_unenforced(&report);
         if database.is_none() {
             let note = "No database URL was found. Add `--database URL` to import teams, users and API keys";
-            import.report.add_manual("the proxy", "database_url", note);
+            report.add_manual(PROXY, "database_url", note);
         }
-        let result = import.apply(&models, database.is_some().then_some(&tenants)).await?;
-        let rejected = result.tenants.as_ref().map_or(0, |tenants| tenants.refused);
+        let unenforced = unenforced_error(&report);
+        let dry_run = self.dry_run || unenforced.is_some();
+        let result = request::send(&client, &models, database.is_some().then_some(&tenants), dry_run).await?;
+        result.add_to_report(&mut report);
+        let rejection = unenforced.or_else(|| result.rejection());
         let mut skipped = Vec::new();
         let spent = if self.dry_run {
             json!({ "counted": tenants.spend.len() })
         } else {
             let spent = spend::record(&client, &tenants.spend).await?;
             // These records replace the last import's records. Their API keys must exist first.
-            if database.is_some() && rejected == 0 {
+            if database.is_some() && rejection.is_none() {
                 client.call(external_usage::IMPORT_USAGE.with_body(&usage)).await?;
             }
             skipped.clone_from(&spent.skipped);
             json!(spent)
         };
         let output = json!({
-            "verdicts": import.report, "models": result.models_json(), "people": result.tenants_json(), "spent": spent,
-            "dry_run": self.dry_run,
+            "verdicts": report, "models": result.models_json(), "people": result.tenants_json(), "spent": spent,
+            "dry_run": self.dry_run, "previous_version": result.sync.previous_version,
         });
-        context.output.show(&output, |_| render_result(&import.report, &result, self.dry_run))?;
-        let rejection = format!(
-            "No teams, users or API keys were imported because {} failed validation. Fix the errors listed above and \
-             import again.",
-            plural(rejected, "record")
-        );
-        match (rejected, self.follow) {
-            (0, _) => context.output.print_notes(&skipped)?,
-            (_, true) => context.output.progress(&rejection)?,
-            (_, false) => return Err(Failure::rejected(rejection)),
+        context.output.show(&output, |_| render_result(&report, &result, rejection.is_some()))?;
+        match (rejection, self.follow) {
+            (None, _) => context.output.print_notes(&skipped)?,
+            (Some(rejection), true) => context.output.progress(&rejection)?,
+            (Some(rejection), false) => return Err(Failure::rejected(rejection)),
         }
         match (self.follow, &database) {
             (true, Some(url)) => self.follow_spend(context, &client, url, skipped.into_iter().collect()).await,
@@ -189,26 +187,38 @@ impl LitellmArgs {
     }
 }
 
-fn render_result(report: &ImportReport, result: &ImportResult, dry_run: bool) -> String {
+/// Returns the error for the restrictions of the whole proxy that the gateway cannot enforce, if there are any.
+fn unenforced_error(report: &ImportReport) -> Option<String> {
+    let fields = report.unenforced().filter(|(subject, _)| *subject == PROXY).map(|(_, field)| sanitize(field));
+    let fields = Vec::from_iter(fields.collect::<BTreeSet<_>>()).join(", ");
+    (!fields.is_empty()).then(|| {
+        format!(
+            "Cannot import, because the gateway cannot enforce these restrictions of the whole proxy: {fields}. \
+             Plan their replacements, set them to `false` in a copy of LiteLLM's configuration file, and import the copy."
+        )
+    })
+}
+
+fn render_result(report: &ImportReport, result: &ImportResult, is_rejected: bool) -> String {
     let mut parts = vec![report.render()];
-    let no_tenants = SyncResult::default();
-    let tenants = result.tenants.as_deref().unwrap_or(&no_tenants);
+    let tenants = &*result.sync;
     let row =
         |step: &SyncStep| [Some(step.kind.as_str()), Some(step.name.as_str()), step.why.as_deref()].map(text_cell);
     let rejected: Vec<_> = tenants.steps.iter().filter(|step| step.did == "refuse").map(row).collect();
     if !rejected.is_empty() {
         parts.push(table(&["TYPE", "NAME", "ERROR"], rejected));
     }
-    if !tenants.skipped.is_empty() {
-        parts.push(table(&["TYPE", "NAME", "REASON SKIPPED"], tenants.skipped.iter().map(row)));
+    let skipped: Vec<_> = tenants.skipped.iter().filter(|step| !request::is_model_step(step)).map(row).collect();
+    if !skipped.is_empty() {
+        parts.push(table(&["TYPE", "NAME", "REASON SKIPPED"], skipped));
     }
-    let revoked = match result.missing_keys.len() {
+    let revoked = match if result.has_tenants { tenants.missing_keys.len() } else { 0 } {
         0 => String::new(),
         count => format!(", {} revoked (deleted in LiteLLM)", plural(count as u64, "API key")),
     };
     parts.push(format!(
         "Models and aliases: {}\nTeams, users and API keys: {} created, {} updated, {} unchanged, {} rejected{revoked}",
-        plural(result.models.changes.len() as u64, "change"),
+        plural(tenants.models.as_ref().map_or(0, |models| models.changes.len()) as u64, "change"),
         tenants.made,
         tenants.changed,
         tenants.same,
@@ -222,14 +232,18 @@ fn render_result(report: &ImportReport, result: &ImportResult, dry_run: bool) ->
             unpriced.join(", ")
         ));
     }
-    let next_step = match (dry_run, tenants.done) {
-        (true, _) => "Nothing was changed. Run the command without `--dry-run` to import.",
-        (false, true) => {
-            "Your LiteLLM API keys now work with this gateway. Run `gateway model test MODEL` to check a provider, and \
-             `gateway key list --imported` to see which keys are in use."
+    let next_step = match (tenants.done, result.has_tenants) {
+        _ if is_rejected => "Nothing was imported.",
+        (false, _) => "Nothing was changed. Run the command without `--dry-run` to import.",
+        (true, true) => {
+            "Your LiteLLM API keys now work with this gateway, unless they are suspended. Run `gateway model test \
+             MODEL` to check a provider, and `gateway key list --imported` to see which keys are in use."
         }
-        (false, false) => "Run `gateway model test MODEL` to check a provider.",
+        (true, false) => "Run `gateway model test MODEL` to check a provider.",
     };
+    parts.extend(tenants.notes.iter().map(|note| sanitize(note)));
     parts.push(next_step.to_owned());
+    let undo = |version| format!("To undo the import, run `gateway config rollback {version}`.");
+    parts.extend(tenants.previous_version.map(undo));
     parts.join("\n\n")
 }

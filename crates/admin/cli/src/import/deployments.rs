@@ -5,7 +5,8 @@ use super::input::Input;
 use super::providers::{Destination, Params, SkipReason, resolve_destination};
 use super::report::ImportReport;
 use super::source::Source;
-use serde_json::{Map, Value};
+use super::unused;
+use admin_api::JsonObject;
 use std::collections::BTreeMap;
 use store::format::shell_quote;
 
@@ -70,10 +71,11 @@ impl<'a> Deployment<'a> {
         self.info.get("id").text()
     }
 
-    /// Returns a numeric parameter. `rpm` and `tpm` can also be next to `litellm_params`.
+    /// Returns a numeric parameter. `rpm` and `tpm` can also be next to `litellm_params` or in `model_info`.
     pub(super) fn number(self, source: &Source, name: &str) -> Option<f64> {
         let fallback = match name {
-            "rpm" | "tpm" => self.entry.get(name),
+            "rpm" | "tpm" => self.entry.get(name).or(self.info.get(name)),
+            "max_parallel_requests" => source.setting("router_settings", "default_max_parallel_requests"),
             "timeout" | "max_tokens" => router_defaults(source).get(name),
             _ => self.entry.missing(),
         };
@@ -82,12 +84,7 @@ impl<'a> Deployment<'a> {
 
     /// Converts the deployment to the settings of a target of the model `name`. If the deployment cannot be imported,
     /// adds the reason to `report` and returns `None`.
-    pub(super) fn to_target(
-        self,
-        source: &'a Source,
-        name: &str,
-        report: &mut ImportReport,
-    ) -> Option<Map<String, Value>> {
+    pub(super) fn to_target(self, source: &'a Source, name: &str, report: &mut ImportReport) -> Option<JsonObject> {
         let subject = &format!("model {name}");
         let converted = self.connection(source).and_then(|params| match bedrock::find_model(source, params) {
             Some(model) => bedrock::to_target(source, params, (name, &model), report),
@@ -95,15 +92,15 @@ impl<'a> Deployment<'a> {
         });
         match converted {
             Ok(mut target) => {
-                self.import_limits(source, &mut target, subject, report);
-                Some(target)
+                let has_zero_limit = self.import_limits(source, &mut target, subject, report);
+                if !unused::report_restrictions(self.entry, subject, report) && !has_zero_limit {
+                    return Some(target);
+                }
             }
-            Err(SkipReason { field, reason }) => {
-                report.add_manual(subject, field, format!("Not imported. {reason}"));
-                self.entry.consume();
-                None
-            }
+            Err(SkipReason { field, reason }) => report.add_manual(subject, field, format!("Not imported. {reason}")),
         }
+        self.entry.consume();
+        None
     }
 
     /// Returns the connection settings of a deployment that is called with a base URL and an API key.
@@ -113,7 +110,7 @@ impl<'a> Deployment<'a> {
         params: Params<'a>,
         name: &str,
         report: &mut ImportReport,
-    ) -> Result<Map<String, Value>, SkipReason> {
+    ) -> Result<JsonObject, SkipReason> {
         let subject = &format!("model {name}");
         let Destination { provider, model, url, note } = resolve_destination(source, params, name)?;
         if let Some(note) = note {
@@ -132,7 +129,8 @@ impl<'a> Deployment<'a> {
             true => source.resolve(own_key).map_err(|variable| format!("{variable} is not set")),
             false => provider.inherited_key(source, &url),
         };
-        let mut target = Map::from_iter([("dialect".to_owned(), dialect.into()), ("base_url".to_owned(), url.into())]);
+        let mut target =
+            JsonObject::from_iter([("dialect".to_owned(), dialect.into()), ("base_url".to_owned(), url.into())]);
         // Without `upstream_model`, a wildcard model requests the name that matched the wildcard.
         if model != name {
             target.insert("upstream_model".to_owned(), model.into());
@@ -169,18 +167,23 @@ impl<'a> Deployment<'a> {
         Ok(Params { credential: credential.get("credential_values").describe(&subject), ..params })
     }
 
-    fn import_limits(self, source: &Source, target: &mut Map<String, Value>, subject: &str, report: &mut ImportReport) {
+    /// Returns whether a rate limit is 0.
+    fn import_limits(self, source: &Source, target: &mut JsonObject, subject: &str, report: &mut ImportReport) -> bool {
+        let mut has_zero_limit = false;
         for (name, setting, factor) in LIMITS {
             let Some(number) = self.number(source, name) else { continue };
             let limit = (number * factor).round() as u64;
             if limit == 0 {
-                let note = "Not imported, because 0 means no limit in this gateway. Set a limit, or delete the model";
+                let note =
+                    "Not imported, because 0 means no limit in this gateway. Set a higher value and import again";
                 report.add_manual(subject, name, note);
+                has_zero_limit |= !matches!(name, "timeout" | "max_tokens");
             } else {
                 report.add_exact(subject, name, setting);
                 target.insert(setting.to_owned(), limit.into());
             }
         }
+        has_zero_limit
     }
 }
 

@@ -43,6 +43,15 @@ pub(super) struct UnusedValue {
     /// The value's path within the object, e.g. `metadata.guardrails`.
     pub(super) field: String,
     pub(super) cause: Cause,
+    /// Whether the value is `false` or 0.
+    pub(super) is_off: bool,
+}
+
+impl UnusedValue {
+    /// Returns the last part of the value's path.
+    pub(super) fn name(&self) -> &str {
+        self.field.rsplit('.').next().unwrap_or_default()
+    }
 }
 
 /// A value in LiteLLM's configuration or database. A missing value is null.
@@ -64,6 +73,11 @@ impl<'a> Input<'a> {
 
     pub(super) fn is_set(self) -> bool {
         !self.value.is_null()
+    }
+
+    /// Returns whether the value is missing, empty, `false` or 0.
+    pub(super) fn is_off(self) -> bool {
+        is_empty(self.value, true)
     }
 
     pub(super) fn is_mapping(self) -> bool {
@@ -176,7 +190,7 @@ impl<'a> Input<'a> {
             Some(Mark::Invalid(problem)) => Cause::Invalid(problem),
             None => Cause::Unknown,
         };
-        visit(UnusedValue { subject: subject.to_owned(), field: field.to_owned(), cause });
+        visit(UnusedValue { subject: subject.to_owned(), field: field.to_owned(), cause, is_off: self.is_off() });
     }
 
     fn open<T>(self, members: Option<T>, expected: &str) -> Option<T> {

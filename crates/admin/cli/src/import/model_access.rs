@@ -5,6 +5,8 @@
 
 use super::input::Input;
 use super::models::Models;
+use super::report::ImportReport;
+use admin_api::Patch;
 use gateway_config::ModelPattern;
 use std::collections::BTreeSet;
 
@@ -48,6 +50,17 @@ impl ModelAccess {
 
     pub(super) fn allows(&self, model: &str) -> bool {
         self.0.as_ref().is_none_or(|names| names.iter().any(|name| ModelPattern::new(name).matches(model)))
+    }
+
+    /// Returns the list as the setting of a key or team.
+    pub(super) fn to_setting(&self, subject: &str, report: &mut ImportReport) -> Patch<Vec<String>> {
+        match &self.0 {
+            None => {}
+            // An empty list would allow all models.
+            Some(names) if names.is_empty() => report.add_unenforced(subject, "models", "It allows no models"),
+            Some(_) => report.add_exact(subject, "models", "Imported as the allowed models"),
+        }
+        Patch::set_if_some(self.0.clone().filter(|names| !names.is_empty()))
     }
 
     /// Returns the models that both lists allow.

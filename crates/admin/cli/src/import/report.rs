@@ -35,6 +35,9 @@ pub(super) struct FieldOutcome {
     /// The counterpart of the LiteLLM setting in this gateway: the name of the gateway setting, or a note that explains
     /// the difference or what the user must do.
     here: String,
+    /// Whether the setting is a restriction that the gateway cannot enforce.
+    #[serde(skip)]
+    is_unenforced: bool,
 }
 
 /// The report of a LiteLLM import, which records how each setting was handled.
@@ -44,7 +47,8 @@ pub(super) struct ImportReport(Vec<FieldOutcome>);
 
 impl ImportReport {
     fn add(&mut self, status: ImportStatus, subject: &str, field: &str, note: impl Into<String>) {
-        self.0.push(FieldOutcome { fate: status, of: subject.to_owned(), field: field.to_owned(), here: note.into() });
+        let [of, field] = [subject, field].map(str::to_owned);
+        self.0.push(FieldOutcome { fate: status, of, field, here: note.into(), is_unenforced: false });
     }
 
     pub(super) fn add_exact(&mut self, subject: &str, field: &str, note: impl Into<String>) {
@@ -63,13 +67,24 @@ impl ImportReport {
         self.add(ImportStatus::LeftOut, subject, field, note);
     }
 
-    /// Records that a setting has changed both in LiteLLM and in this gateway since the last import.
-    pub(super) fn add_conflict(&mut self, subject: &str, field: &str) {
-        self.add_manual(subject, field, "Changed in both gateways. The value in this gateway was kept");
+    /// Records a restriction that the gateway cannot enforce. `step` tells the user how to replace it.
+    pub(super) fn add_unenforced(&mut self, subject: &str, field: &str, step: &str) {
+        let result = match subject.split(' ').next() {
+            Some("key" | "user" | "team" | "organization") => "Imported as suspended",
+            _ => "Not imported",
+        };
+        let here = format!("{result}, because the gateway cannot enforce this restriction. {step}");
+        let [of, field] = [subject, field].map(str::to_owned);
+        self.0.push(FieldOutcome { fate: ImportStatus::ByHand, of, field, here, is_unenforced: true });
+    }
+
+    /// Returns the subject and the setting of each restriction that the gateway cannot enforce.
+    pub(super) fn unenforced(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().filter(|one| one.is_unenforced).map(|one| (one.of.as_str(), one.field.as_str()))
     }
 
     /// Formats the report as a table of the settings that were not imported exactly, followed by the number of settings
-    /// with each status. Identical outcomes share one row.
+    /// with each status. Identical outcomes share one row, unless each needs a decision.
     pub(super) fn render(&self) -> String {
         let count = |status| self.0.iter().filter(|one| one.fate == status).count();
         let mut others: Vec<&FieldOutcome> = self.0.iter().filter(|one| one.fate != ImportStatus::Exact).collect();
@@ -78,7 +93,8 @@ impl ImportReport {
         let mut rows: Vec<[String; 4]> = Vec::new();
         let mut known = std::collections::BTreeMap::new();
         for one in others {
-            let index = *known.entry((one.fate, &one.field, &one.here)).or_insert_with(|| {
+            let own_row = one.is_unenforced.then_some(&one.of);
+            let index = *known.entry((one.fate, &one.field, &one.here, own_row)).or_insert_with(|| {
                 rows.push([one.fate.label().to_owned(), String::new(), one.field.clone(), one.here.clone()]);
                 rows.len() - 1
             });

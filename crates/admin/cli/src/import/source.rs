@@ -14,7 +14,7 @@ use std::path::Path;
 
 /// The LiteLLM tables that contain settings, spend or daily usage. Those that the importer does not use are reported if
 /// they have rows. LiteLLM's other tables contain logs, statistics and the data of its other features.
-const TABLES: [&str; 27] = [
+const TABLES: [&str; 30] = [
     "LiteLLM_VerificationToken",
     "LiteLLM_DeprecatedVerificationToken",
     "LiteLLM_TeamTable",
@@ -22,6 +22,7 @@ const TABLES: [&str; 27] = [
     "LiteLLM_UserTable",
     "LiteLLM_BudgetTable",
     "LiteLLM_BudgetWindowSpend",
+    "LiteLLM_OrganizationTable",
     "LiteLLM_ModelTable",
     "LiteLLM_ProxyModelTable",
     "LiteLLM_CredentialsTable",
@@ -29,7 +30,9 @@ const TABLES: [&str; 27] = [
     "LiteLLM_EndUserTable",
     "LiteLLM_TagTable",
     "LiteLLM_DailyUserSpend",
-    "LiteLLM_OrganizationTable",
+    "LiteLLM_DailyEndUserSpend",
+    "LiteLLM_ObjectPermissionTable",
+    "LiteLLM_PolicyAttachmentTable",
     "LiteLLM_ProjectTable",
     "LiteLLM_AccessGroupTable",
     "LiteLLM_ModelAccessGroupBudgetTable",
@@ -43,6 +46,9 @@ const TABLES: [&str; 27] = [
     "LiteLLM_CacheConfig",
     "LiteLLM_ConfigOverrides",
 ];
+
+/// The number of [`TABLES`], from the first, that determine the current spend.
+const SPEND_TABLES: usize = 8;
 
 /// The sections that can be in the configuration file and in the database.
 const SECTIONS: [&str; 4] = ["litellm_settings", "router_settings", "general_settings", "environment_variables"];
@@ -87,9 +93,10 @@ impl Source {
     }
 
     /// Loads the tables of LiteLLM's database at `url`. `secret` is LiteLLM's salt key, which decrypts the stored
-    /// secrets, and defaults to the master key.
+    /// secrets, and defaults to the master key. A source without a file loads only the current spend.
     pub(super) async fn read_database(&mut self, url: &str, secret: Option<String>) -> Result<(), Failure> {
-        let mut tables = store::db::read_tables(url, &TABLES).await.map_err(|error| {
+        let names = if self.file.is_null() { &TABLES[..SPEND_TABLES] } else { &TABLES };
+        let mut tables = store::db::read_tables(url, names).await.map_err(|error| {
             Failure::rejected(format!("Cannot read LiteLLM's database: {}.", error.to_string().trim_end_matches('.')))
         })?;
         let tenants = ["LiteLLM_VerificationToken", "LiteLLM_UserTable", "LiteLLM_TeamTable"];
@@ -222,7 +229,16 @@ impl Source {
             let subject = if section == "environment_variables" { unused::VARIABLES } else { "the proxy" };
             self.file(section).describe(subject);
             if let Some(stored) = self.stored_section(section) {
-                stored.describe(subject);
+                stored.describe(subject).members().for_each(|(name, _)| _ = self.setting(section, name));
+            }
+        }
+        // Stored guardrails can apply to every request. As for other settings, `false` in the file overrides them.
+        let mut guardrails = self.database["LiteLLM_GuardrailsTable"].as_array().into_iter().flatten();
+        let has_guardrails = guardrails.any(|row| row["litellm_params"]["default_on"] == true);
+        let has_policies = !self.table("LiteLLM_PolicyAttachmentTable").is_off();
+        for (name, is_in_use) in [("guardrails", has_guardrails), ("policies", has_policies)] {
+            if is_in_use && self.file[name] != false {
+                report.add_unenforced("the proxy", name, "Set up guardrails with `gateway guardrail set`");
             }
         }
         for row in self.rows("LiteLLM_Config") {

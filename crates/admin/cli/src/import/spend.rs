@@ -16,34 +16,15 @@ use std::collections::HashMap;
 /// The columns of the daily usage that only identify a row, or that follow from its other columns.
 const DERIVED_USAGE_COLUMNS: [&str; 3] = ["id", "user_id", "successful_requests"];
 
-/// The IDs that imported teams, users and keys have in this gateway, by type and ID in LiteLLM.
-#[derive(Debug, Default)]
-pub(super) struct LocalIds(HashMap<(&'static str, String), String>);
-
-impl LocalIds {
-    pub(super) async fn fetch(client: &Client) -> Result<Self, Failure> {
-        let mut ids = Self::default();
-        for team in client.list(teams::LIST.request()).await? {
-            ids.add("team", team.origin.as_deref(), &team.id);
-        }
-        for user in client.list(users::LIST.request()).await? {
-            ids.add("user", user.origin.as_deref(), &user.id);
-        }
-        for key in client.list(keys::LIST.request()).await? {
-            ids.add("key", key.origin.as_deref(), &key.id);
-        }
-        Ok(ids)
-    }
-
-    fn add(&mut self, kind: &'static str, origin: Option<&str>, id: &str) {
-        if let Some((ORIGIN, source_id)) = origin.and_then(|origin| origin.split_once(':')) {
-            self.0.insert((kind, source_id.to_owned()), id.to_owned());
-        }
-    }
-
-    pub(super) fn get(&self, kind: &'static str, source_id: &str) -> Option<&str> {
-        self.0.get(&(kind, source_id.to_owned())).map(String::as_str)
-    }
+/// Returns the IDs that imported teams, users and keys have in this gateway, by type and origin (`litellm:ID`).
+async fn fetch_local_ids(client: &Client) -> Result<HashMap<(&'static str, String), String>, Failure> {
+    let teams = client.list(teams::LIST.request()).await?;
+    let users = client.list(users::LIST.request()).await?;
+    let keys = client.list(keys::LIST.request()).await?;
+    let teams = teams.iter().map(|team| ("team", &team.origin, &team.id));
+    let users = users.iter().map(|user| ("user", &user.origin, &user.id));
+    let all = teams.chain(users).chain(keys.iter().map(|key| ("key", &key.origin, &key.id)));
+    Ok(all.filter_map(|(kind, origin, id)| Some(((kind, origin.clone()?), id.clone()))).collect())
 }
 
 /// The result of counting LiteLLM's spend against the gateway's budgets.
@@ -65,11 +46,11 @@ pub(super) async fn record(client: &Client, spend: &[TenantSpend]) -> Result<Spe
     if spend.is_empty() {
         return Ok(outcome);
     }
-    let ids = LocalIds::fetch(client).await?;
+    let ids = fetch_local_ids(client).await?;
     let mut names = HashMap::new();
     let mut rows = Vec::new();
     for TenantSpend { kind, id, row } in spend {
-        let Some(id) = ids.get(kind, id) else {
+        let Some(id) = ids.get(&(*kind, format!("{ORIGIN}:{id}"))) else {
             let cause = "It has not been imported, or it was deleted from this gateway";
             outcome.skipped.push(format!("The spend of {} was not counted. {cause}.", row.scope));
             continue;

@@ -2,6 +2,7 @@
 
 mod keys;
 mod organizations;
+mod restrictions;
 
 use super::input::Input;
 use super::limits::{RowLimits, Spend};
@@ -9,6 +10,7 @@ use super::model_access::ModelAccess;
 use super::models::Models;
 use super::report::ImportReport;
 use super::source::Source;
+use super::unused::report_restrictions;
 use admin_api::access::sync::{SyncKey, SyncTeam, SyncUser};
 use admin_api::spend::external_usage::ExternalSpend;
 use admin_api::{LimitsUpdate, Patch};
@@ -64,6 +66,10 @@ struct Reader<'a, 'r> {
     teams: BTreeMap<&'a str, (Input<'a>, ModelAccess)>,
     /// The allowed models of each user, by ID.
     users: BTreeMap<&'a str, ModelAccess>,
+    /// The allowed models of each team member with a budget, and whether the budget was imported, by team and user ID.
+    members: BTreeMap<(&'a str, &'a str), (ModelAccess, bool)>,
+    /// The references to restrictions in other tables, as the referring setting and its value.
+    restricted: BTreeSet<(&'static str, &'a str)>,
 }
 
 impl Tenants {
@@ -83,6 +89,8 @@ impl Tenants {
                 .collect(),
             teams: BTreeMap::new(),
             users: BTreeMap::new(),
+            members: BTreeMap::new(),
+            restricted: BTreeSet::new(),
         };
         for row in source.rows("LiteLLM_BudgetTable") {
             let Some(id) = row.get("budget_id").text() else { continue };
@@ -94,10 +102,10 @@ impl Tenants {
             let [id, duration] = ["entity_id", "window_duration"].map(|name| row.get(name).text().unwrap_or_default());
             reader.window_spend.insert((id, duration), row.get("spend").number().unwrap_or(0.0));
         }
+        reader.read_restrictions();
         reader.read_teams();
         reader.read_users();
         reader.read_keys();
-        reader.report_other_tables();
         reader.tenants
     }
 }
@@ -142,11 +150,6 @@ impl<'a> Reader<'a, '_> {
                     access.allow(alias);
                 }
             }
-            if access.0.is_some() {
-                let note = "The team's allowed models are copied to each of its API keys";
-                self.report.add_approximate(subject, "models", note);
-            }
-            self.teams.insert(id, (row, access));
             let mut limits = RowLimits::default();
             limits.add_row(row, Spend::read(row, row), subject, self.report);
             self.add_budget_windows(row, id, &mut limits, subject);
@@ -155,19 +158,35 @@ impl<'a> Reader<'a, '_> {
                 self.report.add_exact(subject, "blocked", note);
                 limits.is_blocked = true;
             }
-            let mut team = SyncTeam { id: Some(id.to_owned()), name: Some(name.clone()), ..SyncTeam::default() };
-            team.parent = Patch::set_if_some(self.organization_of(row));
-            team.settings.suspended = limits.is_blocked.then_some(true);
-            team.settings.limits = self.finish_limits(("team", id, &name), &limits);
+            let mut team = self.finish_team(row, (id, &name), &limits, &access, subject);
+            team.settings.parent = Patch::set_if_some(self.organization_of(row));
+            self.teams.insert(id, (row, access));
             self.tenants.teams.push(team);
         }
         self.read_organizations(&mut names);
     }
 
+    /// Returns the team that the team or organization in `row` is imported as.
+    fn finish_team(
+        &mut self,
+        row: Input<'_>,
+        (id, name): (&str, &str),
+        limits: &RowLimits,
+        access: &ModelAccess,
+        subject: &str,
+    ) -> SyncTeam {
+        self.check_references(row, subject);
+        let mut team = SyncTeam { id: Some(id.to_owned()), name: Some(name.to_owned()), ..SyncTeam::default() };
+        team.settings.owner.suspended = limits.is_blocked.then_some(true);
+        team.settings.owner.limits = self.finish_limits(("team", id, name), limits);
+        team.settings.member_models = access.to_setting(subject, self.report);
+        team
+    }
+
     fn read_users(&mut self) {
         let mut memberships: BTreeMap<&str, Vec<Input<'a>>> = BTreeMap::new();
         for row in self.source.rows("LiteLLM_TeamMembership") {
-            row.describe("team members").consume_members(&["team_id", "budget_id", "spend", "total_spend"]);
+            row.describe("memberships").consume_members(&["team_id", "budget_id", "spend", "total_spend"]);
             memberships.entry(row.get("user_id").text().unwrap_or_default()).or_default().push(row);
         }
         let keys = self.source.rows("LiteLLM_VerificationToken").map(Input::peek);
@@ -191,7 +210,9 @@ impl<'a> Reader<'a, '_> {
             user.settings.team = self.select_team(&teams, with_personal_keys.contains(id), subject);
             let mut limits = RowLimits::default();
             limits.add_row(row, Spend::read(row, row), subject, self.report);
-            let has_budget = row.get("max_budget").is_set();
+            self.add_budget_windows(row, id, &mut limits, subject);
+            self.check_references(row, subject);
+            let has_budget = row.get("max_budget").is_set() || !row.get("budget_limits").is_off();
             if has_budget {
                 let note = "The budget applies to all of the user's API keys, including team keys";
                 self.report.add_approximate(subject, "max_budget", note);
@@ -199,7 +220,8 @@ impl<'a> Reader<'a, '_> {
             for member in memberships.remove(id).unwrap_or_default() {
                 self.add_member_budget(member, (!has_budget && teams.len() == 1).then_some(&mut limits), subject);
             }
-            user.settings.owner.suspended = limits.is_blocked.then_some(true);
+            let is_deactivated = row.get("metadata").get("scim_active").peek() == false;
+            user.settings.owner.suspended = (limits.is_blocked || is_deactivated).then_some(true);
             user.settings.owner.limits = self.finish_limits(("user", id, &name), &limits);
             self.report_role(row, &name, subject);
             let access = ModelAccess::read(row.get("models"), self.models);
@@ -212,8 +234,8 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    /// Adds a user's budget as a team member to `limits`, or reports the budget if `limits` is `None`.
-    fn add_member_budget(&mut self, member: Input<'a>, limits: Option<&mut RowLimits>, subject: &str) {
+    /// Adds a user's budget as a team member to `limits`. If `limits` is `None`, the budget is not imported.
+    fn add_member_budget(&mut self, member: Input<'a>, mut limits: Option<&mut RowLimits>, subject: &str) {
         let find = |id: Input<'_>| self.budgets.get(id.text()?).copied();
         let own = find(member.get("budget_id"));
         let team = member.get("team_id").text().and_then(|id| self.teams.get(id));
@@ -221,20 +243,28 @@ impl<'a> Reader<'a, '_> {
         // The team's default applies if it is above 0 and the member has no amount of their own.
         let default = default.filter(|budget| budget.get("max_budget").number().is_some_and(|usd| usd > 0.0));
         let default = default.filter(|_| own.is_none_or(|own| !own.get("max_budget").is_set()));
-        if own.is_none() && default.is_none() {
-            return;
-        }
-        let Some(limits) = limits else {
-            let note = "A user has one budget across all teams. Review it with `gateway budget show`";
-            return self.report.add_manual(subject, "budget as a member", note);
-        };
+        let access = ModelAccess::read(own.map_or(member.missing(), |own| own.get("allowed_models")), self.models);
+        let mut unused = RowLimits::default();
+        let mut discarded = ImportReport::default();
         for budget in own.into_iter().chain(default) {
-            limits.add_row(budget, Spend::read(member, budget), subject, self.report);
+            let (limits, report) = match limits.as_deref_mut() {
+                Some(limits) => (limits, &mut *self.report),
+                None => (&mut unused, &mut discarded),
+            };
+            limits.add_row(budget, Spend::read(member, budget), subject, report);
+            report.add_approximate(subject, "budget as a member", "Imported as the user's own budget");
+            report_restrictions(budget, subject, self.report);
         }
-        self.report.add_approximate(subject, "budget as a member", "Imported as the user's own budget");
+        let is_imported = unused.values.is_empty() && !unused.is_blocked;
+        if !is_imported {
+            let note = "A user has one budget across all teams. Review it with `gateway budget show`";
+            self.report.add_manual(subject, "budget as a member", note);
+        }
+        let [team, user] = ["team_id", "user_id"].map(|column| member.get(column).text().unwrap_or_default());
+        self.members.insert((team, user), (access, is_imported));
     }
 
-    /// Adds the `budget_limits` of a team or key, which is a list of budgets with different reset periods.
+    /// Adds the `budget_limits` of a team, user or key, which is a list of budgets with different reset periods.
     fn add_budget_windows(&mut self, row: Input<'a>, id: &'a str, limits: &mut RowLimits, subject: &str) {
         for budget in row.get("budget_limits").items() {
             let duration = budget.get("budget_duration").text().unwrap_or_default();
@@ -295,33 +325,6 @@ impl<'a> Reader<'a, '_> {
                 self.report.add_skipped(subject, "user_role", note);
             }
             Some(_) => self.report.add_skipped(subject, "user_role", "Imported with the `gateway_user` role"),
-        }
-    }
-
-    /// Reports end users and tags. LiteLLM adds a row for each one that it sees, so the rows are counted, not listed.
-    fn report_other_tables(&mut self) {
-        for (table, label, name, note) in [
-            (
-                "LiteLLM_EndUserTable",
-                "end user",
-                "user_id",
-                "End user budgets are not imported. Set them with `gateway key update KEY --end-user-profile PROFILE`",
-            ),
-            (
-                "LiteLLM_TagTable",
-                "tag",
-                "tag_name",
-                "Tags cannot have budgets. Create a separate API key with a budget instead",
-            ),
-        ] {
-            let mut with_budget = 0;
-            for row in self.source.rows(table) {
-                row.describe(&format!("{label}s")).consume_members(&[name, "spend"]);
-                with_budget += u64::from(row.get("budget_id").text().is_some());
-            }
-            if with_budget > 0 {
-                self.report.add_manual(&base::format::plural(with_budget, label), "budget_id", note);
-            }
         }
     }
 }

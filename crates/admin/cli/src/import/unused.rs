@@ -1,16 +1,23 @@
-//! Explains the LiteLLM settings that the importer did not use.
+//! Explains the LiteLLM settings that the importer did not use, and recognizes the restrictions among them.
 //!
-//! The tables only improve the notes. A setting that they do not list is reported too.
+//! The tables of notes are optional. A setting that they do not list is reported too.
 
-use super::input::{Cause, UnusedValue};
+use super::input::{Cause, Input, UnusedValue};
 use super::report::ImportReport;
 
 /// The subject under which LiteLLM's `environment_variables` are reported.
 pub(super) const VARIABLES: &str = "environment_variables";
 
-/// The limits in `LiteLLM_BudgetTable`, which are unused if no imported key or user has the budget.
-const BUDGET_LIMITS: [&str; 6] =
-    ["max_budget", "budget_duration", "rpm_limit", "tpm_limit", "tpd_limit", "max_parallel_requests"];
+/// The parts of names that mark a setting as a restriction, so that LiteLLM's future restrictions are recognized too.
+/// Source: litellm 1.116, `proxy/auth/auth_checks.py`, `proxy/hooks` and `proxy/_types.py`.
+const RESTRICTIVE: &str = "limit budget quota max_ rpm tpm allowed_ block banned denied deny restrict enforce require \
+    reject guardrail policies injection custom_auth role_permissions tag_filtering access_from_teams project_id agent_id";
+
+/// The parts of names that mark a setting as no restriction of model requests, even if it has a [`RESTRICTIVE`] part.
+const HARMLESS: &str = "soft_budget temp_budget budget_duration budget_reset rollover throttle _limit_type alert \
+    fallback retries allowed_fails max_tokens put_tokens max_completion max_audio max_images max_video max_pdf \
+    max_query max_document cache_control openai_params passthrough global_guardrails guardrail_config \
+    internal_user_budget budget_to_team_keys _worker database_ connection password login ui_session mcp";
 
 /// The settings that limit access or spend, or that change what a provider receives, with the step that replaces them.
 const MANUAL: &[(&[&str], &str)] = &[
@@ -18,10 +25,7 @@ const MANUAL: &[(&[&str], &str)] = &[
         &["max_budget", "budget_duration"],
         "There is no gateway-wide budget. Set one for each team with `gateway budget set team:NAME --budget-usd USD`",
     ),
-    (
-        &["model_max_budget", "LiteLLM_ModelAccessGroupBudgetTable"],
-        "Set it with `gateway budget set key:NAME --models MODEL --budget-usd USD`",
-    ),
+    (&["model_max_budget"], "Set it with `gateway budget set key:NAME --models MODEL --budget-usd USD`"),
     (&["soft_budget"], "Set a budget that only warns with `gateway budget set`"),
     (&["temp_budget_increase"], "Raise the budget temporarily with `gateway budget extra`"),
     (&["budget_reset_time"], "Budgets reset at midnight. Choose a time zone whose midnight suits you"),
@@ -98,21 +102,40 @@ const SKIPPED: &[(&[&str], &str)] = &[
     ),
 ];
 
+/// Returns whether the value is or resembles a limit or restriction that LiteLLM applies.
+fn is_restriction(value: &UnusedValue) -> bool {
+    let has_part = |parts: &str| parts.split(' ').any(|part| value.name().contains(part));
+    let is_unreadable = matches!(value.cause, Cause::Invalid(_)) && value.name() == "models";
+    !value.is_off && value.cause != Cause::Overridden && (is_unreadable || has_part(RESTRICTIVE) && !has_part(HARMLESS))
+}
+
+/// Reports the unused restrictions in `row` as restrictions of `subject`. Returns whether there are any.
+pub(super) fn report_restrictions(row: Input<'_>, subject: &str, outcomes: &mut ImportReport) -> bool {
+    let mut all = Vec::new();
+    row.visit_unused(true, &mut |value| all.extend(is_restriction(&value).then_some(value)));
+    all.iter().for_each(|value| report(&UnusedValue { subject: subject.to_owned(), ..value.clone() }, outcomes));
+    !all.is_empty()
+}
+
 pub(super) fn report(value: &UnusedValue, report: &mut ImportReport) {
-    let UnusedValue { subject, field, cause } = value;
-    let name = field.rsplit('.').next().unwrap_or_default();
+    let UnusedValue { subject, field, cause, .. } = value;
+    let name = value.name();
     let note =
         |table: &[(&[&str], &'static str)]| table.iter().find(|(names, _)| names.contains(&name)).map(|row| row.1);
     match (cause, note(MANUAL)) {
+        (Cause::Invalid(problem), _) if is_restriction(value) => report.add_unenforced(subject, field, problem),
         (Cause::Invalid(problem), _) => report.add_manual(subject, field, format!("Not imported. {problem}")),
         (Cause::Overridden, _) => report.add_skipped(subject, field, "Another value takes precedence, as in LiteLLM"),
         _ if subject == VARIABLES => report.add_skipped(subject, field, "No imported setting uses this variable"),
-        _ if subject.starts_with("budget ") && BUDGET_LIMITS.contains(&name) => {
+        _ if subject.starts_with("budget ") && (is_restriction(value) || name == "budget_duration") => {
             report.add_manual(
                 subject,
                 field,
                 "Not imported. To keep this budget, create it with `gateway profile set`",
             );
+        }
+        (_, step) if is_restriction(value) => {
+            report.add_unenforced(subject, field, step.unwrap_or("Decide whether you can do without it"));
         }
         (_, Some(step)) => report.add_manual(subject, field, step),
         _ if subject.starts_with("model ") && name.contains("cost_") => {

@@ -4,6 +4,7 @@ use super::{DERIVED_COLUMNS, PSEUDO_USERS, Reader, UniqueNames};
 use crate::import::input::Input;
 use crate::import::limits::{LIFETIME_BUDGET, RowLimits, Spend, to_nano_usd, utc_timestamp};
 use crate::import::model_access::ModelAccess;
+use crate::import::unused::report_restrictions;
 use admin_api::Patch;
 use admin_api::access::sync::{PreviousSecret, SyncKey, SyncKeySecrets};
 use std::collections::BTreeMap;
@@ -57,6 +58,7 @@ impl<'a> Reader<'a, '_> {
         let shown = Some(row.get("key_name").text().unwrap_or("sk-...").to_owned());
         let secrets = SyncKeySecrets { sha256: Some(hash.to_owned()), shown, earlier };
         let mut key = SyncKey { id: Some(hash.to_owned()), secrets, ..SyncKey::default() };
+        self.check_references(row, subject);
         self.import_access(row, &mut key, subject);
         self.import_limits(row, (hash, &name), &mut key, subject);
         self.import_settings(row, &mut key, subject);
@@ -79,14 +81,21 @@ impl<'a> Reader<'a, '_> {
         key.settings.user = Patch::set_if_some(user.map(|(id, _)| (*id).to_owned()));
         let organization = self.organization_of(row);
         if organization.is_some() && team.is_some_and(|(_, (team, _))| self.organization_of(*team) != organization) {
-            let note =
-                "The key's team is not in this organization, so the organization's limits do not apply to the key";
-            self.report.add_manual(subject, "organization_id", note);
+            self.report.add_unenforced(subject, "organization_id", "The key's team is not in this organization");
         }
         key.settings.team = Patch::set_if_some(team.map(|(id, _)| (*id).to_owned()).or(organization));
         let mut access = ModelAccess::read(row.get("models"), self.models);
         if let Some(inherited) = team.map(|(_, (_, access))| access).or(user.map(|(_, access)| access)) {
             access = access.intersect(inherited);
+        }
+        if let Some(((team_id, (team, _)), user_id)) = team.zip(row.get("user_id").text()) {
+            let member = self.members.get(&(*team_id, user_id));
+            access = member.iter().fold(access, |access, (models, _)| access.intersect(models));
+            let has_default = team.get("metadata").get("team_member_budget_id").is_set();
+            if member.map_or(has_default, |(_, is_imported)| !is_imported) {
+                let step = "Set a budget on this key instead";
+                self.report.add_unenforced(subject, "budget as a member", step);
+            }
         }
         for (alias, model) in row.get("aliases").members() {
             let model = model.text().unwrap_or_default();
@@ -94,18 +103,7 @@ impl<'a> Reader<'a, '_> {
                 access.allow(alias);
             }
         }
-        match access.0 {
-            None => {}
-            // An empty list would allow all models.
-            Some(names) if names.is_empty() => {
-                self.report.add_approximate(subject, "models", "The key can use no models. Imported as suspended");
-                key.settings.suspended = Some(true);
-            }
-            Some(names) => {
-                self.report.add_exact(subject, "models", "Imported as the key's allowed models");
-                key.settings.models = Patch::Set(names);
-            }
-        }
+        key.settings.models = access.to_setting(subject, self.report);
     }
 
     fn import_limits(&mut self, row: Input<'a>, (hash, name): (&'a str, &str), key: &mut SyncKey, subject: &str) {
@@ -116,6 +114,7 @@ impl<'a> Reader<'a, '_> {
         let budget = row.get("budget_id").text().and_then(|id| Some((id, *self.budgets.get(id)?)));
         if let Some((_, budget)) = budget {
             shared.add_row(budget, Spend::read(row, budget), subject, self.report);
+            report_restrictions(budget, subject, self.report);
             if !budget.get("max_budget").is_set()
                 && !limits.values.contains_key(LIFETIME_BUDGET)
                 && let Some(usd) = budget.get("soft_budget").number()
@@ -124,6 +123,10 @@ impl<'a> Reader<'a, '_> {
                 limits.tighten(LIFETIME_BUDGET, to_nano_usd(usd));
                 key.settings.limits.soft_quotas = Patch::Set(vec![LIFETIME_BUDGET.to_owned()]);
             }
+        }
+        let concurrency = self.source.number(self.source.setting("general_settings", "max_parallel_requests"));
+        if let Some(limit) = concurrency.filter(|limit| *limit >= 1.0 && !shared.values.contains_key("concurrency")) {
+            limits.values.entry("concurrency").or_insert(limit as u64);
         }
         // The key's own limits take precedence over its budget's limits.
         shared.spend.retain(|quota, _| !limits.values.contains_key(quota));
@@ -145,7 +148,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    /// Imports a key's suspension, expiration time, tag and scopes.
+    /// Imports a key's suspension, expiration time, IP addresses, tag and scopes.
     fn import_settings(&mut self, row: Input<'a>, key: &mut SyncKey, subject: &str) {
         let report = &mut *self.report;
         if row.get("blocked").is_true() {
@@ -159,6 +162,13 @@ impl<'a> Reader<'a, '_> {
         if let Some(time) = row.get("expires").text() {
             report.add_exact(subject, "expires", "Imported as the key's expiration time");
             key.expires_at = Patch::Set(utc_timestamp(time));
+        }
+        // A key has only one list. If the proxy has a list too, the key's list stays unused and suspends the key.
+        let proxy_ips = self.source.setting("general_settings", "allowed_ips");
+        let ips = if proxy_ips.is_off() { row.get("allowed_ips") } else { proxy_ips }.texts();
+        if !ips.is_empty() {
+            report.add_exact(subject, "allowed_ips", "allowed_ips");
+            key.settings.allowed_ips = Patch::Set(ips);
         }
         let tags = row.get("metadata").get("tags").texts();
         key.settings.tag = Patch::set_if_some(tags.first().cloned());

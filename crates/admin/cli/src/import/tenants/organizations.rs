@@ -4,7 +4,7 @@ use super::{DERIVED_COLUMNS, Reader, UniqueNames};
 use crate::import::input::Input;
 use crate::import::limits::{RowLimits, Spend};
 use crate::import::model_access::ModelAccess;
-use admin_api::access::sync::SyncTeam;
+use crate::import::unused::report_restrictions;
 
 pub(super) const TABLE: &str = "LiteLLM_OrganizationTable";
 
@@ -27,24 +27,21 @@ impl Reader<'_, '_> {
             let alias = row.get("organization_alias").text().unwrap_or(id);
             let suffix = if names.0.contains(alias) { " (organization)" } else { "" };
             let name = names.assign(&format!("{alias}{suffix}"), id);
-            let subject = &format!("organization {alias}");
+            let subject = &format!("organization {name}");
             row.describe(subject).consume_members(&DERIVED_COLUMNS);
             self.report.add_exact(subject, "organization_id", "Imported as a parent team");
-            if ModelAccess::read(row.get("models"), self.models).0.is_some() {
-                let note = "An organization's allowed models are not imported. Set them with `gateway team update \
-                            TEAM --member-models MODELS`";
-                self.report.add_manual(subject, "models", note);
-            }
+            // Opening the metadata makes its unused members visible one by one.
+            row.get("metadata").describe(subject);
             let mut limits = RowLimits::default();
             match row.get("budget_id").text().and_then(|id| self.budgets.get(id)).copied() {
-                Some(budget) => limits.add_row(budget, Spend::read(row, budget), subject, self.report),
+                Some(budget) => {
+                    limits.add_row(budget, Spend::read(row, budget), subject, self.report);
+                    report_restrictions(budget, subject, self.report);
+                }
                 None => row.get("spend").consume(),
             }
-            let id = team_id(id);
-            let mut team = SyncTeam { id: Some(id.clone()), name: Some(name.clone()), ..SyncTeam::default() };
-            team.settings.suspended = limits.is_blocked.then_some(true);
-            team.settings.limits = self.finish_limits(("team", &id, &name), &limits);
-            teams.push(team);
+            let access = ModelAccess::read(row.get("models"), self.models);
+            teams.push(self.finish_team(row, (&team_id(id), &name), &limits, &access, subject));
         }
         // An organization must be renamed before a new team can take its name.
         teams.append(&mut self.tenants.teams);
