@@ -23,6 +23,57 @@ CREATE TABLE IF NOT EXISTS state_owners (
     PRIMARY KEY (fingerprint, owner)
 );
 
+-- The results of the last minute's refreshes. `tokens` is encrypted with the refresh token that was presented.
+CREATE TABLE IF NOT EXISTS oauth_refreshes (
+    token_hash TEXT NOT NULL PRIMARY KEY,
+    tokens     TEXT NOT NULL,
+    expires_at BIGINT NOT NULL
+);
+
+CREATE INDEX IF NOT EXISTS invitations_by_inviter ON invitations (inviter_id);
+
+-- The groups of SCIM and of tokens, with the team that each is linked to.
+CREATE TABLE IF NOT EXISTS directory_groups (
+    id         BYTEA NOT NULL PRIMARY KEY,
+    issuer     TEXT NOT NULL,
+    -- The name under which the group matched its team or role. A rename does not change it.
+    name       TEXT NOT NULL,
+    -- The team name that the issuer's settings give the group. NULL: they give it none.
+    team_name  TEXT,
+    team_id    BYTEA,
+    -- 1: the group has no effect without a team.
+    needs_team BIGINT NOT NULL
+);
+CREATE INDEX IF NOT EXISTS directory_groups_by_team_name ON directory_groups (team_name);
+
+CREATE TABLE IF NOT EXISTS directory_members (
+    user_id  BYTEA NOT NULL,
+    group_id BYTEA NOT NULL,
+    PRIMARY KEY (user_id, group_id)
+);
+CREATE INDEX IF NOT EXISTS directory_members_by_group ON directory_members (group_id);
+
+-- The origin of the team and role of each user whom SSO or SCIM manages.
+CREATE TABLE IF NOT EXISTS directory_users (
+    user_id       BYTEA NOT NULL PRIMARY KEY,
+    -- The role that the directory last reported, and the teams that its lead roles specify, one per line.
+    role          TEXT,
+    lead_teams    TEXT NOT NULL,
+    -- 1: the directory makes the user a lead, and no admin has overridden that. `led_team` is the last team led.
+    is_lead       BIGINT NOT NULL,
+    led_team      BYTEA,
+    -- A team from an admin or a lead, which the directory does not remove.
+    assigned_team BYTEA,
+    -- The primary team, unless somebody chose it.
+    default_team  BYTEA
+);
+
+-- The accounts whose email address 0.3.0 moved to a new account of the same person.
+CREATE TABLE IF NOT EXISTS split_accounts (
+    successor_id BYTEA NOT NULL PRIMARY KEY,
+    user_id      BYTEA NOT NULL
+);
+
 DROP VIEW IF EXISTS callers_with_regions;
 DROP VIEW IF EXISTS callers_with_people;
 DROP VIEW IF EXISTS callers_with_suspension;

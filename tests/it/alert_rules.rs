@@ -308,7 +308,7 @@ async fn settings_files_carry_rules_and_destinations_without_their_secrets() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("settings.toml");
     std::fs::write(&file, succeed(admin, "config export").await).unwrap();
-    assert_eq!(succeed(admin, &format!("config diff {}", file.display())).await.trim(), "No changes.");
+    assert_eq!(succeed(admin, &format!("config diff {}", file.display())).await.lines().next(), Some("No changes."));
     let settings = get(admin, "/config/settings").await["settings"].take();
     assert_eq!(settings["alert_destinations"], json!({ "ops": { "type": "slack" } }));
     let applied = send(&second.client, Method::PUT, "/config/settings", json!({ "settings": settings })).await;
@@ -317,13 +317,16 @@ async fn settings_files_carry_rules_and_destinations_without_their_secrets() {
     assert_eq!(gateway(&second.client, "alert test ops").await.0, 3);
     assert!(get(&second.client, "/doctor").await.to_string().contains("its URL or key has not been set"));
 
+    // A file can prune only the entries that it has adopted.
+    send(admin, Method::PUT, "/config/settings", json!({ "settings": settings })).await;
     let mut without_destinations = settings.clone();
     without_destinations["alert_destinations"] = json!({});
     let body = json!({ "settings": without_destinations, "prune": true, "dry_run": true });
     let (status, error) = admin.admin(Method::PUT, "/config/settings", Some(&body)).await.unwrap();
     assert!(status == 400 && error.to_string().contains("refers to alert destination"), "{error}");
-    without_destinations["alert_rules"] = json!({});
-    send(admin, Method::PUT, "/config/settings", json!({ "settings": without_destinations })).await;
+    let mut without_rules = settings.clone();
+    without_rules["alert_rules"] = json!({});
+    send(admin, Method::PUT, "/config/settings", json!({ "settings": without_rules, "prune": true })).await;
     assert_eq!(get(admin, "/alert-rules").await["rules"], json!([]));
     assert_eq!(succeed(admin, "alert test ops").await, "ops: delivered\n");
     send(admin, Method::POST, "/config/settings/rollback", json!({})).await;

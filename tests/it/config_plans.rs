@@ -1,13 +1,16 @@
 //! Tests `gateway config export`, `apply` and `rollback` on all settings of a cluster.
 
+mod files;
 mod generator;
 mod interruptions;
 mod observed_state;
+mod ownership;
 mod parents;
 mod previews;
 mod rollbacks;
 mod round_trip;
 mod suspensions;
+mod workflow;
 
 use crate::command::{cli_json, gateway, output_text};
 use crate::rig::{app, client_with, wait_until};
@@ -57,19 +60,22 @@ async fn run_on_file(node: &GatewayProcess, args: &[&str], text: &str) -> (i32, 
 async fn apply(node: &GatewayProcess, flags: &[&str], text: &str) -> String {
     let (code, output) = run_on_file(node, &[&["apply"][..], flags].concat(), text).await;
     assert_eq!(code, 0, "{output}");
+    let (code, problems) = run_on_file(node, &["check"], text).await;
+    assert_eq!(code, 0, "the offline check admits every file that can be applied: {problems}");
     let (code, differences) = run_on_file(node, &["diff"], text).await;
     assert_eq!(code, 0, "{differences}");
     output
 }
 
 #[tokio::test]
-async fn deleting_every_model_needs_a_flag() {
+async fn pruning_every_model_needs_a_flag() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    cli_json(&app.gateway, &["model", "add", "chat", "--api-format", "loopback"]).await;
-    let (code, output) = run_on_file(&app.gateway, &["apply"], "format = 2").await;
+    apply(&app.gateway, &[], "format = 2\n[provider.local.chat]\ndialect = \"loopback\"\n").await;
+    assert!(apply(&app.gateway, &[], "format = 2").await.contains("`--prune` deletes them: model \"chat\""));
+    let (code, output) = run_on_file(&app.gateway, &["apply", "--prune"], "format = 2").await;
     assert!(code != 0 && output.contains("--delete-all-models"), "{output}");
     assert_eq!(get(&app.client, "/config").await["models"], json!({ "chat": { "dialect": "loopback" } }));
-    assert!(apply(&app.gateway, &["--delete-all-models"], "format = 2").await.contains("chat removed"));
+    assert!(apply(&app.gateway, &["--prune", "--delete-all-models"], "format = 2").await.contains("chat removed"));
     assert_eq!(get(&app.client, "/config").await["models"], json!({}));
 }
 
@@ -88,6 +94,7 @@ async fn only_prune_deletes_and_a_rollback_restores_no_revoked_key_or_forgotten_
     send(client, Method::PUT, "/firewall/rules/email", json!({ "for": "team:legal", "mode": "redact" })).await;
     let bot = client_with(&app, json!({ "name": "bot" })).await;
     let status = async || bot.chat(&chat_body("m", "x", 5)).await.unwrap().status;
+    apply(&app.gateway, &[], &export(&app.gateway).await).await;
     apply(&app.gateway, &[], "format = 2\n[teams]\n[users]\n[keys]\n").await;
     assert_eq!((names(client, "users").await.len(), status().await), (2, 200));
 
@@ -160,7 +167,7 @@ async fn a_file_without_a_format_is_rejected() {
     let (code, output) = run_on_file(&app.gateway, &["apply"], file).await;
     assert!(code != 0 && output.contains("Run `gateway config export` to get a current file"), "{output}");
     let output = apply(&app.gateway, &[], &format!("format = 2\n{file}")).await;
-    assert!(output.contains("- image_nano_usd = 40"), "{output}");
+    assert!(output.contains("- image_usd = \"0.00000004\""), "{output}");
 }
 
 #[tokio::test]
@@ -178,26 +185,12 @@ async fn end_users_are_neither_exported_nor_pruned() {
 }
 
 #[tokio::test]
-async fn a_diff_names_the_sso_users_that_prune_deletes() {
-    let company = crate::access::company::Company::start().await;
-    let node = &company.app.gateway;
-    company.sign_in("ann", &["red"]).await;
-    let file = export(node).await;
-    company.sign_in("lea", &["red"]).await;
-    for (args, expected, effect) in [(&["diff"][..], 0, "would delete"), (&["diff", "--prune"][..], 3, "deletes")] {
-        let (code, output) = run_on_file(node, args, &file).await;
-        let warning = format!("SSO or an invitation: \"lea\". `--prune` {effect} them");
-        assert!(code == expected && output.contains(&warning), "{code}: {output}");
-    }
-}
-
-#[tokio::test]
 async fn a_model_is_deleted_only_together_with_the_settings_that_refer_to_it() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let kept = "format = 2\n[provider.local.kept]\ndialect = \"loopback\"\n";
     let schedule = "[time_rules.night]\nfrom = \"22:00\"\nto = \"06:00\"\nset = [{ of = \"chat\", max_rpm = 5 }]\n";
     apply(&app.gateway, &[], &format!("{kept}[provider.local.chat]\ndialect = \"loopback\"\n{schedule}")).await;
-    let (code, output) = run_on_file(&app.gateway, &["apply"], kept).await;
+    let (code, output) = run_on_file(&app.gateway, &["apply", "--prune"], &format!("{kept}{schedule}")).await;
     assert!(code != 0 && output.contains("refers to model \"chat\""), "{output}");
     let (status, error) = app.client.admin(Method::POST, "/config/rollback", Some(&json!({ "to": 0 }))).await.unwrap();
     assert!(status == 400 && error.to_string().contains("night"), "{error}");
@@ -205,7 +198,7 @@ async fn a_model_is_deleted_only_together_with_the_settings_that_refer_to_it() {
     let no_models = json!({ "models": {}, "dry_run": true });
     let (status, outcome) = app.client.admin(Method::PUT, "/config", Some(&no_models)).await.unwrap();
     assert!(status == 200 && outcome["notes"][0].as_str().unwrap().contains("night"), "{outcome}");
-    apply(&app.gateway, &[], &format!("{kept}[time_rules]\n")).await;
+    apply(&app.gateway, &["--prune"], kept).await;
     assert_eq!(get(&app.client, "/time-rules").await["time_rules"], json!([]));
 }
 
@@ -219,9 +212,10 @@ async fn only_a_root_admin_applies_and_only_roles_that_see_all_teams_export() {
         let client = GatewayClient::new(&app.gateway.base_url(), "", &key);
         let statuses = [
             client.admin(Method::GET, "/config/settings", None).await,
+            client.admin(Method::POST, "/config/settings/diff", Some(&json!({ "settings": { "format": 2 } }))).await,
             client.admin(Method::PUT, "/config/settings", Some(&json!({ "settings": {} }))).await,
             client.admin(Method::POST, "/config/settings/rollback", Some(&json!({}))).await,
         ];
-        assert_eq!(statuses.map(|response| response.unwrap().0), [export_status, 403, 403], "{role}");
+        assert_eq!(statuses.map(|response| response.unwrap().0), [export_status, export_status, 403, 403], "{role}");
     }
 }

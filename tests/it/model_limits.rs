@@ -88,7 +88,7 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
     std::fs::write(&file, export).unwrap();
     let diff = format!("config diff {}", file.display());
     let apply = format!("config apply {}", file.display());
-    assert_eq!(cli_output(node, &diff).await.trim(), "No changes.");
+    assert_eq!(cli_output(node, &diff).await.lines().next(), Some("No changes."));
     for _ in 0..2 {
         run(node, "model limits update m --rpm 7").await;
         assert!(cli_output(node, &diff).await.contains("- max_rpm = 7"));

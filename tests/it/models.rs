@@ -101,7 +101,7 @@ async fn a_provider_api_key_is_sent_only_to_that_provider() {
     let file = app.gateway.data_dir().with_extension("export");
     std::fs::write(&file, output_text(&gateway(&app.gateway, &["config", "export"]).await)).unwrap();
     let same = gateway(&app.gateway, &["config", "diff", file.to_str().unwrap()]).await;
-    assert_eq!((same.status.code(), output_text(&same).trim()), (Some(0), "No changes."));
+    assert_eq!((same.status.code(), output_text(&same).lines().next()), (Some(0), Some("No changes.")));
     let (status_code, said) = app
         .client
         .admin(Method::PUT, "/models/own", Some(&json!({ "set": { "api_key": "file:/etc/hostname" } })))

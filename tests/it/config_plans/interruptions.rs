@@ -48,7 +48,8 @@ async fn final_status(client: &GatewayClient) -> String {
 #[tokio::test]
 async fn an_apply_completes_if_the_cli_is_killed() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let file = teams_file(200);
+    // The teams share a transaction, but each cache is a separate write.
+    let file = teams_file(200).replace("= 7\n", "= 7\ncache = {}\n");
     let mut cli = start_apply(&app.gateway, &[], &file);
     wait_until(async || has_team(&app.client, "t0000").await).await;
     cli.kill().await.unwrap();

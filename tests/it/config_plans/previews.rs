@@ -13,7 +13,7 @@ async fn an_outdated_file_creates_users_and_keys_with_a_warning() {
     send(&app.client, Method::POST, "/users", json!({ "name": "ann", "email": "ann@example.com" })).await;
     let bot = client_with(&app, json!({ "name": "bot" })).await;
     let file = export(&app.gateway).await;
-    cli_json(&app.gateway, &["user", "forget", "ann", "--yes"]).await;
+    cli_json(&app.gateway, &["user", "delete", "ann", "--yes"]).await;
     cli_json(&app.gateway, &["key", "revoke", "bot", "--yes"]).await;
     let (_, preview) = run_on_file(&app.gateway, &["apply", "--dry-run"], &file).await;
     assert!(preview.contains("new users: \"ann\"") && preview.contains("need a secret: bot."), "{preview}");

@@ -68,7 +68,7 @@ async fn check_seed(seed: u64) {
     assert!(output.contains("need a secret: key0, key1, key2."), "seed {seed}: {output}");
     assert_equal(&copy.client, &expected, &format!("seed {seed}, apply to an empty cluster")).await;
 
-    apply(&copy.gateway, &[], &with_resumptions(&export_with_words(&second).await)).await;
+    apply(&copy.gateway, &["--prune"], &with_resumptions(&export_with_words(&second).await)).await;
     assert_equal(&copy.client, &read(&second.client).await, &format!("seed {seed}, apply over other settings")).await;
     cli_json(&copy.gateway, &["config", "rollback"]).await;
     resume_others(&copy.client, &expected).await;

@@ -62,11 +62,11 @@ async fn a_new_owner_does_not_end_the_suspension_of_the_old_one() {
     let laptop = client_with(&app, json!({ "name": "laptop", "user": "ann" })).await;
     let bot = client_with(&app, json!({ "name": "bot", "team": "ranking" })).await;
     let file = export(&app.gateway).await;
-    // The file still has the former names, so the apply creates a new user and a new team.
+    // The file has the former names of objects that it does not own, so the apply creates a new user and a new team.
     for path in ["/users/ann", "/teams/search"] {
         send(&app.client, Method::PATCH, path, json!({ "name": "former", "suspended": true })).await;
     }
-    apply(&app.gateway, &["--prune"], &file).await;
+    apply(&app.gateway, &["--prune"], &format!("owner = \"other\"\n{file}")).await;
     assert!(is_suspended(&app, "/keys/laptop").await && is_suspended(&app, "/teams/ranking").await);
     assert!(!is_suspended(&app, "/keys/bot").await, "the key's team is suspended instead");
     assert!(!works(&laptop).await && !works(&bot).await);

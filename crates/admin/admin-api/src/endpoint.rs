@@ -34,6 +34,8 @@ pub enum Access {
     RootAdmin,
     /// Root admins and gateway admins.
     Admin,
+    /// Admins and auditors, for an endpoint that changes nothing although its method is not `GET`.
+    AdminOrAuditor,
     /// Admins, and team leads within their own team.
     AdminOrLead,
     /// Admins and the finance role.

@@ -10,7 +10,7 @@ pub fn is_allowed(role: Role, operation: &Operation) -> bool {
         _ if !operation.is_admin() => true,
         Role::RootAdmin => true,
         Role::GatewayAdmin => access != Access::RootAdmin,
-        Role::Auditor => access != Access::RootAdmin && operation.method == "get",
+        Role::Auditor => access == Access::AdminOrAuditor || access != Access::RootAdmin && operation.method == "get",
         Role::TeamLead => matches!(access, Access::AdminOrLead | Access::AdminLeadOrFinance),
         Role::Finance => matches!(access, Access::AdminOrFinance | Access::AdminLeadOrFinance),
         Role::GatewayUser => false,

@@ -1,20 +1,26 @@
 //! `/api/v1/admin/config`: all models and aliases that were created through the admin API, as one document.
 //!
 //! The routes list the changes, roll them back in one step, and apply a whole document atomically. Provider API keys
-//! are never shown, and an omitted key keeps its value. [`settings`] builds on them to export and apply all other
-//! settings too.
+//! are never shown, and an omitted key keeps its value.
+//!
+//! The modules below are the planner for all settings. A reader turns a file ([`ownership`]) or a sync ([`imports`]) into
+//! a document, [`planner`] computes the settings that it leads to, [`draft`] checks the steps, and [`runner`] runs them.
 
 mod alerts;
+mod author;
 mod capacity;
 mod checks;
 mod coverage;
+mod draft;
+mod drift;
 mod entries;
+pub(crate) mod export;
 mod guardrails;
+pub(crate) mod imports;
 mod later_edits;
-mod local_api;
 mod mcp;
-mod merge;
 mod model_request;
+mod ownership;
 mod planner;
 mod prices;
 mod references;
@@ -26,6 +32,7 @@ mod stored_steps;
 mod suspensions;
 mod team_tree;
 mod tenants;
+mod three_way;
 mod warnings;
 mod writer;
 
@@ -59,21 +66,31 @@ use store::format::rfc3339;
 /// The name of the flag in a model's settings that makes them override the same model in the configuration files.
 const OVERRIDE_KEY: &str = "over_file";
 
-pub(crate) async fn export(State(admin): State<Admin>, input: Input<ExportConfigQuery>) -> Outcome<ConfigExport> {
+pub(crate) async fn export_models(
+    State(admin): State<Admin>,
+    input: Input<ExportConfigQuery>,
+) -> Outcome<ConfigExport> {
     // The list is opt-in, so that the plain response remains a valid body for `PUT /config`.
     let ExportConfigQuery { omitted_keys: lists_keys } = input.query()?;
+    let models = exported_models(&admin).await;
+    let omitted_keys = lists_keys.then(|| omitted_keys(&admin.app.pools.served_config().added));
+    Ok(Reply::ok(&ConfigExport { omitted_keys, ..models }))
+}
+
+/// Returns the models with the limits that are in effect, and without secrets.
+async fn exported_models(admin: &Admin) -> ConfigExport {
     admin.capacity.try_catch_up().await;
     let configured = admin.app.pools.served_config();
     let mut added = with_current_limits(admin.settings.models.limit_writer(), &configured.file, &configured.added);
-    let names = RuleNames::read(&admin).await;
+    let names = RuleNames::read(admin).await;
     added.models.values_mut().for_each(|model| names.show(&mut model.fields));
     let (version, _) = admin.settings.models.sync_status().await;
-    Ok(Reply::ok(&ConfigExport {
+    ConfigExport {
         version,
         models: added.models.iter().map(|(name, model)| (name.clone(), redacted_table(model))).collect(),
         aliases: configured.added.aliases.iter().map(|(alias, to)| (alias.clone(), to.model.clone())).collect(),
-        omitted_keys: lists_keys.then(|| omitted_keys(&configured.added)),
-    }))
+        omitted_keys: None,
+    }
 }
 
 /// Returns the models (`MODEL`) and targets (`MODEL@TARGET`) whose provider API key is omitted from a configuration
@@ -115,7 +132,7 @@ pub(crate) async fn apply(
 ) -> Outcome<ConfigOutcome> {
     let ApplyConfigRequest { models, aliases, dry_run, version } = input.body().await?;
     let version = expected_version(version, &input.head.headers)?;
-    let edit = replacement(&admin, models, aliases).await?;
+    let edit = replacement(&admin, AddedModels::default(), models, aliases).await?;
     // A client can call this route before it removes the settings that refer to a model, so these references are
     // reported instead of rejected.
     let notes = dependents::model_edit_warnings(&admin, &edit.edit).await?;
@@ -123,8 +140,13 @@ pub(crate) async fn apply(
     Ok(Reply::ok(&ConfigOutcome { notes, ..outcome }))
 }
 
-/// Returns the edit that replaces all models and aliases that were added through the API.
-async fn replacement(admin: &Admin, models: JsonObject, aliases: JsonObject) -> Result<ModelEdit, AdminError> {
+/// Returns the edit after which the added models and aliases are the given ones, and the others in `kept`.
+async fn replacement(
+    admin: &Admin,
+    mut kept: AddedModels,
+    models: JsonObject,
+    aliases: JsonObject,
+) -> Result<ModelEdit, AdminError> {
     let names = RuleNames::read(admin).await;
     let configured = admin.app.pools.served_config();
     let mut all = AddedModels::default();
@@ -155,7 +177,9 @@ async fn replacement(admin: &Admin, models: JsonObject, aliases: JsonObject) -> 
         all.aliases.insert(alias, AddedAlias { over_file, model });
     }
     let named = all.models.iter().flat_map(|(name, model)| specified_keys(name, &model.fields)).collect();
-    Ok(ModelEdit { edit: model_edits::replace(all)?, specified_keys: named })
+    kept.models.extend(all.models);
+    kept.aliases.extend(all.aliases);
+    Ok(ModelEdit { edit: model_edits::replace(kept)?, specified_keys: named })
 }
 
 /// Rolls the configuration back to an earlier version, by creating a new version with that version's contents.

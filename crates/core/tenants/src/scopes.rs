@@ -63,6 +63,21 @@ impl RouteGroup {
 pub struct Scopes(u8);
 
 impl Scopes {
+    /// The bit that marks the key of a user's programs. It has no name, and 0.3.0 ignores it in a key record.
+    const PROGRAM: u8 = 1 << 7;
+
+    /// Returns the same groups for the key of a user's programs.
+    pub(crate) fn for_program(self) -> Self {
+        let groups = RouteGroup::ALL.into_iter().filter(|group| self.allows(*group));
+        Self(groups.fold(Self::PROGRAM, |bits, group| bits | group.bit()))
+    }
+
+    /// Returns whether the key belongs to a user's device logins and MCP clients, which have only the permissions that
+    /// the user consented to.
+    pub fn is_program(self) -> bool {
+        self.0 & Self::PROGRAM != 0
+    }
+
     /// Parses a list of group names.
     pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, SettingsError> {
         let mut bits = 0;

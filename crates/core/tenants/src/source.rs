@@ -1,7 +1,7 @@
 //! The external source from which a key, user or team was imported.
 
 /// The source from which a key, user or team was imported.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Source {
     /// The source gateway and the ID in that gateway, e.g. `litellm:ID`.
     pub origin: String,

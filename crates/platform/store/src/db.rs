@@ -10,7 +10,7 @@ pub mod encrypted_text;
 mod error;
 mod external_tables;
 mod hosts;
-mod import_baselines;
+pub mod import_baselines;
 mod lanes;
 mod migrate;
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! The endpoint that synchronizes users, teams and API keys with another system.
 
 use super::keys::KeySettings;
-use super::owners::OwnerSettings;
+use super::teams::TeamSettings;
 use super::users::{TAG, UserSettings};
+use crate::models::config::ConfigOutcome;
+use crate::models::settings_document::SettingsDocument;
 use crate::{Endpoint, NoQuery, Patch, Row};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,7 +20,8 @@ pub const SYNC: Endpoint<NoQuery, SyncRequest, SyncResult> = Endpoint::new(
 )
 .description(
     "If any row is invalid, nothing is changed. The status is still 200, so check `done`. For a row with an `id`, only \
-     the fields that changed in the source since the last sync are applied.",
+     the fields that changed in the source since the last sync are applied. A sync appears in the configuration history, \
+     and can be rolled back.",
 );
 
 /// The users, teams and API keys to synchronize.
@@ -38,6 +41,14 @@ pub struct SyncRequest {
     /// specifies a source gateway.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<Row<SyncKey>>,
+    /// The source gateway's `models`, `aliases`, `prices` and `profiles`, with the fields of `settings` in
+    /// `PUT /config/settings`. They require `from` and `merge`, and are part of the same plan as the rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<crate::JsonObject>")]
+    pub settings: Option<SettingsDocument>,
+    /// Whether to revoke the `missing_keys`. It requires the `root_admin` role.
+    #[serde(default, skip_serializing_if = "crate::is_false")]
+    pub revoke_missing: bool,
     /// Whether to suspend existing users who have the `gateway_user` role and are not listed in `users`. If `from` is
     /// set, only users imported from that gateway are suspended.
     #[serde(default)]
@@ -62,13 +73,10 @@ pub struct SyncTeam {
     /// The team's name, which is required for a new team.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The parent team's name, ID or ID in the source gateway, or `null` for no parent. The parent can be any other row
-    /// of `teams`.
-    #[serde(default, skip_serializing_if = "Patch::is_keep")]
-    pub parent: Patch<String>,
-    /// The team's settings.
+    /// The team's settings. In a sync, `parent` can be any other row of `teams`, by its name or its ID in the source
+    /// gateway.
     #[serde(flatten)]
-    pub settings: OwnerSettings,
+    pub settings: TeamSettings,
 }
 
 /// A user from the system that is being synchronized. The user is matched to an existing user by their ID in that
@@ -150,8 +158,8 @@ pub struct SyncResult {
     pub same: u64,
     /// The number of rejected rows.
     pub refused: u64,
-    /// The API keys that an earlier sync imported but that the source gateway no longer has. The sync does not revoke
-    /// them.
+    /// The API keys that an earlier sync imported but that the source gateway no longer has. Only `revoke_missing`
+    /// revokes them.
     pub missing_keys: Vec<MissingKey>,
     /// The rows of a merge with fields that changed in both gateways. In `changes`, `was` is the value that was kept,
     /// and `now` is the source's value. The list is omitted if it is empty.
@@ -161,6 +169,15 @@ pub struct SyncResult {
     pub skipped: Vec<SyncStep>,
     /// The outcome for each user, team or API key that the sync changed or rejected.
     pub steps: Vec<SyncStep>,
+    /// The changes to models and aliases, if the request has `settings`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub models: Option<ConfigOutcome>,
+    /// The configuration version to roll back to in order to undo the sync. It is omitted if nothing was changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_version: Option<u64>,
+    /// The warnings about settings that are kept or may be a mistake.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// An imported API key that is no longer in the source.
@@ -177,7 +194,7 @@ pub struct MissingKey {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SyncStep {
-    /// The type of object: `user`, `team` or `key`.
+    /// The type of object: `user`, `team` or `key`, or `model`, `alias`, `price` or `profile` for `settings`.
     pub kind: String,
     /// The zero-based index of the row in the request's `users`, `teams` or `keys` list. It is `null` for a user who is
     /// suspended for being missing from the request.

@@ -13,8 +13,18 @@ const TAG: Tag = Tag {
 };
 
 /// `GET /config/settings`
-pub const EXPORT: Endpoint<NoQuery, NoBody, SettingsExport> =
+pub const EXPORT: Endpoint<ExportSettingsQuery, NoBody, SettingsExport> =
     Endpoint::new("get", "/config/settings", TAG, "export_settings", "Export all settings, without secrets");
+
+/// `POST /config/settings/diff`
+pub const DIFF: Endpoint<NoQuery, DiffSettingsRequest, PlanOutcome> = Endpoint::new(
+    "post",
+    "/config/settings/diff",
+    TAG,
+    "diff_settings",
+    "Compare a settings document with the cluster, without changing anything",
+)
+.access(Access::AdminOrAuditor);
 
 /// `PUT /config/settings`
 pub const APPLY: Endpoint<NoQuery, ApplySettingsRequest, PlanOutcome> = Endpoint::new(
@@ -43,7 +53,25 @@ pub const ROLL_BACK: Endpoint<NoQuery, RollBackSettingsRequest, PlanOutcome> = E
 
 /// `GET /config/plans`
 pub const LIST: Endpoint<NoQuery, NoBody, PlanList> =
-    Endpoint::new("get", "/config/plans", TAG, "list_config_plans", "List the last 100 applies and rollbacks");
+    Endpoint::new("get", "/config/plans", TAG, "list_config_plans", "List the last 100 plans");
+
+/// The options of an export.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ExportSettingsQuery {
+    /// Whether to include all personal API keys, and all users who come from SSO or SCIM.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub people: bool,
+}
+
+/// A settings document to compare with the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct DiffSettingsRequest {
+    /// The settings that the cluster should have.
+    pub settings: SettingsDocument,
+    /// Whether to include the deletions of an apply with `prune`.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub prune: bool,
+}
 
 /// All settings of a cluster, and what the export omits.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -65,10 +93,10 @@ pub struct SettingsExport {
 pub struct ApplySettingsRequest {
     /// The settings that the cluster should have.
     pub settings: SettingsDocument,
-    /// Whether to delete the teams, users, API keys and manually set prices that their sections omit.
+    /// Whether to delete the entries that the document's `owner` has applied before, and that the document omits.
     #[serde(default, skip_serializing_if = "is_false")]
     pub prune: bool,
-    /// Whether a document without models can delete all models that were created through the admin API.
+    /// Whether `prune` can delete the models of a document that no longer has any.
     #[serde(default, skip_serializing_if = "is_false")]
     pub delete_all_models: bool,
     /// Whether to report the changes without applying them.
@@ -77,12 +105,16 @@ pub struct ApplySettingsRequest {
     /// The `digest` from a dry run of the same request. The request fails with status 412 if the plan has changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
+    /// The `reviewed_version` of a diff. The request fails with status 412 if the document, the configuration version
+    /// or an object that the plan changes is no longer the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub if_version: Option<String>,
 }
 
 /// The version to return to.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RollBackSettingsRequest {
-    /// The configuration version to restore. If omitted, only the most recent apply is undone, and later edits are
+    /// The configuration version to restore. If omitted, only the most recent apply or sync is undone, and later edits are
     /// kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = u64::MAX))]
@@ -108,6 +140,10 @@ pub struct PlanOutcome {
     pub previous_version: u64,
     /// A digest of the objects that the plan changes, and of their current settings.
     pub digest: String,
+    /// The value for `if_version` that applies exactly this plan.
+    pub reviewed_version: String,
+    /// The differences that the plan leaves: overridden limits, replaced credentials, and admins that no file manages.
+    pub drift: Vec<String>,
     /// The API keys that the plan creates. Their secrets are never shown, so rotate each key to get a secret.
     pub created_keys: Vec<String>,
     /// The guardrails that cannot be created, because the document omits their word lists.
@@ -133,7 +169,7 @@ pub struct SettingChange {
     pub changed_secrets: Vec<String>,
 }
 
-/// The recent applies and rollbacks.
+/// The recent applies, syncs, imports and rollbacks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PlanList {
@@ -141,11 +177,11 @@ pub struct PlanList {
     pub plans: Vec<PlanSummary>,
 }
 
-/// One apply or rollback.
+/// One apply, sync, import or rollback.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PlanSummary {
-    /// The type of the plan: `apply` or `rollback`.
+    /// The type of the plan: `apply`, `sync` (a spreadsheet), `import` (another gateway) or `rollback`.
     pub kind: String,
     /// The status: `applying`, `finishing` or `undoing` while the plan runs, and then `applied` or `undone`.
     pub status: String,

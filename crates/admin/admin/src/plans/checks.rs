@@ -1,73 +1,59 @@
-//! Runs the validators of the admin routes on a plan's steps, so that a dry run rejects what an apply would reject.
+//! Finds the steps that would conflict with other entries, so that a dry run rejects what an apply would reject.
 
-use super::entries::{Section, Settings, Step, entry_error, items};
+use super::entries::{NAME, Rejections, Section, Settings, Step, items, text};
+use super::references::TENANT_SECTIONS;
 use crate::error::AdminError;
 use crate::input::validation::parse;
 use crate::limits::time_rule_views::apply_edit;
 use admin_api::JsonObject;
 use gateway_config::{Config, TimeRule};
-use ledger::model::{Priority, ScopeKind, UserId};
 use serde_json::Value;
 use std::collections::HashMap;
-use store::identity::{KeyPatch, KeySettings, MemberKeys, OwnerSettings};
 use store::time_rules::{RuleSubjects, check_name, parse_rule};
 
-/// Fails if a route would reject one of the `steps`. `served` is the configuration with the plan's models.
-pub(super) fn check_steps(current: &Settings, steps: &[Step], served: &Config) -> Result<(), AdminError> {
+/// Returns the `steps` that cannot run. `served` is the configuration with the plan's models.
+pub(super) fn check_steps([current, wanted]: [&Settings; 2], steps: &[Step], served: &Config) -> Rejections {
     let subjects = RuleSubjects::from_config(served);
     let users = current.entries(Section::Users);
-    let mut emails = users.filter_map(|(name, user)| Some((user.fields.get("email")?.as_str()?, &**name))).collect();
+    let mut emails = users.filter_map(|(name, user)| Some((text(&user.fields, "email")?, &**name))).collect();
+    let counts = count_names(wanted);
+    let mut rejections = Rejections::new();
     for step in steps {
         let Some(fields) = &step.after else { continue };
-        let result = match step.section {
-            Section::Teams => check_owner(ScopeKind::Team, step, fields),
-            Section::Users => check_owner(ScopeKind::User, step, fields).and_then(|()| take_email(step, &mut emails)),
-            Section::Keys => check_key(step, fields),
+        let result = check_names(step, &counts).and_then(|()| match step.section {
+            Section::Users => take_email(step, &mut emails),
             Section::Schedules => check_schedule(&step.name, fields, served, &subjects),
             _ => Ok(()),
-        };
-        result.map_err(|error| entry_error(step.section, &step.name, error))?;
+        });
+        rejections.extend(result.err().map(|error| (step.place(), error)));
     }
-    Ok(())
+    rejections
 }
 
-fn text(fields: &JsonObject, field: &str) -> Option<String> {
-    fields.get(field)?.as_str().map(str::to_owned)
+/// The number of objects in a section that have a text as their name, or as one of their `former_names`.
+type NameCounts<'a> = HashMap<(Section, &'static str, &'a str), usize>;
+
+fn count_names(settings: &Settings) -> NameCounts<'_> {
+    let mut counts = NameCounts::new();
+    for section in TENANT_SECTIONS {
+        for (name, entry) in settings.entries(section) {
+            *counts.entry((section, NAME, text(&entry.fields, NAME).unwrap_or(name))).or_default() += 1;
+            for former in items(entry.fields.get("former_names")).iter().filter_map(Value::as_str) {
+                *counts.entry((section, "former_names", former)).or_default() += 1;
+            }
+        }
+    }
+    counts
 }
 
-fn texts(fields: &JsonObject, field: &str) -> Vec<String> {
-    items(fields.get(field)).iter().filter_map(Value::as_str).map(str::to_owned).collect()
-}
-
-/// Returns the name to validate. The name of an existing object is not part of the change.
-fn new_name(step: &Step) -> &str {
-    if step.before.is_none() { &step.name } else { "existing" }
-}
-
-fn check_owner(kind: ScopeKind, step: &Step, fields: &JsonObject) -> Result<(), AdminError> {
-    let owner = OwnerSettings {
-        email: text(fields, "email"),
-        tag: text(fields, "tag").unwrap_or_default(),
-        regions: texts(fields, "regions"),
-        members: MemberKeys { models: texts(fields, "member_models"), ..MemberKeys::default() },
-        ..OwnerSettings::named(kind, new_name(step))
+fn check_names(step: &Step, counts: &NameCounts<'_>) -> Result<(), AdminError> {
+    let former = items(step.updated("former_names")).iter().filter_map(|name| Some(("former_names", name.as_str()?)));
+    let mut names = former.chain(step.updated(NAME).map(|_| (NAME, step.final_name())));
+    let Some((field, name)) = names.find(|(field, name)| counts.get(&(step.section, field, name)) > Some(&1)) else {
+        return Ok(());
     };
-    Ok(owner.validate().map(drop)?)
-}
-
-fn check_key(step: &Step, fields: &JsonObject) -> Result<(), AdminError> {
-    let priority = |field: &str| u8::try_from(fields.get(field)?.as_u64()?).ok().map(Priority);
-    let priorities =
-        KeyPatch { priority: priority("priority"), ceiling: priority("priority_ceiling"), ..KeyPatch::default() };
-    let key = KeySettings {
-        // The validation depends only on whether the key has a user.
-        user: fields.contains_key("user").then_some(UserId([0; 16])),
-        models: texts(fields, "models"),
-        tag: text(fields, "tag").unwrap_or_default(),
-        end_user_source: text(fields, "people_by").unwrap_or_default(),
-        ..priorities.create(new_name(step), 0)
-    };
-    Ok(key.check(0)?)
+    let kind = step.section.tenant_kind().unwrap_or_default();
+    Err(AdminError::invalid(field, format!("Another {kind} has \"{name}\" as its `{field}`. Rename one of them.")))
 }
 
 /// Records a user's new email address in `users`, which has the user of each address at this point of the plan.

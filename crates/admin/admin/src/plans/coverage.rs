@@ -7,7 +7,7 @@
 const NOT_EXPORTED: [(&str, &[&str]); 14] = [
     ("the secrets of API keys", &["post /keys/{key}/rotate"]),
     (
-        "provider API keys, credentials in URLs, guardrail word lists and the URLs and keys of alert destinations",
+        "guardrail word lists, and the provider API keys, URL credentials and alert secrets that are not references",
         &["put /target-keys/{*target}", "delete /target-keys/{*target}", "post /providers/discover"],
     ),
     (
@@ -38,13 +38,18 @@ const NOT_EXPORTED: [(&str, &[&str]); 14] = [
     ),
     ("a separate `degraded_mode` for one target of an exported model. The model's mode applies instead", &[]),
     (
-        "the secrets, personal tokens and accepted tool definitions of MCP servers",
+        "the personal tokens and accepted tool definitions of MCP servers, and their secrets that are not references",
         &["post /mcp-servers/{server}/accept"],
     ),
     ("updates of the provider catalog", &["post /catalog/update", "post /catalog/approve", "post /catalog/rollback"]),
     (
         "invitations and budget requests",
-        &["post /invitations", "post /budget-requests/{request}/approve", "post /budget-requests/{request}/decline"],
+        &[
+            "post /invitations",
+            "delete /invitations/{user}",
+            "post /budget-requests/{request}/approve",
+            "post /budget-requests/{request}/decline",
+        ],
     ),
     ("agent sessions", &["put /sessions/{*session}", "delete /sessions/{*session}"]),
     ("batches and cached responses", &["delete /batches/{batch}", "delete /caches/{scope}/answers"]),

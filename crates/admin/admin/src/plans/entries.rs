@@ -2,14 +2,29 @@
 //!
 //! An entry is a JSON object in normal form: names instead of IDs, and no settings that have their default value. Two
 //! entries are therefore equal exactly if they describe the same settings.
+//!
+//! A team, user or key stays under the name that it has before a plan. If the plan gives it another name, its entry has
+//! the field [`NAME`].
 
 use crate::error::AdminError;
 use crate::format::ensure_period;
 use admin_api::JsonObject;
 use gateway_config::Config;
+use ledger::model::{Scope, ScopeKind};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use store::error::StoreError;
+use store::identity::Source;
+
+/// The field that renames a team, user or key.
+pub(super) const NAME: &str = "name";
+
+/// The section and the name of an entry.
+pub(super) type Place = (Section, String);
+
+/// The entries that cannot be applied, each with the cause.
+pub(super) type Rejections = BTreeMap<Place, AdminError>;
 
 /// A section of a settings document other than models and aliases. A section refers only to earlier sections,
 /// except that a team refers to its parent.
@@ -69,14 +84,19 @@ impl Section {
         }
     }
 
-    /// Returns `team`, `user` or `key` if the section contains such objects.
-    pub(super) fn tenant_kind(self) -> Option<&'static str> {
+    /// Returns the type of the section's objects, if they are teams, users or keys.
+    pub(super) fn scope_kind(self) -> Option<ScopeKind> {
         match self {
-            Self::Teams => Some("team"),
-            Self::Users => Some("user"),
-            Self::Keys => Some("key"),
+            Self::Teams => Some(ScopeKind::Team),
+            Self::Users => Some(ScopeKind::User),
+            Self::Keys => Some(ScopeKind::Key),
             _ => None,
         }
+    }
+
+    /// Returns `team`, `user` or `key` if the section contains such objects.
+    pub(super) fn tenant_kind(self) -> Option<&'static str> {
+        self.scope_kind().map(store::format::kind)
     }
 
     /// Returns the name of the section's entry, if it has only one.
@@ -89,12 +109,8 @@ impl Section {
     }
 
     /// Returns whether deleting an entry destroys more than its settings, such as a secret or a price history.
-    pub(super) fn needs_prune(self) -> bool {
+    fn loses_data(self) -> bool {
         self.tenant_kind().is_some() || matches!(self, Self::Prices | Self::AlertDestinations | Self::McpServers)
-    }
-
-    pub(super) fn is_guardrail(self) -> bool {
-        matches!(self, Self::Guardrails | Self::GuardrailSettings)
     }
 }
 
@@ -107,6 +123,12 @@ pub(super) struct Entry {
     /// Whether the gateway created the object itself: an end user, or the key of an SSO session. Such an object is
     /// neither exported nor pruned.
     pub(super) is_automatic: bool,
+    /// Whether it is a user from SSO or SCIM, a key of such a user, or a key that a member created.
+    pub(super) is_personal: bool,
+    /// The settings of a user that the directory gave. An entry that omits them leaves them to the directory.
+    pub(super) directory_fields: Vec<&'static str>,
+    /// The other gateway that the object was imported from.
+    pub(super) source: Option<Source>,
 }
 
 impl From<JsonObject> for Entry {
@@ -121,8 +143,6 @@ pub(super) struct Settings {
     sections: BTreeMap<Section, BTreeMap<String, Entry>>,
     /// The names of the models and targets that a schedule could mistake for a key, user or team, e.g. `team:coder`.
     pub(super) ambiguous_models: BTreeSet<String>,
-    /// The names of the users who are linked to SSO or have accepted an invitation.
-    pub(super) signed_in_users: BTreeSet<String>,
     /// The names of the users whom the SCIM directory has suspended.
     pub(super) deactivated_users: BTreeSet<String>,
 }
@@ -163,27 +183,39 @@ impl Settings {
         }
     }
 
+    /// Gives an ID to each team, user and key that `current` lacks, so that steps can refer to it before it exists.
+    pub(super) fn assign_ids(&mut self, current: &Self) -> Result<(), AdminError> {
+        for (section, entries) in self.sections.iter_mut().filter(|(section, _)| section.scope_kind().is_some()) {
+            for (name, entry) in entries.iter_mut().filter(|(_, entry)| entry.id.is_none()) {
+                entry.id = Some(current.get(*section, name).and_then(|entry| entry.id).map_or_else(new_id, Ok)?);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the steps that turn these settings into `wanted`, in the order in which they must run. `order_teams`
     /// sorts the steps of the teams section.
     pub(super) fn steps_to(&self, wanted: &Self, order_teams: fn(&Self, Vec<Step>) -> Vec<Step>) -> Vec<Step> {
         let mut steps = Vec::new();
         for section in Section::ALL {
             let first = steps.len();
-            let deleted = self.entries(section).filter(|(name, _)| wanted.get(section, name).is_none());
-            for (name, _) in deleted.chain(wanted.entries(section)) {
-                let before = self.fields(section, name);
-                let after = wanted.fields(section, name);
-                if before != after {
-                    let id = self.get(section, name).and_then(|entry| entry.id);
-                    steps.push(Step {
-                        section,
-                        name: name.clone(),
-                        id,
-                        before: before.cloned(),
-                        after: after.cloned(),
-                    });
+            let new_names = wanted.entries(section).filter_map(|(_, entry)| entry.fields.get(NAME)?.as_str());
+            let new_names: BTreeSet<&str> = new_names.collect();
+            for (name, entry) in self.entries(section).filter(|(name, _)| wanted.get(section, name).is_none()) {
+                // A deletion runs last, so its object gives up a name that an earlier step needs.
+                if let Some(id) = entry.id.filter(|_| new_names.contains(name.as_str())) {
+                    let mut renamed = entry.clone();
+                    let short: String = name.chars().take(40).collect();
+                    renamed.fields.insert(NAME.into(), format!("{short} (replaced {})", hex::encode(&id[..4])).into());
+                    steps.extend(Step::between(section, name, Some(entry), Some(&renamed)));
                 }
+                steps.extend(Step::between(section, name, Some(entry), None));
             }
+            for (name, entry) in wanted.entries(section) {
+                steps.extend(Step::between(section, name, self.get(section, name), Some(entry)));
+            }
+            // A rename frees a name that a new object can take.
+            steps[first..].sort_by_key(|step| step.after.is_some() && step.old(NAME).is_none());
             if section == Section::Teams {
                 let teams = steps.split_off(first);
                 steps.extend(order_teams(self, teams));
@@ -200,15 +232,57 @@ impl Settings {
 pub(super) struct Step {
     pub(super) section: Section,
     pub(super) name: String,
-    /// The ID of the key, user or team, once it exists.
+    /// The ID of the key, user or team. 0.3.0 stored none until the step had created its object.
     pub(super) id: Option<[u8; 16]>,
     pub(super) before: Option<JsonObject>,
     pub(super) after: Option<JsonObject>,
+    /// The source that an import replaces in an existing object. Its origin is empty if the object had none.
+    pub(super) replaced_source: Option<Source>,
 }
 
 impl Step {
+    /// Returns the step that turns one entry into another, unless they have the same settings.
+    fn between(section: Section, name: &str, old: Option<&Entry>, new: Option<&Entry>) -> Option<Self> {
+        if old.map(|old| &old.fields) == new.map(|new| &new.fields) {
+            return None;
+        }
+        let [mut before, mut after] = [old, new].map(|entry| entry.map(|entry| entry.fields.clone()));
+        match after.as_mut().filter(|after| after.contains_key(NAME)) {
+            Some(after) if after[NAME] == name => _ = after.remove(NAME),
+            Some(_) => before.iter_mut().for_each(|before| _ = before.insert(NAME.into(), name.into())),
+            None => {}
+        }
+        let replaced = old.zip(new).filter(|(old, new)| old.source != new.source);
+        let replaced_source = replaced.map(|(old, _)| old.source.clone().unwrap_or_default());
+        let id = old.or(new).and_then(|entry| entry.id);
+        (before != after).then(|| Self { section, name: name.to_owned(), id, before, after, replaced_source })
+    }
+
+    /// Returns the name of the entry after the step.
+    pub(super) fn final_name(&self) -> &str {
+        self.updated(NAME).and_then(Value::as_str).unwrap_or(&self.name)
+    }
+
+    pub(super) fn place(&self) -> Place {
+        (self.section, self.name.clone())
+    }
+
+    /// Returns the key, user or team that the step changes.
+    pub(super) fn scope(&self) -> Option<Scope> {
+        Some(Scope { kind: self.section.scope_kind()?, id: self.id? })
+    }
+
+    pub(super) fn is_guardrail(&self) -> bool {
+        matches!(self.section, Section::Guardrails | Section::GuardrailSettings)
+    }
+
+    /// Returns whether the step creates or updates a team, user or key.
+    pub(super) fn writes_tenant(&self) -> bool {
+        self.section.scope_kind().is_some() && self.after.is_some()
+    }
+
     pub(super) fn is_irreversible(&self) -> bool {
-        self.after.is_none() && self.section.needs_prune()
+        self.after.is_none() && self.section.loses_data()
     }
 
     fn runs_last(&self) -> bool {
@@ -234,6 +308,13 @@ impl Step {
         let removed = self.before.iter().flatten().filter(|(field, _)| self.updated(field).is_none());
         removed.chain(self.after.iter().flatten()).map(|(field, _)| field).filter(|field| self.changes(field))
     }
+}
+
+/// Returns the ID for a new key, user or team.
+pub(super) fn new_id() -> Result<[u8; 16], AdminError> {
+    let mut id = [0; 16];
+    getrandom::fill(&mut id).map_err(|error| StoreError::Random(std::io::Error::other(error.to_string())))?;
+    Ok(id)
 }
 
 /// Serializes a struct into a JSON object.
@@ -268,6 +349,11 @@ pub(super) fn items(list: Option<&Value>) -> &[Value] {
     list.and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
+/// Returns the text of the setting `field`.
+pub(super) fn text<'a>(fields: &'a JsonObject, field: &str) -> Option<&'a str> {
+    fields.get(field)?.as_str()
+}
+
 /// Returns whether a request that failed with `error` can succeed if it is repeated unchanged.
 pub(super) fn is_transient(error: &AdminError) -> bool {
     matches!(
@@ -277,6 +363,11 @@ pub(super) fn is_transient(error: &AdminError) -> bool {
             | AdminError::Busy { .. }
             | AdminError::CommitIndexUnknown
     )
+}
+
+/// Returns the name of an entry as a message has it.
+pub(super) fn label((section, name): &Place) -> String {
+    format!("\"{name}\" in section `{}`", section.name())
 }
 
 /// Adds the name of an entry to the error that it caused.
@@ -297,7 +388,7 @@ mod tests {
     #[test]
     fn every_field_of_the_document_is_a_section() {
         let schema = crate::input::validation::request_schema::<SettingsDocument>();
-        let mut sections = [&Section::ALL.map(Section::name)[..], &["format", "models", "aliases"]].concat();
+        let mut sections = [&Section::ALL.map(Section::name)[..], &["format", "owner", "models", "aliases"]].concat();
         sections.sort_unstable();
         assert_eq!(schema["properties"].as_object().unwrap().keys().collect::<Vec<_>>(), sections);
     }

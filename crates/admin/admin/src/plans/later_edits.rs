@@ -1,9 +1,9 @@
 //! Limits the rollback of an apply to the settings that have not changed since, and reports the others.
 
-use super::entries::{Section, Settings, Step};
-use super::merge::{settle, undo_entry};
+use super::entries::{NAME, Section, Settings, Step};
 use super::references::Directory;
 use super::snapshot::has_effect;
+use super::three_way::{merge, settle};
 use super::{OVERRIDE_KEY, prices, stored_steps, tenants};
 use crate::format::join_list;
 use crate::settings::model_history::Change;
@@ -33,11 +33,15 @@ pub(super) fn rebase_steps(admin: &Admin, current: &Settings, steps: &mut Vec<St
             Some(_) => step.id.and_then(|id| directory.name(section, &hex::encode(id))),
         };
         let Some(name) = name.cloned() else { return true };
-        let now = current.fields(section, &name).map(|fields| stored_steps::encode_fields(section, fields, &directory));
+        let encode = |fields| stored_steps::encode_fields(section, fields, &directory);
+        let mut now = current.fields(section, &name).map(encode);
+        if let Some(now) = now.as_mut().filter(|_| step.updated(NAME).is_some()) {
+            now.insert(NAME.to_owned(), name.as_str().into());
+        }
         advance_time(admin, step, now.as_ref());
         let versions = [step.before.as_ref(), step.after.as_ref(), now.as_ref()];
-        let is_renamed_creation = step.before.is_none() && name != step.name;
-        let result = if is_renamed_creation { now.clone() } else { undo_entry(Some(section), versions) };
+        let is_renamed_creation = step.before.is_none() && name != step.final_name();
+        let result = if is_renamed_creation { now.clone() } else { merge(Some(section), versions).entry };
         let result = result.filter(|fields| section != Section::Schedules || has_effect(section, fields));
         notes.extend(describe(&format!("\"{name}\" in section `{}`", section.name()), versions, result.as_ref()));
         step.before = result;
@@ -70,7 +74,7 @@ pub(super) fn undo_models(change: &Change, in_effect: &AddedModels, added: &mut 
     for name in change.before.models.keys().chain(change.after.models.keys()).collect::<BTreeSet<_>>() {
         let tables = all.map(|models| models.models.get(name).map(to_table));
         let versions = tables.each_ref().map(Option::as_ref);
-        let result = undo_entry(None, versions);
+        let result = merge(None, versions).entry;
         notes.extend(describe(&format!("model \"{name}\""), versions, result.as_ref()));
         if result != tables[2] {
             added.models.remove(name);

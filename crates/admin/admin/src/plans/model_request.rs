@@ -1,13 +1,13 @@
 //! The part of a plan that changes models and aliases. It can contain provider API keys, so it is never stored.
 
+use super::author::Author;
 use super::later_edits;
-use super::local_api::LocalApi;
+use super::planner::Document;
 use crate::error::AdminError;
-use crate::limits::model_limits::{SpecifiedKeys, with_current_limits};
+use crate::limits::model_limits::{EditPlan, SpecifiedKeys, with_current_limits};
 use crate::settings::model_documents::{Edit, ModelEdit};
 use crate::state::Admin;
 use admin_api::models::config::ConfigOutcome;
-use admin_api::models::settings_document::SettingsDocument;
 use engine::routing::ServedConfig;
 use gateway_config::AddedModels;
 use std::sync::Arc;
@@ -21,10 +21,13 @@ pub(super) struct ModelRequest {
 }
 
 impl ModelRequest {
-    /// Returns the request that replaces all models and aliases with those of `document`.
-    pub(super) async fn replace(admin: &Admin, document: &SettingsDocument) -> Result<Self, AdminError> {
+    /// Returns the request that sets and deletes the models and aliases of `document`, and keeps all others.
+    pub(super) async fn for_document(admin: &Admin, document: &Document) -> Result<Self, AdminError> {
+        let mut kept = admin.app.pools.served_config().added.clone();
+        kept.models.retain(|name, _| !document.deleted_models.contains(name));
+        kept.aliases.retain(|name, _| !document.deleted_aliases.contains(name));
         let ModelEdit { edit, specified_keys } =
-            super::replacement(admin, document.models.clone(), document.aliases.clone()).await?;
+            super::replacement(admin, kept, document.models.clone(), document.aliases.clone()).await?;
         Ok(Self { edit, specified_keys, audit: ("config.apply", "all".to_owned()) })
     }
 
@@ -66,19 +69,28 @@ impl ModelRequest {
         Ok(ServedConfig { file: before.file.clone(), added, served, problems })
     }
 
+    /// Returns the models of `result` with the limits that will be in effect.
+    pub(super) fn in_effect(&self, admin: &Admin, result: &ServedConfig) -> AddedModels {
+        let limits = admin.settings.models.limit_writer();
+        let before = &admin.app.pools.served_config().added;
+        let plan = EditPlan::new(limits, &result.file, before, &result.added, &self.specified_keys);
+        plan.models_after(limits, &result.file, &result.added)
+    }
+
     /// Validates the change and returns its differences, without making it.
-    pub(super) async fn preview(&self, api: &LocalApi) -> Result<ConfigOutcome, AdminError> {
-        self.run(api, None).await
+    pub(super) async fn preview(&self, author: &Author) -> Result<ConfigOutcome, AdminError> {
+        self.run(author, None).await
     }
 
     /// Makes the change and returns the new version. Fails if `version` is no longer the current version.
-    pub(super) async fn commit(&self, api: &LocalApi, version: u64) -> Result<u64, AdminError> {
-        Ok(self.run(api, Some(version)).await?.version)
+    pub(super) async fn commit(&self, author: &Author, version: u64) -> Result<u64, AdminError> {
+        Ok(self.run(author, Some(version)).await?.version)
     }
 
-    async fn run(&self, api: &LocalApi, version: Option<u64>) -> Result<ConfigOutcome, AdminError> {
+    async fn run(&self, author: &Author, version: Option<u64>) -> Result<ConfigOutcome, AdminError> {
         let edit = ModelEdit { edit: self.edit.clone(), specified_keys: self.specified_keys.clone() };
         let audit = (self.audit.0, self.audit.1.as_str());
-        Box::pin(super::apply_edit(&api.admin, api.principal.clone(), edit, version, version.is_none(), audit)).await
+        let Author { admin, principal } = author;
+        Box::pin(super::apply_edit(admin, principal.clone(), edit, version, version.is_none(), audit)).await
     }
 }

@@ -1,9 +1,9 @@
-//! Validates a settings document, and computes the settings that the cluster has once the document is applied.
+//! Validates a document, and computes the settings that the cluster has once the document is applied.
 
-use super::entries::{Section, Settings, entry_error, items, to_object};
+use super::entries::{NAME, Place, Rejections, Section, Settings, entry_error, items, text, to_object};
 use super::references::{Directory, REFERRING_SECTIONS, TENANT_SECTIONS, dependencies, referrers};
 use super::suspensions::{self, ResumedTenants};
-use super::{capacity, guardrails, prices, tenants, warnings};
+use super::{capacity, guardrails, prices, tenants};
 use crate::error::AdminError;
 use crate::format::join_list;
 use crate::input::validation::parse;
@@ -14,14 +14,60 @@ use admin_api::JsonObject;
 use admin_api::models::settings_document::SettingsDocument;
 use admin_api::spend::builtin_prices::SetBuiltinPricesRequest;
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use store::db::import_baselines::name_digest;
+use store::identity::{KeyHash, Source};
+
+type Sections = BTreeMap<Section, BTreeMap<String, JsonObject>>;
+
+/// The input of the planner, which each reader produces. An entry replaces all settings of its object. Objects that the
+/// document neither has nor deletes stay as they are.
+#[derive(Clone, Default)]
+pub(super) struct Document {
+    pub(super) models: JsonObject,
+    pub(super) aliases: JsonObject,
+    pub(super) sections: Sections,
+    pub(super) deleted_models: BTreeSet<String>,
+    pub(super) deleted_aliases: BTreeSet<String>,
+    pub(super) deleted: BTreeSet<Place>,
+    /// The names of the teams, users and keys whose entries are under another name.
+    pub(super) names: BTreeMap<Place, String>,
+    pub(super) sources: BTreeMap<Place, Source>,
+    pub(super) secrets: BTreeMap<Place, ImportedSecrets>,
+}
+
+/// The secrets of a key from another gateway.
+#[derive(Clone)]
+pub(super) struct ImportedSecrets {
+    pub(super) hash: KeyHash,
+    pub(super) prefix: String,
+    /// The secrets from before a rotation, each with its expiration time.
+    pub(super) earlier: Vec<(KeyHash, u64)>,
+}
+
+impl From<SettingsDocument> for Document {
+    fn from(document: SettingsDocument) -> Self {
+        let mut all = to_object(&document);
+        let take = |section: Section| Some((section, serde_json::from_value(all.remove(section.name())?).ok()?));
+        let sections = Section::ALL.into_iter().filter_map(take).collect();
+        Self { models: document.models, aliases: document.aliases, sections, ..Self::default() }
+    }
+}
 
 /// The settings that a plan leads to.
 #[derive(Default)]
 pub(super) struct Target {
     pub(super) settings: Settings,
     /// The fields that affect how an entry is written and are not settings: `keep`, or the past `from` of a price.
-    pub(super) options: BTreeMap<(Section, String), Value>,
+    pub(super) options: BTreeMap<Place, Value>,
+    pub(super) secrets: BTreeMap<Place, ImportedSecrets>,
+    /// The IDs of the objects whose import is undone. A later import can create them again.
+    pub(super) undone_imports: BTreeSet<[u8; 16]>,
+    /// The teams and users that a rollback creates again, each with the ID that it had.
+    pub(super) recreated: Vec<(Place, [u8; 16])>,
+    /// The erased users and their keys, whose entries are skipped.
+    pub(super) erased: BTreeSet<Place>,
+    pub(super) rejections: Rejections,
     pub(super) missing_word_lists: Vec<String>,
     pub(super) notes: Vec<String>,
 }
@@ -31,63 +77,60 @@ struct Planner<'a> {
     declarations: FileDeclarations,
     directory: Directory,
     resumed: ResumedTenants,
+    erased_names: &'a HashSet<String>,
     target: Target,
 }
 
-type Sections = BTreeMap<Section, BTreeMap<String, JsonObject>>;
-
-/// Returns the result of applying `document` to `current`.
+/// Returns the result of applying `document` to `current`. It has all invalid entries as rejections.
 pub(super) fn plan(
     admin: &Admin,
     current: &Settings,
-    document: &SettingsDocument,
-    prune: bool,
+    document: Document,
+    erased_names: &HashSet<String>,
 ) -> Result<Target, AdminError> {
-    let mut sections = sections(document);
+    let Document { mut sections, deleted, names, sources, secrets, .. } = document;
     let is_finalized = admin.app.admission.is_finalized();
     if !is_finalized {
         share_guardrail_policy(&mut sections, current);
     }
-    let mut target = Target { settings: current.clone(), ..Target::default() };
-    let listed_users = sections.get(&Section::Users);
-    target.notes.extend(listed_users.and_then(|listed| warnings::for_unlisted_users(current, listed, prune)));
-    for (section, entries) in sections.iter().filter(|(section, _)| prune || !section.needs_prune()) {
-        target.settings.entries_mut(*section).retain(|name, entry| {
-            let is_kept =
-                entry.is_automatic || *section == Section::BuiltinPrices || prices::is_imported(&entry.fields);
-            is_kept || entries.contains_key(name)
-        });
-    }
+    let mut target = Target { settings: current.clone(), secrets, ..Target::default() };
+    deleted.iter().for_each(|(section, name)| target.settings.set(*section, name, None));
     let mut directory = Directory::new(&target.settings);
     // A team's parent can be a later entry.
     for name in sections.get(&Section::Teams).into_iter().flat_map(BTreeMap::keys) {
         directory.add(Section::Teams, name, None);
     }
+    names.iter().for_each(|((section, name), alias)| directory.add_alias(*section, name, alias));
     // A model that overrides the file has its limits in its own settings.
     let declarations = FileDeclarations::new(&admin.app.pools.served_config().file, &Default::default());
-    let mut planner = Planner { admin, declarations, directory, resumed: ResumedTenants::new(), target };
+    let mut planner = Planner { admin, declarations, directory, resumed: ResumedTenants::new(), erased_names, target };
     for (section, entries) in sections {
         for (name, fields) in entries {
-            planner.add(section, &name, fields).map_err(|error| entry_error(section, &name, error))?;
+            if let Err(error) = planner.add(section, &name, fields) {
+                planner.target.rejections.insert((section, name), error);
+            }
         }
     }
     let Planner { mut target, resumed, .. } = planner;
     target.notes.extend(suspensions::keep(current, &mut target.settings, &resumed));
     tenants::drop_profile_limits(current, &mut target.settings);
-    check_dependencies(&target.settings)?;
-    check_references(&target.settings)?;
-    super::alerts::check_destinations(&target.settings)?;
-    if !is_finalized {
-        guardrails::check_policy(&target.settings)?;
+    for ((section, name), new) in names {
+        let entry = target.settings.entries_mut(section).get_mut(&name);
+        entry.into_iter().for_each(|entry| _ = entry.fields.insert(NAME.to_owned(), new.as_str().into()));
+    }
+    for ((section, name), source) in sources {
+        let entry = target.settings.entries_mut(section).get_mut(&name);
+        entry.into_iter().for_each(|entry| entry.source = Some(source.clone()));
+    }
+    check_dependencies(current, &mut target);
+    if target.rejections.is_empty() {
+        check_references(&target.settings)?;
+        super::alerts::check_destinations(&target.settings)?;
+        if !is_finalized {
+            guardrails::check_policy(&target.settings)?;
+        }
     }
     Ok(target)
-}
-
-/// Returns the sections that a document contains.
-fn sections(document: &SettingsDocument) -> Sections {
-    let mut document = to_object(document);
-    let mut take = |section: Section| Some((section, serde_json::from_value(document.remove(section.name())?).ok()?));
-    Section::ALL.into_iter().filter_map(&mut take).collect()
 }
 
 /// Moves a guardrail's policy for content that cannot be scanned to the shared settings, where 0.3.0 stores it.
@@ -109,8 +152,18 @@ impl Planner<'_> {
                 format!("This section has only one entry. Rename it to \"{only}\"."),
             ));
         }
-        if let Some((target, reference)) = self.directory.use_names(section, &mut fields).pop() {
-            return Err(missing_error(target, &reference));
+        let (erased, unknown): (Vec<Place>, Vec<Place>) =
+            self.directory.use_names(section, &mut fields).into_iter().partition(|place| self.is_erased(place));
+        if let Some((target, reference)) = unknown.first() {
+            return Err(missing_error(*target, reference));
+        }
+        let is_new_user = section == Section::Users && self.target.settings.get(section, name).is_none();
+        let person = text(&fields, "email").filter(|email| !email.is_empty()).unwrap_or(name);
+        if is_new_user && self.erased_names.contains(&name_digest(person))
+            || section == Section::Keys && !erased.is_empty()
+        {
+            self.target.erased.insert((section, name.to_owned()));
+            return Ok(());
         }
         if fields.get(suspensions::FIELD).is_some_and(|value| value == false) {
             self.resumed.insert((section, name.to_owned()));
@@ -133,6 +186,12 @@ impl Planner<'_> {
         }
         self.target.settings.set(section, name, Some(fields));
         Ok(())
+    }
+
+    /// Returns whether an unknown reference means an erased user, or a key of such a user.
+    fn is_erased(&self, place: &Place) -> bool {
+        self.target.erased.contains(place)
+            || place.0 == Section::Users && self.erased_names.contains(&name_digest(&place.1))
     }
 
     /// Returns the normal form of an entry, or `None` if it needs a word list that the cluster lacks.
@@ -172,8 +231,14 @@ impl Planner<'_> {
                 all
             }
             Section::Reservations => capacity::normalize_reservations(admin, fields)?,
-            Section::Schedules => capacity::normalize_schedule(admin, fields)?,
-            Section::AlertDestinations => super::alerts::normalize_destination(name, fields, current)?,
+            Section::Schedules => {
+                // A schedule stores its budgets in the unit in which they were entered.
+                let wanted = capacity::normalize_schedule(admin, fields)?;
+                let in_nano = |fields| admin_shared::dollars::to_nano(fields).ok();
+                let same = current.filter(|current| in_nano(current).is_some_and(|it| Some(it) == in_nano(&wanted)));
+                same.cloned().unwrap_or_else(|| wanted.clone())
+            }
+            Section::AlertDestinations => super::alerts::normalize_destination(admin, name, fields, current)?,
             Section::AlertRules => super::alerts::normalize_rule(name, fields)?,
             Section::McpServers => super::mcp::normalize(admin, name, fields)?,
             Section::Guardrails => return guardrails::normalize_rule(name, fields, current),
@@ -185,29 +250,37 @@ impl Planner<'_> {
 fn missing_error(section: Section, name: &str) -> AdminError {
     let kind = section.tenant_kind().unwrap_or("profile");
     let problem = format!(
-        "It refers to {kind} \"{name}\", which does not exist or would be deleted. Add it to the section `{}`, or \
-         remove the reference.",
-        section.name()
+        "It refers to {kind} \"{name}\", which does not exist or would be deleted. Create the {kind}, or remove the \
+         reference."
     );
     AdminError::invalid(kind, problem)
 }
 
-/// Fails if a team, user or key needs a profile, team or user that will not exist. An automatic entry does not prevent
-/// the deletion of its team or user.
-fn check_dependencies(settings: &Settings) -> Result<(), AdminError> {
+/// Rejects each team, user and key that needs a profile, team or user that will not exist. An automatic entry does not
+/// prevent the deletion of its team or user.
+fn check_dependencies(current: &Settings, Target { settings, rejections, .. }: &mut Target) {
     for section in TENANT_SECTIONS {
         for (name, entry) in settings.entries(section) {
             let mut needed =
                 dependencies(&entry.fields).filter(|(target, _)| !entry.is_automatic || *target == Section::Profiles);
-            if let Some((target, missing)) = needed.find(|(target, name)| settings.get(*target, name).is_none()) {
-                return Err(entry_error(section, name, missing_error(target, missing)));
+            let Some((target, missing)) = needed.find(|(target, name)| settings.get(*target, name).is_none()) else {
+                continue;
+            };
+            let mut error = missing_error(target, missing);
+            if current.get(target, missing).is_some() {
+                let kind = target.tenant_kind().unwrap_or("profile");
+                let problem = format!(
+                    "It needs {kind} \"{missing}\", which would be deleted. Keep the {kind} in the file, or first move \
+                     or delete everything that needs it."
+                );
+                error = AdminError::invalid(kind, problem);
             }
+            rejections.entry((section, name.clone())).or_insert(error);
         }
     }
-    Ok(())
 }
 
-/// Fails if a section that the document omits refers to a pruned key, user or team.
+/// Fails if an entry that the document omits refers to a pruned key, user or team.
 fn check_references(settings: &Settings) -> Result<(), AdminError> {
     let broken = referrers(settings).into_iter().filter(|((target, name), _)| settings.get(*target, name).is_none());
     let describe = |((target, name), (section, entry)): ((Section, String), (Section, &str))| {
@@ -219,8 +292,8 @@ fn check_references(settings: &Settings) -> Result<(), AdminError> {
         return Ok(());
     }
     let problem = format!(
-        "These settings refer to a profile, team, user or API key that would be deleted: {}. Add their sections to the \
-         file without these references, or keep the objects that they refer to.",
+        "These settings refer to a profile, team, user or API key that would be deleted: {}. Add them to the file \
+         without these references, or keep the objects that they refer to.",
         join_list(&broken, broken.len())
     );
     Err(AdminError::invalid("prune", problem))

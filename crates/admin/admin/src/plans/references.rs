@@ -48,10 +48,23 @@ impl Directory {
         }
     }
 
+    /// Adds the objects of `settings`, including those that have yet to be created.
+    pub(super) fn with_ids(mut self, settings: &Settings) -> Self {
+        for section in TENANT_SECTIONS {
+            settings.entries(section).for_each(|(name, entry)| self.add(section, name, entry.id));
+        }
+        self
+    }
+
+    /// Lets `alias` refer to the object `name`, unless it already identifies an object.
+    pub(super) fn add_alias(&mut self, section: Section, name: &str, alias: &str) {
+        self.names.entry((section, alias.to_owned())).or_insert_with(|| name.to_owned());
+    }
+
     /// Adds the email address in an object's settings, unless it already identifies an object.
     pub(super) fn add_email(&mut self, section: Section, name: &str, fields: &JsonObject) {
         if let Some(email) = fields.get("email").and_then(Value::as_str) {
-            self.names.entry((section, email.to_owned())).or_insert_with(|| name.to_owned());
+            self.add_alias(section, name, email);
         }
     }
 

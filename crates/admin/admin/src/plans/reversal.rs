@@ -79,8 +79,20 @@ impl Reversal<'_> {
                         .notes
                         .push(format!("The {kind} \"{name}\" is not deleted, because it is now suspended."));
                 }
-                (None, ..) => _ = entries.remove(name),
-                (Some(_), Some(_), Some(entry)) => restore_fields(step, &mut entry.fields),
+                (None, ..) => {
+                    let removed = entries.remove(name);
+                    // A later suspension may be the response to a leak, so such a key is not imported again.
+                    let was_suspended = step.after.as_ref().is_some_and(is_suspended);
+                    let is_import = removed
+                        .is_some_and(|entry| entry.source.is_some() && (was_suspended || !is_suspended(&entry.fields)));
+                    self.target.undone_imports.extend(is_import.then_some(id));
+                }
+                (Some(_), Some(_), Some(entry)) => {
+                    restore_fields(step, &mut entry.fields);
+                    if let Some(source) = &step.replaced_source {
+                        entry.source = Some(source.clone()).filter(|source| !source.origin.is_empty());
+                    }
+                }
                 _ => {}
             }
             self.changed.insert((section, name.clone()));
@@ -106,6 +118,7 @@ impl Reversal<'_> {
                 continue;
             }
             self.directory.add(section, &name, Some(id));
+            self.target.recreated.push(((section, name.clone()), id));
             if self.target.settings.get(section, &name).is_none() {
                 self.target.settings.set(section, &name, Some(fields));
                 self.changed.insert((section, name));

@@ -3,9 +3,9 @@
 //! The node that runs a plan renews a lease in the database. If the lease expires, any node takes the plan over. It
 //! completes the plan if the irreversible steps have started, and otherwise undoes it.
 
+use super::author::Author;
 use super::entries::{Settings, Step, is_transient};
 use super::guardrails::KnownSecrets;
-use super::local_api::LocalApi;
 use super::model_request::ModelRequest;
 use super::planner::Target;
 use super::references::Directory;
@@ -26,17 +26,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::audit::Actor;
 use store::db::config_plans::{PlanStatus, StoredPlan, StoredStep};
+use store::db::import_baselines::Baselines;
 use store::error::StoreError;
 use store::identity::KeyRef;
 use store::role::Role;
 
 const LEASE_US: u64 = 10_000_000;
+const STEP_LEASE_US: u64 = 500;
 /// The interval between renewals of a lease, and between checks for an expired lease.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The changes of one apply or rollback.
+/// The changes of one apply, sync, import or rollback.
 pub(super) struct Plan {
-    /// `apply` or `rollback`.
+    /// `apply`, `sync`, `import` or `rollback`.
     pub(super) kind: &'static str,
     /// The request that changes the models and aliases, unless they cannot be changed.
     pub(super) models: Option<ModelRequest>,
@@ -44,6 +46,7 @@ pub(super) struct Plan {
     pub(super) current: Settings,
     pub(super) target: Target,
     pub(super) steps: Vec<Step>,
+    pub(super) baselines: Baselines,
 }
 
 /// The result of an applied plan.
@@ -54,15 +57,15 @@ pub(super) struct Completion {
 }
 
 /// Stores and runs a plan. The plan runs as a job, so it continues if the client disconnects.
-pub(super) async fn run(api: LocalApi, plan: Plan) -> Result<Completion, AdminError> {
+pub(super) async fn run(author: Author, plan: Plan) -> Result<Completion, AdminError> {
     let (sender, result) = tokio::sync::oneshot::channel();
-    let jobs = api.admin.app.jobs().clone();
-    let work = Some((api, plan, sender));
+    let jobs = author.admin.app.jobs().clone();
+    let work = Some((author, plan, sender));
     jobs.schedule(Job::new("config-apply"), Schedule::until_success(POLL_INTERVAL), work, |work| {
         Box::pin(async move {
-            if let Some((api, plan, sender)) = work.take() {
+            if let Some((author, plan, sender)) = work.take() {
                 // The receiver is gone if the client has disconnected.
-                let _ = sender.send(store_and_run(&api, plan).await);
+                let _ = sender.send(store_and_run(&author, plan).await);
             }
             Ok(())
         })
@@ -72,8 +75,8 @@ pub(super) async fn run(api: LocalApi, plan: Plan) -> Result<Completion, AdminEr
 
 /// Returns the error for a request that arrives while another plan is running.
 pub(super) fn busy_error() -> AdminError {
-    let problem = "Another apply or rollback is still running. Try again when `gateway config history` shows that it \
-                   has ended.";
+    let problem = "Another apply, sync or rollback is still running. Try again when `gateway config history` shows \
+                   that it has ended.";
     AdminError::Conflict { field: "plan".to_owned(), problem: problem.to_owned() }
 }
 
@@ -84,31 +87,33 @@ fn interrupted_error() -> AdminError {
     )
 }
 
-async fn store_and_run(api: &LocalApi, plan: Plan) -> Result<Completion, AdminError> {
+async fn store_and_run(author: &Author, plan: Plan) -> Result<Completion, AdminError> {
     let mut counts = BTreeMap::<&str, u64>::new();
     plan.steps.iter().for_each(|step| *counts.entry(step.section.name()).or_default() += 1);
     let stored = StoredPlan {
         id: cluster_wall_us(),
         kind: plan.kind.to_owned(),
         status: PlanStatus::Applying,
-        actor_key: api.principal.caller.as_ref().map(|caller| caller.key_id()),
+        actor_key: author.principal.caller.as_ref().map(|caller| caller.key_id()),
         previous_version: plan.previous_version,
         summary: json!(counts).to_string(),
         epoch: 0,
     };
-    let directory = Directory::new(&plan.current);
+    let directory = Directory::new(&plan.current).with_ids(&plan.target.settings);
     let steps: Vec<StoredStep> = plan
         .steps
         .iter()
         .enumerate()
         .map(|(position, step)| stored_steps::encode(position, step, &directory))
         .collect();
-    let lease_until = cluster_wall_us() + LEASE_US;
-    if !query(&api.admin, api.admin.identity.database().insert_plan(&stored, &steps, lease_until)).await? {
+    // Storing the steps of a large plan takes a part of the first lease.
+    let lease_until = cluster_wall_us() + LEASE_US + steps.len() as u64 * STEP_LEASE_US;
+    let insert = author.admin.identity.database().insert_plan(&stored, &steps, &plan.baselines, lease_until);
+    if !query(&author.admin, insert).await? {
         return Err(busy_error());
     }
-    let run = Run { api, plan: &stored };
-    run.while_leased(lease_until, run.apply(plan, &steps)).await
+    let run = Run { author, plan: &stored };
+    run.while_leased(lease_until, run.apply(plan)).await
 }
 
 /// Starts the job that takes over a plan whose node has failed.
@@ -131,9 +136,9 @@ async fn recover(admin: &Admin) -> Result<(), AdminError> {
         }
         None => Actor::root(),
     };
-    // Only a root admin can store a plan.
-    let api = LocalApi::new(admin.clone(), AdminPrincipal::root(actor));
-    let run = Run { api: &api, plan: &plan };
+    // The plan was authorized when it was stored.
+    let author = Author { admin: admin.clone(), principal: AdminPrincipal::root(actor) };
+    let run = Run { author: &author, plan: &plan };
     for problem in run.while_leased(now + LEASE_US, run.resume()).await? {
         tracing::warn!(problem, "skipped a step of an interrupted configuration change");
     }
@@ -142,7 +147,7 @@ async fn recover(admin: &Admin) -> Result<(), AdminError> {
 
 /// A plan on which this node has the lease.
 struct Run<'a> {
-    api: &'a LocalApi,
+    author: &'a Author,
     plan: &'a StoredPlan,
 }
 
@@ -153,7 +158,7 @@ impl Run<'_> {
         mut lease_until: u64,
         work: impl Future<Output = Result<T, AdminError>>,
     ) -> Result<T, AdminError> {
-        let database = self.api.admin.identity.database();
+        let database = self.author.admin.identity.database();
         let renew = async {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -174,45 +179,45 @@ impl Run<'_> {
         }
     }
 
-    async fn update(&self, status: PlanStatus, steps: &[StoredStep]) -> Result<(), AdminError> {
-        let admin = &self.api.admin;
-        if !query(admin, admin.identity.database().update_plan(self.plan, status, steps)).await.unwrap_or(false) {
+    async fn update(&self, status: PlanStatus) -> Result<(), AdminError> {
+        let admin = &self.author.admin;
+        if !query(admin, admin.identity.database().update_plan(self.plan, status)).await.unwrap_or(false) {
             return Err(interrupted_error());
         }
         if !status.is_running() {
             let StoredPlan { kind, previous_version, summary, .. } = self.plan;
             let changes: serde_json::Value = serde_json::from_str(summary).unwrap_or_default();
             let detail = json!({ "status": status.as_str(), "previous_version": previous_version, "changes": changes });
-            self.api.audit("config.plan", "config", kind, detail).await;
+            self.author.audit("config.plan", "config", kind, detail).await;
         }
         Ok(())
     }
 
-    async fn apply(&self, plan: Plan, stored: &[StoredStep]) -> Result<Completion, AdminError> {
-        let Plan { models, current, target, mut steps, .. } = plan;
+    async fn apply(&self, plan: Plan) -> Result<Completion, AdminError> {
+        let Plan { models, current, target, steps, .. } = plan;
         let version = match self.write_models(models).await {
             Ok(version) => version,
-            Err(error) if is_transient(&error) => return Err(self.fail(error, Vec::new()).await),
-            Err(error) => return self.update(PlanStatus::Undone, &[]).await.and(Err(error)),
+            Err(error) if is_transient(&error) => return Err(self.fail(error, false).await),
+            Err(error) => return self.update(PlanStatus::Undone).await.and(Err(error)),
         };
-        let mut writer = Writer::new(self.api, &current, &target);
-        let reversible_count = steps.iter().position(Step::is_irreversible).unwrap_or(steps.len());
-        let result = self.write_reversible(&mut writer, &mut steps[..reversible_count]).await;
-        // The new keys, users and teams now have IDs.
-        let encoded = steps.iter().enumerate().map(|(at, step)| stored_steps::encode(at, step, &writer.directory));
-        let encoded: Vec<StoredStep> = encoded.collect();
-        if let Err(error) = result {
-            let steps = encoded.iter().map(stored_steps::decode).collect::<Result<_, _>>()?;
-            self.update(PlanStatus::Undoing, &changed_steps(stored, encoded)).await?;
-            return Err(self.fail(error, steps).await);
+        let writer = Writer::new(self.author, &current, &target);
+        let (reversible, deletions) =
+            steps.split_at(steps.iter().position(Step::is_irreversible).unwrap_or(steps.len()));
+        let result = async {
+            for group in reversible.chunk_by(run_together) {
+                writer.write(group).await?;
+            }
+            writer.write_sources().await
+        };
+        if let Err(error) = result.await {
+            self.update(PlanStatus::Undoing).await?;
+            return Err(self.fail(error, true).await);
         }
-        if reversible_count == steps.len() {
-            self.update(PlanStatus::Applied, &changed_steps(stored, encoded)).await?;
-            return Ok(Completion { version, rejections: Vec::new() });
+        if !deletions.is_empty() {
+            self.update(PlanStatus::Finishing).await?;
         }
-        self.update(PlanStatus::Finishing, &changed_steps(stored, encoded)).await?;
-        let rejections = writer.write_all(&mut steps[reversible_count..]).await.map_err(|_| interrupted_error())?;
-        self.update(PlanStatus::Applied, &[]).await?;
+        let rejections = writer.write_all(deletions).await.map_err(|_| interrupted_error())?;
+        self.update(PlanStatus::Applied).await?;
         Ok(Completion { version, rejections })
     }
 
@@ -221,30 +226,21 @@ impl Run<'_> {
     async fn write_models(&self, request: Option<ModelRequest>) -> Result<u64, AdminError> {
         let previous = self.plan.previous_version;
         if let Some(request) = request {
-            let version = request.commit(self.api, previous).await?;
+            let version = request.commit(self.author, previous).await?;
             if version != previous {
                 return Ok(version);
             }
         }
-        self.api.admin.settings.models.add_version(previous, &self.api.principal.actor.to_string()).await
-    }
-
-    async fn write_reversible(&self, writer: &mut Writer<'_>, steps: &mut [Step]) -> Result<(), AdminError> {
-        let mut position = 0;
-        for group in steps.chunk_by_mut(run_together) {
-            writer.write(group).await?;
-            if let [step @ Step { before: None, id: Some(_), .. }] = &*group {
-                self.update(PlanStatus::Applying, &[stored_steps::encode(position, step, &writer.directory)]).await?;
-            }
-            position += group.len();
-        }
-        Ok(())
+        self.author.admin.settings.models.add_version(previous, &self.author.principal.actor.to_string()).await
     }
 
     /// Undoes the plan after `cause` has stopped it, and returns the error for the client.
-    async fn fail(&self, cause: AdminError, steps: Vec<Step>) -> AdminError {
-        let may_have_run = is_transient(&cause);
-        match self.undo(steps, may_have_run).await {
+    async fn fail(&self, cause: AdminError, has_started_steps: bool) -> AdminError {
+        let undo = async {
+            let steps = stored_steps::load(&self.author.admin, self.plan).await?;
+            self.undo(if has_started_steps { steps } else { Vec::new() }).await
+        };
+        match undo.await {
             Ok(problems) if problems.is_empty() && matches!(cause, AdminError::Unavailable(_)) => cause,
             Ok(problems) if problems.is_empty() => {
                 AdminError::invalid("settings", format!("{cause} Nothing was changed."))
@@ -262,41 +258,41 @@ impl Run<'_> {
 
     /// Continues a plan that another run has abandoned. Returns the problems that it skips.
     async fn resume(&self) -> Result<Vec<String>, AdminError> {
-        let mut steps = stored_steps::load(&self.api.admin, self.plan).await?;
+        let steps = stored_steps::load(&self.author.admin, self.plan).await?;
         if self.plan.status != PlanStatus::Finishing {
-            return self.undo(steps, self.plan.status == PlanStatus::Applying).await;
+            return self.undo(steps).await;
         }
         let first = steps.iter().position(Step::is_irreversible).unwrap_or(steps.len());
         let target = Target::default();
-        let rejections = Writer::new(self.api, &target.settings, &target).write_all(&mut steps[first..]).await?;
-        self.update(PlanStatus::Applied, &[]).await?;
+        let rejections = Writer::new(self.author, &target.settings, &target).write_all(&steps[first..]).await?;
+        self.update(PlanStatus::Applied).await?;
         Ok(rejections)
     }
 
-    /// Undoes the stored `steps`, whether or not they have run. Returns the problems that it skips. `may_have_run` is
-    /// true if the plan may have created a key, user or team without recording its ID.
-    async fn undo(&self, mut steps: Vec<Step>, may_have_run: bool) -> Result<Vec<String>, AdminError> {
+    /// Undoes the stored `steps`, whether or not they have run. Returns the problems that it skips.
+    async fn undo(&self, mut steps: Vec<Step>) -> Result<Vec<String>, AdminError> {
         let mut problems = Vec::from_iter(self.undo_models().await?);
-        let current = snapshot::read_latest(self.api).await?;
-        let unrecorded = steps.iter_mut().find(|step| step.section.tenant_kind().is_some() && step.id.is_none());
-        if let Some(step) = unrecorded.filter(|_| may_have_run) {
-            step.id = current.get(step.section, &step.name).and_then(|entry| entry.id);
-        }
+        let current = snapshot::read_latest(&self.author.admin).await?;
         steps.retain(|step| !step.is_irreversible());
         steps.reverse();
-        let admin = &self.api.admin;
+        let admin = &self.author.admin;
         let secrets = KnownSecrets::read(admin).await;
-        let target = reversal::reverse(&current, &steps, &secrets, admin.app.admission.is_finalized());
-        let mut steps = current.steps_to(&target.settings, team_tree::order);
-        problems.extend(Writer::new(self.api, &current, &target).write_all(&mut steps).await?);
+        let mut target = reversal::reverse(&current, &steps, &secrets, admin.app.admission.is_finalized());
+        target.settings.assign_ids(&current)?;
+        // Undoing only restores earlier settings, which the plan's author may not be allowed to set.
+        let root =
+            Author { admin: admin.clone(), principal: AdminPrincipal::root(self.author.principal.actor.clone()) };
+        let writer = Writer::new(&root, &current, &target);
+        problems.extend(writer.write_all(&current.steps_to(&target.settings, team_tree::order)).await?);
+        writer.write_sources().await?;
         problems.extend(target.notes);
-        self.update(PlanStatus::Undone, &[]).await?;
+        self.update(PlanStatus::Undone).await?;
         Ok(problems)
     }
 
     /// Undoes the plan's change to the models and aliases, if it has made one. Returns a problem if that is impossible.
     async fn undo_models(&self) -> Result<Option<String>, AdminError> {
-        let LocalApi { admin, principal, .. } = self.api;
+        let Author { admin, principal } = self.author;
         snapshot::catch_up(admin).await?;
         let models = &admin.settings.models;
         let previous = self.plan.previous_version;
@@ -317,8 +313,4 @@ impl Run<'_> {
             result => Ok(result.err().map(|error| error.to_string())),
         }
     }
-}
-
-fn changed_steps(stored: &[StoredStep], encoded: Vec<StoredStep>) -> Vec<StoredStep> {
-    encoded.into_iter().zip(stored).filter(|(new, old)| new != *old).map(|(new, _)| new).collect()
 }

@@ -1,7 +1,6 @@
 //! Reads the current entries of all sections.
 
 use super::entries::{Section, Settings};
-use super::local_api::LocalApi;
 use super::references::Directory;
 use super::{capacity, guardrails, prices, tenants};
 use crate::error::AdminError;
@@ -9,14 +8,14 @@ use crate::state::Admin;
 use admin_api::JsonObject;
 
 /// Returns the cluster's settings, as far as this node knows them.
-pub(super) async fn read(api: &LocalApi) -> Result<Settings, AdminError> {
+pub(super) async fn read(admin: &Admin) -> Result<Settings, AdminError> {
     let mut settings = Settings::default();
-    tenants::read(&api.admin, &mut settings).await?;
-    prices::read(&api.admin, &mut settings).await?;
-    capacity::read(api, &mut settings).await?;
-    super::alerts::read(&api.admin, &mut settings).await?;
-    super::mcp::read(&api.admin, &mut settings).await?;
-    guardrails::read(&api.admin, &mut settings).await;
+    tenants::read(admin, &mut settings).await?;
+    prices::read(admin, &mut settings).await?;
+    capacity::read(admin, &mut settings).await?;
+    super::alerts::read(admin, &mut settings).await?;
+    super::mcp::read(admin, &mut settings).await?;
+    guardrails::read(admin, &mut settings).await;
     let directory = Directory::new(&settings);
     for section in Section::ALL {
         settings.entries_mut(section).retain(|_, entry| {
@@ -39,9 +38,9 @@ pub(super) async fn catch_up(admin: &Admin) -> Result<(), AdminError> {
 }
 
 /// Returns the cluster's latest settings.
-pub(super) async fn read_latest(api: &LocalApi) -> Result<Settings, AdminError> {
-    catch_up(&api.admin).await?;
-    read(api).await
+pub(super) async fn read_latest(admin: &Admin) -> Result<Settings, AdminError> {
+    catch_up(admin).await?;
+    read(admin).await
 }
 
 /// Returns whether an entry still does something after references were removed from it.

@@ -1,6 +1,6 @@
 //! Validates the parents of teams, and orders the steps so that the teams form a valid tree after each step.
 
-use super::entries::{Section, Settings, Step, entry_error};
+use super::entries::{Rejections, Section, Settings, Step};
 use crate::error::AdminError;
 use admin_api::JsonObject;
 use ledger::model::ANCESTORS_MAX;
@@ -44,16 +44,16 @@ fn parent_of(fields: &JsonObject) -> Option<&str> {
     fields.get("parent").and_then(Value::as_str)
 }
 
-/// Fails if the teams form a cycle or have too many levels.
-pub(super) fn check(settings: &Settings) -> Result<(), AdminError> {
+/// Rejects each team that is in a cycle or has too many levels above it.
+pub(super) fn check(settings: &Settings, rejections: &mut Rejections) {
     let tree = Tree::new(settings);
-    let mut names = settings.entries(Section::Teams).map(|(name, _)| name);
-    let Some(name) = names.find(|name| tree.ancestors(name).count() > ANCESTORS_MAX) else { return Ok(()) };
     let problem = format!(
         "Teams can have at most {} levels, and a team cannot be its own ancestor. Change `parent`.",
         ANCESTORS_MAX + 1
     );
-    Err(entry_error(Section::Teams, name, AdminError::invalid("parent", problem)))
+    for (name, _) in settings.entries(Section::Teams).filter(|(name, _)| tree.ancestors(name).count() > ANCESTORS_MAX) {
+        rejections.insert((Section::Teams, name.clone()), AdminError::invalid("parent", problem.clone()));
+    }
 }
 
 /// Returns the `steps` of the teams section in an order in which each is valid. Deletions come last, subteams first.

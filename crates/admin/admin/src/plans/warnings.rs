@@ -1,13 +1,12 @@
 //! Finds the parts of a valid plan that may be a mistake, or that have effects which its changes do not show.
 
-use super::entries::{Section, Settings, Step, items};
+use super::entries::{Place, Section, Settings, Step, items, label};
 use super::references::{TENANT_SECTIONS, dependencies, referrers};
 use crate::format::join_list;
 use crate::routes::models::definitions::ignored_setting_notes;
 use crate::settings::model_edits::origins;
 use crate::state::{Admin, unknown_model_warning};
 use crate::targets::key_setter::{HttpTarget, pool_targets};
-use admin_api::JsonObject;
 use engine::routing::ServedConfig;
 use gateway_config::{Config, nearest};
 use serde_json::Value;
@@ -111,34 +110,25 @@ fn region_warning(name: &str, known: &BTreeSet<String>) -> String {
     format!("No target is in region \"{name}\". {advice}")
 }
 
-/// Returns a warning if the `steps` create users. The cluster keeps no record of an erased user, so it cannot detect
-/// that an outdated file brings one back.
+/// Returns a warning if the `steps` create users, because an outdated file would bring back a user who was deleted.
 pub(super) fn for_new_users(steps: &[Step]) -> Option<String> {
     let created = steps.iter().filter(|step| step.section == Section::Users && step.before.is_none());
     let names: Vec<String> = created.map(|step| format!("\"{}\"", step.name)).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "The file creates these new users: {}. If you deleted or erased one of them, remove it from the file.",
+            "The file creates these new users: {}. If you deleted one of them, remove it from the file.",
             join_list(&names, LISTED_MAX)
         )
     })
 }
 
-/// Returns a warning if the file's `listed` users omit users who have signed in. SSO and invitations create users
-/// without a change to the file, so its author may not expect that pruning deletes them.
-pub(super) fn for_unlisted_users(
-    current: &Settings,
-    listed: &BTreeMap<String, JsonObject>,
-    prune: bool,
-) -> Option<String> {
-    let is_prunable = |name: &&String| current.get(Section::Users, name).is_some_and(|user| !user.is_automatic);
-    let unlisted = current.signed_in_users.iter().filter(|name| !listed.contains_key(*name)).filter(is_prunable);
-    let names: Vec<String> = unlisted.map(|name| format!("\"{name}\"")).collect();
-    let effect = if prune { "deletes" } else { "would delete" };
+/// Returns a warning if the file has entries of `erased` users.
+pub(super) fn for_erased(erased: &BTreeSet<Place>) -> Option<String> {
+    let names: Vec<String> = erased.iter().map(label).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "The file omits these users, who signed in with SSO or an invitation: {}. `--prune` {effect} them and \
-             revokes their API keys. To keep them, add them to the file or remove its `users` section.",
+            "These entries are skipped, because they belong to an erased user: {}. Remove them from the file. If the \
+             person has returned, run `gateway user create` first.",
             join_list(&names, LISTED_MAX)
         )
     })

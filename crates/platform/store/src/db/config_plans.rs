@@ -1,11 +1,12 @@
-//! SQL storage for the plans of `gateway config apply` and `gateway config rollback`.
+//! SQL storage for the plans of applies, syncs, imports and rollbacks.
 //!
 //! A plan contains no secrets. Personal data is confined to the steps that change a user or one of the user's keys:
-//! all other steps, and the plan itself, refer to users and keys by ID once the plan is applied. [`erase_user`] deletes
+//! all other steps, and the plan itself, refer to users and keys by ID. [`erase_user`] deletes
 //! the steps with personal data.
 
 use super::database::Database;
 use super::encrypted_text::{read_text, stored_text};
+use super::import_baselines::{self, Baselines};
 use super::sql::{Query, Row, Value, decode_error, dynamic_sql, sql};
 use super::transaction::DbTransaction;
 use ledger::model::{KeyId, UserId};
@@ -55,7 +56,7 @@ impl PlanStatus {
 pub struct StoredPlan {
     /// The time at which the plan started, in wall-clock microseconds.
     pub id: u64,
-    /// The type of the plan: `apply` or `rollback`.
+    /// The type of the plan: `apply`, `sync`, `import` or `rollback`.
     pub kind: String,
     /// The plan's progress.
     pub status: PlanStatus,
@@ -85,8 +86,14 @@ pub struct StoredStep {
 }
 
 impl Database {
-    /// Stores a running plan with its steps. Returns `false` if another plan is running.
-    pub async fn insert_plan(&self, plan: &StoredPlan, steps: &[StoredStep], lease_until: u64) -> sqlx::Result<bool> {
+    /// Stores a running plan with its steps and its new `baselines`. Returns `false` if another plan is running.
+    pub async fn insert_plan(
+        &self,
+        plan: &StoredPlan,
+        steps: &[StoredStep],
+        baselines: &Baselines,
+        lease_until: u64,
+    ) -> sqlx::Result<bool> {
         let insert = sql("INSERT INTO config_plans (id, kind, status, actor_key, previous_version, summary, epoch, \
                           lease_until, running) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 1) ON CONFLICT DO NOTHING");
         let insert = insert.bind(plan.id).bind(plan.kind.as_str()).bind(plan.status.as_str()).bind(plan.actor_key);
@@ -98,11 +105,13 @@ impl Database {
         for chunk in steps.chunks(STEPS_PER_INSERT) {
             tx.run(insert_steps(plan.id, chunk)).await?;
         }
+        import_baselines::replace_for_plan(&mut tx, plan.id, baselines).await?;
         let newest_outdated = sql("SELECT id FROM config_plans ORDER BY id DESC LIMIT 1 OFFSET $1").bind(PLANS_MAX);
         if let Some(row) = tx.fetch_optional(newest_outdated).await? {
             let id = row.unsigned("id")?.min(plan.id.saturating_sub(1));
             tx.run(sql("DELETE FROM config_plan_steps WHERE plan_id <= $1").bind(id)).await?;
             tx.run(sql("DELETE FROM config_plans WHERE id <= $1").bind(id)).await?;
+            import_baselines::forget_plans(&mut tx, id).await?;
         }
         tx.commit().await.map(|()| true)
     }
@@ -139,22 +148,18 @@ impl Database {
         tx.commit().await.map(|()| count > 0)
     }
 
-    /// Sets the status of a plan and updates the given steps. The steps of an undone plan are deleted. Returns `false`
-    /// if another node has taken over the plan.
-    pub async fn update_plan(&self, plan: &StoredPlan, status: PlanStatus, steps: &[StoredStep]) -> sqlx::Result<bool> {
+    /// Sets the status of a plan. An undone plan loses its steps and its baselines. Returns `false` if another node has
+    /// taken over the plan.
+    pub async fn update_plan(&self, plan: &StoredPlan, status: PlanStatus) -> sqlx::Result<bool> {
         let update = sql("UPDATE config_plans SET status = $3, running = $4 WHERE id = $1 AND epoch = $2");
         let update = update.bind(plan.id).bind(plan.epoch).bind(status.as_str());
         let mut tx = self.begin().await?;
         if tx.run(update.bind(status.is_running().then_some(1_u64))).await? == 0 {
             return Ok(false);
         }
-        for step in steps {
-            let update = sql("UPDATE config_plan_steps SET subject = $3, body = $4 WHERE plan_id = $1 AND step = $2");
-            let body = stored_text(&encryption_context(plan.id, step.position), &step.body);
-            tx.run(update.bind(plan.id).bind(step.position).bind(step.subject).bind(body.as_str())).await?;
-        }
         if status == PlanStatus::Undone {
             tx.run(sql("DELETE FROM config_plan_steps WHERE plan_id = $1").bind(plan.id)).await?;
+            import_baselines::undo_plan(&mut tx, plan.id).await?;
         }
         tx.commit().await.map(|()| true)
     }

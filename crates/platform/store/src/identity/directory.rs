@@ -333,9 +333,14 @@ impl Identity {
     /// Marks the cached API keys that belong to `scope` (a key, user or team) as stale, so that they are reloaded from
     /// the key stores.
     pub(super) fn mark_stale(&self, scope: Scope) {
-        self.inner.payers.mark_stale(scope);
+        self.mark_all_stale(&[scope].into());
+    }
+
+    /// Works like [`Self::mark_stale`] for many scopes, in one pass over the cache.
+    pub(super) fn mark_all_stale(&self, scopes: &std::collections::BTreeSet<Scope>) {
+        scopes.iter().for_each(|scope| self.inner.payers.mark_stale(*scope));
         self.inner.cache.invalidate_with(|_, caller| {
-            if caller.owners.scopes().any(|owner| owner == scope) {
+            if caller.owners.scopes().any(|owner| scopes.contains(&owner)) {
                 super::cache::CacheVerdict::MarkStale
             } else {
                 super::cache::CacheVerdict::Keep

@@ -8,7 +8,7 @@ use crate::audit::Actor;
 use crate::error::StoreError;
 use futures_util::future::BoxFuture;
 use gateway_config::AllowedIps;
-use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind};
+use ledger::model::{KeyId, QuotaKind, Scope, ScopeKind, TeamId};
 use tenants::owner::OwnerRef;
 
 impl Identity {
@@ -129,15 +129,32 @@ impl Identity {
         self.write(self.store().record_external_spend(scope, period, nano_usd)).await
     }
 
-    /// Creates and updates users, teams and keys from an external source, atomically. Nothing is written if any entry
-    /// is rejected, or if `should_commit` is `false` (a dry run). Returns the index and the error of each rejected
-    /// entry.
+    /// Returns the former names of all teams, in alphabetical order.
+    pub async fn former_team_names(&self) -> Result<Vec<(TeamId, String)>, StoreError> {
+        self.read(self.store().former_team_names()).await
+    }
+
+    /// Returns the users who come from SSO or SCIM, each with the settings that the directory gave.
+    pub async fn directory_user_ids(&self) -> Result<super::DirectoryUsers, StoreError> {
+        self.read(self.store().directory_user_ids()).await
+    }
+
+    /// Writes all entries or none. An error comes with the index of the entry that was being written.
     pub fn import<'a>(
         &'a self,
         all: &'a [ImportEntry],
-        should_commit: bool,
         actor: &'a Actor,
-    ) -> BoxFuture<'a, Result<Vec<(usize, StoreError)>, StoreError>> {
-        Box::pin(async move { self.write(self.store().import(all, should_commit, actor)).await })
+    ) -> BoxFuture<'a, Result<(), (usize, StoreError)>> {
+        Box::pin(async move {
+            let mut position = 0;
+            let result = self.write(self.store().import(all, &mut position, actor)).await;
+            self.evict_from_caches(&result.map_err(|error| (position, error))?).await;
+            let owners = all.iter().filter_map(|entry| match entry {
+                ImportEntry::Owner(scope, _) => Some(*scope),
+                _ => None,
+            });
+            self.mark_all_stale(&owners.collect());
+            Ok(())
+        })
     }
 }

@@ -1,12 +1,12 @@
 //! Converts the limits in an entry. An entry lists only its own limits, not those that its profile determines.
 
 use crate::error::AdminError;
-use crate::plans::entries::{Section, Settings, compact, to_object};
+use crate::plans::entries::{Section, Settings, compact, text, to_object};
 use crate::routes::shared::limit_fields;
 use admin_api::{JsonObject, LimitsUpdate, Patch};
 use serde::Deserialize;
 use serde_json::Value;
-use store::identity::{LIMITS, Limits};
+use store::identity::{LIMITS, Limits, LimitsChange};
 
 /// Returns the limits that are set, in the form of a request.
 pub(super) fn to_update(limits: &Limits) -> LimitsUpdate {
@@ -18,12 +18,36 @@ pub(super) fn to_update(limits: &Limits) -> LimitsUpdate {
     }
 }
 
-/// Removes the limits from an entry, and returns them.
-pub(super) fn take_limits(fields: &mut JsonObject) -> Result<Limits, AdminError> {
+/// Removes the limits from an entry or a request, and returns them as a change.
+fn take_change(fields: &mut JsonObject) -> Result<LimitsChange, AdminError> {
     let update =
         LimitsUpdate::deserialize(&*fields).map_err(|error| AdminError::invalid("limits", error.to_string()))?;
     to_object(&update).keys().for_each(|field| _ = fields.remove(field));
-    Ok(limit_fields::parse(&update)?.apply_to(Limits::default()))
+    limit_fields::parse(&update)
+}
+
+/// Removes the limits from an entry, and returns them.
+fn take_limits(fields: &mut JsonObject) -> Result<Limits, AdminError> {
+    Ok(take_change(fields)?.apply_to(Limits::default()))
+}
+
+/// Returns `entry` with the fields of an update request applied, as the update routes would apply them.
+pub(in crate::plans) fn overlay(
+    settings: &Settings,
+    mut entry: JsonObject,
+    mut request: JsonObject,
+) -> Result<JsonObject, AdminError> {
+    let change = take_change(&mut request)?;
+    let own = take_limits(&mut entry)?;
+    if request.contains_key("tier") {
+        entry.remove("priority");
+    }
+    entry.extend(request);
+    let profile = profile_limits(settings, &entry);
+    let limits =
+        tenants::profile::apply(text(&entry, "profile").unwrap_or_default(), &profile, &profile, &change, own)?;
+    entry.extend(compact(&to_update(&tenants::profile::subtract(&profile, limits))));
+    Ok(entry)
 }
 
 /// Returns the limits of the profile that an entry uses, or no limits if it uses none.

@@ -5,7 +5,7 @@ use crate::error::AdminError;
 use crate::input::fields::parse_day;
 use crate::input::period::parse_instant;
 use crate::input::validation::parse;
-use crate::plans::entries::{Section, Settings, compact, items, to_object};
+use crate::plans::entries::{Entry, Section, Settings, compact, items, to_object};
 use crate::routes::limits::caches::DEFAULT_TTL_S;
 use crate::state::Admin;
 use admin_api::JsonObject;
@@ -39,6 +39,7 @@ pub(in crate::plans) fn normalize(
         Section::Keys => to_object(&parse::<KeyEntry>(fields)?),
         _ => to_object(&parse::<SetProfileRequest>(fields)?),
     };
+    keep_omitted(&mut fields, wanted.get(section, name));
     let profile = profile_limits(wanted, &fields);
     normalize_limits(&mut fields, &profile)?;
     if section == Section::Keys {
@@ -49,6 +50,22 @@ pub(in crate::plans) fn normalize(
         normalize_value(admin, field, value)?;
     }
     Ok(compact(&fields))
+}
+
+/// Adds the settings of the `current` object that an entry cannot remove by omitting them.
+fn keep_omitted(fields: &mut JsonObject, current: Option<&Entry>) {
+    let former = [Some(&*fields), current.map(|entry| &entry.fields)].into_iter().flatten();
+    let former = former.flat_map(|fields| items(fields.get("former_names"))).filter_map(Value::as_str);
+    let former = json!(former.map(str::trim).collect::<BTreeSet<_>>());
+    fields.insert("former_names".to_owned(), former);
+    let Some(Entry { fields: current, directory_fields, .. }) = current else { return };
+    for field in directory_fields {
+        fields.entry(*field).or_insert_with(|| current.get(*field).cloned().unwrap_or_default());
+    }
+    // A key that an admin reassigns becomes the admin's.
+    let has_same_owners = ["user", "team"].iter().all(|field| fields.get(*field) == current.get(*field));
+    let creator = current.get("bounds").filter(|_| has_same_owners).map(|bounds| bounds["creator"].clone());
+    fields.entry("bounds").or_insert(json!({}))["creator"] = creator.unwrap_or_default();
 }
 
 /// Converts a setting to the form in which it is stored, or to null if it has its default value.

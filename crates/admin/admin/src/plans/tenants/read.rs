@@ -24,7 +24,8 @@ use store::capture::CapturePolicy;
 use store::error::StoreError;
 use store::format::{self, rfc3339};
 use store::identity::{
-    Delegation, Key, Limits, ListPage, MemberKeys, ModelQuotas, Owner, PAGE_SIZE, Profile, QuotaIncrease,
+    Delegation, DirectoryUsers, Key, Limits, ListPage, MemberKeys, ModelQuotas, Owner, PAGE_SIZE, Profile,
+    QuotaIncrease,
 };
 use store::role::Role;
 use tenants::fields::non_empty;
@@ -39,6 +40,8 @@ struct Attachments {
     capture_readers: BTreeSet<Scope>,
     /// The marketplace suppliers, by `team:ID` or `key:ID`.
     suppliers: HashMap<String, Vec<String>>,
+    former_names: BTreeMap<Scope, Vec<String>>,
+    directory_users: DirectoryUsers,
 }
 
 /// Adds all profiles, teams, users and keys to `settings`. They refer to each other by ID.
@@ -53,7 +56,12 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
         captures: captures.into_iter().map(|policy| (policy.scope, policy)).collect(),
         capture_readers: capture_settings::readers(admin).await?.into_iter().collect(),
         suppliers: serde_json::from_value(admin.app.marketplace.status_json()["allowed"].take()).unwrap_or_default(),
+        former_names: BTreeMap::new(),
+        directory_users: identity.directory_user_ids().await?,
     };
+    for (team, name) in identity.former_team_names().await? {
+        attachments.former_names.entry(team.scope()).or_default().push(name);
+    }
     for increase in identity.all_quota_increases().await? {
         attachments.increases.entry(increase.scope).or_default().push(increase);
     }
@@ -68,8 +76,6 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
         loop {
             let owners = identity.owners(kind, page(after)).await?;
             after = owners.last().map(|owner| owner.scope.id).filter(|_| owners.len() == PAGE_SIZE as usize);
-            let linked = owners.iter().filter(|owner| owner.is_linked);
-            settings.signed_in_users.extend(linked.map(|owner| owner.name.clone()));
             let deactivated = owners.iter().filter(|owner| owner.admin_settings.has_directory_suspension());
             settings.deactivated_users.extend(deactivated.map(|owner| owner.name.clone()));
             settings.entries_mut(section).extend(owners.into_iter().map(|owner| attachments.owner_entry(owner)));
@@ -84,9 +90,7 @@ pub(in crate::plans) async fn read(admin: &Admin, settings: &mut Settings) -> Re
         after = keys.last().map(|key| key.caller.key_id()).filter(|_| keys.len() == PAGE_SIZE as usize).map(|id| id.0);
         // The keys of a deleted user or team are disabled permanently.
         for key in keys.iter().filter(|key| !key.is_disabled()) {
-            settings.signed_in_users.extend(key.user_name().filter(|_| key.is_sign_in()));
-            let fields = attachments.key_fields(key);
-            let entry = Entry { fields, id: Some(key.caller.key_id().0), is_automatic: key.is_sign_in() };
+            let entry = attachments.key_entry(key);
             settings.entries_mut(Section::Keys).insert(key.caller.key_name.to_string(), entry);
         }
         if after.is_none() {
@@ -127,7 +131,7 @@ impl Attachments {
     }
 
     fn owner_entry(&self, owner: Owner) -> (String, Entry) {
-        let Owner { scope, settings, model_quotas, .. } = owner;
+        let Owner { scope, settings, model_quotas, source, .. } = owner;
         let tenants::owner::OwnerSettings {
             kind: _,
             name,
@@ -163,23 +167,47 @@ impl Attachments {
             };
             let marketplace_suppliers = self.suppliers(scope);
             let capture = self.capture(scope);
-            compact(&TeamEntry { settings, model_quotas, cache: self.cache(scope), capture, marketplace_suppliers })
+            let former_names = self.former_names.get(&scope).cloned().unwrap_or_default();
+            let cache = self.cache(scope);
+            compact(&TeamEntry { settings, former_names, model_quotas, cache, capture, marketplace_suppliers })
         } else {
             let role = (role != Role::GatewayUser).then(|| variant(role.as_str()));
             let team = Patch::set_if_some(team.map(hex::encode));
             let settings = UserSettings { email: Patch::set_if_some(email), role, team, owner };
             compact(&UserEntry { settings, reads_captures: self.capture_readers.contains(&scope), model_quotas })
         };
-        (name, Entry { fields, id: Some(scope.id), is_automatic: scope.kind == ScopeKind::User && scope.is_end_user() })
+        let directory = self.directory_users.get(&scope.id);
+        let entry = Entry {
+            fields,
+            id: Some(scope.id),
+            is_automatic: scope.kind == ScopeKind::User && scope.is_end_user(),
+            is_personal: directory.is_some(),
+            directory_fields: directory.cloned().unwrap_or_default(),
+            source,
+        };
+        (name, entry)
+    }
+
+    fn key_entry(&self, key: &Key) -> Entry {
+        let has_directory_user = key.user.is_some_and(|user| self.directory_users.contains_key(&user.0));
+        Entry {
+            fields: self.key_fields(key),
+            id: Some(key.id.0),
+            is_automatic: key.is_sign_in(),
+            is_personal: has_directory_user || key.delegation.creator == Some(Role::GatewayUser),
+            directory_fields: Vec::new(),
+            source: key.source.clone(),
+        }
     }
 
     fn key_fields(&self, key: &Key) -> JsonObject {
-        let Delegation { role_limit, team_fixed, models_bounded, fallback_priority, .. } = key.delegation;
+        let Delegation { creator, role_limit, team_fixed, models_bounded, fallback_priority, .. } = key.delegation;
         let scope = key.id.scope();
         compact(&KeyEntry {
             settings: keys::export(key, self.own_limits(scope, key.limits, &key.profile)),
             expires_at: key.expires_at.map(rfc3339),
             bounds: Some(KeyBounds {
+                creator: creator.filter(|role| !role.is_admin()).map(|role| variant(role.as_str())),
                 role: role_limit.map(|role| variant(role.as_str())),
                 team: team_fixed,
                 models: models_bounded,

@@ -1,6 +1,6 @@
 //! The routes for API keys, users, teams, limit profiles and the audit log.
 
-use crate::router::route::{Route, serve};
+use crate::router::route::{Route, serve, serve_change};
 use crate::routes::access::owners::{self, teams, users};
 use crate::routes::access::{audit_log, keys, profiles};
 use admin_api::access as api;
@@ -25,15 +25,17 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::users::FORGET, owners::erase).self_audited(),
         serve(api::users::UNLINK, owners::unlink).self_audited(),
         serve(api::invitations::CREATE, owners::invitations::create).limit_body(1 << 20).self_audited(),
+        serve(api::invitations::LIST, owners::invitations::list),
+        serve(api::invitations::CANCEL, owners::invitations::cancel).self_audited(),
         serve(api::teams::LIST, teams::list),
         serve(api::teams::CREATE, teams::create).self_audited(),
         serve(api::teams::GET, teams::show),
         serve(api::teams::UPDATE, teams::update).self_audited(),
         serve(api::teams::DELETE, teams::remove).self_audited(),
-        serve(api::sync::SYNC, owners::sync).limit_body(64 << 20).self_audited(),
+        serve(api::sync::SYNC, crate::plans::imports::sync).limit_body(64 << 20).self_audited(),
         serve(api::profiles::LIST, profiles::list),
-        serve(api::profiles::SET, profiles::set).self_audited(),
-        serve(api::profiles::DELETE, profiles::remove).self_audited(),
+        serve_change!(api::profiles::SET, profiles::set, body),
+        serve_change!(api::profiles::DELETE, profiles::remove),
         serve(api::scim::GET_STATUS, crate::scim::status::show),
         serve(api::audit::LIST, audit_log::list),
     ]

@@ -1,6 +1,6 @@
 //! The routes for the cluster, telemetry and the marketplace.
 
-use crate::router::route::{Route, serve};
+use crate::router::route::{Route, serve, serve_change};
 use crate::routes::cluster::{database, events, marketplace, members};
 use admin_api::cluster as api;
 
@@ -22,7 +22,7 @@ fn marketplace_routes() -> Vec<Route> {
         serve(api::marketplace::CREATE_ACCOUNT, marketplace::sign_up).audit_as("marketplace.account"),
         serve(api::marketplace::ROTATE_KEY, marketplace::rotate_key).audit_as("marketplace.key"),
         serve(api::marketplace::SET_AGREEMENT, marketplace::set_agreement).audit_as("marketplace.agree"),
-        serve(api::marketplace::SET_ACCESS, marketplace::set_access).audit_as("marketplace.allow"),
+        serve_change!(api::marketplace::SET_ACCESS, marketplace::set_access, body),
         serve(api::marketplace::PUBLISH, marketplace::publish).audit_as("marketplace.publish"),
         serve(api::marketplace::UNPUBLISH, marketplace::unpublish).audit_as("marketplace.unpublish"),
         serve(api::marketplace_trades::LIST_SUPPLIERS, marketplace::suppliers),

@@ -1,7 +1,7 @@
 //! The routes for active issues, explanations and previews.
 
 use crate::alerts;
-use crate::router::route::{Route, serve};
+use crate::router::route::{Route, serve, serve_change};
 use crate::routes::diagnostics::{advice, doctor, explain_request, limit_impact, preview, request_logs};
 use admin_api::diagnostics as api;
 
@@ -11,12 +11,12 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::production::CHECK, doctor::production::check),
         serve(api::alerts::TEST, alerts::test).read_only(),
         serve(api::alert_destinations::LIST, alerts::destinations::list),
-        serve(api::alert_destinations::SET, alerts::destinations::set).redact_body().audit_as("alert_destination.set"),
-        serve(api::alert_destinations::DELETE, alerts::destinations::remove).audit_as("alert_destination.delete"),
+        serve_change!(api::alert_destinations::SET, alerts::destinations::set, body).redact_body(),
+        serve_change!(api::alert_destinations::DELETE, alerts::destinations::remove),
         serve(api::alert_destinations::TEST, alerts::destinations::test).read_only(),
         serve(api::alert_rules::LIST, alerts::rules::list),
-        serve(api::alert_rules::SET, alerts::rules::set).audit_as("alert_rule.set"),
-        serve(api::alert_rules::DELETE, alerts::rules::remove).audit_as("alert_rule.delete"),
+        serve_change!(api::alert_rules::SET, alerts::rules::set, body),
+        serve_change!(api::alert_rules::DELETE, alerts::rules::remove),
         serve(api::rejections::LIST, doctor::list_rejections),
         serve(api::request_logs::LIST, request_logs::list),
         serve(api::request_logs::TAIL, request_logs::tail),

@@ -1,6 +1,6 @@
 //! The routes for model limits, quotas, sessions, schedules, replicas, batches and response caches.
 
-use crate::router::route::{Route, serve};
+use crate::router::route::{Route, serve, serve_change};
 use crate::routes::limits::{
     batches, budget_requests, caches, pools, quota_increases, quotas, replicas, sessions, time_rules,
 };
@@ -27,17 +27,17 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::sessions::STOP, sessions::stop).audit_as("session.stop"),
         serve(api::replicas::LIST, replicas::list),
         serve(api::replicas::GET, replicas::show),
-        serve(api::replicas::RESERVE, replicas::reserve_capacity).audit_as("guarantee.set"),
+        serve_change!(api::replicas::RESERVE, replicas::reserve_capacity, body),
         serve(api::batches::LIST, batches::list),
         serve(api::batches::GET, batches::show),
         serve(api::batches::CANCEL, batches::cancel).audit_as("batch.cancel"),
         serve(api::caches::LIST, caches::list),
-        serve(api::caches::SET, caches::set).audit_as("cache.set"),
-        serve(api::caches::DELETE, caches::remove).audit_as("cache.remove"),
+        serve_change!(api::caches::SET, caches::set, body),
+        serve_change!(api::caches::DELETE, caches::remove),
         serve(api::caches::CLEAR, caches::clear).audit_as("cache.clear"),
         serve(api::schedules::LIST, time_rules::list),
         serve(api::schedules::GET, time_rules::show),
-        serve(api::schedules::SET, time_rules::set).audit_as("time_rule.set"),
-        serve(api::schedules::DELETE, time_rules::remove).audit_as("time_rule.remove"),
+        serve_change!(api::schedules::SET, time_rules::set, body),
+        serve_change!(api::schedules::DELETE, time_rules::remove),
     ]
 }

@@ -1,6 +1,6 @@
 //! The routes for MCP servers and their grants.
 
-use crate::router::route::{Route, serve};
+use crate::router::route::{Route, serve, serve_change};
 use crate::routes::mcp::{clients, grants, servers};
 use admin_api::mcp as api;
 
@@ -9,12 +9,12 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::servers::LIST, servers::list),
         serve(api::servers::CREATE, servers::create).redact_body().self_audited(),
         serve(api::servers::GET, servers::show),
-        serve(api::servers::UPDATE, servers::update).redact_body().self_audited(),
-        serve(api::servers::DELETE, servers::remove).self_audited(),
+        serve_change!(api::servers::UPDATE, servers::update, body).redact_body(),
+        serve_change!(api::servers::DELETE, servers::remove),
         serve(api::servers::TEST, servers::test).read_only(),
         serve(api::servers::ACCEPT, servers::accept).self_audited(),
         serve(api::connections::LIST, clients::list_all),
-        serve(api::grants::GRANT, grants::grant).self_audited(),
-        serve(api::grants::REVOKE, grants::revoke).self_audited(),
+        serve_change!(api::grants::GRANT, grants::grant, body),
+        serve_change!(api::grants::REVOKE, grants::revoke, body),
     ]
 }

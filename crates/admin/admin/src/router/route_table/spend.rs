@@ -1,7 +1,7 @@
 //! The routes for usage reports and prices.
 
 use crate::background::price_updates;
-use crate::router::route::{Route, serve};
+use crate::router::route::{Route, serve, serve_change};
 use crate::routes::spend::{
     builtin_prices, corrections, external_spend, invoices, price_import, prices, usage, usage_summary, usage_trend,
     usage_verification,
@@ -30,8 +30,8 @@ pub(super) fn routes() -> Vec<Route> {
         serve(api::usage::GET_REQUEST, usage::list_attempts),
         serve(api::prices::LIST, prices::list),
         serve(api::price_imports::IMPORT, price_import::import).limit_body(64 << 20).self_audited(),
-        serve(api::prices::SET, prices::set).self_audited(),
-        serve(api::prices::DELETE, prices::remove).self_audited(),
+        serve_change!(api::prices::SET, prices::set, body),
+        serve_change!(api::prices::DELETE, prices::remove),
         serve(api::builtin_prices::GET, builtin_prices::show),
         serve(api::builtin_prices::SET, builtin_prices::set).self_audited(),
         serve(api::price_imports::UPDATE, price_updates::update_now).self_audited(),

@@ -252,7 +252,6 @@ async fn every_change_is_audited_once_with_its_actor() {
         ),
         ("put /profiles/{profile}", "/profiles/basic", json!({ "rpm": 60 }), "profile.set"),
         ("delete /profiles/{profile}", "/profiles/basic", Value::Null, "profile.remove"),
-        ("put /people", "/people", json!({ "users": [{ "name": "user", "rps": 7 }] }), "user.update"),
         (
             "put /spent-elsewhere",
             "/spent-elsewhere",
@@ -354,7 +353,10 @@ async fn every_change_is_audited_once_with_its_actor() {
     }
     // A plan records itself once, in addition to each change that it makes.
     let settings = json!({ "settings": { "format": 2, "teams": { "planned": {} } } });
-    for (route, body) in [("put /config/settings", settings), ("post /config/settings/rollback", json!({}))] {
+    let people = json!({ "users": [{ "name": "synced", "rps": 7 }] });
+    for (route, body) in
+        [("put /people", people), ("put /config/settings", settings), ("post /config/settings/rollback", json!({}))]
+    {
         let plans = async || {
             let events = root(&fixture, "GET", "/audit", Value::Null).await.body["events"].take();
             events.as_array().unwrap().iter().filter(|event| event["action"] == "config.plan").cloned().collect()

@@ -119,28 +119,10 @@ async fn apply_update(
     let UpdateKeyRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &headers)?;
     let mut change = KeyPatch { name, version, ..parse_settings(&admin, &principal, Some(&current), settings).await? };
-    if current.is_sign_in() && (change.user.is_some() || change.expires_at.is_some()) {
-        return Err(AdminError::invalid(
-            "id",
-            "This key belongs to an SSO session, so you cannot change its user or its expiration time.",
-        ));
-    }
-    if (current.is_disabled() || current.revoked_at.is_none()) && (change.user.is_some() || change.team.is_some()) {
-        dependents::reject_reassignment(&admin, current.caller.key_id()).await?;
-    }
-    if let Some(own_team) = principal.restricted_to(change.team.flatten().or(current.caller.team()))? {
-        if current.is_sign_in() && change.team.is_some() {
-            principal.require_root("Only an admin can change the team of a key that belongs to an SSO session.")?;
-        }
-        let team = effective_team(&admin, Some(own_team), None).await?;
-        team.map_or(Ok(()), |team| member_keys::check_team_bounds(&admin, &team, &change))?;
-    }
-    time_rules::check_keep(&principal, keep)?;
     let mut notes = model_warnings(&admin, change.models.as_deref());
     let id = current.caller.key_id();
     let sets_priority = change.priority.is_some() || change.tier.is_some();
-    key_grants::update_delegation(&admin, &principal, &current, &mut change)?;
-    lead_changes::check_key_change(&admin, &principal, &current, &change).await?;
+    authorize_change(&admin, &principal, &current, &mut change, keep).await?;
     if change.name.as_deref().is_some_and(|name| name != &*current.caller.key_name) {
         let scope = id.scope();
         notes.extend(rule_tenants::pin_name(&admin, &principal, scope, &current.caller.key_name).await?);
@@ -151,6 +133,35 @@ async fn apply_update(
     notes.extend(unpriced::note_for_key(&admin, &key.caller));
     notes.extend(fallback_access::notes_for_key(&admin, &key.caller));
     Ok(Reply::ok(&ApiKey { notes, ..view(&key) }))
+}
+
+/// Authorizes a change to a key, for a route or a plan, and adds the restrictions that follow from the caller's role.
+pub(crate) async fn authorize_change(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    current: &Key,
+    change: &mut KeyPatch,
+    keep: bool,
+) -> Result<(), AdminError> {
+    if current.is_sign_in() && (change.user.is_some() || change.expires_at.is_some()) {
+        return Err(AdminError::invalid(
+            "id",
+            "This key belongs to an SSO session, so you cannot change its user or its expiration time.",
+        ));
+    }
+    if (current.is_disabled() || current.revoked_at.is_none()) && (change.user.is_some() || change.team.is_some()) {
+        dependents::reject_reassignment(admin, current.caller.key_id()).await?;
+    }
+    if let Some(own_team) = principal.restricted_to(change.team.flatten().or(current.caller.team()))? {
+        if current.is_sign_in() && change.team.is_some() {
+            principal.require_root("Only an admin can change the team of a key that belongs to an SSO session.")?;
+        }
+        let team = effective_team(admin, Some(own_team), None).await?;
+        team.map_or(Ok(()), |team| member_keys::check_team_bounds(admin, &team, change))?;
+    }
+    time_rules::check_keep(principal, keep)?;
+    key_grants::update_delegation(admin, principal, current, change)?;
+    lead_changes::check_key_change(admin, principal, current, change).await
 }
 
 pub(crate) async fn rotate(
@@ -278,7 +289,12 @@ pub(crate) async fn revoke(
     PathName(name): PathName,
     _: Input,
 ) -> Outcome<KeyRevocation> {
-    let reference = KeyRef::parse(&name)?;
+    revoke_key(&admin, &principal, &name).await
+}
+
+/// Authorizes and revokes the key whose name, ID or prefix is `name`.
+pub(crate) async fn revoke_key(admin: &Admin, principal: &AdminPrincipal, name: &str) -> Outcome<KeyRevocation> {
+    let reference = KeyRef::parse(name)?;
     let (id, expires_at, hashes) = match (admin.identity.key_to_revoke(&reference).await, &reference) {
         (Ok((caller, hashes)), _) => {
             principal.authorize(Action::ChangeKey(&caller, caller.role))?;
@@ -286,7 +302,7 @@ pub(crate) async fn revoke(
             if principal.role == Role::TeamLead
                 && let Ok((key, _)) = admin.identity.key_with_hashes(&KeyRef::Id(caller.key_id())).await
             {
-                for_revocation(permissions::check_key_change(&admin, &principal, &key)).await?;
+                for_revocation(permissions::check_key_change(admin, principal, &key)).await?;
                 principal.authorize(Action::RevokeKey(&key))?;
             }
             (caller.key_id(), caller.expires_at, hashes)
@@ -299,9 +315,9 @@ pub(crate) async fn revoke(
             )?;
             (*id, None, Vec::new())
         }
-        (Err(error), _) => return Err(AdminError::from_lookup(&name)(error)),
+        (Err(error), _) => return Err(AdminError::from_lookup(name)(error)),
     };
-    revoke_everywhere(&admin, principal, id, expires_at, &hashes).await
+    revoke_everywhere(admin, principal.clone(), id, expires_at, &hashes).await
 }
 
 /// Revokes an API key, first in the replicated cluster state and then in the database. Does not check permissions, so

@@ -3,17 +3,16 @@
 mod import;
 pub(crate) mod invitations;
 mod offboarding;
-mod settings;
-mod sync;
+pub(crate) mod settings;
 pub(crate) mod teams;
 pub(crate) mod users;
 mod view;
 
 pub(crate) use import::import_users;
 pub(crate) use offboarding::{erase, list_accounts, list_keys, unlink};
-pub(crate) use sync::sync;
 
 use super::listing::{ListRequest, Listing};
+use super::{lead_changes, mcp_delegation};
 use crate::auth::permissions;
 use crate::auth::principal::{Action, AdminPrincipal};
 use crate::dependents;
@@ -78,6 +77,49 @@ fn new_owner(
     Ok(new)
 }
 
+/// Authorizes and builds a new user or team, for a route or a plan.
+pub(crate) async fn authorize_creation(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    (kind, name): (ScopeKind, &str),
+    change: &OwnerPatch,
+) -> Result<OwnerSettings, AdminError> {
+    let new = new_owner(principal, kind, name, change)?;
+    if kind == ScopeKind::User {
+        mcp_delegation::check_profile(admin, principal, None, Some(&new.profile)).await?;
+    }
+    Ok(new)
+}
+
+/// Authorizes a change to a user or team, for a route or a plan.
+pub(crate) async fn authorize_change(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    current: &Owner,
+    change: &OwnerPatch,
+    keep: bool,
+) -> Result<(), AdminError> {
+    let ties = permissions::check_owner_change(admin, principal, current).await?;
+    if let Some(team) = change.team {
+        principal.require_view(team)?;
+        principal.authorize(Action::MoveUser(current, team))?;
+        lead_changes::check_user_move(admin, principal, current, team).await?;
+    }
+    if change.email.as_ref().is_some_and(|email| email.as_deref().map(str::to_lowercase) != current.email) {
+        principal.authorize(Action::ChangeEmail(current, &ties))?;
+        mcp_delegation::check_new_email(admin, principal, current).await?;
+    }
+    if let Some(role) = change.role.filter(|role| *role != current.role) {
+        principal.authorize(Action::GrantRole(role))?;
+    }
+    if current.scope.kind == ScopeKind::User {
+        mcp_delegation::check_profile(admin, principal, Some(&current.profile), change.profile.as_deref()).await?;
+    }
+    time_rules::check_keep(principal, keep)?;
+    lead_changes::check_subteam(admin, principal, current, change)?;
+    permissions::check_team_access(admin, principal, current, change).await
+}
+
 /// Returns one page of users or teams. If the request has the `used` query parameter, each comes with the status of its
 /// most heavily used quota.
 async fn list_page(
@@ -97,7 +139,7 @@ async fn list_page(
 }
 
 /// Updates a user or team, and returns the updated record and any warnings. If `keep` is true, schedules will not
-/// override the new limits. Call [`permissions::check_owner_change`] first.
+/// override the new limits.
 async fn apply_change(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -105,9 +147,7 @@ async fn apply_change(
     change: &OwnerPatch,
     keep: bool,
 ) -> Result<(Owner, Vec<String>), AdminError> {
-    time_rules::check_keep(principal, keep)?;
-    super::lead_changes::check_subteam(admin, principal, current, change)?;
-    permissions::check_team_access(admin, principal, current, change).await?;
+    authorize_change(admin, principal, current, change, keep).await?;
     let scope = current.scope;
     let mut notes = Vec::new();
     if change.name.as_ref().is_some_and(|name| *name != current.name) {
@@ -120,6 +160,7 @@ async fn apply_change(
     }
     notes.extend(new_quotas::note((scope, &updated.name), &current.limits, &updated.limits));
     notes.extend(unpriced::note_for_owner(admin, scope).await);
+    notes.extend(super::effective::stopped_keys_note(admin, current, &updated).await);
     let has_new_rules = updated.regions != current.regions || updated.parent != current.parent;
     if let Some(team) = scope.team().filter(|_| change.members.models.is_some() || has_new_rules) {
         notes.extend(fallback_access::notes_for_team(admin, team).await);
@@ -137,12 +178,16 @@ fn sso_rename_note(issuer: &str, before: &Owner) -> String {
 
 /// Deletes a user or team, revokes its keys, and removes the settings that refer to it or to its keys. Returns the
 /// deleted user or team, and a note about each removed setting.
-async fn remove_owner(
+pub(crate) async fn remove_owner(
     admin: &Admin,
     principal: &AdminPrincipal,
     kind: ScopeKind,
     reference: &str,
 ) -> Result<(Owner, Vec<String>), AdminError> {
+    if kind == ScopeKind::Team {
+        principal
+            .require_root("Only a root_admin can delete a team, because this also revokes all of its API keys.")?;
+    }
     let owner = find(admin, kind, reference).await?;
     permissions::check_owner_change(admin, principal, &owner).await?;
     principal.authorize(Action::RemoveUser(&owner))?;

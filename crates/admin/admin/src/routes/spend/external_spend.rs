@@ -126,8 +126,8 @@ pub(crate) async fn set_baseline(
     mut input: BodyInput<SetImportBaselineRequest>,
 ) -> Outcome<ImportBaseline> {
     let SetImportBaselineRequest { settings } = input.body().await?;
-    let text = json!(settings).to_string();
-    let write = admin.identity.database().set_import_baseline(&source, &text);
+    let baselines = [(source, Some(json!(settings).to_string()))].into();
+    let write = admin.identity.database().set_baselines(&baselines);
     admin.identity.run_while_up(write).await.map_err(StoreError::from)?;
     Ok(Reply::ok(&ImportBaseline { settings, time_zone: admin.calendar().name().to_owned() }))
 }

@@ -1,61 +1,41 @@
-//! Imports users, teams and keys from an external source, such as a spreadsheet or another gateway. All entries are
-//! created or updated in one transaction.
+//! Writes many changes to users, teams and keys in one transaction, with the functions that write a single change.
 
-use super::keys::{insert_key, update_key};
-use super::owners::{conflicting_field, insert, update};
+use super::keys::{insert_key, lock_row, replace_hash, update_key};
+use super::owners::{insert, update};
 use super::{Store, commit};
 use crate::audit::Actor;
 use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::error::StoreError;
-use crate::identity::secret::KeyHash;
-use base::clock::{cluster_wall_us, wall_us};
-use ledger::model::{KeyId, Scope, ScopeKind};
-use tenants::key::{KeyPatch, KeyRef};
+use crate::identity::secret::{KeyHash, Secret};
+use ledger::model::{KeyId, Scope, ScopeKind, TeamId};
+use std::collections::HashMap;
+use tenants::key::{KeyPatch, KeyRef, KeySettings};
 use tenants::owner::{OwnerPatch, OwnerRef, OwnerSettings};
 use tenants::source::Source;
 
-/// One entry of an import.
+/// The names of the settings that the directory gave to each of its users, by the user's ID.
+pub type DirectoryUsers = HashMap<[u8; 16], Vec<&'static str>>;
+
+/// One change of a plan. A new object already has its ID, so that later changes can refer to it.
 #[derive(Clone, Debug)]
 pub enum ImportEntry {
-    /// A user or a team.
-    Owner(Box<ImportedOwner>),
-    /// A key, which keeps its existing secret.
-    Key(Box<ImportedKey>),
-    /// The new source of a key, user or team whose settings do not change.
-    Source(Scope, Source),
-}
-
-/// A user or team to create or update in an import.
-#[derive(Clone, Debug)]
-pub struct ImportedOwner {
-    /// The kind of owner: a user or a team.
-    pub kind: ScopeKind,
-    /// The owner's ID. It is also set for a new owner, so that later entries can refer to the owner.
-    pub id: [u8; 16],
-    /// Whether the owner must be created.
-    pub is_new: bool,
-    /// The settings to apply to the imported user or team.
-    pub change: OwnerPatch,
-    /// The external system that the user or team comes from, and the values that were imported.
-    pub source: Option<Source>,
-}
-
-/// A key to create or update in an import.
-#[derive(Clone, Debug)]
-pub struct ImportedKey {
-    /// The key's ID. For a new key, this is the ID that it will be created with.
-    pub id: KeyId,
-    /// The `(hash, display prefix)` of the API key's secret, for a key that must be created. `None` if the key already
-    /// exists.
-    pub secret: Option<(KeyHash, String)>,
-    /// The settings to apply to the imported API key. For a new key, they also provide the expiration time.
-    pub change: KeyPatch,
-    /// The hashes of the key's secrets from before a rotation, each with its expiration time in microseconds since the
-    /// Unix epoch.
-    pub earlier_secrets: Vec<(KeyHash, u64)>,
-    /// The external system that the key comes from, and the values that were imported.
-    pub source: Option<Source>,
+    /// Creates a user or team.
+    NewOwner([u8; 16], Box<OwnerSettings>),
+    /// Updates a user or team.
+    Owner(Scope, Box<OwnerPatch>),
+    /// Creates a key with the hash and the display prefix of its secret.
+    NewKey(KeyId, KeyHash, String, Box<KeySettings>),
+    /// Updates a key.
+    Key(KeyId, Box<KeyPatch>),
+    /// Accepts a key's secret from before a rotation until a time, in microseconds since the Unix epoch.
+    EarlierSecret(KeyId, KeyHash, u64),
+    /// Detaches an imported key from its secrets, so that revoking it does not keep them from being imported again.
+    ReleaseSecrets(KeyId),
+    /// Sets or removes the source of a key, user or team.
+    Source(Scope, Option<Source>),
+    /// Gives a former name to a team, or to no team.
+    FormerName(String, Option<TeamId>),
 }
 
 impl Store {
@@ -83,88 +63,82 @@ impl Store {
         Ok(())
     }
 
-    /// Creates or updates all entries in one transaction, which is committed only if `should_commit` is set and no
-    /// entry is rejected. Returns the index and the error of each rejected entry.
+    /// Returns the former names of all teams.
+    pub(in crate::identity) async fn former_team_names(&self) -> Result<Vec<(TeamId, String)>, StoreError> {
+        let rows = self.fetch_all(sql("SELECT team_id, name FROM former_team_names ORDER BY name")).await?;
+        rows.iter().map(|row| Ok((row.id("team_id")?, row.text("name")?))).collect()
+    }
+
+    /// Returns the users who come from SSO or SCIM, each with the settings that the directory gave: `team` and `role`.
+    pub(in crate::identity) async fn directory_user_ids(&self) -> Result<DirectoryUsers, StoreError> {
+        let query = sql("SELECT u.id, \
+             (SELECT max(d.role) FROM directory_users AS d WHERE d.user_id = u.id AND d.role = u.role) AS role, \
+             (SELECT max('team') FROM more_teams AS m WHERE m.user_id = u.id AND m.team_id = u.team_id AND NOT EXISTS \
+                 (SELECT 1 FROM directory_users AS d WHERE d.user_id = u.id AND d.assigned_team = u.team_id)) AS team \
+             FROM users AS u WHERE u.sign_in IS NOT NULL \
+             OR u.id IN (SELECT user_id FROM scim_resources WHERE user_id IS NOT NULL)");
+        let mut users = DirectoryUsers::new();
+        for row in self.fetch_all(query).await? {
+            let given = [row.optional_text("team")?.map(|_| "team"), row.optional_text("role")?.map(|_| "role")];
+            users.insert(row.bytes("id")?, given.into_iter().flatten().collect());
+        }
+        Ok(users)
+    }
+
+    /// Writes all entries or none. Returns the hashes of the affected secrets, and sets `position` to the index of an
+    /// entry that fails.
     pub(in crate::identity) async fn import(
         &self,
         all: &[ImportEntry],
-        should_commit: bool,
+        position: &mut usize,
         actor: &Actor,
-    ) -> Result<Vec<(usize, StoreError)>, StoreError> {
+    ) -> Result<Vec<KeyHash>, StoreError> {
         let mut tx = self.begin().await?;
-        let mut rejected = Vec::new();
+        let mut hashes = Vec::new();
         for (at, entry) in all.iter().enumerate() {
-            let done = match entry {
-                ImportEntry::Owner(owner) => import_owner(&mut tx, owner, actor).await,
-                ImportEntry::Key(key) => import_key(&mut tx, key, actor).await,
-                ImportEntry::Source(scope, source) => store_source(&mut tx, *scope, Some(source)).await,
-            };
-            match done {
-                Ok(()) => {}
-                Err(error @ (StoreError::Invalid { .. } | StoreError::Conflict { .. })) => rejected.push((at, error)),
-                Err(error) => return Err(error),
+            *position = at;
+            hashes.extend(write(&mut tx, entry, actor).await?);
+        }
+        commit(tx).await.map(|()| hashes)
+    }
+}
+
+async fn write(tx: &mut DbTransaction, entry: &ImportEntry, actor: &Actor) -> Result<Vec<KeyHash>, StoreError> {
+    match entry {
+        ImportEntry::NewOwner(id, new) => insert(tx, *id, new, actor).await?,
+        ImportEntry::Owner(scope, change) => _ = update(tx, scope.kind, &OwnerRef::Id(scope.id), change, actor).await?,
+        ImportEntry::NewKey(id, hash, prefix, new) => {
+            return insert_key(tx, *id, hash, prefix, new, actor).await.map(|()| vec![*hash]);
+        }
+        ImportEntry::Key(id, change) => return Ok(update_key(tx, &KeyRef::Id(*id), change, actor).await?.1),
+        ImportEntry::EarlierSecret(id, hash, ends_at) => {
+            let keep = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3) \
+                            ON CONFLICT (key_hash) DO UPDATE SET ends_at = excluded.ends_at");
+            tx.run(keep.bind(hash.0).bind(*id).bind(*ends_at)).await?;
+        }
+        ImportEntry::ReleaseSecrets(id) => {
+            let hashes = lock_row(tx, &KeyRef::Id(*id)).await?.hashes();
+            let unknown = Secret::generate().map_err(StoreError::Random)?.hash();
+            replace_hash(tx, *id, &unknown, actor, "key.rotate").await?;
+            tx.run(sql("DELETE FROM earlier_secrets WHERE key_id = $1").bind(*id)).await?;
+            return Ok(hashes);
+        }
+        ImportEntry::Source(scope, source) => {
+            let update = sql(match scope.kind {
+                ScopeKind::Key => "UPDATE api_keys SET origin = $2, origin_said = $3 WHERE id = $1",
+                ScopeKind::Team => "UPDATE teams SET origin = $2, origin_said = $3 WHERE id = $1",
+                _ => "UPDATE users SET origin = $2, origin_said = $3 WHERE id = $1 AND disabled_at IS NULL",
+            });
+            let update = update.bind(scope.id).bind(source.as_ref().map(|source| source.origin.as_str()));
+            tx.run(update.bind(source.as_ref().map(|source| source.imported_json.as_str()))).await?;
+        }
+        ImportEntry::FormerName(name, team) => {
+            tx.run(sql("DELETE FROM former_team_names WHERE name = $1").bind(name.as_str())).await?;
+            if let Some(team) = team {
+                let insert = sql("INSERT INTO former_team_names (name, team_id) VALUES ($1, $2)");
+                tx.run(insert.bind(name.as_str()).bind(*team)).await?;
             }
         }
-        if should_commit && rejected.is_empty() {
-            commit(tx).await?;
-        }
-        Ok(rejected)
     }
-}
-
-async fn import_owner(tx: &mut DbTransaction, owner: &ImportedOwner, actor: &Actor) -> Result<(), StoreError> {
-    let kind = owner.kind;
-    let id = owner.id;
-    // Check for conflicts before writing, because PostgreSQL aborts the transaction when it rejects a row.
-    let new = owner.change.apply_to(OwnerSettings::named(kind, ""), wall_us());
-    if owner.is_new {
-        let new = new.validate()?;
-        check_no_conflict(conflicting_field(tx, None, &new).await?, kind, &new.name)?;
-        insert(tx, id, &new, actor).await?;
-    } else {
-        let sets_name_or_email = owner.change.name.is_some() || owner.change.email.is_some();
-        check_no_conflict(
-            if sets_name_or_email { conflicting_field(tx, Some(id), &new).await? } else { None },
-            kind,
-            &new.name,
-        )?;
-        update(tx, kind, &OwnerRef::Id(id), &owner.change, actor).await?;
-    }
-    store_source(tx, Scope { kind, id }, owner.source.as_ref()).await
-}
-
-async fn store_source(tx: &mut DbTransaction, scope: Scope, source: Option<&Source>) -> Result<(), StoreError> {
-    let Some(source) = source else { return Ok(()) };
-    let update = sql(match scope.kind {
-        ScopeKind::Key => "UPDATE api_keys SET origin = $2, origin_said = $3 WHERE id = $1",
-        ScopeKind::Team => "UPDATE teams SET origin = $2, origin_said = $3 WHERE id = $1",
-        _ => "UPDATE users SET origin = $2, origin_said = $3 WHERE id = $1",
-    });
-    tx.run(update.bind(scope.id).bind(source.origin.as_str()).bind(source.imported_json.as_str())).await?;
-    Ok(())
-}
-
-async fn import_key(tx: &mut DbTransaction, key: &ImportedKey, actor: &Actor) -> Result<(), StoreError> {
-    if let Some(name) = &key.change.name {
-        let name_query = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(name.as_str());
-        let other = tx.fetch_optional(name_query).await?.map(|row| row.bytes::<16>("id")).transpose()?;
-        check_no_conflict(other.filter(|other| KeyId(*other) != key.id).map(|_| "name"), ScopeKind::Key, name)?;
-    }
-    if let Some((hash, shown)) = &key.secret {
-        let new = key.change.create("", cluster_wall_us());
-        new.check_ignoring_expiry()?;
-        insert_key(tx, key.id, hash, shown, &new, actor).await?;
-    } else {
-        update_key(tx, &KeyRef::Id(key.id), &key.change, actor).await?;
-    }
-    for (hash, ends_at) in &key.earlier_secrets {
-        let keep = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3) \
-                        ON CONFLICT (key_hash) DO UPDATE SET ends_at = excluded.ends_at");
-        tx.run(keep.bind(hash.0).bind(key.id).bind(*ends_at)).await?;
-    }
-    store_source(tx, key.id.scope(), key.source.as_ref()).await
-}
-
-fn check_no_conflict(conflict: Option<&'static str>, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
-    conflict.map_or(Ok(()), |field| Err(StoreError::duplicate(field, kind, name)))
+    Ok(Vec::new())
 }

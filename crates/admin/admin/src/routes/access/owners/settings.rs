@@ -13,7 +13,7 @@ use ledger::model::{Priority, TeamId};
 use store::identity::{MemberKeysPatch, OwnerPatch};
 use store::role::Role;
 
-pub(super) fn parse_owner_settings(settings: OwnerSettings) -> Result<OwnerPatch, AdminError> {
+fn parse_owner_settings(settings: OwnerSettings) -> Result<OwnerPatch, AdminError> {
     let OwnerSettings { tag, profile, suspended, limits } = settings;
     Ok(OwnerPatch {
         tag: tag.into_value_or_empty(),
@@ -24,7 +24,7 @@ pub(super) fn parse_owner_settings(settings: OwnerSettings) -> Result<OwnerPatch
     })
 }
 
-pub(super) async fn parse_user_settings(admin: &Admin, settings: UserSettings) -> Result<OwnerPatch, AdminError> {
+pub(crate) async fn parse_user_settings(admin: &Admin, settings: UserSettings) -> Result<OwnerPatch, AdminError> {
     let UserSettings { email, role, team, owner } = settings;
     let team = match team.into_text_change() {
         Some(Some(team)) => Some(Some(team_id(admin, &team).await?)),
@@ -38,7 +38,7 @@ pub(super) async fn parse_user_settings(admin: &Admin, settings: UserSettings) -
     })
 }
 
-pub(super) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -> Result<OwnerPatch, AdminError> {
+pub(crate) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -> Result<OwnerPatch, AdminError> {
     let TeamSettings {
         parent,
         member_profile,
@@ -61,7 +61,7 @@ pub(super) async fn parse_team_settings(admin: &Admin, settings: TeamSettings) -
     Ok(OwnerPatch { parent, members, regions, allowed_ips: parse_allowed_ips(allowed_ips)?, ..change })
 }
 
-pub(super) async fn parse_parent(admin: &Admin, parent: Patch<String>) -> Result<Option<Option<TeamId>>, AdminError> {
+async fn parse_parent(admin: &Admin, parent: Patch<String>) -> Result<Option<Option<TeamId>>, AdminError> {
     let change = parent.into_text_change();
     let Some(Some(name)) = change else { return Ok(change.map(|_| None)) };
     Ok(Some(Some(team_id(admin, &name).await?)))

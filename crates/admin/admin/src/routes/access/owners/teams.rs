@@ -2,7 +2,7 @@
 
 use super::settings::parse_team_settings;
 use super::view::team_view;
-use super::{apply_change, find, find_created, find_visible, list_page, new_owner, remove_owner};
+use super::{apply_change, authorize_creation, find, find_created, find_visible, list_page, remove_owner};
 use crate::auth::permissions;
 use crate::auth::principal::AdminPrincipal;
 use crate::format::join_list;
@@ -32,7 +32,8 @@ pub(crate) async fn create(
     if let Some(team) = find_created(&admin, &principal, ScopeKind::Team, idempotency.as_ref()).await? {
         return Ok(Reply::ok(&team_view(&team)));
     }
-    let new = new_owner(&principal, ScopeKind::Team, &name, &parse_team_settings(&admin, settings).await?)?;
+    let change = parse_team_settings(&admin, settings).await?;
+    let new = authorize_creation(&admin, &principal, (ScopeKind::Team, &name), &change).await?;
     let team = admin.identity.create_owner(new, idempotency.as_ref(), &principal.actor).await?;
     Ok(Reply::with_status(StatusCode::CREATED, &team_view(&team)))
 }
@@ -95,7 +96,6 @@ pub(crate) async fn remove(
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<Team> {
-    principal.require_root("Only a root_admin can delete a team, because this also revokes all of its API keys.")?;
     let (team, mut notes) = for_revocation(remove_owner(&admin, &principal, ScopeKind::Team, &reference)).await?;
     notes.extend(remaining_members_note(&admin, &team).await);
     Ok(Reply::ok(&Team { notes, ..team_view(&team) }))

@@ -2,14 +2,13 @@
 
 use super::settings::parse_user_settings;
 use super::view::user_view;
-use super::{apply_change, find, find_created, find_visible, list_page, new_owner, remove_owner};
+use super::{apply_change, authorize_creation, find, find_created, find_visible, list_page, remove_owner};
 use crate::auth::permissions;
-use crate::auth::principal::{Action, AdminPrincipal};
+use crate::auth::principal::AdminPrincipal;
 use crate::input::fields::{PathName, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
+use crate::routes::access::effective;
 use crate::routes::access::listing::Listing;
-use crate::routes::access::mcp_delegation;
-use crate::routes::access::{effective, lead_changes};
 use crate::state::Admin;
 use admin_api::access::owners::ListOwnersQuery;
 use admin_api::access::users::{CreateUserRequest, UpdateUserRequest, User, UserList};
@@ -29,8 +28,8 @@ pub(crate) async fn create(
     if let Some(user) = find_created(&admin, &principal, ScopeKind::User, idempotency.as_ref()).await? {
         return Ok(Reply::ok(&user_view(&user)));
     }
-    let new = new_owner(&principal, ScopeKind::User, &name, &parse_user_settings(&admin, settings).await?)?;
-    mcp_delegation::check_profile(&admin, &principal, None, Some(&new.profile)).await?;
+    let change = parse_user_settings(&admin, settings).await?;
+    let new = authorize_creation(&admin, &principal, (ScopeKind::User, &name), &change).await?;
     let user = admin.identity.create_owner(new, idempotency.as_ref(), &principal.actor).await?;
     Ok(Reply::with_status(StatusCode::CREATED, &user_view(&user)))
 }
@@ -79,23 +78,10 @@ async fn apply_update(
     body: UnvalidatedBody<UpdateUserRequest>,
 ) -> Outcome<User> {
     let current = find(&admin, ScopeKind::User, &reference).await?;
-    let ties = permissions::check_owner_change(&admin, &principal, &current).await?;
+    permissions::check_owner_change(&admin, &principal, &current).await?;
     let UpdateUserRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &headers)?;
     let change = OwnerPatch { name, version, ..parse_user_settings(&admin, settings).await? };
-    if let Some(team) = change.team {
-        principal.require_view(team)?;
-        principal.authorize(Action::MoveUser(&current, team))?;
-        lead_changes::check_user_move(&admin, &principal, &current, team).await?;
-    }
-    if change.email.as_ref().is_some_and(|email| email.as_deref().map(str::to_lowercase) != current.email) {
-        principal.authorize(Action::ChangeEmail(&current, &ties))?;
-        mcp_delegation::check_new_email(&admin, &principal, &current).await?;
-    }
-    if let Some(role) = change.role.filter(|role| *role != current.role) {
-        principal.authorize(Action::GrantRole(role))?;
-    }
-    mcp_delegation::check_profile(&admin, &principal, Some(&current.profile), change.profile.as_deref()).await?;
     let (user, notes) = apply_change(&admin, &principal, &current, &change, keep).await?;
     Ok(Reply::ok(&User { notes, ..user_view(&user) }))
 }

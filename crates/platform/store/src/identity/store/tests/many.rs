@@ -92,32 +92,22 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
 }
 
 pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(store: &Store) {
-    let source = |id: &str| Some(Source { origin: format!("litellm:{id}"), imported_json: "{}".into() });
-    let named = |name: &str| OwnerPatch { name: Some(name.into()), ..OwnerPatch::default() };
-    let team = ImportedOwner {
-        kind: ScopeKind::Team,
-        id: [41; 16],
-        is_new: true,
-        change: named("taken over"),
-        source: source("t"),
-    };
+    let team = |id, name| ImportEntry::NewOwner([id; 16], Box::new(OwnerSettings::named(ScopeKind::Team, name)));
     let hash = KeyHash::from_secret("sk-custom-harbour-2026-lantern");
-    let change = KeyPatch { name: Some("old app".into()), team: Some(Some(TeamId([41; 16]))), ..KeyPatch::default() };
-    let earlier = vec![(KeyHash::from_secret("sk-before"), wall_us() + 1_000_000_000)];
-    let secret = Some((hash, "sk-...tern".to_owned()));
-    let key = ImportedKey { id: KeyId([42; 16]), secret, change, earlier_secrets: earlier, source: source("k") };
-    let wrong = ImportedOwner { id: [43; 16], change: named(" "), ..team.clone() };
+    let id = KeyId([42; 16]);
+    let key = KeyPatch { team: Some(Some(TeamId([41; 16]))), ..KeyPatch::default() }.create("old app", wall_us());
     let all = [
-        ImportEntry::Owner(Box::new(team.clone())),
-        ImportEntry::Key(Box::new(key.clone())),
-        ImportEntry::Owner(Box::new(wrong)),
+        team(41, "taken over"),
+        ImportEntry::NewKey(id, hash, "sk-...tern".to_owned(), Box::new(key)),
+        ImportEntry::EarlierSecret(id, KeyHash::from_secret("sk-before"), wall_us() + 1_000_000_000),
+        ImportEntry::Source(id.scope(), Some(Source { origin: "litellm:k".into(), imported_json: "{}".into() })),
+        team(43, "taken over"),
     ];
-    let refused = store.import(&all, true, &actor()).await.unwrap();
-    assert_eq!((refused.len(), refused[0].0), (1, 2));
-    assert!(store.find(&hash).await.unwrap().is_none(), "nobody came");
-    assert!(store.import(&all[..2], false, &actor()).await.unwrap().is_empty());
-    assert!(store.find(&hash).await.unwrap().is_none(), "it was only tried");
-    assert!(store.import(&all[..2], true, &actor()).await.unwrap().is_empty());
+    let mut position = 0;
+    assert!(matches!(store.import(&all, &mut position, &actor()).await, Err(StoreError::Conflict { .. })));
+    assert_eq!(position, 4);
+    assert!(store.find(&hash).await.unwrap().is_none(), "a rejected entry undoes the others");
+    store.import(&all[..4], &mut position, &actor()).await.unwrap();
     for secret in ["sk-custom-harbour-2026-lantern", "sk-before"] {
         let record = store.find(&KeyHash::from_secret(secret)).await.unwrap().unwrap().record;
         assert_eq!((&*record.name, record.team.unwrap().id), ("old app", [41; 16]));
@@ -125,9 +115,10 @@ pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(s
     let found = store.keys_by_hash(&[hash, KeyHash::from_secret("sk-other")]).await.unwrap();
     assert_eq!((found.len(), found[0].1.source.as_ref().unwrap().origin.as_str()), (1, "litellm:k"));
     let change = KeyPatch { tag: Some("x".into()), ..KeyPatch::default() };
-    let again = ImportedKey { secret: None, change, earlier_secrets: Vec::new(), ..key };
-    let again =
-        [ImportEntry::Owner(Box::new(ImportedOwner { is_new: false, ..team })), ImportEntry::Key(Box::new(again))];
-    assert!(store.import(&again, true, &actor()).await.unwrap().is_empty());
+    let again = [ImportEntry::Key(id, Box::new(change)), ImportEntry::ReleaseSecrets(id)];
+    store.import(&again, &mut position, &actor()).await.unwrap();
+    for secret in ["sk-custom-harbour-2026-lantern", "sk-before"] {
+        assert!(store.find(&KeyHash::from_secret(secret)).await.unwrap().is_none());
+    }
     assert_eq!(store.get_key(&KeyRef::Id(KeyId([42; 16]))).await.unwrap().tag, "x");
 }

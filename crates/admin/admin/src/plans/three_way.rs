@@ -1,6 +1,7 @@
-//! Undoes a change to one entry without undoing the edits that were made after it.
+//! The three-way merge of an entry, which makes a change without overwriting local edits.
 //!
-//! Each function receives three versions of a value: before the change, after the change, and now.
+//! Each function receives three versions of a value: the incoming one, the base that it is a change to, and the local
+//! one. For an import, the base is the previous import. For a rollback, it is the result of the apply.
 
 use super::entries::{Section, items};
 use super::guardrails::COMMON_FIELDS;
@@ -8,15 +9,27 @@ use admin_api::JsonObject;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns the value without the change, or `None` if the change and a later edit both affect it.
-pub(super) fn settle<T: PartialEq>([before, applied, current]: [T; 3]) -> Option<T> {
-    if before == applied || before == current { Some(current) } else { (applied == current).then_some(before) }
+/// The result of merging an entry.
+#[derive(Debug, PartialEq)]
+pub(super) struct Merge {
+    pub(super) entry: Option<JsonObject>,
+    /// The base for the next merge. A conflicting field keeps its base, so that it conflicts until it is resolved.
+    pub(super) base: Option<JsonObject>,
+    /// The paths of the fields that changed on both sides, and that keep their local value. An empty path is the whole
+    /// entry.
+    pub(super) conflicts: Vec<String>,
 }
 
-/// Returns an entry of `section` without the change. `section` is `None` for a model.
-pub(super) fn undo_entry(section: Option<Section>, versions: [Option<&JsonObject>; 3]) -> Option<JsonObject> {
+/// Merges a value as a whole. Returns `None` if it changed on both sides.
+pub(super) fn settle<T: PartialEq>([incoming, base, local]: [T; 3]) -> Option<T> {
+    if incoming == base || incoming == local { Some(local) } else { (base == local).then_some(incoming) }
+}
+
+/// Merges an entry of `section`, which is `None` for a model.
+pub(super) fn merge(section: Option<Section>, versions: [Option<&JsonObject>; 3]) -> Merge {
+    let [incoming, base, local] = versions;
     if let Some(settled) = settle(versions) {
-        return settled.cloned();
+        return Merge { entry: settled.cloned(), base: incoming.cloned(), conflicts: Vec::new() };
     }
     // In these sections, a missing entry is the same as an entry without settings.
     let can_be_empty = match section {
@@ -27,15 +40,27 @@ pub(super) fn undo_entry(section: Option<Section>, versions: [Option<&JsonObject
         _ => false,
     };
     if !can_be_empty && versions.contains(&None) {
-        return versions[2].cloned();
+        return Merge { entry: local.cloned(), base: base.cloned(), conflicts: vec![String::new()] };
     }
     let empty = JsonObject::new();
-    let fields = undo_fields(section, versions.map(|fields| fields.unwrap_or(&empty)));
-    (!can_be_empty || !fields.is_empty()).then_some(fields)
+    let mut conflicts = Vec::new();
+    let fields = merge_fields(section, versions.map(|fields| fields.unwrap_or(&empty)), &mut conflicts);
+    let next = next_base(incoming.unwrap_or(&empty), base.unwrap_or(&empty), &conflicts);
+    Merge { entry: (!can_be_empty || !fields.is_empty()).then_some(fields), base: Some(next), conflicts }
+}
+
+/// Returns `incoming`, with the values of `base` in the fields that have `conflicts`.
+pub(super) fn next_base(incoming: &JsonObject, base: &JsonObject, conflicts: &[String]) -> JsonObject {
+    let mut next = incoming.clone();
+    for field in conflicts.iter().filter_map(|path| path.split('.').next()) {
+        next.remove(field);
+        next.extend(base.get(field).map(|value| (field.to_owned(), value.clone())));
+    }
+    next
 }
 
 /// Returns the name of the group of settings that `field` belongs to. The settings of a group are valid only together,
-/// so they are restored together or not at all.
+/// so they are merged together or not at all.
 fn group<'a>(section: Option<Section>, field: &'a str, versions: [&JsonObject; 3]) -> &'a str {
     let is_in_all = |field: &str| versions.iter().all(|fields| fields.contains_key(field));
     match (section, field.trim_start_matches("max_")) {
@@ -43,6 +68,7 @@ fn group<'a>(section: Option<Section>, field: &'a str, versions: [&JsonObject; 3
         (Some(Section::Guardrails), _) if !COMMON_FIELDS.contains(&field) => "detector",
         (Some(Section::Schedules), "from" | "to") => "hours",
         (Some(Section::McpServers), "url" | "header_names" | "oauth" | "personal_token") => "address",
+        (Some(Section::McpServers), "headers" | "client_secret") | (Some(Section::AlertDestinations), _) => "address",
         (Some(Section::Keys), "tier" | "priority" | "priority_ceiling") => "priority",
         (_, "rps" | "rpm" | "burst_requests") => "requests",
         (_, "tpm" | "tokens_per_sec" | "tokens_per_min" | "burst_tokens") => "tokens",
@@ -55,7 +81,7 @@ fn group<'a>(section: Option<Section>, field: &'a str, versions: [&JsonObject; 3
     }
 }
 
-fn undo_fields(section: Option<Section>, versions: [&JsonObject; 3]) -> JsonObject {
+fn merge_fields(section: Option<Section>, versions: [&JsonObject; 3], conflicts: &mut Vec<String>) -> JsonObject {
     let mut groups = BTreeMap::<&str, [JsonObject; 3]>::new();
     for (at, fields) in versions.into_iter().enumerate() {
         for (field, value) in fields {
@@ -64,28 +90,40 @@ fn undo_fields(section: Option<Section>, versions: [&JsonObject; 3]) -> JsonObje
     }
     let mut result = JsonObject::new();
     for (name, parts) in &groups {
+        let values = parts.each_ref().map(|part| part.get(*name));
         if let Some(settled) = settle(parts.each_ref()) {
             result.extend(settled.clone());
-        } else if let Some(merged) = undo_collection(section, name, parts.each_ref().map(|part| part.get(*name))) {
+        } else if let Some(merged) = merge_collection(section, name, values, conflicts) {
             let is_empty = merged == json!([]) || merged == json!({});
             result.extend((!is_empty).then(|| ((*name).to_owned(), merged)));
         } else {
-            result.extend(parts[2].clone());
+            let [incoming, base, local] = parts;
+            let fields: BTreeSet<&String> = incoming.keys().chain(base.keys()).collect();
+            let is_lost =
+                |field: &&String| ![base, local].iter().any(|other| other.get(*field) == incoming.get(*field));
+            conflicts.extend(fields.into_iter().filter(is_lost).cloned());
+            result.extend(local.clone());
         }
     }
     result
 }
 
-/// Undoes the change item by item. Returns `None` if the items of the setting `field` are not independent.
-fn undo_collection(section: Option<Section>, field: &str, versions: [Option<&Value>; 3]) -> Option<Value> {
+/// Merges a setting item by item. Returns `None` if the items of the setting `field` are not independent.
+fn merge_collection(
+    section: Option<Section>,
+    field: &str,
+    versions: [Option<&Value>; 3],
+    conflicts: &mut Vec<String>,
+) -> Option<Value> {
     let identifiers: &[&str] = match field {
         "modes" | "allow_for" | "grants" | "tool_limits" => {
             let scopes = versions.into_iter().flatten().filter_map(Value::as_object).flat_map(JsonObject::keys);
-            let undo = |scope: &String| {
+            let merge = |scope: &String| {
                 let values = versions.map(|scopes| scopes?.get(scope));
+                conflicts.extend(settle(values).is_none().then(|| format!("{field}.{scope}")));
                 Some((scope.clone(), settle(values).unwrap_or(values[2])?.clone()))
             };
-            return Some(Value::Object(scopes.filter_map(undo).collect()));
+            return Some(Value::Object(scopes.filter_map(merge).collect()));
         }
         "later" => &["from"],
         "teams" => &["team", "from"],
@@ -106,17 +144,24 @@ fn undo_collection(section: Option<Section>, field: &str, versions: [Option<&Val
     }
     let mut seen = BTreeSet::new();
     let ids = lists[2].iter().chain(lists[0]).map(identify).filter(|id| seen.insert(id.clone()));
-    let undo = |id: String| {
+    let merge = |id: String| {
         let versions = maps.each_ref().map(|map| map.get(&id).copied());
+        let path = format!("{field}.{}", id.replace('"', ""));
         match (settle(versions), versions.map(|item| item?.as_object())) {
             (Some(settled), _) => settled.cloned(),
-            (None, [Some(before), Some(applied), Some(current)]) if field != "later" => {
-                Some(undo_fields(section, [before, applied, current]).into())
+            (None, [Some(incoming), Some(base), Some(local)]) if field != "later" => {
+                let mut inner = Vec::new();
+                let merged = merge_fields(section, [incoming, base, local], &mut inner);
+                conflicts.extend(inner.iter().map(|inner| format!("{path}.{inner}")));
+                Some(merged.into())
             }
-            (None, _) => versions[2].cloned(),
+            (None, _) => {
+                conflicts.push(path);
+                versions[2].cloned()
+            }
         }
     };
-    Some(ids.filter_map(undo).collect())
+    Some(ids.filter_map(merge).collect())
 }
 
 #[cfg(test)]
@@ -124,7 +169,25 @@ mod tests {
     use super::*;
 
     fn undo(section: Option<Section>, versions: &[Value; 3]) -> Value {
-        undo_entry(section, versions.each_ref().map(Value::as_object)).into()
+        merge(section, versions.each_ref().map(Value::as_object)).entry.into()
+    }
+
+    #[test]
+    fn a_conflict_keeps_the_local_value_and_is_reported_until_it_is_resolved() {
+        let targets =
+            |a: u64, b: u64| json!({ "targets": [{ "name": "a", "weight": a }, { "name": "b", "weight": b }] });
+        for (incoming, base, local, expected, conflicts) in [
+            (json!({ "tpm": 1 }), json!({ "tpm": 1 }), json!({ "tpm": 7 }), json!({ "tpm": 7 }), vec![]),
+            (json!({ "tag": "b" }), json!({ "tpm": 1 }), json!({ "tpm": 1 }), json!({ "tag": "b" }), vec![]),
+            (json!({ "tpm": 2 }), json!({ "tpm": 1 }), json!({ "tpm": 7 }), json!({ "tpm": 7 }), vec!["tpm"]),
+            (json!({ "max_rpm": 2 }), json!({}), json!({ "max_rps": 7 }), json!({ "max_rps": 7 }), vec!["max_rpm"]),
+            (json!({ "a": 2 }), json!({ "a": 1 }), json!(null), json!(null), vec![""]),
+            (targets(2, 2), targets(1, 1), targets(7, 1), targets(7, 2), vec!["targets.a.weight"]),
+        ] {
+            let first = merge(None, [&incoming, &base, &local].map(Value::as_object));
+            assert_eq!((json!(first.entry), json!(first.conflicts)), (expected, json!(conflicts)));
+            assert_eq!(merge(None, [incoming.as_object(), first.base.as_ref(), first.entry.as_ref()]), first);
+        }
     }
 
     #[test]
