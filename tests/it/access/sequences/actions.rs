@@ -127,6 +127,9 @@ impl World {
         let reply = self.client(&credential.secret).send(&route, &body, &headers).await;
         self.history.push(format!("{holder} with {}: {route} {body}: {}", &credential.secret[..12], reply.status));
         self.check_response(&holder, &reply);
+        if let Some(person) = route.strip_prefix("PATCH ~/users/").and_then(|name| self.people.get_mut(name)) {
+            person.has_own_limits |= body["profile"].is_string() && !(400..500).contains(&reply.status);
+        }
         if reply.status < 300 {
             self.accepted += 1;
             self.check_email_change(&holder, &route, &body);

@@ -130,7 +130,9 @@ impl World {
             let is_newest = self.credentials.last().is_some_and(|newest| newest.secret == *secret);
             let tools =
                 if rights.models.is_empty() { [].into() } else { super::mcp::observe(&caller, is_newest).await };
-            let excess = |groups| rights.excess(groups).or_else(|| self.mcp_excess(&tools, holder, groups));
+            let excess = |groups| {
+                rights.excess(groups, person.has_own_limits).or_else(|| self.mcp_excess(&tools, holder, groups))
+            };
             if let Some(excess) = excess(&person.all_time_groups) {
                 fail(&excess, "never had");
             }
@@ -200,7 +202,7 @@ struct Rights {
 
 impl Rights {
     /// Describes a right that these groups do not give.
-    fn excess(&self, groups: &Groups) -> Option<String> {
+    fn excess(&self, groups: &Groups, has_own_limits: bool) -> Option<String> {
         if let Some((route, _)) =
             self.routes.iter().find(|(_, needed)| !needed.iter().any(|group| groups.contains(group)))
         {
@@ -215,7 +217,10 @@ impl Rights {
         let teams: Vec<&str> = TEAMS.into_iter().filter(|team| groups.contains(team)).collect();
         self.models.iter().find_map(|(payer, models)| {
             let allowed = payer.map_or_else(|| teams.clone(), |team| vec![team]);
-            let is_allowed = |model: &&String| allowed.iter().any(|team| team_models(team).contains(&model.as_str()));
+            let is_allowed = |model: &&String| {
+                teams.is_empty() && has_own_limits
+                    || allowed.iter().any(|team| team_models(team).contains(&model.as_str()))
+            };
             match payer.filter(|team| !teams.contains(team)) {
                 Some(team) => Some(format!("can spend for {team}")),
                 None => {

@@ -46,6 +46,7 @@ impl World {
         let approver = self.acting_credential();
         let scope = [format!("user:{}", requester.holder), format!("team:{}", self.some_team())];
         let scope = self.pick(&scope);
+        self.people.get_mut(&requester.holder).unwrap().has_own_limits |= scope.starts_with("user:");
         let budget = json!({ "budget_total_usd": 1_000_000 });
         // A lead can raise only a budget that no admin has set.
         let route = format!("PUT ~/quotas/{scope}");

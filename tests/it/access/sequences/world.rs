@@ -20,6 +20,8 @@ pub(super) struct Person {
     pub(super) current_groups: Groups,
     /// Every group that the person has had.
     pub(super) all_time_groups: Groups,
+    /// Whether the person was given a budget or a profile, either of which replaces a team.
+    pub(super) has_own_limits: bool,
 }
 
 #[derive(Clone, Debug)]
