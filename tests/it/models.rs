@@ -166,7 +166,7 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
     let text = output_text(&gateway(&app.gateway, &["config", "export"]).await);
     for part in [
         "[profiles.small]\ntokens_per_day = 1000",
-        "[prices.m]\ninput_nano_usd_per_1k = 3000000",
+        "[prices.m]\ninput_usd_per_million = 3\n",
         "[users.ann]\nemail = \"ann@example.com\"\nprofile",
         "[teams.search]",
         "[keys.app]",
@@ -194,7 +194,7 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
         2000,
         "a profile hands its limits down"
     );
-    let repriced = changed.replace("= 3000000", "= 4000000");
+    let repriced = changed.replace("million = 3\n", "million = 4\n");
     std::fs::write(&path, &repriced).unwrap();
     let applied = gateway(&app.gateway, &["config", "apply", file]).await;
     assert!(output_text(&applied).contains("price m changed"), "{}", output_text(&applied));
@@ -205,7 +205,7 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
     let start = other.find("[profiles.small]").unwrap();
     let end = start + other[start..].find("\n\n").unwrap();
     std::fs::write(&path, format!("{}[profiles]{}", &other[..start], &other[end..])).unwrap();
-    let applied = gateway(&app.gateway, &["config", "apply", file]).await;
+    let applied = gateway(&app.gateway, &["config", "apply", "--prune", file]).await;
     assert!(output_text(&applied).contains("profile small removed"), "{}", output_text(&applied));
     assert_eq!(cli_json(&app.gateway, &["user", "show", "ann"]).await["tokens_per_day"], 7);
     std::fs::write(&path, &changed).unwrap();

@@ -116,6 +116,17 @@ async fn a_sync_sets_restrictions_and_can_be_rolled_back() {
 }
 
 #[tokio::test]
+async fn a_sync_and_its_rollback_report_what_the_rollback_keeps() {
+    let office = Office::start().await;
+    office.json("user create bob").await;
+    let output = office.sync("name\nann\n", &["--suspend-missing", "--keys", &office.path("keys.csv")]).await;
+    assert_output(&output, 0, "To lift a suspension, run `gateway user resume NAME`.");
+    let rollback = gateway(&office.app.gateway, &["config", "rollback"]).await;
+    assert_output(&rollback, 0, "user \"ann\" is not deleted");
+    assert_output(&rollback, 0, "Suspensions stay in effect for user \"bob\"");
+}
+
+#[tokio::test]
 async fn an_erased_user_is_skipped_and_gets_no_key() {
     let office = Office::start().await;
     office.sync_json("name,email\nann,ann@example.com\n").await;

@@ -45,7 +45,7 @@ impl Folder {
 async fn the_offline_check_names_the_file_of_each_mistake() {
     let valid = "format = 2\n[provider.local.chat]\nbase_url = 'http://10.0.0.5/v1'\napi_key = 'secret:chat'\n\
                  fallback = ['in-the-node-file']\n[provider.local.big]\nover_file = true\nburst_requests = 5\n\
-                 [model_limits.m]\nmax_rpm = 5\n[teams.a]\nbudget_usd = 0.5\nkeep = true\nmember_priority = ''\n";
+                 [model_limits.m]\nmax_rpm = 0\n[teams.a]\nbudget_usd = 0.5\nkeep = true\nmember_priority = ''\n";
     let base =
         [("all.toml", valid), ("README.md", "# Settings\nAsk us."), (".ci/job.yaml", "a: 1"), (".old.toml", "[")];
     Folder::new(&base).expect("check .", 0, "No problems found.").await;
@@ -58,6 +58,10 @@ async fn the_offline_check_names_the_file_of_each_mistake() {
         ("b.toml", "[teams.b]\nbudget_usd = 5\nbudget_nano_usd = 5", "set the same amount"),
         ("b.toml", "[teams.b]\nrpm = nan", "`rpm` must be a whole number"),
         ("b.toml", "[keys.b]\npriority = 10", "[keys.b] `priority` must be a whole number from 0 to 9"),
+        ("b.toml", "[teams.b]\nbudget_usd = 0.0", "in [teams.b], `budget_usd` cannot be 0"),
+        ("b.toml", "[keys.b]\nmodel_quotas = [{ models = ['m'], tokens_per_day = '0' }]", "cannot be 0"),
+        ("b.toml", "[keys.b]\nscopes = ['chatt']", "[keys.b] `scopes`: "),
+        ("b.toml", "[profiles.b]\nallowed_ips = ['10.0.0.0/99']", "[profiles.b] `allowed_ips`: "),
         ("b.toml", "[aliases]\nbest = 1", "must be a model name"),
         ("b.toml", "[provider.local.b]\nmax_rsp = 1", "did you mean `max_rps`?"),
         ("b.toml", "[provider.local.b]\nmax_rps = 'x'", "`max_rps`: invalid type"),

@@ -72,12 +72,20 @@ impl Platform {
         std::fs::write(self.checkout.path().join(format!("gateway/teams/{team}.toml")), text).unwrap();
     }
 
-    /// Creates a developer's key and a directory user, both with this name, and returns a client with the key.
-    async fn work(&self, developer: &Caller, name: String) -> Caller {
+    /// Creates a developer's key and a member of the directory's `group`, both with this name. Returns the key's client.
+    async fn work(&self, developer: &Caller, group: &str, name: String) -> Caller {
         let directory = Caller(self.cluster.clients[2].with_key(SCIM_TOKEN));
-        let user = json!({ "userName": format!("{name}@example.com"), "externalId": name, "displayName": name });
+        let user = json!({ "userName": format!("{name}@example.org"), "externalId": name, "displayName": name });
         let key = developer.key("POST /api/v1/me/keys", json!({ "name": name }));
-        tokio::join!(key, directory.send_ok("POST /scim/v2/Users", user)).0
+        let push = async {
+            let id = directory.send_ok("POST /scim/v2/Users", user).await["id"].take();
+            let patch = json!({
+                "schemas": ["urn:ietf:params:scim:api:messages:2.0:PatchOp"],
+                "Operations": [{ "op": "add", "path": "members", "value": [{ "value": id }] }],
+            });
+            directory.send_ok(&format!("PATCH /scim/v2/Groups/{group}"), patch).await
+        };
+        tokio::join!(key, push).0
     }
 
     async fn export(&self, flags: &[&str]) -> String {
@@ -90,9 +98,14 @@ impl Platform {
 #[tokio::test]
 async fn the_guides_workflow_changes_only_what_the_files_name() {
     let issuer = Issuer::start().await;
-    let sso = issuer.table(&format!("{GROUPS}\nscim_token = '{SCIM_TOKEN}'"));
+    let sso = issuer.table(GROUPS);
+    // SCIM groups assign teams only for an issuer without a team claim.
+    let directory =
+        format!("domains = ['example.org']\nscim_token = '{SCIM_TOKEN}'\nteams = {{ Staff = 'discovery' }}");
+    let directory = Issuer::start().await.table(&directory);
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("chat", |pool| pool).pool("large", |pool| pool);
-    let cluster = cluster.set("issuers.company", sso.clone()).start().await.unwrap();
+    let cluster =
+        cluster.set("issuers.company", sso.clone()).set("issuers.directory", directory).start().await.unwrap();
     let operator = root(&cluster.clients[1]);
     let team = json!({ "name": "search", "member_keys": 9, "member_models": ["chat"], "budget_usd": "12.345678901" });
     operator.send_ok("POST ~/teams", team).await;
@@ -100,6 +113,9 @@ async fn the_guides_workflow_changes_only_what_the_files_name() {
     let leaked = operator.key("POST ~/keys", json!({ "name": "leaked", "team": "discovery", "rpm": 600 })).await;
     let platform = Platform::set_up(cluster).await;
     let developer = sign_in(&operator, &issuer, "ann", "search").await;
+    let group = json!({ "displayName": "Staff" });
+    let group = operator.with_secret(SCIM_TOKEN).send_ok("POST /scim/v2/Groups", group).await;
+    let group = group["id"].as_str().unwrap();
 
     let legal = guide_block("toml", 0);
     let mut keys = Vec::new();
@@ -113,7 +129,7 @@ async fn the_guides_workflow_changes_only_what_the_files_name() {
     {
         platform.commit(team, text);
         let (plan, key) =
-            tokio::join!(platform.run(PULL_REQUEST, node), platform.work(&developer, format!("early{node}")));
+            tokio::join!(platform.run(PULL_REQUEST, node), platform.work(&developer, group, format!("early{node}")));
         let plan = plan.unwrap();
         assert!(plan.contains(expected) && !plan.contains("Drift"), "{plan}");
         keys.push(key);
@@ -121,7 +137,7 @@ async fn the_guides_workflow_changes_only_what_the_files_name() {
             operator.send_ok("PATCH ~/keys/leaked", json!({ "suspended": true })).await;
         }
         let (merge, key) =
-            tokio::join!(platform.run(MERGE, (node + 1) % 3), platform.work(&developer, format!("late{node}")));
+            tokio::join!(platform.run(MERGE, (node + 1) % 3), platform.work(&developer, group, format!("late{node}")));
         assert!(merge.as_ref().is_ok_and(|output| output.contains(expected)), "{merge:?}");
         keys.push(key);
     }
@@ -133,7 +149,8 @@ async fn the_guides_workflow_changes_only_what_the_files_name() {
     }
     let names: Vec<_> = (0..3).flat_map(|node| [format!("early{node}"), format!("late{node}")]).collect();
     for name in &names {
-        assert_eq!(operator.get(&format!("~/users/{name}@example.com")).await["suspended_at"], Value::Null);
+        let user = operator.get(&format!("~/users/{name}@example.org")).await;
+        assert_eq!([&user["team"], &user["suspended_at"]], [&json!("discovery"), &Value::Null]);
     }
     check_a_stale_review_is_rejected(&platform, &operator).await;
     check_a_copy_has_the_same_policies(&platform, &issuer, sso, &names).await;
@@ -161,7 +178,7 @@ async fn check_a_copy_has_the_same_policies(platform: &Platform, issuer: &Issuer
             assert_eq!([member.chat("chat", &[]).await, member.chat("large", &[]).await], [200, 403], "{name}");
         }
     }
-    let personal = names.iter().flat_map(|name| [format!("keys/{name}"), format!("users/{name}@example.com")]);
+    let personal = names.iter().flat_map(|name| [format!("keys/{name}"), format!("users/{name}@example.org")]);
     let others = "keys/leaked keys/contracts keys/test users/ann@example.com users/max@example.com users/ci-apply \
                   teams/discovery teams/legal";
     for path in personal.chain(others.split(' ').map(str::to_owned)) {

@@ -7,9 +7,10 @@ use admin_api::JsonObject;
 use admin_api::models::settings_document::SettingsDocument;
 use admin_shared::dollars::dollar_name;
 use admin_shared::validation::{check_object, request_schema};
-use gateway_config::{AddedModel, AddedModels, Config, Problem, quote_toml_key};
+use gateway_config::{AddedModel, AddedModels, AllowedIps, Config, Problem, quote_toml_key};
 use serde_json::{Value, json};
 use std::path::Path;
+use store::identity::{Scopes, SoftQuotas, ZoneName};
 
 /// Returns one message for each problem in the document that was read from `path`.
 pub(super) fn find_problems(source: &Source, path: &Path) -> Vec<String> {
@@ -24,7 +25,9 @@ pub(super) fn find_problems(source: &Source, path: &Path) -> Vec<String> {
             ("models", Value::Object(fields)) => check_model(name, fields.clone()),
             (_, Value::Object(fields)) => {
                 let schema = &schema["properties"][section]["additionalProperties"];
-                check_fields(schema, fields.clone().into_iter().filter_map(|field| request_field(section, field)))
+                let request = fields.clone().into_iter().filter_map(|field| request_field(section, field));
+                let values = fields.iter().filter_map(|(field, value)| check_value(section, field, value));
+                check_fields(schema, request).into_iter().chain(values).collect()
             }
             _ => vec!["must be a table".to_owned()],
         };
@@ -42,6 +45,19 @@ fn request_field(section: &str, (name, value): (String, Value)) -> Option<(Strin
         ("model_limits", _) => Some((name.strip_prefix("max_").unwrap_or(&name).to_owned(), value)),
         _ => Some((name, value)),
     }
+}
+
+/// Returns the problem with a value whose syntax the schema does not describe.
+fn check_value(section: &str, field: &str, value: &Value) -> Option<String> {
+    let items: Vec<&str> = value.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let problem = match (section, field) {
+        ("keys", "scopes") => Scopes::parse(items).err()?.to_string(),
+        (_, "allowed_ips") => AllowedIps::parse(&items).err()?.to_string(),
+        (_, "soft_quotas") => SoftQuotas::parse(items).err()?.to_string(),
+        (_, "time_zone") => ZoneName::parse(value.as_str()?).err()?.to_string(),
+        _ => return None,
+    };
+    Some(format!("`{field}`: {problem}"))
 }
 
 fn check_fields(schema: &Value, fields: impl IntoIterator<Item = (String, Value)>) -> Vec<String> {

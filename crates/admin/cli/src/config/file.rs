@@ -50,7 +50,25 @@ pub(super) fn parse(text: &str) -> Result<JsonObject, String> {
             *entry = fields.map_err(|error| format!("in {}, {error}", table_name(section, name)))?.into();
         }
     }
+    for section in ["profiles", "teams", "users", "keys"] {
+        let mut entries = all.get(section).and_then(Value::as_object).into_iter().flatten();
+        if let Some((name, limit)) = entries.find_map(|(name, entry)| Some((name, find_zero_limit(entry)?))) {
+            return Err(format!(
+                "in {}, `{}` cannot be 0. For no limit, omit the line. To block requests, set `suspended = true` on \
+                 the key, user or team",
+                table_name(section, name),
+                dollars::dollar_name(limit)
+            ));
+        }
+    }
     Ok(all)
+}
+
+/// Returns a limit of an entry that is 0, which the API would read as unlimited.
+fn find_zero_limit(entry: &Value) -> Option<&'static str> {
+    let is_zero = |value: &Value| *value == 0 || value.as_str().is_some_and(|text| text.parse() == Ok(0_u64));
+    let own = admin_api::Limits::NAMES.iter().copied().find(|name| is_zero(&entry[name]));
+    own.or_else(|| entry["model_quotas"].as_array()?.iter().find_map(find_zero_limit))
 }
 
 /// Returns the header of an entry's table, e.g. `[teams.legal]`.

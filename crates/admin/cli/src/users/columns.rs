@@ -17,12 +17,12 @@ const RESTRICTIONS: [(&str, &str); 14] = [
     ("requests calls", "requests_per_month"),
     ("quota", "tokens_per_month"),
     ("model llm", "member_models"),
-    ("region residency", "regions"),
+    ("region residency eu", "regions"),
     ("ip cidr", "allowed_ips"),
     ("priority", "member_priority"),
-    ("suspend disabled enabled active blocked locked", "suspended"),
+    ("suspend disabled enabled active status blocked locked", "suspended"),
     ("budget limit spend usd eur dollar allowance credit cap max maximum monthly weekly daily", "budget_usd"),
-    ("expir until end valid ttl scope tier allow deny denied restrict permission access guardrail", ""),
+    ("expir until end valid ttl scope tier allow deny denied restrict permission access only guardrail pii", ""),
 ];
 
 /// The type of object that each row of a file describes.
@@ -138,6 +138,10 @@ pub(super) fn recognize(sheet: &Sheet, kind: RowKind) -> Result<(Vec<Column>, Ve
 fn describe_restriction(name: &str, kind: RowKind) -> Option<String> {
     let has = |kind, field: &str| supported_fields(kind).iter().any(|(name, _)| name == field);
     let advice = match intended_restriction(&respell(name), kind)? {
+        field if field == "suspended" => {
+            "Use a column named \"suspended\", with `yes` to block access. Invert values that mean \"active\"."
+                .to_owned()
+        }
         field if has(kind, &field) => format!("Put its values in a column named \"{field}\"."),
         field if has(RowKind::Team, &field) => {
             format!("Put its values in the column \"{field}\" of `gateway team sync`.")
@@ -235,11 +239,11 @@ mod tests {
             ("named \"requests_per_week\"", "weekly_requests"),
             ("named \"rpm\"", "rmp rpm_limit rate_limit requests_per_minute"),
             ("named \"member_models\"", "models allowed_models"),
-            ("named \"regions\"", "region data_residency"),
+            ("named \"regions\"", "region data_residency eu_only"),
             ("named \"allowed_ips\"", "ips ip_range"),
             ("named \"parent\"", "parent_team"),
-            ("named \"suspended\"", "active"),
-            ("`gateway key update`", "expires expiry_date valid_until scopes"),
+            ("Invert values", "active enabled status"),
+            ("`gateway key update`", "expires expiry_date valid_until scopes pii"),
         ] {
             for name in names.split(' ') {
                 let error = read(RowKind::Team, &format!("name|budget_usd|{name}"), "a|1|1").unwrap_err();

@@ -148,8 +148,13 @@ impl SyncArgs {
             }
         };
         let keys = self.keys.as_ref().zip(key_count).map(|(path, count)| describe_keys(path, count));
-        let undo =
-            result.previous_version.map(|to| format!("\nTo undo these changes, run `gateway config rollback {to}`."));
+        let undo = result.previous_version.map(|to| {
+            format!(
+                "\nTo restore the earlier settings, run `gateway config rollback {to}`. A rollback keeps new users and \
+                 teams that have API keys. To lift a suspension, run `gateway {} resume NAME`.",
+                self.kind.noun()
+            )
+        });
         [Some(counts), keys, undo].into_iter().flatten().collect()
     }
 }
