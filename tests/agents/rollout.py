@@ -282,7 +282,7 @@ def chat(node: nodes.Node, key: str) -> int:
 
 def start_move(page: Page, address: str, team: str) -> None:
     page.goto(f"/console/users/{address}?tab=settings&dialog=edit")
-    page.get_by_role("dialog").get_by_label("Team").fill(team)
+    page.get_by_role("dialog").get_by_role("combobox", name="Team").fill(team)
     press(page.get_by_role("dialog"), "Save")
 
 
