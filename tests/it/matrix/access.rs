@@ -85,10 +85,17 @@ async fn red_senders(company: &Company) -> [Sender; 7] {
         sender("member key", ann.key("POST /api/v1/me/keys", json!({ "name": "laptop" })).await, &[]),
         sender("SSO session", ann, &[]),
         sender("service token", company.token(&json!({ "sub": "ci", "groups": ["red"] })), &[]),
-        sender("second team", company.sign_in("tom", &["blue", "red"]).await, &BILL_RED),
+        sender("second team", blue_member_of_red(company).await, &BILL_RED),
         sender("end user", root.key("POST ~/keys", webui).await, &END_USER),
         sender("agent session", root.key("POST ~/keys", agent).await, &SESSION),
     ]
+}
+
+/// Signs in a member of both teams, who chooses blue as the default.
+async fn blue_member_of_red(company: &Company) -> Caller {
+    let tom = company.sign_in("tom", &["blue", "red"]).await;
+    tom.send_ok("POST /api/v1/me/team", json!({ "team": "blue" })).await;
+    tom
 }
 
 /// Asserts that a request from each sender gets `status`.

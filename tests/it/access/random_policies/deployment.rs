@@ -62,7 +62,7 @@ impl Deployment {
         }
         let mut sessions = BTreeMap::new();
         for (user, teams) in &scenario.users {
-            sessions.insert(user, self.join_teams(user, teams).await);
+            sessions.insert(user, self.company.sign_in(user, teams).await);
         }
         for (name, key) in &scenario.keys {
             let mut body = json!({ "name": name, "models": key.models });
@@ -85,12 +85,6 @@ impl Deployment {
         }
     }
 
-    /// Signs a user in. The first sign-in has only one team, which then remains the user's default team.
-    async fn join_teams(&self, user: &str, teams: &[Name]) -> Caller {
-        self.company.sign_in(user, &teams[..1]).await;
-        self.company.sign_in(user, teams).await
-    }
-
     /// Applies the differences between two states of the scenario. The gateway's caches stay warm.
     pub(super) async fn update(&self, before: &Scenario, after: &Scenario) {
         let root = &self.company.root;
@@ -98,7 +92,7 @@ impl Deployment {
             update_team(root, name, team).await;
         }
         for (user, teams) in after.users.iter().filter(|(user, teams)| before.users[*user] != **teams) {
-            self.join_teams(user, teams).await;
+            self.company.sign_in(user, teams).await;
         }
         for (name, key) in after.keys.iter().filter(|(name, key)| before.keys[*name] != **key) {
             let Owner::Team(team) = key.owner else { unreachable!("only a team's keys move") };

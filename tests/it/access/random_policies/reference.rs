@@ -49,15 +49,22 @@ type Rejection = Option<&'static str>;
 impl<'a> Policy<'a> {
     fn new(scenario: &'a Scenario, request: &'a Request) -> Result<Self, Rejection> {
         let key = &scenario.keys[&request.key];
+        let path = |team| std::iter::successors(Some(team), |team| scenario.teams[team].parent);
         let own_teams = match key.owner {
             Owner::Team(team) => vec![team],
-            Owner::User(user) => scenario.users[user].clone(),
+            Owner::User(user) => {
+                // A team's ancestor is no membership. The oldest team pays by default, and red and blue exist first.
+                let groups = &scenario.users[user];
+                let is_above = |team: &Name| groups.iter().any(|group| path(*group).skip(1).any(|it| it == *team));
+                let mut teams: Vec<Name> = groups.iter().copied().filter(|team| !is_above(team)).collect();
+                teams.sort_by_key(|team| (*team != "red", *team != "blue", *team));
+                teams
+            }
         };
         let payer = request.team.unwrap_or(own_teams[0]);
         if !own_teams.contains(&payer) {
             return Err(Some("denied by membership"));
         }
-        let path = |team| std::iter::successors(Some(team), |team| scenario.teams[team].parent);
         // A key is authenticated in its default team, before the header can choose another team.
         let lists = path(payer).chain(path(own_teams[0])).map(|team| &scenario.teams[team].addresses);
         if !lists.chain([&key.addresses]).all(|list| list.is_empty() || list.contains(&request.address)) {

@@ -139,7 +139,7 @@ pub(super) struct Request {
 #[derive(Clone, Default)]
 pub(super) struct Scenario {
     pub(super) teams: BTreeMap<Name, Team>,
-    /// Each user's teams, starting with the team that pays by default.
+    /// Each user's groups.
     pub(super) users: BTreeMap<Name, Vec<Name>>,
     pub(super) keys: BTreeMap<String, Key>,
     pub(super) models: BTreeMap<Name, Model>,

@@ -60,7 +60,9 @@ async fn the_directory_removes_only_the_teams_that_it_granted() {
     for team in [json!("eng"), Value::Null] {
         company.root.expect_rejection("PATCH ~/users/ann", json!({ "team": team }), 409, "SCIM directory").await;
     }
-    company.root.send_ok("PATCH ~/users/ann", json!({ "team": "blue" })).await;
+    let moved = company.root.send_ok("PATCH ~/users/ann", json!({ "team": "blue" })).await;
+    assert!(moved["notes"].to_string().contains("can still bill"), "{moved}");
+    assert_eq!(company.root.get("~/users/ann").await["other_teams"], json!(["red"]));
     assert_eq!(company.sign_in("ann", &[]).await.get("/me").await["teams"], json!(["blue", "red"]));
     directory.set_member(&red, &ann, false).await;
     let session = company.sign_in("ann", &[]).await;
@@ -105,4 +107,17 @@ async fn a_changed_mapping_applies_to_users_who_do_not_sign_in_again() {
     wait_until(async || team_and_role(&company, "ann").await[0].is_null()).await;
     company.root.send_ok("POST ~/teams", json!({ "name": "lime" })).await;
     assert_eq!(team_and_role(&company, "ann").await[0], "lime");
+}
+
+#[tokio::test]
+async fn a_deleted_groups_last_name_gives_no_team_to_a_new_group() {
+    let (company, directory) = start(&format!("scim_token = '{TOKEN}'")).await;
+    let ann = directory.create("/Users", person("ann")).await;
+    let group = directory.create_group("red", &[]).await;
+    directory.rename(&group, "contractors").await;
+    directory.expect(204, &format!("DELETE {group}"), Value::Null).await;
+    directory.create_group("contractors", &[&ann]).await;
+    assert_eq!(team_and_role(&company, "ann").await[0], Value::Null);
+    company.root.send_ok("POST ~/teams", json!({ "name": "contractors" })).await;
+    assert_eq!(team_and_role(&company, "ann").await[0], "contractors");
 }

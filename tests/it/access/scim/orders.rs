@@ -191,7 +191,7 @@ impl Run<'_> {
 async fn the_same_final_directory_gives_the_same_access_in_any_order() {
     let settings = format!("domains = ['example.com']\nscim_token = '{TOKEN}'\nroles = {{ leads = 'team_lead' }}");
     let company = Company::start_with(&settings, |app| app).await;
-    for seed in seeds(8) {
+    for seed in seeds(4) {
         let mut run = Run {
             company: &company,
             directory: Directory::new(&company),

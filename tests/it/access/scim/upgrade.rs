@@ -4,7 +4,7 @@ use super::{Directory, SETTINGS, person, restart_with, team_and_role};
 use crate::access::company::Company;
 use crate::rig::wait_until;
 use crate::stores::Stores;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Removes what 0.3.0 does not store. Bob has left his last group, and SCIM has taken the address of each account whose
 /// name starts with `old-`.
@@ -46,4 +46,6 @@ async fn split_accounts_end_with_their_person_and_a_kept_team_is_removed() {
     company.root.send_ok("POST ~/users/di@example.com/forget", json!({})).await;
     assert_eq!([status(1).await, status(3).await], [200, 401]);
     assert!(!company.root.get("~/audit").await.to_string().contains("old-di"));
+    company.root.send_ok("DELETE ~/users/bob", Value::Null).await;
+    wait_until(async || status(1).await == 401).await;
 }

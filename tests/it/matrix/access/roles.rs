@@ -8,7 +8,7 @@ async fn a_report_filter_does_not_show_a_lead_whether_a_name_exists_in_another_t
     let company = start().await;
     let root = &company.root;
     let lea = company.sign_in("lea", &["red", "leads"]).await;
-    let tom = company.sign_in("tom", &["blue", "red"]).await;
+    let tom = super::blue_member_of_red(&company).await;
     company.sign_in("bob", &["blue"]).await;
     root.send_ok("POST ~/keys", json!({ "name": "blue-app", "team": "blue" })).await;
     assert_eq!([tom.chat("small", &super::BILL_RED).await, tom.chat("large", &[]).await], [200, 200]);

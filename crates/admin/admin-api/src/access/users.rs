@@ -169,6 +169,9 @@ pub struct User {
     pub team_id: Option<String>,
     /// The name of the user's team.
     pub team: Option<String>,
+    /// The user's other teams, which SSO or SCIM assigns. Included only when you get or update one user.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_teams: Vec<String>,
     /// Whether the user is linked to an identity provider account.
     pub linked: bool,
     /// The time at which the user's API keys will stop working unless the user signs in through SSO again. The identity

@@ -126,6 +126,7 @@ fn summary(view: &View, tenant: &Tenant) -> Markup {
         Tenant::User(user) => vec![
             ("Role", Some(text(role_title(&user.role)))),
             ("Team", link(TenantKind::Team, &user.team_id, &user.team)),
+            ("Other teams", (!user.other_teams.is_empty()).then(|| text(&user.other_teams.join(", ")))),
             ("Email", user.email.as_deref().map(text)),
         ],
         Tenant::Team(team) => {

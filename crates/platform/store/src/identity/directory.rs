@@ -227,6 +227,9 @@ impl Identity {
     /// Permanently removes a user or a team from the database. The caller must first revoke its keys in the ledger, so
     /// that all nodes reject them.
     pub async fn remove_owner(&self, owner: &Owner, actor: &Actor) -> Result<(), StoreError> {
+        if let Some(user) = owner.scope.user() {
+            self.write(self.store().suspend_split(user, actor)).await?;
+        }
         self.write(self.store().remove_owner(owner.scope, &owner.name, actor)).await?;
         self.mark_stale(owner.scope);
         Ok(())

@@ -18,6 +18,9 @@ use tenants::resolve::has_access;
 /// The number of users or groups in one transaction, which blocks SQLite's other writers.
 const BATCH: usize = 50;
 
+/// The longest time between two audit events of one transaction.
+const TRANSACTION_US_MAX: u64 = 10_000_000;
+
 /// The names of the groups and users that the directory's rules leave without access or without a role.
 #[derive(Clone, Debug)]
 pub struct DirectoryGaps {
@@ -60,11 +63,11 @@ impl Identity {
         let names = |rows: Vec<Row>| rows.iter().map(|row| row.text("name")).collect::<Result<Vec<_>, _>>();
         // Tokens list many groups that are unrelated to the gateway.
         let groups = sql("SELECT name FROM directory_groups AS g WHERE needs_team = 1 \
-             AND NOT EXISTS (SELECT 1 FROM teams WHERE id = g.team_id AND disabled_at IS NULL) \
-             AND (EXISTS (SELECT 1 FROM scim_resources WHERE id = g.id) OR id IN (SELECT group_id FROM directory_members \
+             AND NOT EXISTS (SELECT 1 FROM teams WHERE id = coalesce(g.team_id, NULL) AND disabled_at IS NULL) \
+             AND (EXISTS (SELECT 1 FROM scim_resources WHERE id = coalesce(g.id, NULL)) OR id IN (SELECT group_id FROM directory_members \
              WHERE user_id IN (SELECT id FROM users WHERE team_id IS NULL AND role = 'gateway_user'))) ORDER BY name");
         let leads = sql("SELECT name FROM users WHERE role = 'gateway_user' AND suspended_at IS NULL \
-                         AND id IN (SELECT user_id FROM directory_users WHERE is_lead = 1) ORDER BY name");
+                         AND id IN (SELECT coalesce(user_id, NULL) FROM directory_users WHERE is_lead = 1) ORDER BY name");
         let without_team = dynamic_sql(format!(
             "{} WHERE u.team_id IS NULL AND u.profile IS NULL AND u.disabled_at IS NULL AND u.suspended_at IS NULL \
              AND u.role IN ('gateway_user', 'team_lead') AND (u.sign_in IS NOT NULL \
@@ -89,7 +92,7 @@ impl Store {
     async fn sync_claimed_groups(&self, mappings: &[(&str, &BTreeMap<String, String>)]) -> Result<(), StoreError> {
         for (issuer, mapping) in mappings {
             let query = sql("SELECT id, name FROM directory_groups AS g WHERE issuer = $1 \
-                             AND NOT EXISTS (SELECT 1 FROM scim_resources WHERE id = g.id) ORDER BY name");
+                             AND NOT EXISTS (SELECT 1 FROM scim_resources WHERE id = coalesce(g.id, NULL)) ORDER BY name");
             for rows in self.fetch_all(query.bind(*issuer)).await?.chunks(BATCH) {
                 let mut tx = self.begin().await?;
                 for row in rows {
@@ -115,7 +118,7 @@ impl Store {
     /// Recovers two facts that 0.3.0 recorded only in the audit log: the accounts that it split, and the teams that
     /// users kept after they had left their last group.
     async fn convert_audit_log(&self) -> Result<(), StoreError> {
-        let query = sql("SELECT action, actor, target_id, detail FROM audit_events \
+        let query = sql("SELECT at, action, actor, target_id, detail FROM audit_events \
              WHERE action IN ('user.create', 'user.update') AND (actor LIKE 'SCIM (%' OR actor LIKE 'sign-in (%') ORDER BY id");
         let mut last_teams = BTreeMap::new();
         let mut released = Vec::<(Row, UserId, Value)>::new();
@@ -132,6 +135,8 @@ impl Store {
             }
             // The same transaction created the new account. An erasure has removed its address from the event.
             let actor = row.text("actor")?;
+            let now = row.unsigned("at")?;
+            released.retain(|(event, ..)| event.unsigned("at").is_ok_and(|at| at + TRANSACTION_US_MAX >= now));
             let is_origin = |(event, _, email): &(Row, UserId, Value)| {
                 event.text("actor").is_ok_and(|it| it == actor) && detail.get("email").is_none_or(|it| it == email)
             };

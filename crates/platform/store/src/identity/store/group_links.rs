@@ -1,4 +1,7 @@
 //! Links the groups of SSO and SCIM to teams. A name only finds the team, and the link then follows both IDs.
+//!
+//! SQLite gives the `BYTEA` columns of the directory's tables a numeric affinity, and then cannot use another table's index
+//! to compare with them. `coalesce(column, NULL)` removes the affinity.
 
 use super::placement::{ids, place_all};
 use super::team_names;
@@ -22,7 +25,7 @@ impl Link {
     /// Returns the stored link of the group `id`. A deleted team counts as no team.
     pub(super) async fn load(tx: &mut DbTransaction, id: [u8; 16]) -> Result<Option<Self>, StoreError> {
         let query = sql("SELECT g.name, g.team_name, g.needs_team, t.id FROM directory_groups AS g \
-                         LEFT JOIN teams AS t ON t.id = g.team_id AND t.disabled_at IS NULL WHERE g.id = $1");
+                         LEFT JOIN teams AS t ON t.id = coalesce(g.team_id, NULL) AND t.disabled_at IS NULL WHERE g.id = $1");
         let Some(row) = tx.fetch_optional(query.bind(id)).await? else { return Ok(None) };
         Ok(Some(Self {
             name: row.text("name")?,
@@ -85,7 +88,7 @@ pub(super) async fn link_claimed(
 /// Links the groups that wait for a team with this name, and updates their members.
 pub(super) async fn team_named(tx: &mut DbTransaction, name: &str, actor: &Actor) -> Result<(), StoreError> {
     let link = sql("UPDATE directory_groups SET team_id = $2 WHERE team_name = $1 AND NOT EXISTS \
-                    (SELECT 1 FROM teams WHERE id = directory_groups.team_id AND disabled_at IS NULL) RETURNING id");
+                    (SELECT 1 FROM teams WHERE id = coalesce(directory_groups.team_id, NULL) AND disabled_at IS NULL) RETURNING id");
     let link = link.bind(team_names::normalize(name).as_str()).bind(team_names::find_live(tx, name).await?);
     for group in ids(tx, link).await? {
         place_members(tx, group, actor).await?;

@@ -11,7 +11,7 @@ use tenants::owner::{Owner, OwnerRef, origin_key};
 
 /// Selects the earlier account of the user `$1` that 0.3.0 split off, unless an admin has given it to another person.
 pub(super) const SPLIT_ACCOUNT: &str = "SELECT id, disabled_at FROM users WHERE email IS NULL AND sign_in IS NULL \
-    AND role <> 'root_admin' AND id = (SELECT user_id FROM split_accounts WHERE successor_id = $1)";
+    AND role <> 'root_admin' AND id = (SELECT coalesce(user_id, NULL) FROM split_accounts WHERE successor_id = $1)";
 
 /// Derives the hash and the scope that identify the end user `name` of the API key `key`.
 pub(in crate::identity) fn end_user_identity(key: KeyId, name: &str) -> (KeyHash, Scope) {

@@ -121,7 +121,7 @@ pub(super) async fn user_changed(
     }
     // The groups of a token are older than the move. SCIM groups are always current.
     let outdated = "DELETE FROM directory_members WHERE user_id = $1 \
-                    AND NOT EXISTS (SELECT 1 FROM scim_resources WHERE id = group_id)";
+                    AND NOT EXISTS (SELECT 1 FROM scim_resources WHERE id = coalesce(group_id, NULL))";
     for text in [outdated, "UPDATE directory_users SET default_team = NULL WHERE user_id = $1"] {
         tx.run(sql(text).bind(user)).await?;
     }

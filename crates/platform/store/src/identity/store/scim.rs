@@ -7,13 +7,14 @@ mod user_row;
 
 pub(super) use accounts::record_split;
 
-use super::{Store, commit, new_id};
-use crate::audit::{self, Target};
+use super::{Store, commit, new_id, team_names};
+use crate::audit::{self, Actor, Target};
 use crate::db::sql::{Query, Row, Value, dynamic_sql, sql};
 use crate::db::{DbTransaction, Lane};
 use crate::error::StoreError;
 use crate::identity::scim::{ScimCondition, ScimDirectory, ScimEdit, ScimKind, ScimPage, ScimQuery, ScimResource};
 use base::clock::wall_us;
+use ledger::model::UserId;
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -103,10 +104,25 @@ impl Store {
             memberships::apply_groups(&mut tx, directory, *member, false).await?;
         }
         tx.run(sql("DELETE FROM scim_resources WHERE id = $1").bind(id)).await?;
-        tx.run(sql("DELETE FROM directory_groups WHERE id = $1").bind(id)).await?;
+        let unlink = sql("DELETE FROM directory_groups WHERE id = $1 RETURNING name, team_id");
+        if let Some(link) = tx.fetch_optional(unlink.bind(id)).await?
+            && let Some(team) = link.optional_id("team_id")?
+        {
+            // The name that a rename added must not give the team to another group.
+            let name = link.text("name")?;
+            let alias = old.text("displayName").filter(|alias| *alias != name);
+            team_names::replace_alias(&mut tx, team, alias, None).await?;
+        }
         record_audit(&mut tx, directory, "remove", &old).await?;
         commit(tx).await?;
         Ok(old)
+    }
+
+    /// Suspends the earlier account of `user`, if 0.3.0 split one off.
+    pub(in crate::identity) async fn suspend_split(&self, user: UserId, actor: &Actor) -> Result<(), StoreError> {
+        let mut tx = self.begin().await?;
+        accounts::set_split_active(&mut tx, actor, user, false).await?;
+        commit(tx).await
     }
 
     /// Returns whether `edit` leaves the user `id` inactive, and keeps the attributes that identify the user. Such a

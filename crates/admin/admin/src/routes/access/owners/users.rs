@@ -5,6 +5,7 @@ use super::view::user_view;
 use super::{apply_change, authorize_creation, find, find_created, find_visible, list_page, remove_owner};
 use crate::auth::permissions;
 use crate::auth::principal::AdminPrincipal;
+use crate::error::AdminError;
 use crate::input::fields::{PathName, expected_version};
 use crate::input::handler::{BodyInput, Input, Outcome, Reply, UnvalidatedBody};
 use crate::routes::access::effective;
@@ -14,9 +15,9 @@ use admin_api::access::owners::ListOwnersQuery;
 use admin_api::access::users::{CreateUserRequest, UpdateUserRequest, User, UserList};
 use axum::extract::State;
 use http::{HeaderMap, StatusCode};
-use ledger::model::ScopeKind;
+use ledger::model::{ScopeKind, UserId};
 use store::db::for_revocation;
-use store::identity::OwnerPatch;
+use store::identity::{Owner, OwnerPatch};
 
 pub(crate) async fn create(
     State(admin): State<Admin>,
@@ -56,7 +57,15 @@ pub(crate) async fn show(
     _: Input,
 ) -> Outcome<User> {
     let user = find_visible(&admin, &principal, ScopeKind::User, &reference).await?;
-    Ok(Reply::ok(&User { effective: Some(effective::for_owner(&admin, &user).await?), ..user_view(&user) }))
+    let effective = Some(effective::for_owner(&admin, &user).await?);
+    Ok(Reply::ok(&User { effective, other_teams: other_teams(&admin, &principal, &user).await?, ..user_view(&user) }))
+}
+
+/// Returns the names of a user's teams that `principal` can see, without the primary team.
+async fn other_teams(admin: &Admin, principal: &AdminPrincipal, user: &Owner) -> Result<Vec<String>, AdminError> {
+    let teams = admin.identity.user_teams(UserId(user.scope.id)).await?.into_iter();
+    let others = teams.filter(|(team, _)| Some(*team) != user.team && principal.require_view(Some(*team)).is_ok());
+    Ok(others.map(|(_, name)| name).collect())
 }
 
 pub(crate) async fn update(
@@ -82,8 +91,13 @@ async fn apply_update(
     let UpdateUserRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &headers)?;
     let change = OwnerPatch { name, version, ..parse_user_settings(&admin, settings).await? };
-    let (user, notes) = apply_change(&admin, &principal, &current, &change, keep).await?;
-    Ok(Reply::ok(&User { notes, ..user_view(&user) }))
+    let (user, mut notes) = apply_change(&admin, &principal, &current, &change, keep).await?;
+    let other_teams = other_teams(&admin, &principal, &user).await?;
+    if user.team != current.team && !other_teams.is_empty() {
+        let teams = other_teams.join(", ");
+        notes.push(format!("The user can still bill these teams until you change their SCIM groups: {teams}."));
+    }
+    Ok(Reply::ok(&User { other_teams, notes, ..user_view(&user) }))
 }
 
 pub(crate) async fn remove(

@@ -17,6 +17,7 @@ pub(super) fn user_view(user: &Owner) -> User {
         role: user.role.as_str().to_owned(),
         team_id: user.team.map(hex::encode),
         team: user.team_name.clone(),
+        other_teams: Vec::new(),
         linked: user.is_linked,
         signed_in_until: user.signed_in_until.map(rfc3339),
         tag: non_empty(&user.tag).map(str::to_owned),

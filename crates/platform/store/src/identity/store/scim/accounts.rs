@@ -175,9 +175,19 @@ pub(super) async fn set_active(
     is_active: bool,
 ) -> Result<(), StoreError> {
     set_account_active(tx, &directory.actor(), id, is_active).await?;
+    set_split_active(tx, &directory.actor(), id, is_active).await
+}
+
+/// Suspends or resumes the earlier account of the user `id`, if 0.3.0 split one off.
+pub(super) async fn set_split_active(
+    tx: &mut DbTransaction,
+    actor: &Actor,
+    id: UserId,
+    is_active: bool,
+) -> Result<(), StoreError> {
     match tx.fetch_optional(sql(SPLIT_ACCOUNT).bind(id)).await? {
         Some(row) if row.optional_unsigned("disabled_at")?.is_none() => {
-            set_account_active(tx, &directory.actor(), row.id("id")?, is_active).await
+            set_account_active(tx, actor, row.id("id")?, is_active).await
         }
         _ => Ok(()),
     }
@@ -190,13 +200,11 @@ pub(in crate::identity::store) async fn record_split(
     successor: UserId,
 ) -> Result<(), StoreError> {
     let insert = sql("INSERT INTO split_accounts (successor_id, user_id) VALUES ($1, $2) ON CONFLICT DO NOTHING");
-    let is_new = tx.run(insert.bind(successor).bind(user)).await? > 0;
-    let account = tx.fetch_optional(sql(SPLIT_ACCOUNT).bind(successor)).await?;
-    let Some(account) = account.filter(|_| is_new) else { return Ok(()) };
-    let person = owners::load(tx, ScopeKind::User, successor.0).await?;
-    let has_left = person.removed_at.is_some() || person.admin_settings.has_directory_suspension();
-    if has_left && account.optional_unsigned("disabled_at")?.is_none() {
-        set_account_active(tx, &Actor::node(), user, false).await?;
+    if tx.run(insert.bind(successor).bind(user)).await? > 0 {
+        let person = owners::load(tx, ScopeKind::User, successor.0).await?;
+        if person.removed_at.is_some() || person.admin_settings.has_directory_suspension() {
+            set_split_active(tx, &Actor::node(), successor, false).await?;
+        }
     }
     Ok(())
 }
