@@ -45,6 +45,7 @@ PLACEHOLDERS = [
     (r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z| UTC|[+-]\d\d:\d\d)?", "<time>"),
     (r"\b20\d\d-\d\d(-\d\d)?\b", "<date>"),
     (r"tok_[\w-]+", "<secret>"),
+    (r"\b\d+-[0-9a-f]{16}\b", "<reviewed>"),
     (r"\b(req_|batch_|file-)?[0-9a-f]{32}\b", "<id>"),
     (r"127\.0\.0\.1:\d+", "<address>"),
 ]

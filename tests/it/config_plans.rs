@@ -167,7 +167,7 @@ async fn a_file_without_a_format_is_rejected() {
     let (code, output) = run_on_file(&app.gateway, &["apply"], file).await;
     assert!(code != 0 && output.contains("Run `gateway config export` to get a current file"), "{output}");
     let output = apply(&app.gateway, &[], &format!("format = 2\n{file}")).await;
-    assert!(output.contains("- image_usd = \"0.00000004\""), "{output}");
+    assert!(output.contains("- image_usd = 0.00000004"), "{output}");
 }
 
 #[tokio::test]

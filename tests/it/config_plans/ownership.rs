@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 #[tokio::test]
 async fn a_file_prunes_only_what_it_has_named() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let (node, client) = (&app.gateway, &app.client);
+    let node = &app.gateway;
+    let client = &app.client;
     let file = |owner: &str, entries: &str| format!("format = 2\nowner = \"{owner}\"\n{entries}");
     apply(node, &["--prune"], &file("a", "[teams.a1]\n[teams.a2]\n[firewall.card]\nmode = \"redact\"\n")).await;
     apply(node, &["--prune"], &file("b", "[teams.b1]\n[provider.local.chat]\ndialect = \"loopback\"\n")).await;
@@ -35,9 +36,44 @@ async fn a_file_prunes_only_what_it_has_named() {
 }
 
 #[tokio::test]
+async fn unrelated_files_with_the_same_name_do_not_prune_each_other() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let node = &app.gateway;
+    let client = &app.client;
+    let prune = async |entries: &str| apply(node, &["--prune"], &format!("format = 2\n{entries}")).await;
+    prune("owner = \"team.toml\"\n[teams.a1]\n[teams.a2]\n").await;
+    assert!(prune("owner = \"team.toml\"\n[teams.b]\n").await.contains("shares no entry"));
+    prune("owner = \"team.toml\"\n").await;
+    prune("owner = \"team.toml\"\n[teams.a1]\n").await;
+    assert_eq!(names(client, "teams").await, ["a1", "b"]);
+    prune("owner = \"team.toml#2\"\n[teams.c]\n").await;
+    assert_eq!(names(client, "teams").await, ["a1", "c"]);
+}
+
+#[tokio::test]
+async fn a_guardrail_keeps_the_modes_that_people_set() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let node = &app.gateway;
+    let client = &app.client;
+    let file = |modes: &str| format!("format = 2\n[teams.own]\n[firewall.email]\nmodes = {{ {modes} }}\n");
+    apply(node, &["--prune"], &file("cluster = \"monitor\", \"team:own\" = \"redact\"")).await;
+    for (team, mode) in [("strict", "redact"), ("exempt", "disabled")] {
+        send(client, Method::POST, "/teams", json!({ "name": team })).await;
+        send(client, Method::PUT, "/firewall/rules/email", json!({ "for": format!("team:{team}"), "mode": mode }))
+            .await;
+    }
+    apply(node, &["--prune"], &file("cluster = \"monitor\"")).await;
+    let modes = get(client, "/config/settings").await["settings"]["firewall"]["email"]["modes"].take();
+    assert_eq!(modes, json!({ "cluster": "monitor", "team:strict": "redact" }));
+    let (code, output) = run_on_file(node, &["apply", "--prune"], "format = 2\n[teams.own]\n").await;
+    assert!(code == 1 && output.contains("someone has set it for `team:strict`"), "{output}");
+}
+
+#[tokio::test]
 async fn a_renamed_object_is_still_the_files_object() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let (node, client) = (&app.gateway, &app.client);
+    let node = &app.gateway;
+    let client = &app.client;
     let file = "format = 2\n[teams.search]\nrpm = 5\n[keys.bot]\nteam = \"search\"\n";
     apply(node, &["--prune"], file).await;
     let ids = async || json!([get(client, "/teams/search").await["id"], get(client, "/keys/bot").await["id"]]);
@@ -54,7 +90,8 @@ async fn a_renamed_object_is_still_the_files_object() {
 #[tokio::test]
 async fn no_file_or_spreadsheet_creates_an_erased_person_again() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let (node, client) = (&app.gateway, &app.client);
+    let node = &app.gateway;
+    let client = &app.client;
     let file = "format = 2\n[users.ann]\nemail = \"Ann@example.com\"\n[users.bob]\n[keys.anns]\nuser = \"ann\"\n\
                 [firewall.email]\nmodes = { \"key:anns\" = \"disabled\", cluster = \"redact\" }\n";
     apply(node, &[], file).await;
@@ -71,7 +108,8 @@ async fn no_file_or_spreadsheet_creates_an_erased_person_again() {
 #[tokio::test]
 async fn a_diff_reports_the_drift_that_an_apply_leaves() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let (node, client) = (&app.gateway, &app.client);
+    let node = &app.gateway;
+    let client = &app.client;
     let url = app.upstream.base_url();
     let file = format!("format = 2\n[provider.local.chat]\nbase_url = \"{url}\"\napi_key = \"sk-file\"\n");
     apply(node, &[], &file).await;
@@ -100,7 +138,8 @@ async fn a_diff_reports_the_drift_that_an_apply_leaves() {
 #[tokio::test]
 async fn a_file_that_needs_a_directory_user_leaves_the_team_to_the_directory() {
     let company = Company::start().await;
-    let (node, client) = (&company.app.gateway, &company.app.client);
+    let node = &company.app.gateway;
+    let client = &company.app.client;
     for name in ["ann", "lea"] {
         company.sign_in(name, &["red"]).await;
     }
@@ -117,7 +156,8 @@ async fn a_file_that_needs_a_directory_user_leaves_the_team_to_the_directory() {
 #[tokio::test]
 async fn a_sync_is_authorized_like_the_routes_and_can_be_rolled_back() {
     let company = Company::start().await;
-    let (node, root) = (&company.app.gateway, &company.root);
+    let node = &company.app.gateway;
+    let root = &company.root;
     root.send_ok("POST ~/users", json!({ "name": "gus", "role": "gateway_admin" })).await;
     root.send_ok("POST ~/users", json!({ "name": "ann", "email": "ann@example.com", "rps": 2 })).await;
     let gus = root.key("POST ~/keys", json!({ "name": "gus", "user": "gus", "scopes": ["admin"] })).await;

@@ -116,6 +116,8 @@ async fn the_guides_workflow_changes_only_what_the_files_name() {
     let group = json!({ "displayName": "Staff" });
     let group = operator.with_secret(SCIM_TOKEN).send_ok("POST /scim/v2/Groups", group).await;
     let group = group["id"].as_str().unwrap();
+    let without_team = json!({ "userName": "new@example.org", "externalId": "new" });
+    operator.with_secret(SCIM_TOKEN).send_ok("POST /scim/v2/Users", without_team).await;
 
     let legal = guide_block("toml", 0);
     let mut keys = Vec::new();
@@ -171,6 +173,12 @@ async fn check_a_copy_has_the_same_policies(platform: &Platform, issuer: &Issuer
     let copy = copy.start().await.unwrap();
     super::apply(&copy.gateway, &[], &platform.export(&["--people"]).await).await;
     let roots = [root(&platform.cluster.clients[1]), root(&copy.client)];
+    let personal = names.iter().flat_map(|name| [format!("keys/{name}"), format!("users/{name}@example.org")]);
+    let others = "keys/leaked keys/contracts keys/test users/ann@example.com users/new@example.org users/ci-apply \
+                  teams/discovery teams/legal";
+    for path in personal.chain(others.split(' ').map(str::to_owned)) {
+        assert_same_policy(&roots, &path).await;
+    }
     for root in &roots {
         // The identity provider still uses the team's former name.
         for name in ["ann", "max"] {
@@ -178,15 +186,16 @@ async fn check_a_copy_has_the_same_policies(platform: &Platform, issuer: &Issuer
             assert_eq!([member.chat("chat", &[]).await, member.chat("large", &[]).await], [200, 403], "{name}");
         }
     }
-    let personal = names.iter().flat_map(|name| [format!("keys/{name}"), format!("users/{name}@example.org")]);
-    let others = "keys/leaked keys/contracts keys/test users/ann@example.com users/max@example.com users/ci-apply \
-                  teams/discovery teams/legal";
-    for path in personal.chain(others.split(' ').map(str::to_owned)) {
-        let policy = async |root: &Caller| {
-            let found = root.get(&format!("~/{path}")).await;
-            assert!(found["effective"].is_object(), "{path}: {found}");
-            json!([found["effective"], found["role"], found["team"], found["suspended_at"].is_string()])
-        };
-        assert_eq!(policy(&roots[0]).await, policy(&roots[1]).await, "{path}");
+    for path in names.iter().map(|name| format!("keys/{name}")).chain(["users/max@example.com".to_owned()]) {
+        assert_same_policy(&roots, &path).await;
     }
+}
+
+async fn assert_same_policy(roots: &[Caller; 2], path: &str) {
+    let policy = async |root: &Caller| {
+        let found = root.get(&format!("~/{path}")).await;
+        assert!(found["effective"].is_object(), "{path}: {found}");
+        json!([found["effective"], found["role"], found["team"], found["suspended_at"].is_string()])
+    };
+    assert_eq!(policy(&roots[0]).await, policy(&roots[1]).await, "{path}");
 }

@@ -30,6 +30,7 @@ pub(crate) mod settings;
 mod snapshot;
 mod stored_steps;
 mod suspensions;
+mod target;
 mod team_tree;
 mod tenants;
 mod three_way;

@@ -177,6 +177,7 @@ async fn an_export_moves_settings_but_no_records_and_an_apply_is_audited() {
 
     // Pruning a key deletes none of its records.
     let mut settings = site.get("/config/settings").await["settings"].take();
+    site.send(Method::PUT, "/config/settings", json!({ "settings": settings })).await;
     settings["keys"].as_object_mut().unwrap().remove(KEY).unwrap();
     settings["teams"]["legal"]["budget_nano_usd"] = (4 * COST).into();
     site.send(Method::PUT, "/config/settings", json!({ "settings": settings, "prune": true })).await;

@@ -3,10 +3,11 @@
 use super::author::Author;
 use super::entries::{Rejections, Section, Settings, Step, entry_error, items};
 use super::model_request::ModelRequest;
-use super::planner::{self, Document, Target};
+use super::planner::{self, Document};
 use super::references::Directory;
 use super::runner::{self, Plan};
 use super::stored_steps::query;
+use super::target::Target;
 use super::{checks, snapshot, team_tree, tenants, warnings};
 use crate::error::AdminError;
 use crate::routes::shared::fallback_access;
@@ -103,12 +104,12 @@ impl Draft {
         author: &Author,
         kind: &'static str,
         mut start: Start,
-        document: &Document,
+        document: Document,
     ) -> Result<Self, AdminError> {
         let admin = &author.admin;
-        let models = ModelDraft::new(author, ModelRequest::for_document(admin, document).await?, &mut start).await?;
+        let models = ModelDraft::new(author, ModelRequest::for_document(admin, &document).await?, &mut start).await?;
         let erased = query(admin, admin.identity.database().erased_names()).await?;
-        let target = planner::plan(admin, &start.current, document.clone(), &erased).map_err(unchanged_error)?;
+        let target = planner::plan(admin, &start.current, document, &erased).map_err(unchanged_error)?;
         Self::new(author, kind, start, models, target).await
     }
 
@@ -175,7 +176,9 @@ impl Draft {
         notes.extend(warnings::for_automatic_dependents(&self.target.settings, &self.steps));
         notes.extend(super::alerts::missing_secret_notes(&self.steps));
         notes.extend(super::mcp::secret_notes(&self.steps));
+        notes.extend(warnings::for_deleted_models(&self.target.settings, &self.models.deleted()));
         if self.kind != "rollback" {
+            notes.extend(warnings::for_directory_users(&self.current, &self.steps));
             notes.extend(warnings::for_unknown_names(&self.steps, &self.models.configured.served));
         }
         PlanOutcome {

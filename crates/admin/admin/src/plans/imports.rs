@@ -90,7 +90,7 @@ async fn plan_and_run(author: &Author, request: SyncRequest) -> Result<SyncResul
         baselines.insert(from.clone(), Some(catalog.baseline));
     }
     let mut draft =
-        Draft::for_document(author, if from.is_empty() { "sync" } else { "import" }, start, &document).await?;
+        Draft::for_document(author, if from.is_empty() { "sync" } else { "import" }, start, document).await?;
     draft.baselines = baselines;
     let mut result = report.finish(&mut draft);
     if result.refused == 0 {

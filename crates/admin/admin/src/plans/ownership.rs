@@ -4,14 +4,17 @@
 //! prune them, so nothing that people or the directory created is deleted by a file that does not know it.
 
 use super::entries::{Entry, NAME, Place, Section, Settings, label, text};
-use super::planner::{Document, Target};
+use super::planner::Document;
 use super::prices;
 use super::stored_steps::query;
+use super::target::Target;
 use crate::error::AdminError;
 use crate::format::join_list;
 use crate::state::Admin;
+use admin_api::JsonObject;
 use gateway_config::AddedModels;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use store::db::import_baselines::{Baselines, name_digest};
 use store::error::StoreError;
@@ -32,6 +35,10 @@ fn subject(section: Section, name: &str, entry: &Entry) -> String {
     format!("{}/{}", section.name(), entry.id.map_or_else(|| name.to_owned(), hex::encode))
 }
 
+fn mode_subject(guardrail: &str, scope: &str) -> String {
+    format!("modes/{guardrail}/{}", name_digest(scope))
+}
+
 fn model_subjects(added: &AddedModels) -> impl Iterator<Item = (String, &String)> {
     let models = added.models.keys().map(|name| (format!("models/{name}"), name));
     models.chain(added.aliases.keys().map(|name| (format!("aliases/{name}"), name)))
@@ -46,7 +53,7 @@ impl Ownership {
 
     /// Returns the row that replaces `earlier`, or no row if nothing has changed.
     pub(super) fn to_baselines(&self, earlier: &Self) -> Baselines {
-        (self != earlier).then(|| (SOURCE.to_owned(), Some(serde_json::json!(self).to_string()))).into_iter().collect()
+        (self != earlier).then(|| (SOURCE.to_owned(), Some(json!(self).to_string()))).into_iter().collect()
     }
 
     /// Moves the claims in the `baselines` that a rollback restores to the new IDs of the objects that it creates again.
@@ -57,12 +64,75 @@ impl Ownership {
             let claim = claims.remove(&subject(*section, name, &Entry { id: Some(*id), ..Entry::default() }));
             claims.extend(target.settings.get(*section, name).map(|entry| subject(*section, name, entry)).zip(claim));
         }
-        *text = serde_json::json!(claims).to_string();
+        *text = json!(claims).to_string();
     }
 
     /// Returns whether any file owns an entry.
     pub(super) fn is_managed(&self, section: Section, name: &str, entry: &Entry) -> bool {
         self.0.contains_key(&subject(section, name, entry))
+    }
+
+    /// Returns the owner, `NAME#NUMBER`, of a document that is applied under `name`. Unrelated files can have the same
+    /// name, so a document continues an earlier one only if they share an entry. Also returns a note if it does not.
+    pub(super) fn find_owner(&self, name: &str, document: &Document) -> (String, Option<String>) {
+        if name.rsplit_once('#').is_some_and(|(_, number)| number.parse::<u32>().is_ok()) {
+            return (name.to_owned(), None);
+        }
+        let models = [("models", &document.models), ("aliases", &document.aliases)];
+        let models = models.into_iter().flat_map(|(section, all)| all.keys().map(move |name| (section, name)));
+        let entries = document.sections.iter().flat_map(|(section, all)| all.keys().map(|name| (section.name(), name)));
+        let listed: BTreeSet<_> = models.chain(entries).map(|(section, name)| (section, name_digest(name))).collect();
+        let mut shared = BTreeMap::<&str, usize>::new();
+        for (subject, Claim(owner, digest)) in &self.0 {
+            if owner.rsplit_once('#').is_some_and(|(base, _)| base == name) {
+                let section = subject.split('/').next().unwrap_or_default();
+                *shared.entry(owner).or_default() += usize::from(listed.contains(&(section, digest.clone())));
+            }
+        }
+        let others = join_list(&Vec::from_iter(shared.keys().map(|owner| format!("\"{owner}\""))), LISTED_MAX);
+        let closest = shared.iter().max_by_key(|(_, count)| **count);
+        if let Some((owner, _)) = closest.filter(|(_, count)| **count > 0 || listed.is_empty() && shared.len() == 1) {
+            return ((*owner).to_owned(), None);
+        }
+        let note = (!shared.is_empty()).then(|| {
+            format!(
+                "This file shares no entry with the earlier files of the same name, {others}, so it does not prune \
+                 their entries. If it replaces one of them, set `owner` to that name."
+            )
+        });
+        let mut names = (1..=shared.len() + 1).map(|number| format!("{name}#{number}"));
+        (names.find(|owner| !shared.contains_key(owner.as_str())).unwrap_or_default(), note)
+    }
+
+    /// Returns the modes of a guardrail that protect a team, key or model, and that no file has named.
+    fn foreign_modes(&self, name: &str, fields: &JsonObject) -> JsonObject {
+        let mut modes = fields.get("modes").and_then(Value::as_object).cloned().unwrap_or_default();
+        modes.retain(|scope, mode| {
+            scope != "cluster" && mode != "disabled" && !self.0.contains_key(&mode_subject(name, scope))
+        });
+        modes
+    }
+
+    /// Returns `document` with the guardrail modes that people have set. Fails if it prunes a guardrail that has any.
+    pub(super) fn keep_foreign_modes(&self, current: &Settings, document: &Document) -> Result<Document, AdminError> {
+        let mut document = document.clone();
+        for (name, entry) in current.entries(Section::Guardrails) {
+            let mut modes = self.foreign_modes(name, &entry.fields);
+            let Some(scope) = modes.keys().next() else { continue };
+            if document.deleted.contains(&(Section::Guardrails, name.clone())) {
+                let problem = format!(
+                    "Guardrail \"{name}\" cannot be pruned, because someone has set it for `{scope}`. Keep it in the \
+                     file, or run `gateway guardrail delete`. Nothing was changed."
+                );
+                return Err(AdminError::invalid("prune", problem));
+            }
+            let listed = document.sections.get_mut(&Section::Guardrails).and_then(|all| all.get_mut(name));
+            if let Some(Value::Object(given)) = listed.map(|fields| fields.entry("modes").or_insert(json!({}))) {
+                modes.append(given);
+                *given = modes;
+            }
+        }
+        Ok(document)
     }
 
     /// Finds the objects of `owner` that someone has renamed, and puts their entries under their current name. The
@@ -135,6 +205,12 @@ impl Ownership {
             for (name, entry) in wanted.entries(section) {
                 let is_listed = document.sections.get(&section).is_some_and(|all| all.contains_key(name));
                 all.push((subject(section, name, entry), is_listed.then(|| text(&entry.fields, NAME).unwrap_or(name))));
+            }
+        }
+        for (name, entry) in wanted.entries(Section::Guardrails) {
+            let given = document.sections.get(&Section::Guardrails).and_then(|all| all.get(name)?.get("modes"));
+            for scope in entry.fields.get("modes").and_then(Value::as_object).into_iter().flat_map(JsonObject::keys) {
+                all.push((mode_subject(name, scope), given.and_then(|given| given.get(scope)).map(|_| "")));
             }
         }
         let mut claims = BTreeMap::new();

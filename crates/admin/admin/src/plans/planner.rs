@@ -1,8 +1,9 @@
 //! Validates a document, and computes the settings that the cluster has once the document is applied.
 
-use super::entries::{NAME, Place, Rejections, Section, Settings, entry_error, items, text, to_object};
+use super::entries::{NAME, Place, Section, Settings, entry_error, items, text, to_object};
 use super::references::{Directory, REFERRING_SECTIONS, TENANT_SECTIONS, dependencies, referrers};
 use super::suspensions::{self, ResumedTenants};
+use super::target::{ImportedSecrets, Target};
 use super::{capacity, guardrails, prices, tenants};
 use crate::error::AdminError;
 use crate::format::join_list;
@@ -16,7 +17,7 @@ use admin_api::spend::builtin_prices::SetBuiltinPricesRequest;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use store::db::import_baselines::name_digest;
-use store::identity::{KeyHash, Source};
+use store::identity::Source;
 
 type Sections = BTreeMap<Section, BTreeMap<String, JsonObject>>;
 
@@ -36,15 +37,6 @@ pub(super) struct Document {
     pub(super) secrets: BTreeMap<Place, ImportedSecrets>,
 }
 
-/// The secrets of a key from another gateway.
-#[derive(Clone)]
-pub(super) struct ImportedSecrets {
-    pub(super) hash: KeyHash,
-    pub(super) prefix: String,
-    /// The secrets from before a rotation, each with its expiration time.
-    pub(super) earlier: Vec<(KeyHash, u64)>,
-}
-
 impl From<SettingsDocument> for Document {
     fn from(document: SettingsDocument) -> Self {
         let mut all = to_object(&document);
@@ -52,24 +44,6 @@ impl From<SettingsDocument> for Document {
         let sections = Section::ALL.into_iter().filter_map(take).collect();
         Self { models: document.models, aliases: document.aliases, sections, ..Self::default() }
     }
-}
-
-/// The settings that a plan leads to.
-#[derive(Default)]
-pub(super) struct Target {
-    pub(super) settings: Settings,
-    /// The fields that affect how an entry is written and are not settings: `keep`, or the past `from` of a price.
-    pub(super) options: BTreeMap<Place, Value>,
-    pub(super) secrets: BTreeMap<Place, ImportedSecrets>,
-    /// The IDs of the objects whose import is undone. A later import can create them again.
-    pub(super) undone_imports: BTreeSet<[u8; 16]>,
-    /// The teams and users that a rollback creates again, each with the ID that it had.
-    pub(super) recreated: Vec<(Place, [u8; 16])>,
-    /// The erased users and their keys, whose entries are skipped.
-    pub(super) erased: BTreeSet<Place>,
-    pub(super) rejections: Rejections,
-    pub(super) missing_word_lists: Vec<String>,
-    pub(super) notes: Vec<String>,
 }
 
 struct Planner<'a> {

@@ -5,10 +5,10 @@
 
 use super::entries::{Section, Settings, Step};
 use super::guardrails::{KnownSecrets, check_policy};
-use super::planner::Target;
 use super::references::{Directory, TENANT_SECTIONS, dependencies, referrers};
 use super::snapshot::has_effect;
 use super::suspensions::{self, is_suspended};
+use super::target::Target;
 use super::tenants;
 use crate::format::join_list;
 use admin_api::JsonObject;

@@ -77,20 +77,22 @@ async fn plan_file(
         return Err(AdminError::invalid("format", problem));
     }
     let admin = &author.admin;
-    let owner = settings.owner.take().unwrap_or_else(|| DEFAULT_OWNER.to_owned());
+    let name = settings.owner.take().unwrap_or_else(|| DEFAULT_OWNER.to_owned());
     let reviewed = Sha256::new_with_prefix(json!(settings).to_string());
     let start = Start::read(admin, dry_run).await?;
     let ownership = Ownership::read(admin).await?;
     let mut document = Document::from(settings);
+    let (owner, unrelated) = ownership.find_owner(&name, &document);
     ownership.follow_renames(&owner, &start.current, &mut document);
     let existing = (&start.current, &admin.app.pools.served_config().added);
     let omitted = ownership.find_omitted(&owner, existing, &mut document, prune);
-    let mut draft = Draft::for_document(author, "apply", start, &document).await?;
+    let complete = ownership.keep_foreign_modes(&start.current, &document)?;
+    let mut draft = Draft::for_document(author, "apply", start, complete).await?;
     draft.check()?;
     let mut outcome = draft.describe(admin);
     let wanted = &draft.target.settings;
     let (next, takeovers) = ownership.after(&owner, &document, (wanted, &draft.models.configured.added));
-    outcome.notes.extend(omitted.into_iter().chain(takeovers));
+    outcome.notes.extend(omitted.into_iter().chain(takeovers).chain(unrelated.filter(|_| prune)));
     outcome.notes.extend(warnings::for_new_users(&draft.steps));
     outcome.notes.extend(warnings::for_erased(&draft.target.erased));
     outcome.notes.extend(warnings::for_routing_rules(wanted, &draft.models.configured));

@@ -122,6 +122,32 @@ pub(super) fn for_new_users(steps: &[Step]) -> Option<String> {
     })
 }
 
+/// Returns a warning if the `steps` change settings of users from SSO or SCIM that the directory can also set.
+pub(super) fn for_directory_users(current: &Settings, steps: &[Step]) -> Option<String> {
+    let is_overridden = |step: &&Step| {
+        let user = current.get(step.section, &step.name).filter(|_| step.section == Section::Users);
+        user.is_some_and(|user| user.is_personal) && ["team", "role", "suspended"].iter().any(|it| step.changes(it))
+    };
+    let names: Vec<String> = steps.iter().filter(is_overridden).map(|step| format!("\"{}\"", step.name)).collect();
+    let list = join_list(&names, LISTED_MAX);
+    (!names.is_empty())
+        .then(|| format!("This overrides the team, role or suspension of users from SSO or SCIM: {list}."))
+}
+
+/// Returns a warning if a list of allowed models has a `deleted` model or alias.
+pub(super) fn for_deleted_models(wanted: &Settings, deleted: &BTreeSet<String>) -> Option<String> {
+    let mut names = Vec::new();
+    for (section, field) in [(Section::Teams, "member_models"), (Section::Keys, "models")] {
+        let is_deleted = |model: &Value| model.as_str().is_some_and(|model| deleted.contains(model));
+        let affected =
+            wanted.entries(section).filter(|(_, entry)| items(entry.fields.get(field)).iter().any(is_deleted));
+        names.extend(affected.map(|(name, _)| label(&(section, name.clone()))));
+    }
+    let list = join_list(&names, LISTED_MAX);
+    (!names.is_empty())
+        .then(|| format!("Update the allowed models of these entries, which name a deleted model or alias: {list}."))
+}
+
 /// Returns a warning if the file has entries of `erased` users.
 pub(super) fn for_erased(erased: &BTreeSet<Place>) -> Option<String> {
     let names: Vec<String> = erased.iter().map(label).collect();

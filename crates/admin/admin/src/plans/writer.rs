@@ -2,8 +2,8 @@
 
 use super::author::Author;
 use super::entries::{Section, Settings, Step, entry_error, is_transient};
-use super::planner::Target;
 use super::references::{Directory, TENANT_SECTIONS};
+use super::target::Target;
 use super::{capacity, guardrails, prices, tenants};
 use crate::error::AdminError;
 use crate::input::validation::parse;

@@ -224,7 +224,8 @@ impl<'a> Reader<'a> {
 
     /// Adds the entry of a row to the document.
     fn add(&mut self, report: &RowReport, place: Place, row: SourceRow) -> Result<(), AdminError> {
-        let (section, name) = (place.0, &place.1);
+        let section = place.0;
+        let name = &place.1;
         let existing = self.current.get(section, name);
         let mut local = existing.map(|entry| entry.fields.clone()).unwrap_or_default();
         local.insert(NAME.to_owned(), name.as_str().into());

@@ -4,7 +4,7 @@ use crate::error::AdminError;
 use crate::input::period::parse_instant;
 use crate::input::validation::parse;
 use crate::plans::entries::{NAME, Section, Settings, text, to_object};
-use crate::plans::planner::ImportedSecrets;
+use crate::plans::target::ImportedSecrets;
 use crate::plans::{suspensions, tenants, three_way};
 use crate::routes::shared::limit_fields::parse_dollars;
 use crate::state::Admin;

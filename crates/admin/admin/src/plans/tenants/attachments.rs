@@ -1,7 +1,7 @@
 //! Writes profiles and the settings that are stored separately from a team, user or API key, and deletes all four.
 
 use super::normalize::normalize_capture;
-use super::write::{changed_settings, default_value};
+use super::requests::{changed_settings, default_value};
 use crate::error::AdminError;
 use crate::input::validation::parse;
 use crate::plans::author::{Author, ignore_missing};

@@ -3,13 +3,14 @@
 use super::attachments::write_attachments;
 use super::limits::profile_limits;
 use super::normalize::EXPIRED_KEY_LIFETIME_US;
+use super::requests::changed_settings;
 use crate::error::AdminError;
 use crate::input::period::parse_instant;
 use crate::input::validation::parse;
 use crate::plans::author::Author;
 use crate::plans::entries::{NAME, Rejections, Section, Step, entry_error, is_transient, items};
-use crate::plans::planner::{ImportedSecrets, Target};
 use crate::plans::references::Directory;
+use crate::plans::target::{ImportedSecrets, Target};
 use crate::routes::access::owners::{self, settings};
 use crate::routes::access::{key_grants, keys};
 use crate::routes::limits::time_rules;
@@ -20,25 +21,11 @@ use ledger::model::{KeyId, Priority, Scope, ScopeKind, TeamId, UserId};
 use serde_json::Value;
 use std::collections::HashMap;
 use store::error::StoreError;
-use store::identity::{
-    Delegation, ImportEntry, Key, KeyPatch, LIMITS, Limits, Owner, OwnerPatch, OwnerSettings, Secret,
-};
+use store::identity::{Delegation, ImportEntry, Key, KeyPatch, Limits, Owner, OwnerPatch, OwnerSettings, Secret};
 use store::role::Role;
 
 /// The number of steps in a transaction. Other writes, such as the renewal of the plan's lease, wait for its end.
 const STEPS_PER_TRANSACTION: usize = 200;
-
-/// The settings that the endpoints which create and update a team, user or key do not accept.
-const SEPARATE_FIELDS: [&str; 8] = [
-    "model_quotas",
-    "cache",
-    "marketplace_suppliers",
-    "expires_at",
-    "bounds",
-    "capture",
-    "reads_captures",
-    "former_names",
-];
 
 /// Turns steps into changes for the store.
 pub(in crate::plans) struct Writer<'a> {
@@ -49,7 +36,7 @@ pub(in crate::plans) struct Writer<'a> {
 
 /// The stored objects that some steps update, by ID.
 #[derive(Default)]
-struct Stored {
+struct StoredTenants {
     owners: HashMap<[u8; 16], Owner>,
     keys: HashMap<[u8; 16], Key>,
 }
@@ -120,13 +107,13 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    async fn load(&self, steps: &[Step]) -> Result<Stored, AdminError> {
+    async fn load(&self, steps: &[Step]) -> Result<StoredTenants, AdminError> {
         let identity = &self.author.admin.identity;
         let ids = |kind: ScopeKind| -> Vec<[u8; 16]> {
             let updated = steps.iter().filter(|step| step.before.is_some() && step.after.is_some());
             updated.filter_map(Step::scope).filter(|scope| scope.kind == kind).map(|scope| scope.id).collect()
         };
-        let mut stored = Stored::default();
+        let mut stored = StoredTenants::default();
         for kind in [ScopeKind::Team, ScopeKind::User] {
             let owners = identity.owners_by_id(kind, &ids(kind)).await?;
             stored.owners.extend(owners.into_iter().map(|owner| (owner.scope.id, owner)));
@@ -142,7 +129,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Validates and authorizes a step, and returns its changes.
-    async fn prepare(&self, step: &Step, stored: &Stored) -> Result<Vec<ImportEntry>, AdminError> {
+    async fn prepare(&self, step: &Step, stored: &StoredTenants) -> Result<Vec<ImportEntry>, AdminError> {
         let (scope, after) = step.scope().zip(step.after.as_ref()).ok_or(AdminError::Internal)?;
         let body = changed_settings(step, &profile_limits(&self.target.settings, after));
         let mut changes = match scope.kind {
@@ -276,37 +263,5 @@ fn explain_conflict(step: &Step, error: AdminError) -> AdminError {
             AdminError::Conflict { field, problem: format!("{problem} {hint}") }
         }
         other => other,
-    }
-}
-
-/// Returns the body of a request that makes the step's changes, and no others. `profile` has the limits of the entry's
-/// profile.
-pub(super) fn changed_settings(step: &Step, profile: &Limits) -> JsonObject {
-    let mut body = JsonObject::new();
-    for field in step.changed_fields().filter(|field| !SEPARATE_FIELDS.contains(&field.as_str())) {
-        let value = match (step.updated(field), LIMITS.iter().find(|row| row.name == field)) {
-            (Some(value), _) => value.clone(),
-            (None, Some(row)) if tenants::profile::determines(profile, row) => continue,
-            (None, _) => default_value(field),
-        };
-        body.insert(field.clone(), value);
-    }
-    // Each of these settings changes the default of the next.
-    if ["tier", "priority", "priority_ceiling"].iter().any(|field| step.changes(field)) {
-        let priority = step.updated("priority").cloned().unwrap_or_default();
-        body.insert("priority_ceiling".to_owned(), step.updated("priority_ceiling").unwrap_or(&priority).clone());
-        body.insert("priority".to_owned(), priority);
-    }
-    body
-}
-
-/// Returns the value that resets a setting in an update.
-pub(in crate::plans) fn default_value(field: &str) -> Value {
-    match field {
-        "suspended" => false.into(),
-        "role" => "gateway_user".into(),
-        "tier" => "standard".into(),
-        _ if field == "member_keys" || admin_api::Limits::NAMES.contains(&field) => 0.into(),
-        _ => Value::Null,
     }
 }

@@ -35,8 +35,9 @@ pub(crate) async fn for_owner(admin: &Admin, owner: &Owner) -> Result<EffectiveR
     let owners = Owners { user, teams, is_incomplete: false };
     let mut rules = for_key(admin, &member_key(admin, owners));
     let Some(user) = owner.scope.user() else { return Ok(rules) };
-    // A user who never signs in has only keys from admins, which need no team.
-    if !has_access(owner) && (owner.is_linked || !admin.identity.sign_in_keys(user).await?.is_empty()) {
+    // A user who cannot sign in has only keys from admins, which need no team.
+    let can_use_sso = owner.is_linked || owner.email.is_some() && admin.issuers.has_sso();
+    if !has_access(owner) && (can_use_sso || !admin.identity.sign_in_keys(user).await?.is_empty()) {
         rules.can_make_requests = false;
         rules.reason = Some(describe(Stop::NoAccess));
         rules.models.clear();

@@ -137,6 +137,7 @@ async fn write(tx: &mut DbTransaction, entry: &ImportEntry, actor: &Actor) -> Re
             if let Some(team) = team {
                 let insert = sql("INSERT INTO former_team_names (name, team_id) VALUES ($1, $2)");
                 tx.run(insert.bind(name.as_str()).bind(*team)).await?;
+                super::group_links::team_named(tx, name, actor).await?;
             }
         }
     }
