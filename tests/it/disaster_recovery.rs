@@ -186,7 +186,10 @@ async fn a_node_that_has_not_joined_yet_does_not_ask_for_an_upgrade() {
     let cluster = builder.set("issuers.company", issuer.table(GROUPS)).start().await.unwrap();
     let key = cluster.clients[0].create_key(&json!({"name": "agents", "session_budget_usd": 5})).await.unwrap();
     let (node, listen) = start_new_node(&cluster, &cluster.nodes[0], 2).await;
-    let token = issuer.token(&employee("adam", &["platform"]));
+    Caller(client_for(&cluster.nodes[0], cluster.clients[0].admin_key()))
+        .send_ok("POST ~/teams", json!({ "name": "red" }))
+        .await;
+    let token = issuer.token(&employee("adam", &["platform", "red"]));
     let clients = [&key, &token].map(|secret| client_for(&node, secret));
     let admins = [cluster.clients[0].admin_key(), &token].map(|secret| Caller(client_for(&node, secret)));
     let body = sized_body("m", "x", 60);

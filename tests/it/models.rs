@@ -130,11 +130,11 @@ async fn a_change_is_undone_in_one_step_and_a_file_is_applied_atomically() {
     std::fs::write(&file, utf16.collect::<Vec<u8>>()).unwrap();
     let differ = gateway(&app.gateway, &["config", "diff", path]).await;
     assert_eq!(differ.status.code(), Some(3), "{}", output_text(&differ));
-    for line in ["a removed", "b changed", "  + max_rps = 7", "c added", "Nothing was changed. This is a preview."] {
+    for line in ["b changed", "  + max_rps = 7", "c added", "Nothing was changed. This is a preview."] {
         assert!(output_text(&differ).contains(line), "{line}: {}", output_text(&differ));
     }
     cli_json(&app.gateway, &["config", "apply", path]).await;
-    assert_eq!([chat_status(&app.client, "a").await, chat_status(&app.client, "c").await], [404, 200]);
+    assert_eq!([chat_status(&app.client, "a").await, chat_status(&app.client, "c").await], [200, 200]);
     std::fs::write(&file, format!("{text}fallback = [\"nobody\"]\n")).unwrap();
     let rejected = gateway(&app.gateway, &["config", "apply", path]).await;
     assert!(

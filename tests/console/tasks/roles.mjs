@@ -6,7 +6,7 @@ const EVERYTHING = [
   'API keys', 'Teams', 'Users', 'Budget requests', 'Alerts', 'Audit log', 'Cluster',
 ];
 const except = (list, ...removed) => list.filter(item => !removed.includes(item));
-const ROOT_ACTIONS = ['Add model', 'Add server', 'Add destination', 'Back up cluster state'];
+const ROOT_ACTIONS = ['Add model', 'Add server', 'Add destination', 'Download backup'];
 const ACTIONS = ['Create team', 'Create user', 'Add guardrail', ...ROOT_ACTIONS];
 // The names in seed.mjs that do not belong to the team `search`.
 const OTHER_TEAMS = /support-(prod|staging)|research|chloe|ben@/;

@@ -1,6 +1,6 @@
 //! Tests that an apply ends up complete or undone if the CLI or a node is killed.
 
-use super::{apply, export, get, names, run_on_file, save, send};
+use super::{apply, get, names, run_on_file, save, send};
 use crate::command::command;
 use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, wait_until};
 use reqwest::Method;
@@ -87,9 +87,8 @@ async fn a_restarted_node_completes_the_deletions_that_it_had_started() {
     let postgres = PostgresServer::start().unwrap();
     let database = postgres.create_database("gateway").unwrap();
     let mut app = app().pool("m", |pool| pool).set("identity.database_url", database).start().await.unwrap();
-    let without_teams = export(&app.gateway).await;
     apply(&app.gateway, &[], &teams_file(80)).await;
-    let _cli = start_apply(&app.gateway, &["--prune"], &without_teams);
+    let _cli = start_apply(&app.gateway, &["--prune"], &teams_file(0));
     wait_until(async || plan_status(&app.client).await == "finishing").await;
     app.gateway.kill9().await.unwrap();
     app.restart().await.unwrap();
