@@ -111,11 +111,15 @@ async fn a_diff_reports_the_drift_that_an_apply_leaves() {
     let node = &app.gateway;
     let client = &app.client;
     let url = app.upstream.base_url();
-    let file = format!("format = 2\n[provider.local.chat]\nbase_url = \"{url}\"\napi_key = \"sk-file\"\n");
+    let file = format!(
+        "format = 2\n[provider.local.chat]\nbase_url = \"{url}\"\napi_key = \"sk-file\"\n\
+         [[provider.local.same.targets]]\nname = \"same\"\nbase_url = \"{url}\"\napi_key = \"sk-file\"\n"
+    );
     apply(node, &[], &file).await;
     for model in ["chat", "m"] {
         cli_json(node, &["model", "limits", "update", model, "--rpm", "7"]).await;
     }
+    send(client, Method::PUT, "/target-keys/same", json!({ "key": "sk-pasted", "untested": true })).await;
     send(client, Method::PUT, "/target-keys/chat", json!({ "key": "sk-pasted", "untested": true })).await;
     send(client, Method::POST, "/users", json!({ "name": "extra", "role": "root_admin" })).await;
     send(client, Method::POST, "/keys", json!({ "name": "extra", "user": "extra", "scopes": ["admin"] })).await;
@@ -126,6 +130,7 @@ async fn a_diff_reports_the_drift_that_an_apply_leaves() {
         "`max_rpm` of model \"chat\" is 7 instead of none",
         "limits of model \"m\" are overridden",
         "Model \"chat\" uses a provider API key that was set at runtime",
+        "Model \"same@same\" uses a provider API key that was set at runtime",
         "User \"extra\" is a root_admin whom no file manages",
         "API key \"extra\" acts as a root_admin",
     ] {

@@ -17,6 +17,11 @@ pub(super) fn for_models(admin: &Admin, document: &Document, draft: &Draft) -> V
     let configured = &draft.models.configured;
     let in_effect = draft.models.request.in_effect(admin, configured);
     let replaced = replaced_keys(admin);
+    // A target with its model's name is listed under that name alone.
+    let is_replaced = |label: &String| match label.split_once('@') {
+        Some((model, target)) if model == target => replaced.contains(model),
+        _ => replaced.contains(label),
+    };
     let mut drift = Vec::new();
     for model in document.models.keys() {
         let tables =
@@ -35,9 +40,7 @@ pub(super) fn for_models(admin: &Admin, document: &Document, draft: &Draft) -> V
             }
         }
         let given = document.models[model].as_object().map(|table| self::tables(model, table)).unwrap_or_default();
-        for (label, _) in
-            given.iter().filter(|(label, table)| table.contains_key("api_key") && replaced.contains(*label))
-        {
+        for (label, _) in given.iter().filter(|(label, table)| table.contains_key("api_key") && is_replaced(label)) {
             drift.push(format!(
                 "Model \"{label}\" uses a provider API key that was set at runtime, instead of the file's `api_key`. \
                  To use the file's key again, run `gateway model target key unset {}`.",
